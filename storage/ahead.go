@@ -1,12 +1,12 @@
 package storage
 
-// wantedPart is the fraction of a segment (1/wantedPart) after whose reading the whole segment is read ahead: reading
-// all of it in sequence takes about as long as reading this fraction in pieces.
-const wantedPart = 32
+// Once readers have read 1/readAheadDivisor of a segment, the whole segment is read ahead. Reading all of it in
+// sequence takes about as long as reading this fraction in random pieces.
+const readAheadDivisor = 32
 
-// opened prepares a sealed segment's files for reads in random order.
-func (s *segment) opened(m *Summary) error {
-	for _, path := range m.valueLogs(s.dir) {
+// disableReadAhead prepares the value logs of a sealed segment for reads in random order.
+func (s *segment) disableReadAhead(summary *Summary) error {
+	for _, path := range summary.valueLogs(s.dir) {
 		if err := readNothingAhead(path); err != nil {
 			return err
 		}
@@ -14,24 +14,27 @@ func (s *segment) opened(m *Summary) error {
 	return nil
 }
 
-// readSome counts the bytes that were read from a sealed segment. After 1/wantedPart of its size, it reads the whole
-// segment ahead. It does so again after as many bytes as the segment has, because the page cache may have lost it.
-func (s *segment) readSome(n int) {
-	m := s.summary.Load()
-	if m == nil {
+// noteRead counts the bytes that were read from a sealed segment. After 1/readAheadDivisor of its size, it reads the
+// whole segment ahead. It does so again after as many bytes as the segment has, because the page cache may have evicted
+// the segment by then.
+func (s *segment) noteRead(n int) {
+	summary := s.summary.Load()
+	if summary == nil {
 		return
 	}
-	size := int64(m.Contents.Bytes)
-	if s.pieces.Add(int64(n)) < size/wantedPart {
+
+	size := int64(summary.Contents.Bytes)
+	if s.bytesRead.Add(int64(n)) < size/readAheadDivisor {
 		return
 	}
-	s.pieces.Store(-size)
-	s.readWhole(m)
+
+	s.bytesRead.Store(-size)
+	s.readWhole(summary)
 }
 
 // readWhole reads the values of a sealed segment ahead.
-func (s *segment) readWhole(m *Summary) {
-	for _, path := range m.valueLogs(s.dir) {
+func (s *segment) readWhole(summary *Summary) {
+	for _, path := range summary.valueLogs(s.dir) {
 		readFileAhead(path)
 	}
 }

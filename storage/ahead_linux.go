@@ -28,6 +28,7 @@ func readNothingAhead(name string) error {
 		return err
 	}
 
+	// Badger does not expose the address of its mapping, so look the file up in the kernel's list of mappings.
 	f, err := os.Open("/proc/self/maps")
 	if err != nil {
 		return err
@@ -57,6 +58,8 @@ func readAhead(b []byte) {
 	if uintptr(len(b)) <= page {
 		return
 	}
+
+	// madvise needs an address at the start of a page.
 	from := uintptr(unsafe.Pointer(&b[0])) &^ (page - 1)
 	end := uintptr(unsafe.Pointer(&b[len(b)-1])) + 1
 	for ; from < end; from += aheadStep {
@@ -71,6 +74,7 @@ func readFileAhead(name string) {
 		return
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	for at := int64(0); err == nil && at < info.Size(); at += aheadStep {
 		err = unix.Fadvise(int(f.Fd()), at, aheadStep, unix.FADV_WILLNEED)

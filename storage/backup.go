@@ -18,11 +18,11 @@ const temporarySuffix = ".tmp"
 // ErrExists means that a file exists and must not be replaced.
 var ErrExists = errors.New("the file exists; choose another name, or use --force to replace it")
 
-// WriteBackup writes a file atomically: name refers either to the complete and verified file, or to what was there
-// before. fill writes the content to a temporary file (mode 0600), which is fsynced, read back from disk by prove, and
+// WriteBackup writes a file atomically: name refers either to the complete and verified file, or to the previous file.
+// fill writes the content to a temporary file (mode 0600), which is fsynced, read back from disk by verify, and
 // renamed; then the folder is fsynced. After an error the temporary file is deleted. After a crash it may remain, and
 // the next backup with the same name replaces it.
-func WriteBackup(name string, replace bool, fill func(io.Writer) error, prove func(io.Reader) error) error {
+func WriteBackup(name string, replace bool, fill func(io.Writer) error, verify func(io.Reader) error) error {
 	if _, err := os.Lstat(name); err == nil && !replace {
 		return fmt.Errorf("%s: %w", name, ErrExists)
 	}
@@ -34,7 +34,7 @@ func WriteBackup(name string, replace bool, fill func(io.Writer) error, prove fu
 		if err != nil {
 			return err
 		}
-		return errors.Join(prove(f), f.Close())
+		return errors.Join(verify(f), f.Close())
 	})
 
 	steps.Step("snapshot.rename", func() error { return os.Rename(temporary, name) })
@@ -51,6 +51,7 @@ func writeBackupFile(name string, fill func(io.Writer) error) error {
 	var f *os.File
 	var steps failpoint.Sequence
 	steps.Step("snapshot.create", func() (err error) {
+		// A crash may have left the file behind.
 		if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
@@ -64,6 +65,7 @@ func writeBackupFile(name string, fill func(io.Writer) error) error {
 	steps.Step("snapshot.write", func() error { return fill(f) })
 	steps.Step("snapshot.sync", f.Sync)
 	if steps.Err == nil {
+		// Drop the file from the page cache, so that the verification reads the disk.
 		steps.Err = pagecache.Forget(f)
 	}
 	return errors.Join(steps.Err, f.Close())

@@ -19,8 +19,9 @@ import (
 //	| partition id | base offset  |
 //	+--------------+--------------+
 //
-// The value is one or more whole stored batches of that partition, the first at that offset. Small batches
-// are short (batch.Publishers); their table is in SEALED. The value's user byte says how much that saved.
+// The value is one or more whole stored batches of that partition, the first at that offset. Small batches are stored
+// "short": they refer to a table of publishers in the file SEALED (batch.Publishers) instead of naming their publisher.
+// Badger's user byte of the value says how much space that saved.
 const keyBytes = 16
 
 // timestamp is the Badger version of all entries.

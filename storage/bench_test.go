@@ -79,7 +79,7 @@ func run(b *testing.B, use func(l *storage.Log, sealed <-chan uint64)) {
 	b.Helper()
 	sealed := make(chan uint64, 1000)
 	l := open(b, storage.Options{TailBytes: 64 << 20})
-	l.OnSeal(func(h storage.Head) { sealed <- h.Number })
+	l.OnSeal(func(head storage.Head) { sealed <- head.Number })
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {

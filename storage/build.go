@@ -27,15 +27,15 @@ type builder struct {
 	seg       *segment
 	db        *badger.DB
 	contents  Contents
-	room      room
+	space     reservation
 	shortener batch.Shortener
 	logged    *firstError
 	written   int              // how many of the batches passed to write are written
-	values    values           // of the current write; the next one reuses their memory
+	values    values           // the values of the current write; the next write reuses their memory
 	task      *background.Task // paces writing and sealing; nil = full speed
 
-	checkpointBytes int    // written so far
-	panicsBefore    uint64 // guard.Recovered before the first write
+	checkpointBytes int    // how much of the checkpoint is written
+	panicsBefore    uint64 // the value of guard.Recovered when the builder was created; see Log.seal
 }
 
 // firstError keeps the first error that Badger has logged, because Badger does not return the errors of its background
@@ -59,15 +59,16 @@ func (e *firstError) err() error {
 	return e.first
 }
 
-// newBuilder creates the folder of a segment and opens an empty database in it, with the given amount of ballast. It
-// fails if the disk does not have space for this and spare more bytes.
+// newBuilder creates the folder of a segment and opens an empty database in it. ballast is the size of a file that
+// reserves disk space until the database is closed. newBuilder fails unless spare bytes stay free after all that.
 func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, error) {
-	l.space.Lock() // must not take the space that closing another database has just freed for itself
+	// The lock keeps this database from taking the space that closeBuilder has just freed for another one.
+	l.space.Lock()
 	defer l.space.Unlock()
 
 	d := freeFolder(l.options.Dir, id)
 	dir := d.path(l.options.Dir)
-	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, logged: &firstError{},
+	b := &builder{seg: newSegment(dir, d), space: reservation{ballast: ballast}, logged: &firstError{},
 		panicsBefore: guard.Recovered()}
 	err := roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
 	if err == nil {
@@ -86,27 +87,31 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 	}
 
 	b.seg.extents = map[topic.PartitionID]*Extent{}
-	b.seg.db, b.seg.building = b.db, l.options.Keys.NewCipher()
+	b.seg.db = b.db
+	b.seg.buildCipher = l.options.Keys.NewCipher()
 	return b, nil
 }
 
+// create opens an empty database in the segment's folder, and reserves disk space for its files.
 func (b *builder) create(l *Log) error {
 	log := badgerLog{l.options.Logger.With("segment", filepath.Base(b.seg.dir)), b.logged.note}
 	o := segmentOptions(b.seg.dir, l.options.SegmentBytes, log)
 	if err := makeDiscard(b.seg.dir); err != nil {
 		return err
 	}
-	if err := orFull(func() (err error) { b.db, err = badger.OpenManaged(o); return err }); err != nil {
+
+	if err := catchDiskFull(func() (err error) { b.db, err = badger.OpenManaged(o); return err }); err != nil {
 		b.db = nil // Badger sometimes also returns a database, which panics when it is closed
 		return err
 	}
-	return b.room.open(b.seg.dir, roomStep(l.options.SegmentBytes), &o)
+
+	return b.space.open(b.seg.dir, roomStep(l.options.SegmentBytes), &o)
 }
 
 // mkdirForBadger makes the folder of a new database, if the process can open enough files for one. Badger ends the
 // process if it runs out of them at certain steps.
 func mkdirForBadger(dir string) error {
-	const needed = 16 // with those that sealing and the input of a merge take
+	const needed = 16 // includes the files for sealing, and for the input of a merge
 	for range needed {
 		f, err := os.Open(filepath.Dir(dir))
 		if err != nil {
@@ -114,6 +119,7 @@ func mkdirForBadger(dir string) error {
 		}
 		defer f.Close()
 	}
+
 	return os.Mkdir(dir, 0o700)
 }
 
@@ -130,8 +136,8 @@ func makeDiscard(dir string) error {
 
 // releaseSpace closes the value log and deletes the ballast of a segment that will not be sealed.
 func (b *builder) releaseSpace() {
-	b.room.close()
-	_ = b.room.dropBallast() // otherwise it is deleted with the folder
+	b.space.close()
+	_ = b.space.dropBallast() // otherwise it is deleted with the folder
 }
 
 // discard closes the database of a segment that will not be used and has no readers. The next start deletes its folder.
@@ -149,6 +155,7 @@ func (b *builder) discard() error {
 // write adds batches, sorted by partition and base offset. After an error because of a full disk, call it again with
 // the same batches, and it continues where it stopped.
 func (b *builder) write(sorted []Batch, m *metrics) error {
+	// A paced write takes smaller steps, because it can yield only between two of them.
 	step := uint64(chunkBytesMin)
 	if b.task != nil {
 		step = valueBytesMax
@@ -156,7 +163,7 @@ func (b *builder) write(sorted []Batch, m *metrics) error {
 
 	for b.written < len(sorted) {
 		b.task.Yield()
-		b.values.fill(sorted[b.written:], &b.shortener, b.seg.building, step, b.room.table/2)
+		b.values.fill(sorted[b.written:], &b.shortener, b.seg.buildCipher, step, b.space.memtableSize/2)
 		if err := b.writeValues(m); err != nil {
 			return err
 		}
@@ -171,13 +178,14 @@ func (b *builder) write(sorted []Batch, m *metrics) error {
 // writeValues writes b.values, which fit into one memtable. If the disk is full, it changes nothing.
 func (b *builder) writeValues(m *metrics) error {
 	vs := &b.values
-	if b.room.isMemtableFull(vs.tableBytes) {
+	if b.space.isMemtableFull(vs.tableBytes) {
 		if err := b.rotateMemtable(); err != nil {
 			return err
 		}
 	}
 
-	if err := b.room.need(len(vs.bytes), len(vs.list), vs.tableBytes); err != nil {
+	// Reserve the space first: Badger writes to mapped files, where a full disk causes a signal instead of an error.
+	if err := b.space.need(len(vs.bytes), len(vs.list), vs.tableBytes); err != nil {
 		return err
 	}
 	if err := failpoint.Step("storage.write", func() error { return vs.writeTo(b.db, m) }); err != nil {
@@ -187,7 +195,9 @@ func (b *builder) writeValues(m *metrics) error {
 		return err
 	}
 
-	b.room.startWriting(vs.list)
+	b.space.startWriting(vs.list)
+
+	// Readers find records through the extents, so these grow only now that Badger has the values.
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 
@@ -208,69 +218,73 @@ func (b *builder) writeValues(m *metrics) error {
 	return nil
 }
 
-// writeCheckpoint writes the owner's state at the end of the segment. until runs the steps that need disk space.
-func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, sum uint64, err error) {
+// writeCheckpoint writes the owner's state at the end of the segment. It returns the number of chunks, and their
+// checksum before encryption. retry runs the steps that need disk space.
+func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], retry retryFunc) (count, sum uint64, err error) {
 	if chunks == nil {
 		return 0, 0, nil
 	}
 
 	wb := b.db.NewWriteBatchAt(timestamp)
-	defer func() { wb.Cancel() }()
+	defer func() { wb.Cancel() }() // a closure, because wb is replaced after each flush
 
 	hash := xxhash.New()
 	pending := 0
 	for chunk := range chunks {
-		at := key(checkpointID, topic.Offset(n))
-		value := b.seg.building.Seal(nil, chunk, at)
-		if b.room.isMemtableFull(tableBytes(len(value))) {
+		at := key(checkpointID, topic.Offset(count))
+		value := b.seg.buildCipher.Seal(nil, chunk, at)
+		if b.space.isMemtableFull(tableBytes(len(value))) {
+			// No write may be in flight while the memtable is replaced.
 			if err := wb.Flush(); err != nil {
-				return n, 0, err
+				return count, 0, err
 			}
-			if err := until(b.rotateMemtable); err != nil {
-				return n, 0, err
+			if err := retry(b.rotateMemtable); err != nil {
+				return count, 0, err
 			}
 			wb = b.db.NewWriteBatchAt(timestamp)
 			pending = 0
 		}
 
-		if err := until(func() error { return b.room.need(len(value), 1, tableBytes(len(value))) }); err != nil {
-			return n, 0, err
+		if err := retry(func() error { return b.space.need(len(value), 1, tableBytes(len(value))) }); err != nil {
+			return count, 0, err
 		}
 		if err := wb.Set(at, value); err != nil {
-			return n, 0, err
+			return count, 0, err
 		}
 
 		_, _ = hash.Write(chunk)
-		n++
+		count++
 		b.checkpointBytes += len(chunk)
 		pending += len(chunk)
-		if pending >= chunkBytesMax { // limits the memory
+
+		// Flush from time to time, so that a large checkpoint is never in memory as a whole.
+		if pending >= chunkBytesMax {
 			if err := wb.Flush(); err != nil {
-				return n, 0, err
+				return count, 0, err
 			}
 			wb = b.db.NewWriteBatchAt(timestamp)
 			pending = 0
 		}
 	}
 
-	return n, hash.Sum64(), wb.Flush()
+	return count, hash.Sum64(), wb.Flush()
 }
 
 // checkpointID replaces the partition ID in the keys of a checkpoint's chunks. The offset is then the chunk's number.
 const checkpointID = topic.PartitionID(1<<64 - 1)
 
-// room manages the disk space that is reserved for a segment's files.
-type room struct {
-	dir      string
-	vlog     *os.File // open since the file was created, so that our fsync sees every write error
-	step     int64    // how much of the value log is reserved at a time
-	reserved int64    // reserved bytes of the value log
-	used     int64
-	written  int64 // Badger has written at least so many bytes of it
-	limit    int64 // size at which Badger starts another value log
-	table    int64 // size of a memtable
-	tables   int64 // upper bound of the bytes in memtables
-	ballast  int64 // reserved bytes that are freed before Close; 0 = freed
+// reservation manages the disk space that is reserved for a segment's files.
+type reservation struct {
+	dir          string
+	vlog         *os.File // open since the file was created, so that our fsync sees every write error
+	step         int64    // how much of the value log is reserved at a time
+	reserved     int64    // reserved bytes of the value log
+	used         int64    // upper bound of the bytes in the value log
+	written      int64    // lower bound of the bytes in the value log
+	limit        int64    // size at which Badger starts another value log
+	memtableSize int64    // size of a memtable
+	memtableUsed int64    // upper bound of the bytes in memtables
+	ballast      int64    // size of the file BALLAST, which is deleted before Close; 0 once it is deleted
 }
 
 const (
@@ -279,7 +293,9 @@ const (
 	ballastMin    = 1 << 20 // for the first segment after a start on a full disk
 	ballastFile   = "BALLAST"
 	firstValueLog = "000001.vlog"
-	// must be free besides the reserved space: with less, opening a database can get SIGBUS while other files grow
+
+	// openSpareBytes must be free besides the reserved space. With less, opening a database can get SIGBUS while other
+	// files grow.
 	openSpareBytes  = 28 << 20
 	firstSpareBytes = 256 << 10 // the same for the first segment after a start, when no other files grow
 )
@@ -292,18 +308,20 @@ func openBytes(segmentBytes, ballast int64) uint64 {
 	return uint64(roomStep(segmentBytes) + memtableBytes + ballast)
 }
 
-// firstBallast returns the ballast for the first segment after a start. On a full disk, the space of the previous
-// segment, which was deleted, must be sufficient.
+// firstBallast returns the size of the ballast for the first segment after a start. It shrinks on a full disk, where
+// the node must start with just the space of the unsealed segment that it has deleted.
 func firstBallast(free uint64, segmentBytes int64) int64 {
 	return min(max(int64(free)-int64(openBytes(segmentBytes, 0)+firstSpareBytes), ballastMin), ballastBytes)
 }
 
-// open reserves the space that an empty segment needs.
-func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
+// open reserves the space that an empty segment needs: for the start of its value log, for its first memtable, and for
+// the ballast.
+func (r *reservation) open(dir string, step int64, o *badger.Options) (err error) {
 	r.dir = dir
 	r.step = step
 	r.limit = o.ValueLogFileSize
-	r.table = o.MemTableSize
+	r.memtableSize = o.MemTableSize
+
 	if r.vlog, err = os.OpenFile(filepath.Join(dir, firstValueLog), os.O_RDWR, 0); err != nil {
 		return err
 	}
@@ -317,7 +335,8 @@ func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
 	}
 	defer mem.Close()
 
-	if err := Preallocate(mem, 0, r.table); err != nil { // the file is twice as large, but isMemtableFull comes first
+	// The memtable's file is twice as large, but the builder replaces the memtable earlier; see isMemtableFull.
+	if err := Preallocate(mem, 0, r.memtableSize); err != nil {
 		return err
 	}
 
@@ -330,7 +349,7 @@ func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
 }
 
 // reserve reserves the next part of the value log.
-func (r *room) reserve() error {
+func (r *reservation) reserve() error {
 	if err := Preallocate(r.vlog, r.reserved, r.step); err != nil {
 		return fmt.Errorf("reserve disk space: %w", err)
 	}
@@ -340,7 +359,7 @@ func (r *room) reserve() error {
 
 // startWriting counts values that Badger has written, and starts the write-back of the pages that are full. The kernel
 // keeps files in pages of up to 2 MiB, and would write the last one again, whole, after each further value.
-func (r *room) startWriting(written []value) {
+func (r *reservation) startWriting(written []value) {
 	const pageBytesMax = 2 << 20
 	before := r.written / pageBytesMax
 	for _, v := range written {
@@ -348,19 +367,22 @@ func (r *room) startWriting(written []value) {
 			r.written += int64(v.bytes)
 		}
 	}
+
 	if pages := r.written / pageBytesMax; pages > before {
 		pagecache.StartWriting(r.vlog, pages*pageBytesMax)
 	}
 }
 
-// isMemtableFull reports whether the memtable must be written to a table before more bytes are added. Badger itself
-// would do that a little later.
-func (r *room) isMemtableFull(bytes int64) bool { return r.tables > 0 && r.tables+bytes > r.table/4*3 }
+// isMemtableFull reports whether the memtable must be written to a table before more bytes are added. The limit is
+// three quarters, so that the builder always does this before Badger would. table.go says why that matters.
+func (r *reservation) isMemtableFull(bytes int64) bool {
+	return r.memtableUsed > 0 && r.memtableUsed+bytes > r.memtableSize/4*3
+}
 
 // need reserves space for size bytes in a number of entries, which take table bytes in the memtable. No space can be
 // reserved for a second value log, which starts far beyond the size of a segment; then need checks that enough is free.
 // An error changes nothing.
-func (r *room) need(size, entries int, table int64) error {
+func (r *reservation) need(size, entries int, table int64) error {
 	used := r.used + int64(size+entries*entryOverhead)
 	for r.reserved < min(used, r.limit) {
 		if err := r.reserve(); err != nil {
@@ -375,7 +397,7 @@ func (r *room) need(size, entries int, table int64) error {
 	}
 
 	r.used = used
-	r.tables += table
+	r.memtableUsed += table
 	return nil
 }
 
@@ -388,18 +410,18 @@ func tableBytes(size int) int64 {
 }
 
 // tablesRoom returns the space that Badger needs when a memtable is full: for the next memtable, and for the tables.
-func (r *room) tablesRoom() uint64 { return uint64(3*r.table) + openSpareBytes }
+func (r *reservation) tablesRoom() uint64 { return uint64(3*r.memtableSize) + openSpareBytes }
 
 // mayClose checks that the disk has space for the tables that Close writes. Small ones fit into the ballast.
-func (r *room) mayClose() error {
-	if r.tables <= r.ballast/2 {
+func (r *reservation) mayClose() error {
+	if r.memtableUsed <= r.ballast/2 {
 		return nil
 	}
 	return roomFor(r.dir, r.tablesRoom())
 }
 
 // dropBallast frees the ballast, for the tables that Close writes.
-func (r *room) dropBallast() error {
+func (r *reservation) dropBallast() error {
 	if r.ballast == 0 {
 		return nil
 	}
@@ -407,12 +429,12 @@ func (r *room) dropBallast() error {
 	return os.Remove(filepath.Join(r.dir, ballastFile))
 }
 
-func (r *room) close() {
+func (r *reservation) close() {
 	if r.vlog != nil {
 		_ = r.vlog.Close()
 		r.vlog = nil
 	}
 }
 
-// isShort reports whether an error means a shortage that may end: of disk space, file descriptors or memory.
-func isShort(err error) bool { return durable.IsShortage(err) && !errors.Is(err, ErrFailed) }
+// isShortage reports whether an error means a shortage that may end: of disk space, file descriptors or memory.
+func isShortage(err error) bool { return durable.IsShortage(err) && !errors.Is(err, ErrFailed) }

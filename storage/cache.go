@@ -2,8 +2,8 @@ package storage
 
 import "slices"
 
-// cache limits the total memory of the newest batches of all partitions (part.tail). It evicts the oldest chunk first,
-// once Badger has it. It is guarded by queue.mu.
+// cache limits the total memory of the newest batches of all partitions (partition.tail). It evicts the oldest chunk
+// first, once Badger has it. It is guarded by queue.mu.
 type cache struct {
 	max   int64
 	order []chunkShare // the batches that Badger has, in the order of writing

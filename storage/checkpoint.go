@@ -16,17 +16,17 @@ import (
 // It only reads the folder.
 func ReadCheckpoint(dir string, keys *keyring.Ring) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		f, err := scanKeeping(dir, keys, dropExtents)
+		found, err := scanKeeping(dir, keys, dropExtents)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		if len(f.sealed) == 0 {
+		if len(found.sealed) == 0 {
 			return
 		}
 
 		l := newLog(Options{Dir: dir})
-		l.checkpointOf(f.sealed[len(f.sealed)-1])(yield)
+		l.checkpointOf(found.sealed[len(found.sealed)-1])(yield)
 	}
 }
 
@@ -55,16 +55,19 @@ func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
 
 // readChunks yields the chunks until yield returns false. After the last one, it compares their checksum.
 func (s *segment) readChunks(db *badger.DB, yield func([]byte) bool) error {
-	m := s.summary.Load()
+	summary := s.summary.Load()
 	sum := xxhash.New()
 	var chunk []byte
-	for n := range m.Chunks {
+	for n := range summary.Chunks {
 		err := s.view(db, func(txn *badger.Txn) error {
 			item, err := txn.Get(key(checkpointID, topic.Offset(n)))
 			if err == nil {
+				// Badger's value is valid only during the callback, so copy it.
 				keep := func(plain []byte) error { chunk = append(chunk[:0], plain...); return nil }
-				err = item.Value(func(value []byte) error { return withPlain(m.cipher, item.Key(), value, keep) })
+				err = item.Value(func(value []byte) error { return withPlain(summary.cipher, item.Key(), value, keep) })
 			}
+
+			// The summary says that this chunk exists, so a missing key is damage.
 			if errors.Is(err, badger.ErrKeyNotFound) {
 				err = ErrCorrupt
 			}
@@ -80,7 +83,7 @@ func (s *segment) readChunks(db *badger.DB, yield func([]byte) bool) error {
 		}
 	}
 
-	if m.Chunks > 0 && sum.Sum64() != m.ChunkSum {
+	if summary.Chunks > 0 && sum.Sum64() != summary.ChunkSum {
 		return fmt.Errorf("%w: it is not the one that was sealed", ErrCorrupt)
 	}
 	return nil

@@ -17,7 +17,7 @@ type checksummed struct {
 	corrupt error // wrapped by errors about damage
 }
 
-// append writes the format of a cluster version.
+// append appends a file with the fields that visit encodes, in the format of cluster version v.
 func (c checksummed) append(dst []byte, v format.ClusterVersion, visit func(*codec.Fields)) []byte {
 	start := len(dst)
 	dst = codec.AppendFields(c.format.AppendHeader(dst, c.format.At(v)), visit)
@@ -26,10 +26,11 @@ func (c checksummed) append(dst []byte, v format.ClusterVersion, visit func(*cod
 
 // parse reads a file. Errors wrap c.corrupt or ErrNewer.
 func (c checksummed) parse(b []byte, visit func(*codec.Fields)) error {
-	if len(b) < 5 {
+	if len(b) < 5 { // the version byte and the CRC
 		return fmt.Errorf("%w: it has %d bytes", c.corrupt, len(b))
 	}
 
+	// The CRC is checked first, so that a damaged version byte is not mistaken for a newer format.
 	body := b[:len(b)-4]
 	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
 		return fmt.Errorf("%w: CRC-32C is %08x, should be %08x", c.corrupt, got, want)

@@ -7,8 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// chunk is what the writer takes at a time: either the batches that were appended during some time, or one rotation.
-// The batches stay in the tails of their partitions, marked with the chunk's number.
+// chunk is the writer's unit of work: either the batches that were appended during some time, or one rotation. The
+// batches stay in the tails of their partitions, marked with the chunk's number.
 type chunk struct {
 	number   uint64
 	shares   []chunkShare // one for each partition
@@ -18,18 +18,19 @@ type chunk struct {
 
 // chunkShare describes the batches of one partition in a chunk. The writer fills in end and bytes.
 type chunkShare struct {
-	part  *part
+	part  *partition
 	id    topic.PartitionID
 	end   topic.Offset
 	bytes int64
 }
 
 // add appends a batch to partition p and to the chunk, and returns the waiters to wake.
-func (c *chunk) add(p *part, b *Batch) ([]*Waiter, error) {
+func (c *chunk) add(p *partition, b *Batch) ([]*Waiter, error) {
 	waiters, err := p.append(b, c.number)
 	if err != nil {
 		return nil, err
 	}
+
 	if p.chunk != c.number {
 		p.chunk = c.number
 		c.shares = append(c.shares, chunkShare{part: p, id: p.id})
@@ -38,10 +39,10 @@ func (c *chunk) add(p *part, b *Batch) ([]*Waiter, error) {
 	return waiters, nil
 }
 
-// isFull reports whether the chunk takes no more batches. The more partitions it has, the larger it gets, up to most
-// bytes.
-func (c *chunk) isFull(most int64) bool {
-	return c.rotation != nil || c.bytes >= min(max(chunkBytesMin, int64(len(c.shares))*valueBytesWanted), most)
+// isFull reports whether the chunk takes no more batches. The more partitions it has, the larger it gets, up to
+// maxBytes. That way each partition collects enough batches for a large value.
+func (c *chunk) isFull(maxBytes int64) bool {
+	return c.rotation != nil || c.bytes >= min(max(chunkBytesMin, int64(len(c.shares))*valueBytesWanted), maxBytes)
 }
 
 // sort puts the partitions into the order of their keys in Badger.
@@ -49,8 +50,8 @@ func (c *chunk) sort() {
 	slices.SortFunc(c.shares, func(a, b chunkShare) int { return cmp.Compare(a.id, b.id) })
 }
 
-// next removes the first partitions from the chunk, as many as have about chunkBytesMin, and appends their batches to
-// dst.
+// next removes partitions from the front of the chunk until their batches add up to about chunkBytesMin. It appends
+// these batches to dst, and also returns the removed shares and their total size.
 func (c *chunk) next(dst []Batch) (batches []Batch, shares []chunkShare, bytes int64) {
 	n := 0
 	for ; n < len(c.shares) && bytes < chunkBytesMin; n++ {

@@ -15,20 +15,20 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// compactAgain is how often a merge that lacks disk space is tried again.
-const compactAgain = 10 * time.Second
+// compactRetryEvery is how often a merge that lacks disk space is tried again.
+const compactRetryEvery = 10 * time.Second
 
 // compactor deletes and merges segments until they match the layout.
 type compactor struct {
 	signal chan struct{}               // cap 1. There may be something to do.
 	idle   chan struct{}               // cap 1. A pass has ended.
 	layout atomic.Pointer[plan.Layout] // nil = not known yet
-	paused atomic.Int32
-	edits  atomic.Uint64               // of the list of sealed segments
-	merged atomic.Pointer[mergedState] // what HasMerged has found last
+	paused atomic.Int32                // calls of PauseCompaction that are not resumed yet
+	edits  atomic.Uint64               // counts the changes of the list of sealed segments
+	merged atomic.Pointer[mergedState] // the cached result of HasMerged
 
 	mu      sync.Mutex // held during a pass
-	lacking []plan.ID  // Guarded by mu. After the last pass.
+	lacking []plan.ID  // Guarded by mu. The segments that the node had to fetch after the last pass.
 }
 
 func (c *compactor) wake() { tick.Wake(c.signal) }
@@ -53,7 +53,7 @@ func (l *Log) PauseCompaction() (resume func()) {
 // CompactionSignal returns a channel that gets a signal when it may be worth planning a merge.
 func (l *Log) CompactionSignal() <-chan struct{} { return l.compactor.idle }
 
-// compactLoop deletes and merges segments until ctx ends.
+// compactLoop deletes and merges segments until ctx ends. It retries after a shortage. Any other error is fatal.
 func (l *Log) compactLoop(ctx context.Context) error {
 	var again <-chan time.Time
 	for {
@@ -61,11 +61,12 @@ func (l *Log) compactLoop(ctx context.Context) error {
 		case err == nil, errors.Is(err, context.Canceled):
 			again = nil
 			l.disk.merging.Store(nil)
-		case isShort(err):
+		case isShortage(err):
+			// Log only the first failure of a series.
 			if again == nil {
 				l.options.Logger.Warn("segments are not merged for now; it is tried again", "error", err)
 			}
-			again = time.After(compactAgain)
+			again = time.After(compactRetryEvery)
 			l.disk.merging.Store(new(fmt.Errorf("merging waits: %w", err)))
 		default:
 			l.fail(err)
@@ -91,10 +92,13 @@ func (l *Log) Compact(ctx context.Context) (err error) {
 		more, err = l.compactStep(ctx)
 	}
 
+	// Segments of the layout that this node cannot produce itself must be fetched from another node.
 	if _, lacking := l.replica().Pending(); !slices.Equal(lacking, l.compactor.lacking) {
 		l.compactor.lacking = lacking
 		l.repairs.wake()
 	}
+
+	// The MANIFEST is outdated after a deletion on a full disk, or if the start found other folders than it lists.
 	if err == nil && l.edits.unsaved.Load() && l.repairs.isComplete() {
 		err = l.commit(edit{})
 	}
@@ -117,15 +121,17 @@ func (l *Log) compactStep(ctx context.Context) (bool, error) {
 
 	err := l.merge(ctx, m, r.segmentsOf(m.Inputs))
 	if durable.IsDiskFull(err) {
+		// As a last resort, also delete those inputs of pending merges that have no readable records.
 		err = cmp.Or(l.deleteObsolete(true), err)
 	}
 	return true, err
 }
 
-// deleteObsolete deletes the segments that have left the layout and have no readable records.
-func (l *Log) deleteObsolete(full bool) error {
+// deleteObsolete deletes the segments that have left the layout and have no readable records. It spares the inputs of
+// pending merges unless diskFull is set.
+func (l *Log) deleteObsolete(diskFull bool) error {
 	r := l.replica()
-	if ids := r.Obsolete(full); len(ids) > 0 && l.compactor.paused.Load() == 0 {
+	if ids := r.Obsolete(diskFull); len(ids) > 0 && l.compactor.paused.Load() == 0 {
 		if err := l.commit(edit{remove: r.segmentsOf(ids)}); err != nil {
 			return err
 		}

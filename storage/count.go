@@ -8,8 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// CountBytes is PartitionBytes for a caller that deletes by the result: it looks into the segment whose first records
-// are trimmed. It leaves out the value with the last trimmed record, and the whole segment if that is being merged.
+// CountBytes is like PartitionBytes, but for callers that delete records based on the result, and so must not get too
+// high a number. Instead of estimating the size of the partly trimmed segment, it adds up the values there. It leaves
+// out the value with the last trimmed record, and the whole segment if a merge has just replaced it.
 func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 	low := l.LowOffset(id)
 	bytes := l.PartitionBytes(id)
@@ -18,14 +19,15 @@ func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 		return bytes, nil
 	}
 
+	// Replace the estimate for this segment by the sizes of its values. The iterator reads only their keys.
 	bytes -= min(bytes, e.bytesFrom(low))
-	db, err := s.enter()
+	db, err := s.acquire()
 	if errors.Is(err, errGone) {
 		return bytes, nil
 	} else if err != nil {
 		return 0, l.noteDamage(s, err)
 	}
-	defer s.leave()
+	defer s.release()
 
 	err = s.view(db, func(txn *badger.Txn) error {
 		it := txn.NewIterator(badger.IteratorOptions{Prefix: key(id, 0)[:8]})

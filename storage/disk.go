@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskSpace returns the free and total space of the file system that contains dir, without what is reserved for root.
+// diskSpace returns the free and total space of the file system that contains dir. Both exclude the blocks that are
+// reserved for root.
 func diskSpace(dir string) (free, total uint64, err error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {

@@ -10,6 +10,15 @@
 //   - A missing batch, or one with a wrong CRC, is reported as ErrCorrupt and never skipped.
 //   - A sealed segment is durable, was read back from disk, and never changes.
 //
-// Unsealed segments are not durable. The raft log has their batches (docs/internals/design.md section 7). A start deletes the
-// folders of unsealed segments, and the replay of the raft log writes them again.
+// Unsealed segments are not durable. The raft log has their batches (docs/internals/design.md section 7). A start
+// deletes the folders of unsealed segments, and the replay of the raft log writes them again.
+//
+// Terms:
+//   - The tail of a partition is its newest batches, which are in memory. Any other read is cold.
+//   - A value is one entry in Badger, with consecutive batches of one partition.
+//   - An extent is the range of one partition's records in one segment.
+//   - The summary of a sealed segment is the content of its file SEALED.
+//   - The head is the newest sealed segment.
+//   - The layout is the list of segments that every replica should have; see package plan.
+//   - The guard is the free disk space below which publishes are refused.
 package storage

@@ -15,9 +15,9 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// edit is the only way in which the sealed segments change: by a seal, a merge, a deletion, a repair or an install.
-// The new segments are durable and verified before. Replacing the MANIFEST commits the edit. The old folders are
-// deleted after that (sweep).
+// edit is the only way in which the sealed segments change: by a seal, a merge, a deletion, a repair or an install. The
+// new segments must already be durable and verified. Replacing the MANIFEST commits the edit. Log.sweep deletes the old
+// folders afterwards.
 type edit struct {
 	remove, add []*segment
 	install     bool // the newest segment comes from another node
@@ -26,7 +26,7 @@ type edit struct {
 // edits serializes edits.
 type edits struct {
 	mu        sync.Mutex
-	installed uint64      // Guarded by mu. As in the MANIFEST.
+	installed uint64      // Guarded by mu. See lastInstalled.
 	unsaved   atomic.Bool // the MANIFEST is not up to date
 }
 
@@ -37,22 +37,26 @@ func (e *edits) lastInstalled() uint64 {
 	return e.installed
 }
 
+// applyTo returns a sorted copy of a list of segments, with the edit applied.
 func (e *edit) applyTo(list []*segment) []*segment {
 	list = slices.DeleteFunc(slices.Concat(list, e.add), func(s *segment) bool { return slices.Contains(e.remove, s) })
 	slices.SortFunc(list, func(a, b *segment) int { return cmp.Compare(a.First, b.First) })
 	return list
 }
 
-// commit makes an edit. An empty one lists the segment that was just sealed. After a shortage (isShort), nothing has
-// changed. Any other error is fatal.
+// commit carries out an edit. An empty edit only rewrites the MANIFEST, which adds a segment that was just sealed.
+// After a shortage (isShortage), nothing has changed. Any other error is fatal.
 func (l *Log) commit(e edit) error {
 	l.edits.mu.Lock()
 	defer l.edits.mu.Unlock()
 	return l.commitLocked(e)
 }
 
+// commitLocked is commit for a caller that holds edits.mu. It changes the MANIFEST first, and the log in memory last.
 func (l *Log) commitLocked(e edit) error {
+	// Another edit may have removed some of the segments since this one was planned.
 	e.remove = slices.DeleteFunc(slices.Clone(e.remove), func(s *segment) bool { return !l.set.has(s) })
+
 	sealed := e.applyTo(sealedOf(l.set.segments()))
 	m := manifest{installed: l.edits.installed}
 	for _, s := range sealed {
@@ -66,11 +70,14 @@ func (l *Log) commitLocked(e edit) error {
 	err := m.write(l.options.Dir)
 	l.edits.unsaved.Store(err != nil)
 
-	// A deletion must work on a full disk. It is safe without the MANIFEST, because nothing in it is readable.
-	if deletion := len(e.add) == 0 && len(e.remove) > 0; err != nil && (!deletion || !isShort(err)) {
+	// A deletion must work on a full disk, where the MANIFEST cannot be written. That is safe, because the deleted
+	// segments have no readable records. Compact writes the MANIFEST later.
+	onlyDeletes := len(e.add) == 0 && len(e.remove) > 0
+	if err != nil && (!onlyDeletes || !isShortage(err)) {
 		return err
 	}
 
+	// The edit is committed, so an error is now fatal. The next start finds listed segments that were not moved yet.
 	for _, s := range e.add {
 		if err := l.moveIn(s); err != nil {
 			return fmt.Errorf("move segment %s: %w: %w", s.name(), ErrFailed, err)
@@ -81,6 +88,7 @@ func (l *Log) commitLocked(e edit) error {
 	l.pins.retire(e.remove, func() { l.set.change(e.applyTo) })
 	l.compactor.edits.Add(1)
 	l.head.Store(headOf(sealed, m.installed))
+
 	for _, s := range e.add {
 		l.checkedNow(s)
 	}
@@ -99,14 +107,15 @@ func (l *Log) moveIn(s *segment) error {
 	if from == to {
 		return nil
 	}
+
 	s.dir = to
 	return failpoint.Step("segment.move", func() error {
 		return errors.Join(os.Rename(from, to), durable.SyncDir(filepath.Dir(to)), durable.SyncDir(filepath.Dir(from)))
 	})
 }
 
-// replace commits new segments in the place of those that they overlap, unless that would lose something: then the
-// error wraps ErrIncomplete. If a repair has replaced one of a merge's inputs in the meantime, it is errGone.
+// replace commits the output of a merge in the place of the segments that it overlaps. If that would lose records or a
+// checkpoint, the error wraps ErrIncomplete. If a repair has replaced one of the inputs in the meantime, it is errGone.
 func (l *Log) replace(inputs []*segment, add ...*segment) error {
 	l.edits.mu.Lock()
 	defer l.edits.mu.Unlock()
@@ -136,16 +145,18 @@ var ErrIncomplete = errors.New("the new segments do not have everything that is 
 
 // checkReplacement checks that add has all readable records of old, and the checkpoints that a start may need.
 func (l *Log) checkReplacement(old, add []*segment) error {
-	h, _ := l.Head()
+	head, _ := l.Head()
 	for _, s := range old {
-		m := s.summary.Load()
+		summary := s.summary.Load()
 		last := add[len(add)-1].summary.Load()
-		if s.Last > plan.Old(h.Number) && m.Chunks > 0 && (last.Last != s.Last || last.ChunkSum != m.ChunkSum) {
+		startNeedsCheckpoint := s.Last > plan.Old(head.Number) && summary.Chunks > 0
+		if startNeedsCheckpoint && (last.Last != s.Last || last.ChunkSum != summary.ChunkSum) {
 			return fmt.Errorf("the checkpoint of segment %s: %w", s.name(), ErrIncomplete)
 		}
 
-		for e := range m.Extents.All() {
-			if gap, missing := missingRange(add, PartitionRange{e.Partition, l.parts.lowIn(e), e.Next}, plan.Span{}); missing {
+		for e := range summary.Extents.All() {
+			readable := PartitionRange{e.Partition, l.parts.lowIn(e), e.Next}
+			if gap, missing := missingRange(add, readable, plan.Span{}); missing {
 				return fmt.Errorf("partition %d, records %d to %d: %w", e.Partition, gap.Base, gap.Next-1, ErrIncomplete)
 			}
 		}

@@ -41,15 +41,16 @@ type Export struct {
 	// Owned by write.
 	encoder    snapshot.Writer
 	buf        []byte // encoded and not yet in the pipe
-	full       []byte // memory for a value
-	kept       []byte // and for its readable part
+	full       []byte // buffer for a value, with its short batches restored
+	kept       []byte // buffer for the readable records of that value
 	compressor batch.Compressor
 }
 
 // Export streams the segments up to the given number, which must be sealed. The caller sets Cluster, Node, Program and
 // the time in head. The export takes over the pin, even if it returns an error. Call Close when it is no longer needed.
 //
-// readable gets the checkpoint of the last segment, and returns what can be read in that state; nil = all records.
+// readable gets the checkpoint of the last segment, and returns which records can be read in that state. If it is nil,
+// all records are exported.
 func (p *Pin) Export(number uint64, head snapshot.Head,
 	readable func(chunks iter.Seq2[[]byte, error]) (*Readable, error)) (_ *Export, err error) {
 	last := slices.IndexFunc(p.segments, func(s *segment) bool { return s.Last == number })
@@ -78,10 +79,10 @@ func (p *Pin) Export(number uint64, head snapshot.Head,
 // headFor adds segments to the header of a snapshot.
 func headFor(head snapshot.Head, segments []*segment) snapshot.Head {
 	for _, s := range segments {
-		m := s.summary.Load()
-		head.Segments = append(head.Segments, m.inSnapshot())
-		head.Index = m.End.Index
-		head.Term = m.End.Term
+		summary := s.summary.Load()
+		head.Segments = append(head.Segments, summary.inSnapshot())
+		head.Index = summary.End.Index
+		head.Term = summary.End.Term
 	}
 	return head
 }
@@ -107,17 +108,20 @@ func (e *Export) write(segments []*segment) error {
 	if err := e.flush(e.encoder.Begin(e.buf, &e.head)); err != nil {
 		return err
 	}
+
 	for i, s := range segments {
-		s = e.pin.log.forCopy(s.name()) // it may have been repaired
+		// Look the segment up again: a repair may have replaced the pinned copy by an intact one.
+		s = e.pin.log.forCopy(s.name())
 		if err := e.writeSegment(s, i == len(segments)-1); err != nil {
 			return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.noteDamage(s, err))
 		}
 	}
+
 	e.pin.Release()
 	return e.flush(e.encoder.End(e.buf))
 }
 
-// flush waits until the reader has taken a part, and keeps its memory.
+// flush writes a part to the pipe, which blocks until the reader has taken it. The part's memory is then reused.
 func (e *Export) flush(part []byte) error {
 	e.buf = part[:0]
 	return failpoint.Step("export.read", func() error {
@@ -128,28 +132,30 @@ func (e *Export) flush(part []byte) error {
 
 // writeSegment writes the description and the values of a segment. Only the last one gets its checkpoint.
 func (e *Export) writeSegment(s *segment, last bool) error {
-	m := *s.summary.Load()
-	db, err := s.enter()
+	summary := *s.summary.Load() // a copy, because filtering changes it
+	db, err := s.acquire()
 	if err != nil {
 		return err
 	}
-	defer s.leave()
+	defer s.release()
 
-	if err := warm(s.dir, &m, nil); err != nil {
+	if err := warm(s.dir, &summary, nil); err != nil {
 		return err
 	}
 
-	filter := e.readable != nil && (e.readable.lacks(&m) ||
-		m.Extents.contains(func(x Extent) bool { return x.Partition == e.readable.Sparse }))
+	// The description precedes the values in the stream, and must match them. So if records are left out, a first pass
+	// computes the totals and extents of the remaining ones.
+	filter := e.readable != nil && (e.readable.excludesSome(&summary) ||
+		summary.Extents.contains(func(x Extent) bool { return x.Partition == e.readable.Sparse }))
 	if filter {
-		m.Contents = Contents{}
-		m.Extents = Extents{}
-		if err := e.eachValue(s, db, true, m.add); err != nil {
+		summary.Contents = Contents{}
+		summary.Extents = Extents{}
+		if err := e.eachValue(s, db, true, summary.add); err != nil {
 			return err
 		}
 	}
 
-	if err := e.flush(e.encoder.Chunk(e.buf, snapshot.KindSegment, describe(m, last))); err != nil {
+	if err := e.flush(e.encoder.Chunk(e.buf, snapshot.KindSegment, describe(summary, last))); err != nil {
 		return err
 	}
 
@@ -159,6 +165,7 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 		} else if last {
 			e.buf = e.encoder.Chunk(e.buf, snapshot.KindState, value)
 		}
+
 		if len(e.buf) < exportPartBytes {
 			return nil
 		}
@@ -171,17 +178,17 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 }
 
 // describe encodes the summary of a segment for the stream, without its files, publishers and cluster members.
-func describe(m Summary, checkpoint bool) []byte {
-	m.Files = nil
-	m.Publishers = nil
-	m.End.Meta = nil
+func describe(summary Summary, checkpoint bool) []byte {
+	summary.Files = nil
+	summary.Publishers = nil
+	summary.End.Meta = nil
 	if !checkpoint {
-		m.Chunks, m.ChunkSum = 0, 0
+		summary.Chunks, summary.ChunkSum = 0, 0
 	}
-	return m.append(nil)
+	return summary.append(nil)
 }
 
-// add counts a value of full batches, which must be the next in key order.
+// add adds a value to the totals and extents. Values must come in key order, and must have no short batches.
 func (s *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err error) {
 	if id == checkpointID {
 		return nil
@@ -203,16 +210,17 @@ func (s *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err e
 	return nil
 }
 
-// eachValue visits the values of a segment, with their batches in full. With filter, it leaves out unreadable records.
+// eachValue verifies a segment and visits its values, with short batches restored. If filter is set, it leaves out
+// unreadable records.
 func (e *Export) eachValue(s *segment, db *badger.DB, filter bool,
 	visit func(topic.PartitionID, topic.Offset, []byte) error) error {
-	m := s.summary.Load()
+	summary := s.summary.Load()
 	checked := func(id topic.PartitionID, base topic.Offset, value []byte) (err error) {
 		if id == checkpointID {
 			return visit(id, base, value)
 		}
 
-		if e.full, err = m.Publishers.Restore(e.full[:0], value, math.MaxInt); err != nil {
+		if e.full, err = summary.Publishers.Restore(e.full[:0], value, math.MaxInt); err != nil {
 			return err
 		} else if !filter {
 			return visit(id, base, e.full)
@@ -224,5 +232,5 @@ func (e *Export) eachValue(s *segment, db *badger.DB, filter bool,
 		return visit(id, max(base, e.readable.Low(id)), e.kept)
 	}
 
-	return guarded(s.markCorrupt, func() error { return compare(context.Background(), m, db, checked) })
+	return guarded(s.markCorrupt, func() error { return compare(context.Background(), summary, db, checked) })
 }

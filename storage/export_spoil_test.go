@@ -8,10 +8,10 @@ func SpoilDigest(name string) error {
 	if err != nil {
 		return err
 	}
-	m, err := parseSummary(b)
+	summary, err := parseSummary(b)
 	if err != nil {
 		return err
 	}
-	m.Contents.Digest[0]++
-	return os.WriteFile(name, m.append(nil), 0o600)
+	summary.Contents.Digest[0]++
+	return os.WriteFile(name, summary.append(nil), 0o600)
 }

@@ -87,8 +87,8 @@ func WriteNewer(name string) error {
 func FindingsParse(b []byte) error { _, err := parseFindings(b); return err }
 
 // SummaryBytes is a SEALED file without its checksum.
-func SummaryBytes(m *Summary) []byte {
-	b := m.append(nil)
+func SummaryBytes(summary *Summary) []byte {
+	b := summary.append(nil)
 	return b[:len(b)-4]
 }
 
@@ -105,11 +105,11 @@ func (l *Log) CloseSealed() {
 // OpenSealed opens them.
 func (l *Log) OpenSealed() error {
 	for _, s := range l.set.segments() {
-		if _, err := s.enter(); err != nil {
+		if _, err := s.acquire(); err != nil {
 			return err
 		}
-		s.leave()
-		s.pieces.Store(0)
+		s.release()
+		s.bytesRead.Store(0)
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func ReencodeManifest(b []byte) ([]byte, error) {
 }
 
 // TailCapacity is how many batches fit into the memory of a partition's tail.
-func (l *Log) TailCapacity(id topic.PartitionID) int { return cap(l.part(id).tail) }
+func (l *Log) TailCapacity(id topic.PartitionID) int { return cap(l.partition(id).tail) }
 
 // Keeping plans as if retention deleted nothing soon.
 func Keeping(next func(Expiring) *plan.Merge) func() *plan.Merge {

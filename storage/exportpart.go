@@ -33,8 +33,8 @@ func (p *Pin) ExportSegment(id plan.ID, head snapshot.Head) (*Export, error) {
 	}), nil
 }
 
-// ExportCheckpoint streams what an export of all pinned segments has besides their parts: the head that lists them, and
-// the description and checkpoint of the last one. It is used like ExportSegment.
+// ExportCheckpoint streams the rest of an export of all pinned segments: the header that lists them, and the
+// description and checkpoint of the last one. It is used like ExportSegment.
 func (p *Pin) ExportCheckpoint(head snapshot.Head) (*Export, error) {
 	if n := len(p.segments); n == 0 || p.segments[n-1].summary.Load().Chunks == 0 {
 		return nil, fmt.Errorf("export the checkpoint: %w", ErrIncomplete)
@@ -42,11 +42,13 @@ func (p *Pin) ExportCheckpoint(head snapshot.Head) (*Export, error) {
 	return p.exportPart(p.segments, head, (*Export).writeCheckpoint), nil
 }
 
-// exportPart streams a head with these segments, and what write adds for the last of them.
+// exportPart streams a header that lists some segments, followed by the output of write for the last of them.
 func (p *Pin) exportPart(list []*segment, head snapshot.Head, write func(*Export, *segment) error) *Export {
 	e := &Export{pin: &Pin{log: p.log}, head: headFor(head, list)} // an empty pin: Close releases nothing
 	e.Reader, e.pipe = io.Pipe()
-	s := p.log.forCopy(list[len(list)-1].name()) // it may have been repaired
+
+	// Look the segment up again: a repair may have replaced the pinned copy by an intact one.
+	s := p.log.forCopy(list[len(list)-1].name())
 	e.work.Go(func() {
 		err := e.flush(e.encoder.Begin(e.buf, &e.head))
 		if err == nil {
@@ -76,19 +78,21 @@ func (e *Export) writeCheckpoint(s *segment) error {
 	return nil
 }
 
-// JoinDescriptions returns the description in a segment's part, with the checkpoint of the one in a checkpoint's part.
-// Two nodes may have exported them, which have arranged or compressed the same batches differently. An error means
-// that one is damaged, unless it wraps ErrNewer.
+// JoinDescriptions combines two descriptions of one segment, from ExportSegment and from ExportCheckpoint. The result
+// is the first, with the checkpoint of the second. They may come from two nodes that have arranged or compressed the
+// same batches differently. An error means that one is damaged, unless it wraps ErrNewer.
 func JoinDescriptions(ofSegment, ofCheckpoint []byte) ([]byte, error) {
-	m, err := parseSummary(ofSegment)
+	summary, err := parseSummary(ofSegment)
 	last, lastErr := parseSummary(ofCheckpoint)
 	if err = cmp.Or(err, lastErr); err != nil {
 		return nil, err
 	}
-	if want := listed(last); !want.is(m) {
-		return nil, fmt.Errorf("it has %+v, the checkpoint is of %+v", listed(m), want)
+
+	if want := listed(last); !want.is(summary) {
+		return nil, fmt.Errorf("it has %+v, the checkpoint is of %+v", listed(summary), want)
 	}
-	m.Chunks = last.Chunks
-	m.ChunkSum = last.ChunkSum
-	return m.append(nil), nil
+
+	summary.Chunks = last.Chunks
+	summary.ChunkSum = last.ChunkSum
+	return summary.append(nil), nil
 }

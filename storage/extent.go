@@ -16,7 +16,7 @@ type Extent struct {
 	Partition       topic.PartitionID
 	Base, Next      topic.Offset
 	FirstEnd        topic.Offset // offset after the first batch
-	Bytes           uint64       // of stored batches
+	Bytes           uint64       // size of the stored batches
 	FirstMs, LastMs int64        // append times of the first and the last batch, unix ms
 	MaxMs           int64        // no record has a larger timestamp (batch.MaxTimestamp); at least 0
 	AheadMs         int64        // no timestamp is further ahead of its append time; at least 0
@@ -25,8 +25,12 @@ type Extent struct {
 // grow adds the next batch.
 func (e *Extent) grow(b *Batch) {
 	if e.Next == 0 && e.Bytes == 0 {
-		e.Partition, e.Base, e.FirstEnd, e.FirstMs = b.Partition, b.Base, b.End(), b.TimeMs
+		e.Partition = b.Partition
+		e.Base = b.Base
+		e.FirstEnd = b.End()
+		e.FirstMs = b.TimeMs
 	}
+
 	e.Next = b.End()
 	e.LastMs = b.TimeMs
 	ms := max(batch.MaxTimestamp(b.Raw), 0)
@@ -45,8 +49,9 @@ func (e *Extent) bytesFrom(low topic.Offset) uint64 {
 }
 
 // Digest is a checksum of a set of batches. It does not depend on their order or on how they are grouped into values,
-// so replicas with the same batches have the same digest. It is the sum, modulo 2^64, of the XXH64 of each batch's
-// canonical form and of a mixed form of that. It detects faults, but not deliberate changes.
+// so replicas with the same batches have the same digest. The first word is the sum, modulo 2^64, of the XXH64 of each
+// batch's canonical form. The second is the sum of the same hashes with their bits mixed. It detects faults, but not
+// deliberate changes.
 type Digest [2]uint64
 
 func (d *Digest) add(raw []byte) {
@@ -63,10 +68,10 @@ type Contents struct {
 	Values  uint64 // Badger values
 	Batches uint64
 	Records uint64
-	Bytes   uint64 // of stored batches
+	Bytes   uint64 // size of the stored batches
 	Digest  Digest
 
-	ExpiresMs int64 // when the time to live of the first record ends; 0 = none has one
+	ExpiresMs int64 // the earliest time at which a record expires; 0 if none has a time to live
 }
 
 func (c *Contents) add(raw []byte, records uint32) {

@@ -16,21 +16,23 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Extents are those of a sealed segment, ordered by partition. They never change. The zero value has none.
+// Extents is the immutable list of a sealed segment's extents, ordered by partition. The zero value is empty.
 type Extents struct {
 	list []Extent
-	file *extentsFile // that list is mapped from; nil = it is on the heap
+	file *extentsFile // the file that list is mapped from; nil if list is on the heap
 }
 
 // extentsFile is a file without a name. It is unmapped, and so deleted, once nothing refers to it.
 type extentsFile struct {
-	key *[16]byte // hides the times of an encrypted segment; nil = they are plain. Offsets are visible in Badger anyway.
+	// key encrypts the times in the extents. It is nil unless the segment is encrypted. Offsets stay plain, because
+	// Badger's keys show them anyway.
+	key *[16]byte
 }
 
 // NewExtents takes over a list that is ordered by partition.
 func NewExtents(list ...Extent) Extents { return Extents{list: list} }
 
-// Len returns their number.
+// Len returns the number of extents.
 func (e Extents) Len() int { return len(e.list) }
 
 func (e Extents) at(i int) Extent {
@@ -44,12 +46,14 @@ func (e Extents) at(i int) Extent {
 
 // Find returns the extent of a partition.
 func (e Extents) Find(id topic.PartitionID) (extent Extent, ok bool) {
-	defer runtime.KeepAlive(e.file)
+	defer runtime.KeepAlive(e.file) // otherwise the list could be unmapped during the search
 	if len(e.list) == 0 || id < e.list[0].Partition {
 		return extent, false
 	}
 
-	i := int(min(id-e.list[0].Partition, topic.PartitionID(len(e.list)-1))) // right if no partition before it is missing
+	// Partition IDs are consecutive, so guess the position. If the segment lacks some earlier partitions, the guess is too
+	// high, and bounds a binary search.
+	i := int(min(id-e.list[0].Partition, topic.PartitionID(len(e.list)-1)))
 	if e.list[i].Partition > id {
 		i = sort.Search(i, func(i int) bool { return e.list[i].Partition >= id })
 	}
@@ -59,7 +63,7 @@ func (e Extents) Find(id topic.PartitionID) (extent Extent, ok bool) {
 	return e.at(i), true
 }
 
-// All yields them in order.
+// All yields the extents in order.
 func (e Extents) All() iter.Seq[Extent] {
 	return func(yield func(Extent) bool) {
 		for i := 0; i < len(e.list) && yield(e.at(i)); i++ {
@@ -67,7 +71,7 @@ func (e Extents) All() iter.Seq[Extent] {
 	}
 }
 
-// Of yields those of some partitions, which must be in order. It walks the shorter of the two lists.
+// Of yields the extents of some partitions, whose IDs must be sorted. It walks the shorter of the two lists.
 func (e Extents) Of(ids []topic.PartitionID) iter.Seq[Extent] {
 	return func(yield func(Extent) bool) {
 		if len(ids) > e.Len() {
@@ -78,6 +82,7 @@ func (e Extents) Of(ids []topic.PartitionID) iter.Seq[Extent] {
 			}
 			return
 		}
+
 		for _, id := range ids {
 			if extent, ok := e.Find(id); ok && !yield(extent) {
 				return
@@ -100,6 +105,7 @@ func (f *extentsFile) mask(e *Extent) {
 	if f.key == nil {
 		return
 	}
+
 	var seed [24]byte
 	copy(seed[:], f.key[:])
 	binary.LittleEndian.PutUint64(seed[16:], uint64(e.Partition))
@@ -115,7 +121,7 @@ const IndexBytesDefault = 128 << 20
 const extentBytes = int(unsafe.Sizeof(Extent{}))
 
 // extentStore keeps the extents of a log within a limit of memory. The rest is in mapped files, whose pages the kernel
-// can take back. Each start makes them anew from the files SEALED, so they need no care in a crash.
+// can reclaim. Each start rebuilds these from the files SEALED, so a crash cannot harm them.
 type extentStore struct {
 	dir    string
 	spare  uint64 // bytes that the files leave free on the disk, for a start and for sealing
@@ -130,28 +136,31 @@ func newExtentStore(o *Options) *extentStore {
 	return s
 }
 
-// keep counts or moves the extents of a summary that nobody else uses yet. Lists below a page stay on the heap.
-func (s *extentStore) keep(m *Summary) {
+// keep charges the extents of a summary to the limit of memory, or moves them to a mapped file if they do not fit.
+// Lists smaller than a page stay on the heap. No other goroutine may use the summary yet.
+func (s *extentStore) keep(summary *Summary) {
 	const pageBytes = 4096
-	list := m.Extents.list
+	list := summary.Extents.list
 	bytes := int64(len(list) * extentBytes)
 	if bytes > max(s.room.Load(), pageBytes) {
-		x, err := s.moved(list, m.cipher != nil)
+		x, err := s.copyToFile(list, summary.cipher != nil)
 		if err == nil {
-			m.Extents = x
+			summary.Extents = x
 			return
 		}
 		s.warned.Do(func() { s.log.Warn("the index of segments takes more memory than it should", "error", err) })
 	}
 
-	m.Extents.list = slices.Clone(list) // without spare capacity
+	summary.Extents.list = slices.Clone(list) // without spare capacity
+
+	// The bytes count until the garbage collector frees the summary.
 	room := s.room
 	room.Add(-bytes)
-	runtime.AddCleanup(m, func(bytes int64) { room.Add(bytes) }, bytes)
+	runtime.AddCleanup(summary, func(bytes int64) { room.Add(bytes) }, bytes)
 }
 
-// moved copies extents into a file.
-func (s *extentStore) moved(list []Extent, encrypted bool) (Extents, error) {
+// copyToFile copies extents into a mapped file.
+func (s *extentStore) copyToFile(list []Extent, encrypted bool) (Extents, error) {
 	if err := roomFor(s.dir, s.spare+uint64(len(list)*extentBytes)); err != nil {
 		return Extents{}, err
 	}

@@ -15,10 +15,13 @@ func mapCopy(dir string, b []byte) (mapped []byte, unmap func(), err error) {
 		return nil, nil, err
 	}
 	defer f.Close()
+
 	if _, err := f.Write(b); err != nil {
 		return nil, nil, err
 	}
-	pagecache.StartWriting(f, 0) // only clean pages can be taken back
+
+	// The kernel can reclaim only clean pages.
+	pagecache.StartWriting(f, 0)
 	mapped, err = unix.Mmap(int(f.Fd()), 0, len(b), unix.PROT_READ, unix.MAP_SHARED)
 	return mapped, func() { _ = unix.Munmap(mapped) }, err
 }

@@ -15,20 +15,20 @@ import (
 
 // wideSummary has too many extents for a page.
 func wideSummary() *Summary {
-	m := &Summary{ID: plan.ID{First: 1, Last: 1}, Version: format.First}
+	summary := &Summary{ID: plan.ID{First: 1, Last: 1}, Version: format.First}
 	for id := range topic.PartitionID(100) {
-		m.Extents.list = append(m.Extents.list, Extent{Partition: id + 1, Next: 1})
+		summary.Extents.list = append(summary.Extents.list, Extent{Partition: id + 1, Next: 1})
 	}
-	return m
+	return summary
 }
 
 // TestLookingForReceivedSegmentsWritesNothing: an install looks for all of them again before each one that it fetches.
 func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
-	l, m := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}), wideSummary()
-	e := listed(m)
+	l, summary := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}), wideSummary()
+	e := listed(summary)
 	dir := filepath.Join(l.options.Dir, installDir, e.Name())
 	if err := errors.Join(os.MkdirAll(dir, 0o700),
-		os.WriteFile(filepath.Join(dir, summaryFile), m.append(nil), 0o600)); err != nil {
+		os.WriteFile(filepath.Join(dir, summaryFile), summary.append(nil), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if l.segmentFor(&e).summary.Load().Extents.file != nil {
@@ -43,10 +43,10 @@ func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
 
 // TestExtentsLeaveRoomForAStart: the active segment and the raft log are opened after the files of the index are made.
 func TestExtentsLeaveRoomForAStart(t *testing.T) {
-	s, m := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}).extents, wideSummary()
+	s, summary := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}).extents, wideSummary()
 	s.spare = math.MaxInt64
-	s.keep(m)
-	if m.Extents.file != nil || m.Extents.Len() != 100 {
+	s.keep(summary)
+	if summary.Extents.file != nil || summary.Extents.Len() != 100 {
 		t.Error("the index has taken the last room")
 	}
 }

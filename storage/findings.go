@@ -72,7 +72,8 @@ func checkScrubVersion(root string) error {
 	return nil
 }
 
-// loadScrub loads the results of earlier checks for the existing segments.
+// loadScrub loads the results of earlier checks for the existing segments. A missing or damaged file does not stop the
+// start: the segments then count as checked when they were sealed.
 func (l *Log) loadScrub(sealed []*segment) {
 	text, err := os.ReadFile(filepath.Join(l.options.Dir, scrubFile))
 	var known map[string]finding
@@ -93,6 +94,8 @@ func (l *Log) loadScrub(sealed []*segment) {
 		if f.checked.After(now) { // a clock was wrong; the next check must not wait for that time
 			f.checked = now
 		}
+
+		// The time of the next check of a damaged segment is not saved, so its back-off starts over.
 		if f.damage != "" {
 			f.postpone()
 		}

@@ -57,11 +57,11 @@ func readSummary(dir string, id plan.ID, keys *keyring.Ring) (*Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := openSummary(text, keys)
-	if err == nil && m.ID != id {
-		err = fmt.Errorf("%w: it describes segment %s", errSummary, m.ID)
+	summary, err := openSummary(text, keys)
+	if err == nil && summary.ID != id {
+		err = fmt.Errorf("%w: it describes segment %s", errSummary, summary.ID)
 	}
-	return m, err
+	return summary, err
 }
 
 // remove deletes a segment's folder. It deletes SEALED first, so that a partly deleted segment does not count as

@@ -42,11 +42,11 @@ func FuzzSummary(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		storage.ParseSummary(b)
-		m, err := storage.ParseSummary(summed(b))
+		summary, err := storage.ParseSummary(summed(b))
 		if err != nil {
 			return
 		}
-		if again := storage.SummaryBytes(m); !bytes.Equal(again, b) {
+		if again := storage.SummaryBytes(summary); !bytes.Equal(again, b) {
 			t.Errorf("%x is read, and written as %x", b, again)
 		}
 	})

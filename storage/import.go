@@ -24,7 +24,7 @@ type StateFunc func(chunks iter.Seq2[[]byte, error]) error
 // SnapshotContents describes a snapshot that was read completely and verified.
 type SnapshotContents struct {
 	Contents
-	runs map[topic.PartitionID]span
+	runs map[topic.PartitionID]span // the last range without a gap of each partition
 }
 
 // span is a range of records of a partition: base to next-1.
@@ -61,7 +61,7 @@ type scanner struct {
 	in    snapshot.Source
 	state StateFunc
 	build *rebuilder // nil = only verify
-	skip  int        // segments that the source leaves out
+	skip  int        // how many of the first segments the source leaves out; see RestoreOptions.Resume
 	out   SnapshotContents
 
 	chunk snapshot.Chunk // the current chunk
@@ -104,15 +104,16 @@ func (s *scanner) advance() error {
 // is reports whether the current chunk has this kind.
 func (s *scanner) is(k snapshot.Kind) bool { return !s.ended && s.chunk.Kind == k }
 
-// segment reads one segment.
+// segment reads one segment: its description, its values and, if it is the last one, the checkpoint. Each value is
+// verified before it is passed to the rebuilder.
 func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
-	m, err := s.describe(listed, last)
+	summary, err := s.describe(listed, last)
 	if err != nil {
 		return err
 	}
 
-	check := verifier{want: m, sum: xxhash.New()}
-	if err := s.build.begin(m); err != nil {
+	check := verifier{want: summary, sum: xxhash.New()}
+	if err := s.build.begin(summary); err != nil {
 		return err
 	}
 
@@ -127,7 +128,6 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 		if err == nil {
 			err = s.advance()
 		}
-
 		if err != nil {
 			return err
 		}
@@ -139,12 +139,13 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 		}
 	}
 
+	// Missing values show only in the totals. Compare these before the rebuilder seals the segment.
 	if err := inSnapshot(check.end()); err != nil {
 		return err
 	}
 
-	s.out.add(m)
-	return s.build.end(m)
+	s.out.add(summary)
+	return s.build.end(summary)
 }
 
 // describe reads the description of a segment and compares it with the snapshot's header.
@@ -153,7 +154,7 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 		return nil, fmt.Errorf("%w: it is missing", snapshot.ErrCorrupt)
 	}
 
-	m, err := parseSummary(s.chunk.Payload)
+	summary, err := parseSummary(s.chunk.Payload)
 	switch {
 	case errors.Is(err, ErrNewer):
 		return nil, err
@@ -161,46 +162,52 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 		return nil, fmt.Errorf("%w: %w", snapshot.ErrCorrupt, err)
 	}
 
-	m.Publishers = nil // a snapshot has no short batches
-	got := m.inSnapshot()
+	summary.Publishers = nil // a snapshot has no short batches
+	got := summary.inSnapshot()
 
-	// the list counts deleted records, too
+	// The header also counts the unreadable records that the export has left out, so do not compare these two totals.
 	got.Records = listed.Records
 	got.Bytes = listed.Bytes
-	if got != *listed || last != (m.Chunks > 0) || last && m.End.Term != s.in.Head().Term {
+
+	// Only the last segment has a checkpoint, and it ends in the term of the snapshot.
+	if got != *listed || last != (summary.Chunks > 0) || last && summary.End.Term != s.in.Head().Term {
 		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, does not match the list",
-			snapshot.ErrCorrupt, got, m.Chunks)
+			snapshot.ErrCorrupt, got, summary.Chunks)
 	}
 
-	for e := range m.Extents.All() {
+	// A partition may skip trimmed offsets from one segment to the next, but must never go back.
+	for e := range summary.Extents.All() {
 		if run, ok := s.out.runs[e.Partition]; ok && e.Base < run.next {
 			return nil, fmt.Errorf("%w: partition %d goes back from %d to %d", snapshot.ErrCorrupt, e.Partition,
 				run.next, e.Base)
 		}
 	}
-	return m, s.advance()
+	return summary, s.advance()
 }
 
 // checkpoint passes the chunks of the checkpoint to state while they are read.
 func (s *scanner) checkpoint(check *verifier) error {
-	var broken error
+	var streamErr error
 	err := s.state(func(yield func([]byte, error) bool) {
 		for s.is(snapshot.KindState) {
-			if broken = inSnapshot(check.chunk(check.chunks, s.chunk.Payload)); broken == nil &&
-				!yield(s.chunk.Payload, nil) {
+			streamErr = inSnapshot(check.chunk(check.chunks, s.chunk.Payload))
+			if streamErr == nil && !yield(s.chunk.Payload, nil) {
 				return
 			}
-			if broken == nil {
-				broken = s.advance()
+
+			if streamErr == nil {
+				streamErr = s.advance()
 			}
-			if broken != nil {
-				yield(nil, broken)
+			if streamErr != nil {
+				yield(nil, streamErr)
 				return
 			}
 		}
 	})
-	if broken != nil {
-		return broken
+
+	// An error of the stream comes first, because it has caused any error of state.
+	if streamErr != nil {
+		return streamErr
 	}
 
 	if err != nil {
@@ -210,9 +217,9 @@ func (s *scanner) checkpoint(check *verifier) error {
 }
 
 // add adds a segment that was read completely. Records before a gap are not readable, so the gap starts a new range.
-func (c *SnapshotContents) add(m *Summary) {
-	c.join(m.Contents)
-	for e := range m.Extents.All() {
+func (c *SnapshotContents) add(summary *Summary) {
+	c.join(summary.Contents)
+	for e := range summary.Extents.All() {
 		run, ok := c.runs[e.Partition]
 		if !ok || run.next != e.Base {
 			run.base = e.Base
@@ -240,13 +247,14 @@ type rebuilder struct {
 
 // resume takes over the segments that an earlier restore has sealed, and deletes the one that it was writing.
 func (r *rebuilder) resume() error {
-	f, err := scan(r.log.options.Dir, r.log.options.Keys)
+	found, err := scan(r.log.options.Dir, r.log.options.Keys)
 	if err != nil {
 		return err
 	}
 
-	for _, st := range slices.Concat(f.strays, f.unsealed) {
-		if n := len(f.sealed); n > 0 && st.First <= f.sealed[n-1].Last {
+	for _, st := range slices.Concat(found.strays, found.unsealed) {
+		// Segments are restored in order, so only a folder after the sealed ones can be unfinished.
+		if n := len(found.sealed); n > 0 && st.First <= found.sealed[n-1].Last {
 			return fmt.Errorf("%s: %w; delete the data folder, and begin anew", st.Dir, ErrCorrupt)
 		}
 		if err := remove(st.Dir); err != nil {
@@ -254,16 +262,16 @@ func (r *rebuilder) resume() error {
 		}
 	}
 
-	r.sealed = f.sealed
+	r.sealed = found.sealed
 	return nil
 }
 
 // begin opens a segment.
-func (r *rebuilder) begin(m *Summary) error {
+func (r *rebuilder) begin(summary *Summary) error {
 	if r == nil {
 		return nil
 	}
-	to, err := r.log.newBuilder(m.ID, ballastBytes, m.Contents.Bytes+openSpareBytes)
+	to, err := r.log.newBuilder(summary.ID, ballastBytes, summary.Contents.Bytes+openSpareBytes)
 	if err != nil {
 		return err
 	}
@@ -276,11 +284,13 @@ func (r *rebuilder) value(value []byte) error {
 	if r == nil {
 		return nil
 	}
+
+	// The copier collects batches, so it needs a copy that outlives the current chunk.
 	return r.copier.add(slices.Clone(value))
 }
 
 // end compares the written segment with its description, and seals it like any other segment.
-func (r *rebuilder) end(m *Summary) error {
+func (r *rebuilder) end(summary *Summary) error {
 	if r == nil {
 		return nil
 	}
@@ -291,16 +301,16 @@ func (r *rebuilder) end(m *Summary) error {
 	to := r.copier.to
 	got := new(Summary)
 	to.describe(got)
-	got.Contents.Values = m.Contents.Values // the batches may be grouped differently
-	if got.Contents != m.Contents || !slices.Equal(got.Extents.list, slices.Collect(m.Extents.All())) {
-		return fmt.Errorf("%w: it holds %+v, the snapshot %+v", ErrCorrupt, got.Contents, m.Contents)
+	got.Contents.Values = summary.Contents.Values // the batches may be grouped differently
+	if got.Contents != summary.Contents || !slices.Equal(got.Extents.list, slices.Collect(summary.Extents.All())) {
+		return fmt.Errorf("%w: it holds %+v, the snapshot %+v", ErrCorrupt, got.Contents, summary.Contents)
 	}
 
-	c := Rotation{Number: m.Last, Point: m.End, Version: m.Version}
-	if m.Chunks > 0 {
-		c.Checkpoint, c.Point.Meta = r.checkpoint()
+	rotation := Rotation{Number: summary.Last, Point: summary.End, Version: summary.Version}
+	if summary.Chunks > 0 {
+		rotation.Checkpoint, rotation.Point.Meta = r.checkpoint()
 	}
-	if err := r.log.seal(sealing{builder: to, rotation: c, from: m.From}, atOnce); err != nil {
+	if err := r.log.seal(sealing{builder: to, rotation: rotation, from: summary.From}, tryOnce); err != nil {
 		return err
 	}
 
@@ -316,8 +326,9 @@ type RestoreOptions struct {
 	State  StateFunc // reads the checkpoint in the snapshot
 	// Checkpoint is called after State. It returns the checkpoint and the metadata for the last segment.
 	Checkpoint func() (iter.Seq[[]byte], []byte)
-	// Resume, if it is set, continues a Restore of the same snapshot that has not sealed the last segment. It is called
-	// first, with the number of segments that Dir has. The source must leave these out.
+
+	// Resume, if it is set, makes Restore continue an interrupted Restore of the same snapshot, which must not have sealed
+	// the last segment. It is called first, with the number of segments that Dir has. The source must leave these out.
 	Resume func(sealed int)
 }
 
@@ -330,16 +341,20 @@ func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, er
 	}
 
 	l := newLog(options)
+
+	// Make the folders durable that fitDisk has created.
 	if err := errors.Join(durable.SyncDir(o.Dir), durable.SyncDir(filepath.Dir(o.Dir))); err != nil {
 		return Head{}, err
 	}
 
+	// The snapshot may come from a node with larger segments. The value log must have space for the largest one.
 	for _, s := range r.Head().Segments {
 		l.options.SegmentBytes = min(max(l.options.SegmentBytes, int64(s.Bytes)), segmentBytesMax)
 	}
 
 	l.scrub.init()
 	l.metrics = newMetrics(nil, l)
+
 	b := &rebuilder{log: l, checkpoint: o.Checkpoint}
 	if o.Resume != nil {
 		if err := b.resume(); err != nil {
@@ -356,6 +371,8 @@ func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, er
 		}
 		return Head{}, err
 	}
+
+	// One edit writes the MANIFEST for all segments.
 	return *headOf(b.sealed, 0), l.commit(edit{add: b.sealed})
 }
 

@@ -10,31 +10,31 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// index keeps running totals of the readable records in sealed segments, by partition and by segment. So no question
-// about sizes walks through all extents. It catches up with the segments and the low offsets when it is asked, and
-// costs the goroutine that appends nothing. Many goroutines may use it.
+// index keeps running totals of the readable records in sealed segments, by partition and by segment, so that a query
+// about sizes need not walk through all extents. The totals are updated lazily: each query first catches up with the
+// segments and the low offsets. So the goroutine that appends never waits for the index. Many goroutines may use it.
 type index struct {
 	set   *set
-	parts *partTable
+	parts *partitionTable
 	moves atomic.Uint64 // how often a low offset has changed
 
 	mu sync.Mutex
 	// Guarded by mu.
-	followed uint64     // moves, when all totals were last brought up to date
-	all      []*segment // of the set
-	sealed   int        // how many of all are counted
+	followed uint64     // the value of moves when all totals were last brought up to date
+	all      []*segment // the segments of the set at the last update
+	sealed   int        // the length of the sealed prefix of all; only these segments are counted
 	totals   map[topic.PartitionID]*total
 	usages   map[*segment]*plan.Usage
 }
 
 // total describes the records of a partition in the sealed segments.
 type total struct {
-	low     topic.Offset // from which on they are counted
-	end     topic.Offset // of the last extent
-	offsets topic.Offset // how many are readable
+	low     topic.Offset // the low offset for which the totals were computed
+	end     topic.Offset // the offset after the last extent
+	offsets topic.Offset // the number of readable offsets
 	bytes   uint64       // their size, by Extent.bytesFrom
-	from    uint64       // no segment before this number has any of them
-	extents int          // readable or not
+	from    uint64       // no segment before this number has readable records of the partition
+	extents int          // the number of extents, including those without readable records
 }
 
 // readable returns how many offsets and bytes of an extent lie from low on.
@@ -43,96 +43,110 @@ func (e *Extent) readable(low topic.Offset) (topic.Offset, uint64) {
 	return e.Next - low, e.bytesFrom(low)
 }
 
-// lowMoved must follow every change of partTable.low.
-func (i *index) lowMoved() { i.moves.Add(1) }
+// lowMoved must be called after every change of partitionTable.low.
+func (idx *index) lowMoved() { idx.moves.Add(1) }
 
 // partition returns the totals of a partition, the sealed segments from its first readable record on, and the segments
 // after those.
-func (i *index) partition(id topic.PartitionID) (_ total, sealed, unsealed []*segment) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.followSegmentsLocked()
-	i.followLowLocked(id)
-	t := i.totals[id]
+func (idx *index) partition(id topic.PartitionID) (_ total, sealed, unsealed []*segment) {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+
+	idx.followSegmentsLocked()
+	idx.followLowLocked(id)
+
+	t := idx.totals[id]
 	if t == nil || t.offsets == 0 {
-		return total{low: i.parts.low(id)}, nil, i.all[i.sealed:]
+		return total{low: idx.parts.low(id)}, nil, idx.all[idx.sealed:]
 	}
-	return *t, i.fromLocked(t.from), i.all[i.sealed:]
+	return *t, idx.fromLocked(t.from), idx.all[idx.sealed:]
 }
 
 // end returns the offset after the last record of a partition in the sealed segments.
-func (i *index) end(id topic.PartitionID) topic.Offset {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.followSegmentsLocked()
-	if i.totals[id] == nil {
+func (idx *index) end(id topic.PartitionID) topic.Offset {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	idx.followSegmentsLocked()
+	if idx.totals[id] == nil {
 		return 0
 	}
-	return i.totals[id].end
+	return idx.totals[id].end
 }
 
 // usage returns the size of a segment's batches, and about how much of that a merge would keep now.
-func (i *index) usage(s *segment) (u plan.Usage) {
-	i.mu.Lock()
-	i.followSegmentsLocked()
-	if moves := i.moves.Load(); moves != i.followed {
-		for id := range i.totals {
-			i.followLowLocked(id)
+func (idx *index) usage(s *segment) (u plan.Usage) {
+	idx.mu.Lock()
+	idx.followSegmentsLocked()
+	if moves := idx.moves.Load(); moves != idx.followed {
+		for id := range idx.totals {
+			idx.followLowLocked(id)
 		}
-		i.followed = moves
+		idx.followed = moves
 	}
 
-	if counted := i.usages[s]; counted != nil {
+	if counted := idx.usages[s]; counted != nil {
 		u = *counted
 	}
-	i.mu.Unlock()
+	idx.mu.Unlock()
 
-	if u.Live == 0 { // it is not sealed, or is about to be deleted: that must not depend on totals
+	// Either the segment is not sealed, and so not counted, or it seems to have no readable records. That answer gets a
+	// segment deleted, so confirm it from the extents instead of trusting running totals.
+	if u.Live == 0 {
 		u.Bytes = 0
-		s.each(func(e Extent) { u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+e.bytesFrom(i.parts.lowIn(e)) })
+		s.each(func(e Extent) {
+			u.Bytes += e.Bytes
+			u.Live += e.bytesFrom(idx.parts.lowIn(e))
+		})
 	}
 	return u
 }
 
-func (x *index) fromLocked(number uint64) []*segment {
-	list := x.all[:x.sealed]
+// fromLocked returns the counted segments from a segment number on.
+func (idx *index) fromLocked(number uint64) []*segment {
+	list := idx.all[:idx.sealed]
 	return list[sort.Search(len(list), func(i int) bool { return list[i].Last >= number }):]
 }
 
-// followSegmentsLocked counts the segments that are new, and no longer those that have left.
-func (i *index) followSegmentsLocked() {
-	all := i.set.segments()
+// followSegmentsLocked adds newly sealed segments to the totals, and subtracts the segments that have left the log.
+func (idx *index) followSegmentsLocked() {
+	all := idx.set.segments()
 	sealed := sealedOf(all)
-	if len(all) == len(i.all) && len(sealed) == i.sealed && (len(all) == 0 || &all[0] == &i.all[0]) {
+
+	// The set never changes a list in place, so the same array means the same segments.
+	if len(all) == len(idx.all) && len(sealed) == idx.sealed && (len(all) == 0 || &all[0] == &idx.all[0]) {
 		return
 	}
 
-	before := i.usages
-	i.all, i.sealed, i.usages = all, len(sealed), make(map[*segment]*plan.Usage, len(sealed))
+	before := idx.usages
+	idx.all = all
+	idx.sealed = len(sealed)
+	idx.usages = make(map[*segment]*plan.Usage, len(sealed))
 	for _, s := range sealed {
-		i.usages[s] = before[s]
+		idx.usages[s] = before[s]
 		if before[s] == nil {
-			i.addLocked(s)
+			idx.addLocked(s)
 		}
 		delete(before, s)
 	}
 
+	// Only the segments that have left remain in before.
 	for s := range before {
-		if !i.removeLocked(s) {
-			i.recountLocked()
+		if !idx.removeLocked(s) {
+			idx.recountLocked()
 			return
 		}
 	}
 }
 
-func (i *index) addLocked(s *segment) {
+// addLocked adds the extents of a sealed segment to the totals.
+func (idx *index) addLocked(s *segment) {
 	u := new(plan.Usage)
-	i.usages[s] = u
+	idx.usages[s] = u
 	for e := range s.summary.Load().Extents.All() {
-		t := i.totals[e.Partition]
+		t := idx.totals[e.Partition]
 		if t == nil {
-			t = &total{low: i.parts.low(e.Partition), from: math.MaxUint64}
-			i.totals[e.Partition] = t
+			t = &total{low: idx.parts.low(e.Partition), from: math.MaxUint64}
+			idx.totals[e.Partition] = t
 		}
 
 		offsets, bytes := e.readable(t.low)
@@ -149,19 +163,19 @@ func (i *index) addLocked(s *segment) {
 	}
 }
 
-// removeLocked reports whether the totals are right without the segment. They are not if a partition has lost its last
-// readable records.
-func (i *index) removeLocked(s *segment) bool {
+// removeLocked subtracts a segment from the totals. It returns false if they must be recounted: the segment had the
+// newest readable records of a partition and no other one has them, so total.end is unknown.
+func (idx *index) removeLocked(s *segment) bool {
 	for e := range s.summary.Load().Extents.All() {
-		t := i.totals[e.Partition]
+		t := idx.totals[e.Partition]
 		offsets, bytes := e.readable(t.low)
 		t.offsets -= offsets
 		t.bytes -= bytes
 		t.extents--
 		if t.extents == 0 {
-			delete(i.totals, e.Partition)
+			delete(idx.totals, e.Partition)
 		} else if offsets > 0 && e.Next == t.end {
-			if other, _ := findIn(i.all[:i.sealed], e.Partition, t.end-1); other == nil {
+			if other, _ := findIn(idx.all[:idx.sealed], e.Partition, t.end-1); other == nil {
 				return false
 			}
 		}
@@ -169,24 +183,24 @@ func (i *index) removeLocked(s *segment) bool {
 	return true
 }
 
-func (i *index) recountLocked() {
-	clear(i.totals)
-	for _, s := range i.all[:i.sealed] {
-		i.addLocked(s)
+func (idx *index) recountLocked() {
+	clear(idx.totals)
+	for _, s := range idx.all[:idx.sealed] {
+		idx.addLocked(s)
 	}
 }
 
-// followLowLocked takes the records off the totals that were trimmed since.
-func (i *index) followLowLocked(id topic.PartitionID) {
-	t, low := i.totals[id], i.parts.low(id)
+// followLowLocked subtracts the records that were trimmed since the last call from the totals of a partition.
+func (idx *index) followLowLocked(id topic.PartitionID) {
+	t, low := idx.totals[id], idx.parts.low(id)
 	if t == nil || low == t.low {
 		return
-	} else if low < t.low { // at the start, and after an install
-		i.recountLocked()
+	} else if low < t.low { // a low offset goes back only at the start, and after an install
+		idx.recountLocked()
 		return
 	}
 
-	for _, s := range i.fromLocked(t.from) {
+	for _, s := range idx.fromLocked(t.from) {
 		t.from = s.First
 		if t.offsets == 0 {
 			break
@@ -201,7 +215,9 @@ func (i *index) followLowLocked(id topic.PartitionID) {
 		offsetsLeft, bytesLeft := e.readable(low)
 		t.offsets = t.offsets - offsets + offsetsLeft
 		t.bytes = t.bytes - bytes + bytesLeft
-		i.usages[s].Live -= bytes - bytesLeft
+		idx.usages[s].Live -= bytes - bytesLeft
+
+		// The new low offset is in or before this segment, so the later segments are unchanged.
 		if offsetsLeft > 0 {
 			break
 		}

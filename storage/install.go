@@ -34,13 +34,13 @@ type PartitionRange struct {
 // Install from the goroutine that appends, while Run is running.
 //
 // After an error that wraps ErrFailed, the process must end. After any other error, the log is unchanged.
-func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) error {
+func (l *Log) Install(listing *Listing, state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) error {
 	l.repairs.swapping.Lock() // a repair must not replace segments that the listing names
 	defer l.repairs.swapping.Unlock()
 	defer l.PauseCompaction()() // nor must a merge
 
-	l.compactor.mu.Lock() // waits for a running one
-	list, err := l.segmentsFor(li.Segments, l.segmentFor)
+	l.compactor.mu.Lock() // waits for a merge that is already running
+	list, err := l.segmentsFor(listing.Segments, l.segmentFor)
 	l.compactor.mu.Unlock()
 
 	var ranges []PartitionRange
@@ -48,30 +48,31 @@ func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) (
 		ranges, err = state(l.checkpointOf(list[len(list)-1]))
 	}
 	if err == nil {
-		err = fitRanges(ranges, list, li.Complete)
+		err = fitRanges(ranges, list, listing.Complete)
 	}
 	if err == nil {
 		err = l.whilePaused(func() error { return l.install(list, ranges) })
 	}
 
 	if err != nil {
-		return fmt.Errorf("install segments up to entry %d: %w", li.Point.Index, err)
+		return fmt.Errorf("install segments up to entry %d: %w", listing.Point.Index, err)
 	}
 	return nil
 }
 
 // MissingSegments returns the segments of a listing that are yet to be received.
-func (l *Log) MissingSegments(li *Listing) (list []ListedSegment) {
-	return slices.DeleteFunc(slices.Clone(li.Segments), func(e ListedSegment) bool { return l.segmentFor(&e) != nil })
+func (l *Log) MissingSegments(listing *Listing) (list []ListedSegment) {
+	return slices.DeleteFunc(slices.Clone(listing.Segments), func(e ListedSegment) bool { return l.segmentFor(&e) != nil })
 }
 
 // MakeRoom makes sure that the disk can take the missing segments of a listing, which is ahead of this log. If they do
 // not fit beside the log's own segments, it deletes those that the install would delete: first the ones that the other
 // node has deleted, then the ones that it has merged. The two newest stay, because a start needs them. Until the
 // install, readers of deleted segments get ErrCorrupt. If the disk is still too full, the error wraps ENOSPC.
-func (l *Log) MakeRoom(li *Listing) error {
+func (l *Log) MakeRoom(listing *Listing) error {
+	// Files that an earlier attempt has received need no more space.
 	need := uint64(0)
-	for _, e := range l.MissingSegments(li) {
+	for _, e := range l.MissingSegments(listing) {
 		for _, f := range filesNow(filepath.Join(l.options.Dir, installDir, e.Name())) {
 			e.Disk -= min(e.Disk, uint64(f.Size))
 		}
@@ -81,16 +82,22 @@ func (l *Log) MakeRoom(li *Listing) error {
 	l.compactor.mu.Lock()
 	defer l.compactor.mu.Unlock()
 
-	for _, merged := range []bool{false, true} {
+	// The first pass deletes only segments that the other node has deleted. The second also takes those that it has
+	// merged, whose records may still have readers here.
+	for _, alsoMerged := range []bool{false, true} {
 		if need == 0 || roomFor(l.options.Dir, need+l.Space().Guard) == nil {
 			return nil
 		}
 
-		h, _ := l.Head()
+		head, _ := l.Head()
 		obsolete := slices.DeleteFunc(slices.Clone(l.committed()), func(s *segment) bool {
-			e := li.find(s.ID)
-			return s.Last > plan.Old(h.Number) || e != nil && l.segmentFor(e) == s ||
-				!merged && slices.ContainsFunc(li.Segments, func(e ListedSegment) bool { return e.Overlaps(s.ID) })
+			if s.Last > plan.Old(head.Number) {
+				return true // a start needs it
+			}
+			if e := listing.find(s.ID); e != nil && l.segmentFor(e) == s {
+				return true // the install keeps it
+			}
+			return !alsoMerged && slices.ContainsFunc(listing.Segments, func(e ListedSegment) bool { return e.Overlaps(s.ID) })
 		})
 		if len(obsolete) == 0 || l.compactor.paused.Load() > 0 {
 			continue
@@ -101,6 +108,8 @@ func (l *Log) MakeRoom(li *Listing) error {
 		}
 
 		l.options.Logger.Info("outdated segments deleted, to make room for the current ones", "segments", len(obsolete))
+
+		// The log may now lack readable records, and must no longer count as complete.
 		l.FindMissingRanges()
 		l.repairs.wake()
 		if err := l.sweep(); err != nil {
@@ -108,6 +117,7 @@ func (l *Log) MakeRoom(li *Listing) error {
 		}
 	}
 
+	// There is nothing more to delete, so accept less free space than the guard.
 	return roomFor(l.options.Dir, need+l.receiveSpare())
 }
 
@@ -128,6 +138,8 @@ func (l *Log) segmentsFor(listed []ListedSegment, find func(*ListedSegment) *seg
 		if s == nil {
 			return nil, fmt.Errorf("segment %s: %w", e.ID, ErrSegmentMissing)
 		}
+
+		// Only received segments are outside their final folder.
 		if s.dir != s.path(l.options.Dir) {
 			l.extents.keep(s.summary.Load())
 		}
@@ -156,14 +168,19 @@ func fitRanges(ranges []PartitionRange, list []*segment, complete bool) error {
 
 // install commits the segments, and starts a new active one after them. The loops of Run are paused.
 func (l *Log) install(list []*segment, ranges []PartitionRange) error {
+	// The old layout does not fit the new segments. Compaction rests until the owner calls SetLayout.
 	l.compactor.layout.Store(nil)
 	l.queue.empty()
 	if err := l.releaseBuilders(); err != nil {
 		return err
 	}
 
-	e := edit{install: true, add: slices.DeleteFunc(slices.Clone(list), l.set.has),
-		remove: slices.DeleteFunc(slices.Clone(l.set.segments()), func(s *segment) bool { return slices.Contains(list, s) })}
+	isListed := func(s *segment) bool { return slices.Contains(list, s) }
+	e := edit{
+		install: true,
+		add:     slices.DeleteFunc(slices.Clone(list), l.set.has),
+		remove:  slices.DeleteFunc(slices.Clone(l.set.segments()), isListed),
+	}
 	if err := l.withFolders(e.add, func() error { return l.commit(e) }); err != nil {
 		return err
 	}
@@ -171,9 +188,11 @@ func (l *Log) install(list []*segment, ranges []PartitionRange) error {
 	l.placePartitions(ranges)
 	l.FindMissingRanges()
 	l.sealed.broadcast()
-	h, _ := l.Head()
-	l.options.Logger.Info("segments installed", "index", h.Point.Index, "segments", len(list), "received", len(e.add))
-	return errors.Join(l.sweep(), os.RemoveAll(filepath.Join(l.options.Dir, installDir)), l.beginActive(), l.look())
+
+	head, _ := l.Head()
+	l.options.Logger.Info("segments installed", "index", head.Point.Index, "segments", len(list), "received", len(e.add))
+	return errors.Join(l.sweep(), os.RemoveAll(filepath.Join(l.options.Dir, installDir)), l.beginActive(),
+		l.measureSpace())
 }
 
 // placePartitions moves the partitions to their new ranges, and drops all others.
@@ -181,7 +200,7 @@ func (l *Log) placePartitions(ranges []PartitionRange) {
 	placed := map[topic.PartitionID]bool{}
 	for _, p := range ranges {
 		placed[p.Partition] = true
-		for _, w := range l.partOrNew(p.Partition).place(p) {
+		for _, w := range l.partitionOrNew(p.Partition).place(p) {
 			w.Wake()
 		}
 	}
@@ -195,7 +214,7 @@ func (l *Log) placePartitions(ranges []PartitionRange) {
 }
 
 // place sets the range of a partition, removes its batches from memory, and returns the waiters to wake.
-func (p *part) place(at PartitionRange) []*Waiter {
+func (p *partition) place(at PartitionRange) []*Waiter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.low = at.Low
@@ -216,6 +235,7 @@ func (l *Log) whilePaused(do func() error) error {
 	s := &swap{do, make(chan error, 1)}
 	ctx, cancel := tick.WithTimeout(context.Background(), installTimeout, errors.New("the log is not running"))
 	defer cancel()
+
 	select {
 	case l.swaps <- s:
 		return <-s.done

@@ -13,22 +13,23 @@ import (
 // With Options.Keys, each segment has a cipher of its own, for its values and for SEALED. A value is bound to its key
 // in Badger. Counts, digests and checksums of batches are those of the plain data, so they are equal on all replicas.
 
-// cipher returns nil if the segment is not encrypted.
+// cipher returns the segment's cipher, or nil if the segment is not encrypted.
 func (s *segment) cipher() *keyring.Cipher {
-	if m := s.summary.Load(); m != nil {
-		return m.cipher
+	if summary := s.summary.Load(); summary != nil {
+		return summary.cipher
 	}
-	return s.building
+	return s.buildCipher
 }
 
 var plainValues = sync.Pool{New: func() any { return new([]byte) }}
 
-// withPlain calls visit with the content of a stored value, which is valid until it returns. The cipher has opened
-// SEALED or written the value, so a failure is damage, and never a wrong key.
+// withPlain decrypts a stored value and passes it to visit, which must not keep it. The same cipher has decrypted
+// SEALED or written the value, so a failure means damage, and never a wrong key.
 func withPlain(c *keyring.Cipher, key, value []byte, visit func([]byte) error) (err error) {
 	if c == nil {
 		return visit(value)
 	}
+
 	plain := plainValues.Get().(*[]byte)
 	defer plainValues.Put(plain)
 	if *plain, err = c.Open(slices.Grow((*plain)[:0], len(value)), value, key); err != nil {
@@ -60,7 +61,8 @@ func (l *Log) KeysInUse() map[keyring.ID]int {
 	return count
 }
 
-// Rekey reports whether a sealed segment up to a number lacks the current key, and has the log rewrite all such.
+// Rekey reports whether a sealed segment up to number upTo is not encrypted with the current key. If so, it wakes the
+// compactor, which rewrites all segments with an old key.
 func (l *Log) Rekey(upTo uint64) bool {
 	old := slices.ContainsFunc(sealedOf(l.set.segments()),
 		func(s *segment) bool { return s.First <= upTo && l.hasOldKey(s) })
@@ -77,8 +79,12 @@ func (l *Log) hasOldKey(s *segment) bool { return s.cipher().Key() != l.options.
 func (l *Log) rekeyStep(ctx context.Context, r *replica) (bool, error) {
 	for _, id := range r.Sealed {
 		s := r.segments[id]
-		if l.hasOldKey(s) && slices.Contains(r.Layout.Segments, id) && !slices.Contains(r.Damaged, id) &&
-			!s.mergeFailed.Load() && !l.pins.has(id) {
+		if !l.hasOldKey(s) || !slices.Contains(r.Layout.Segments, id) {
+			continue
+		}
+
+		mergeable := !slices.Contains(r.Damaged, id) && !s.mergeFailed.Load()
+		if mergeable && !l.pins.has(id) {
 			return true, l.merge(ctx, &plan.Merge{Output: id, Inputs: []plan.ID{id}, Checkpoint: true}, []*segment{s})
 		}
 	}

@@ -22,7 +22,6 @@ import (
 //
 // The CRC is over everything before it.
 const (
-
 	// ListingBytesMax is the maximum size of an encoded listing, enough for 100,000 segments.
 	ListingBytesMax = 16 << 20
 )
@@ -43,7 +42,7 @@ type Listing struct {
 type ListedSegment struct {
 	plan.ID
 	From                    uint64 // raft index of its first entry
-	Index, Term             uint64 // of its last entry
+	Index, Term             uint64 // raft index and term of its last entry
 	Batches, Records, Bytes uint64
 	Sum                     Digest
 	State                   uint64 // checksum of its checkpoint; 0 = none
@@ -54,18 +53,19 @@ type ListedSegment struct {
 func (s *ListedSegment) Name() string { return s.String() }
 
 // listed describes a sealed segment.
-func listed(m *Summary) ListedSegment {
-	c := &m.Contents
-	return ListedSegment{ID: m.ID, From: m.From, Index: m.End.Index, Term: m.End.Term,
-		Batches: c.Batches, Records: c.Records, Bytes: c.Bytes, Sum: c.Digest, State: m.ChunkSum,
-		Disk: uint64(m.diskBytes())}
+func listed(summary *Summary) ListedSegment {
+	c := &summary.Contents
+	return ListedSegment{ID: summary.ID, From: summary.From, Index: summary.End.Index, Term: summary.End.Term,
+		Batches: c.Batches, Records: c.Records, Bytes: c.Bytes, Sum: c.Digest, State: summary.ChunkSum,
+		Disk: uint64(summary.diskBytes())}
 }
 
 // is reports whether a summary describes this segment.
-func (s *ListedSegment) is(m *Summary) bool { return s.same(listed(m)) }
+func (s *ListedSegment) is(summary *Summary) bool { return s.same(listed(summary)) }
 
 // same reports whether two segments have the same batches and the same checkpoint.
 func (s *ListedSegment) same(o ListedSegment) bool {
+	// Sizes depend on how a node has compressed and arranged the batches, so they are not compared.
 	o.Bytes, o.Disk = s.Bytes, s.Disk
 	if s.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
 		o.State = s.State
@@ -120,6 +120,7 @@ func (li *Listing) check() error {
 			li.Segments[n-1].Index)
 	}
 
+	// Segment numbers and raft indexes must both increase. Deleted segments leave gaps.
 	for i, e := range li.Segments {
 		before := ListedSegment{}
 		if i > 0 {
@@ -135,7 +136,7 @@ func (li *Listing) check() error {
 }
 
 // Listing returns the currently sealed segments. ok is false if there are none.
-func (l *Log) Listing() (li *Listing, ok bool) {
+func (l *Log) Listing() (listing *Listing, ok bool) {
 	return listingOf(l.repairs.isComplete(), l.committed())
 }
 
@@ -145,8 +146,9 @@ func (p *Pin) Listing() (li *Listing, ok bool) { return listingOf(p.complete, p.
 func listingOf(complete bool, sealed []*segment) (li *Listing, ok bool) {
 	li = &Listing{Complete: complete}
 	for _, s := range sealed {
-		m := s.summary.Load()
-		li.Point, li.Segments = m.End, append(li.Segments, listed(m))
+		summary := s.summary.Load()
+		li.Point = summary.End
+		li.Segments = append(li.Segments, listed(summary))
 	}
 	return li, len(sealed) > 0
 }

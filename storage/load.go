@@ -14,7 +14,7 @@ import (
 
 // Head describes the newest sealed segment. The raft log is only needed after its end.
 type Head struct {
-	Number uint64 // of the segment
+	Number uint64 // the segment's number
 	From   uint64 // raft index of its first entry
 	Point  LogPosition
 	Dir    string // the segment's folder
@@ -29,13 +29,15 @@ func headOf(sealed []*segment, installed uint64) *Head {
 		return nil
 	}
 	s := sealed[len(sealed)-1]
-	m := s.summary.Load()
-	return &Head{Number: m.Last, From: m.From, Point: m.End, Dir: s.dir, Installed: m.Last == installed}
+	summary := s.summary.Load()
+	return &Head{Number: summary.Last, From: summary.From, Point: summary.End, Dir: s.dir,
+		Installed: summary.Last == installed}
 }
 
 // load opens the sealed segments, deletes the unsealed ones, and starts the active segment.
 func (l *Log) load() error {
-	if err := l.look(); err != nil {
+	// All checks come before the first deletion, so a folder that is refused keeps its data.
+	if err := l.measureSpace(); err != nil {
 		return err
 	}
 	if err := l.disk.now.Load().checkSize(l.options.Dir, l.options.SegmentBytes); err != nil {
@@ -45,21 +47,22 @@ func (l *Log) load() error {
 		return err
 	}
 
-	f, err := scanKeeping(l.options.Dir, l.options.Keys, l.extents.keep)
+	found, err := scanKeeping(l.options.Dir, l.options.Keys, l.extents.keep)
 	if err != nil {
 		return err
 	}
-	if err := l.checkHead(f); err != nil {
+	if err := l.checkHead(found); err != nil {
 		return err
 	}
 
-	for _, st := range f.unsealed {
+	// A crash leaves an arbitrary part of an unsealed segment. The replay of the raft log writes it again.
+	for _, st := range found.unsealed {
 		if err := failpoint.Step("storage.empty", func() error { return remove(st.Dir) }); err != nil {
 			return fmt.Errorf("delete an unsealed segment: %w", err)
 		}
 	}
 
-	if err := l.take(f); err != nil {
+	if err := l.adopt(found); err != nil {
 		return err
 	}
 
@@ -69,59 +72,70 @@ func (l *Log) load() error {
 	l.next.wanted = make(chan struct{}, 1)
 	l.next.log = l.options.Logger
 	l.next.fail = l.fail
-	h, _ := l.Head()
-	if err := l.keepReceived(func(id plan.ID) bool { return id.Last > h.Number }); err != nil {
+
+	// Keep the received segments that are ahead of this log, so that an interrupted install need not fetch them again.
+	head, _ := l.Head()
+	if err := l.keepReceived(func(id plan.ID) bool { return id.Last > head.Number }); err != nil {
 		return fmt.Errorf("delete the files received from another node: %w", err)
 	}
 	return l.beginActive()
 }
 
-// take makes the segments of a scan those of the log.
-func (l *Log) take(f *found) error {
-	if len(f.sealed)+len(f.strays) == 0 && f.manifestErr != nil {
+// adopt makes the segments that a scan has found the segments of the log.
+func (l *Log) adopt(found *scanResult) error {
+	if len(found.sealed)+len(found.strays) == 0 && found.manifestErr != nil {
 		return l.commit(edit{}) // the first start
 	}
-	if f.manifestErr != nil {
-		l.options.Logger.Warn("the MANIFEST is rebuilt from the segments", "error", f.manifestErr)
+	if found.manifestErr != nil {
+		l.options.Logger.Warn("the MANIFEST is rebuilt from the segments", "error", found.manifestErr)
 	}
 
-	for _, st := range f.strays {
+	for _, st := range found.strays {
 		if st.Error != "" {
 			l.options.Logger.Error("a segment cannot be read and is left out", "dir", st.Dir, "error", st.Error, "do",
 				"nothing yet: its records come from the raft log or another node, or are reported as missing")
 		}
 	}
 
-	for _, s := range f.sealed {
+	for _, s := range found.sealed {
+		// A crash may have come between the commit of a received segment and its move.
 		if err := l.moveIn(s); err != nil {
 			return err
 		}
 		l.opens.makeReadable(s, s.summary.Load())
 	}
 
-	listed := slices.EqualFunc(f.sealed, f.folders, func(s *segment, d folder) bool { return s.folder == d })
-	l.edits.unsaved.Store(!listed || f.manifestErr != nil)
-	l.edits.installed = f.installed
-	l.repairs.strays = f.strays
-	l.set.change(func([]*segment) []*segment { return f.sealed })
-	l.head.Store(headOf(f.sealed, f.installed))
-	l.loadScrub(f.sealed)
+	// If the MANIFEST differs from the folders, Compact rewrites it once it is known that no record is missing.
+	listed := slices.EqualFunc(found.sealed, found.folders, func(s *segment, d folder) bool { return s.folder == d })
+	l.edits.unsaved.Store(!listed || found.manifestErr != nil)
+	l.edits.installed = found.installed
+	l.repairs.strays = found.strays
+	l.set.change(func([]*segment) []*segment { return found.sealed })
+	l.head.Store(headOf(found.sealed, found.installed))
+	l.loadScrub(found.sealed)
 	return durable.SyncDir(l.options.Dir) // the last process may have ended before its MANIFEST was durable
 }
 
 // checkHead leaves out the newest segment of a replicated log if its checkpoint is damaged: the previous segment also
 // has a checkpoint, and the raft log has the entries after it. This does not work for a segment that was installed
 // from another node, because then the raft log starts after it.
-func (l *Log) checkHead(f *found) error {
-	n := len(f.sealed)
-	if !l.options.Replicated || n == 0 || f.sealed[n-1].Last == f.installed || f.sealed[n-1].Last < f.last() ||
-		n > 1 && f.sealed[n-2].summary.Load().Chunks == 0 {
+func (l *Log) checkHead(found *scanResult) error {
+	n := len(found.sealed)
+	if !l.options.Replicated || n == 0 {
 		return nil
 	}
 
-	for _, err := range l.checkpointOf(f.sealed[n-1]) {
+	installed := found.sealed[n-1].Last == found.installed
+	newerIsLost := found.sealed[n-1].Last < found.last() // the log has already fallen back by a segment
+	noEarlierCheckpoint := n > 1 && found.sealed[n-2].summary.Load().Chunks == 0
+	if installed || newerIsLost || noEarlierCheckpoint {
+		return nil
+	}
+
+	for _, err := range l.checkpointOf(found.sealed[n-1]) {
 		if errors.Is(err, ErrCorrupt) {
-			f.sealed, f.strays = f.sealed[:n-1], append(f.strays, f.sealed[n-1].strayStatus(err))
+			found.strays = append(found.strays, found.sealed[n-1].strayStatus(err))
+			found.sealed = found.sealed[:n-1]
 		} else if err != nil {
 			return err
 		}
@@ -132,9 +146,9 @@ func (l *Log) checkHead(f *found) error {
 // beginActive creates an empty active segment after the head.
 func (l *Log) beginActive() error {
 	l.number, l.from = 1, 1
-	if h, ok := l.Head(); ok {
-		l.number = h.Number + 1
-		l.from = h.Point.Index + 1
+	if head, ok := l.Head(); ok {
+		l.number = head.Number + 1
+		l.from = head.Point.Index + 1
 	}
 
 	free, _, err := diskSpace(l.options.Dir)
@@ -153,7 +167,7 @@ func (l *Log) beginActive() error {
 }
 
 // Head returns the newest sealed segment. ok is false if there is none.
-func (l *Log) Head() (h Head, ok bool) {
+func (l *Log) Head() (head Head, ok bool) {
 	if p := l.head.Load(); p != nil {
 		return *p, true
 	}
@@ -161,12 +175,12 @@ func (l *Log) Head() (h Head, ok bool) {
 }
 
 // ReadHead returns the head of a stopped log. It only reads the folder. ok is false if it has no sealed segment.
-func ReadHead(dir string, keys *keyring.Ring) (h Head, ok bool, err error) {
-	f, err := scanKeeping(dir, keys, dropExtents)
-	if err != nil || len(f.sealed) == 0 {
+func ReadHead(dir string, keys *keyring.Ring) (head Head, ok bool, err error) {
+	found, err := scanKeeping(dir, keys, dropExtents)
+	if err != nil || len(found.sealed) == 0 {
 		return Head{}, false, err
 	}
-	return *headOf(f.sealed, f.installed), true, nil
+	return *headOf(found.sealed, found.installed), true, nil
 }
 
 // RestorePartition sets the first and the next offset of a partition from a checkpoint. Call it for all partitions of
@@ -178,7 +192,7 @@ func (l *Log) RestorePartition(id topic.PartitionID, low, next topic.Offset) err
 		return fmt.Errorf("partition %d: %w: the checkpoint ends at offset %d, but the segments end at %d: they do not "+
 			"belong together", id, ErrCorrupt, next, end)
 	}
-	l.parts.slot(id).Store(&part{id: id, low: low, end: next, stored: next})
+	l.parts.slot(id).Store(&partition{id: id, low: low, end: next, stored: next})
 	l.index.lowMoved()
 	return nil
 }

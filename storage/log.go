@@ -42,7 +42,7 @@ type Batch struct {
 	Partition topic.PartitionID
 	Base      topic.Offset
 	Count     uint32
-	Removed   uint32 // of Count, the offsets without a record
+	Removed   uint32 // how many of the Count offsets have no record
 	TimeMs    int64
 	Raw       []byte // owned by the log after Append; must not change
 	chunk     uint64 // the number of its chunk, while it is in a tail
@@ -78,12 +78,15 @@ type Options struct {
 	// and do not prevent a start.
 	Replicated bool
 
-	Keys *keyring.Ring // new segments are encrypted with the current one, and others rewritten; nil = none
+	Keys *keyring.Ring // segments are encrypted with the current key, and rewritten if it changes; may be nil
 
 	OpenSegments int   // the most sealed segments that are open at a time
-	MappedBytes  int64 // the most that they have together, unless it is only one
+	MappedBytes  int64 // limits the total size of the open sealed segments; a single one may be larger
 	IndexBytes   int64 // memory for the extents of sealed segments; further ones are in mapped files
-	SealAtOnce   bool  // the writer waits until a full segment is being sealed; each that is queued takes 10 to 20 MiB
+
+	// SealAtOnce makes the writer wait until the sealing of a full segment has begun. That saves memory: each segment that
+	// is queued for sealing takes 10 to 20 MiB.
+	SealAtOnce bool
 
 	TailBytes  int64 // memory for the newest batches, after they were written to Badger
 	QueueBytes int64 // memory for batches that are not written to Badger yet; when it is full, Append waits
@@ -133,8 +136,8 @@ func (o *Options) setDefaults() {
 // RestorePartition, Trim and DropPartition: only one goroutine at a time may call any of these.
 type Log struct {
 	options   Options
-	parts     partTable
-	gone      part // used for all dropped partitions
+	parts     partitionTable
+	gone      partition // used for all dropped partitions
 	set       set
 	index     index
 	extents   *extentStore
@@ -142,15 +145,15 @@ type Log struct {
 	head      atomic.Pointer[Head]
 	queue     queue
 	metrics   metrics
-	adapts    bool // the owner has not chosen the size of segments
+	adapts    bool // the size of segments is the default, so they may end early; see EndsEarly
 	scheduler *background.Scheduler
 	failed    sync.Once
 	space     sync.Mutex // held while a database is opened or closed, since each needs free disk space
 
 	// Owned by the goroutine that appends.
-	number    uint64  // of the segment for new batches
-	from      uint64  // raft index of the first entry in it
-	appending []*part // memory for Append
+	number    uint64       // the number of the segment that gets new batches
+	from      uint64       // raft index of the first entry in it
+	appending []*partition // a buffer that Append reuses
 
 	// Owned by the writer.
 	active *builder
@@ -181,20 +184,23 @@ const sealQueue = 2
 // because the raft log has it.
 func Open(o Options) (*Log, error) {
 	catchFatal()
-	adapts := o.SegmentBytes == 0
+	adapts := o.SegmentBytes == 0 // must be read before fitDisk fills in the default
 	if err := o.fitDisk(); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
 
 	if o.SegmentBytes < SegmentBytesMin {
 		return nil, fmt.Errorf("open storage: a segment size of %d bytes is too small; the minimum is %d",
-			o.SegmentBytes,
-			SegmentBytesMin)
+			o.SegmentBytes, SegmentBytesMin)
 	}
 
 	l := newLog(o)
-	l.sealing, l.swaps, l.onSeal = make(chan sealing, sealQueue), make(chan *swap), func(Head) {}
-	l.verifying, l.adapts, l.scheduler = make(chan struct{}, 1), adapts, background.New(runtime.GOMAXPROCS(0))
+	l.sealing = make(chan sealing, sealQueue)
+	l.swaps = make(chan *swap)
+	l.onSeal = func(Head) {}
+	l.verifying = make(chan struct{}, 1)
+	l.adapts = adapts
+	l.scheduler = background.New(runtime.GOMAXPROCS(0))
 	l.scrub.init()
 	l.repairs.signal = make(chan struct{}, 1)
 	l.pins.count = map[plan.ID]int{}
@@ -207,12 +213,14 @@ func Open(o Options) (*Log, error) {
 	l.queue.init(o.QueueBytes, o.TailBytes)
 	l.compactor.signal = make(chan struct{}, 1)
 	l.compactor.idle = make(chan struct{}, 1)
+
 	if o.ScrubBytesPerSecond < ScrubBytesPerSecondMin {
 		return nil, fmt.Errorf("open storage: a scrub rate of %d bytes per second is too low; the minimum is %d",
 			o.ScrubBytesPerSecond, ScrubBytesPerSecondMin)
 	}
 
 	if err := l.load(); err != nil {
+		// An I/O error counts as a failure of the store, as it would while the log runs.
 		if errors.Is(err, syscall.EIO) && !errors.Is(err, ErrFailed) {
 			err = fmt.Errorf("%w: %w", ErrFailed, err)
 		}
@@ -221,13 +229,15 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// newLog returns a log without segments, which is enough to read those of a stopped one.
+// newLog returns a log without segments or background work. That is enough to read the folder of a stopped log.
 func newLog(o Options) *Log {
 	l := &Log{options: o}
 	l.options.setDefaults()
 	l.extents = newExtentStore(&l.options)
 	l.opens.options = &l.options
-	l.index.set, l.index.parts, l.index.totals = &l.set, &l.parts, map[topic.PartitionID]*total{}
+	l.index.set = &l.set
+	l.index.parts = &l.parts
+	l.index.totals = map[topic.PartitionID]*total{}
 	return l
 }
 
@@ -235,14 +245,14 @@ func newLog(o Options) *Log {
 // delete the part of the raft log that the segment replaces. Call OnSeal before Run.
 func (l *Log) OnSeal(f func(Head)) { l.onSeal = f }
 
-// Scheduler returns what paces the background work of the log, and of its owner.
+// Scheduler returns the scheduler that paces the background work of the log and of its owner.
 func (l *Log) Scheduler() *background.Scheduler { return l.scheduler }
 
 // fail reports the first fatal error. From then on Append fails, because it would wait for space forever.
 func (l *Log) fail(err error) {
 	l.failed.Do(func() {
-		l.options.OnFatal(fmt.Errorf("%w: %w", ErrFailed,
-			err)) // before closing the queue, whose errors would otherwise be reported first
+		// Report the cause before closing the queue. Otherwise the errors of Append would be reported first.
+		l.options.OnFatal(fmt.Errorf("%w: %w", ErrFailed, err))
 		l.queue.close(fmt.Errorf("%w: the database failed: %w", ErrClosed, err))
 	})
 }
@@ -254,15 +264,18 @@ func (l *Log) Append(bs []Batch) error {
 	if len(bs) == 0 {
 		return nil
 	}
+
 	if err := l.queue.wait(); err != nil {
 		return err
 	}
 
+	// The partitions are looked up in a loop of their own, so that the processor can overlap the cache misses.
 	l.appending = l.appending[:0]
-	for i := range bs { // in a loop of their own, the cache misses of the lookups overlap
-		l.appending = append(l.appending, l.partOrNew(bs[i].Partition))
+	for i := range bs {
+		l.appending = append(l.appending, l.partitionOrNew(bs[i].Partition))
 	}
 
+	// Even after an error, the batches before it are appended, so they are counted and their waiters are woken.
 	waiters, bytes, err := l.queue.put(l.appending, bs)
 	l.disk.taken.Add(bytes)
 	l.scheduler.Appended(bytes)
@@ -273,41 +286,44 @@ func (l *Log) Append(bs []Batch) error {
 }
 
 // Rotate ends the active segment after the batches appended so far, and starts the next one. The old segment is sealed
-// in the background. The next segment starts with the raft entry after c.Point.
-func (l *Log) Rotate(c Rotation) error {
-	if c.Number != l.number {
-		return fmt.Errorf("rotate segment %d: segment %d is active", c.Number, l.number)
+// in the background. The next segment starts with the raft entry after rotation.Point.
+func (l *Log) Rotate(rotation Rotation) error {
+	if rotation.Number != l.number {
+		return fmt.Errorf("rotate segment %d: segment %d is active", rotation.Number, l.number)
 	}
-	if c.Point.Index < l.from {
-		return fmt.Errorf("rotate segment %d at entry %d: it starts at entry %d", c.Number, c.Point.Index, l.from)
+	if rotation.Point.Index < l.from {
+		return fmt.Errorf("rotate segment %d at entry %d: it starts at entry %d",
+			rotation.Number, rotation.Point.Index, l.from)
 	}
 	if err := l.queue.wait(); err != nil {
 		return err
 	}
 
-	l.queue.putRotation(&queuedRotation{c, l.from})
+	l.queue.putRotation(&queuedRotation{rotation, l.from})
 	l.number++
-	l.from = c.Point.Index + 1
+	l.from = rotation.Point.Index + 1
 	return nil
 }
 
-// partOrNew returns a partition. If necessary, it creates an empty one that starts at offset 0.
-func (l *Log) partOrNew(id topic.PartitionID) *part {
-	if p := l.part(id); p != nil {
+// partitionOrNew returns a partition. If necessary, it creates an empty one that starts at offset 0.
+func (l *Log) partitionOrNew(id topic.PartitionID) *partition {
+	if p := l.partition(id); p != nil {
 		return p
 	}
+
+	// AddWaiter may create the same partition at the same time.
 	slot := l.parts.slot(id)
-	slot.CompareAndSwap(nil, &part{id: id})
+	slot.CompareAndSwap(nil, &partition{id: id})
 	l.index.lowMoved()
 	return slot.Load()
 }
 
-// part returns a partition, or nil if it never had a record.
-func (l *Log) part(id topic.PartitionID) *part { return l.parts.get(id) }
+// partition returns a partition, or nil if it never had a record.
+func (l *Log) partition(id topic.PartitionID) *partition { return l.parts.get(id) }
 
 // NextOffset returns the offset of the next record of a partition.
 func (l *Log) NextOffset(id topic.PartitionID) topic.Offset {
-	p := l.part(id)
+	p := l.partition(id)
 	if p == nil {
 		return 0
 	}
@@ -318,7 +334,7 @@ func (l *Log) NextOffset(id topic.PartitionID) topic.Offset {
 
 // LowOffset returns the first readable offset of a partition. After an install it can be ahead of the checkpoint.
 func (l *Log) LowOffset(id topic.PartitionID) (low topic.Offset) {
-	if p := l.part(id); p != nil {
+	if p := l.partition(id); p != nil {
 		low, _ = p.bounds()
 	}
 	return low
@@ -333,6 +349,7 @@ func (l *Log) DropPartition(id topic.PartitionID) {
 	if old == nil {
 		return
 	}
+
 	for _, w := range old.drop() {
 		w.Wake()
 	}

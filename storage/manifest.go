@@ -19,7 +19,7 @@ import (
 //	| 0x01    | last, generation and copy of each folder, packed (bin)     | 4 B, BE  |
 //	+---------+------------------------------------------------------------+----------+
 
-// ManifestFile is its name in the log's folder.
+// ManifestFile is the name of the MANIFEST in the log's folder.
 const ManifestFile = "MANIFEST"
 
 var (
@@ -28,10 +28,10 @@ var (
 )
 
 type manifest struct {
-	installed uint64 // 0 = there was no install
+	installed uint64 // the number of the last segment of the last install, or 0
 	folders   []folder
 
-	version format.ClusterVersion // for writing: the highest of its segments
+	version format.ClusterVersion // decides the format when writing: the highest version among the segments
 }
 
 func (m *manifest) fields(f *codec.Fields) {

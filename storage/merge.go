@@ -23,28 +23,34 @@ func (l *Log) merge(ctx context.Context, m *plan.Merge, inputs []*segment) error
 		return err
 	}
 
-	if err = l.writeMerged(ctx, b, m, inputs); err == nil {
-		if err = l.replace(inputs, b.seg); err == nil {
-			return nil
-		}
+	err = l.writeMerged(ctx, b, m, inputs)
+	if err == nil {
+		err = l.replace(inputs, b.seg)
+	}
+	if err == nil {
+		return nil
 	}
 
 	err = fmt.Errorf("merge into segment %s: %w", m.Output, err)
 	switch {
-	case isShort(err), errors.Is(err, context.Canceled):
+	case isShortage(err), errors.Is(err, context.Canceled):
+		// The log is unchanged, and the merge is tried again later.
 		return errors.Join(err, b.abandon())
 	case !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, errGone):
-		return errors.Join(err, b.seg.close()) // the MANIFEST may list it
+		// This error is fatal. The output stays on the disk, because the MANIFEST may already list it.
+		return errors.Join(err, b.seg.close())
 	}
 
 	l.options.Logger.Warn("segments were not merged", "error", err)
-	if !slices.ContainsFunc(inputs, func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).damage != "" }) {
+	replacedOrDamaged := func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).damage != "" }
+	if !slices.ContainsFunc(inputs, replacedOrDamaged) {
 		inputs[0].mergeFailed.Store(true) // the inputs are intact, so another attempt would end in the same way
 	}
 	return b.abandon()
 }
 
-// mergeRoom returns the free space that a merge needs. If pins keep its inputs, it must not use the guard.
+// mergeRoom returns the free space that a merge needs. A merge may normally use the space of the guard, because
+// deleting its inputs gives that back. It may not if a pin keeps the inputs on the disk.
 func (l *Log) mergeRoom(m *plan.Merge, inputs []*segment) uint64 {
 	room := uint64(openSpareBytes)
 	if slices.ContainsFunc(m.Inputs, l.pins.has) {
@@ -72,7 +78,8 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 	last := inputs[len(inputs)-1]
 	end := Rotation{Point: last.summary.Load().End, Version: last.summary.Load().Version}
 	if m.Checkpoint && last.summary.Load().Chunks > 0 {
-		var chunks [][]byte // all are checked before the output is sealed
+		// The checksum is compared only after the last chunk, so read all chunks before sealing begins.
+		var chunks [][]byte
 		for chunk, err := range l.checkpointOf(last) {
 			if err != nil {
 				return l.noteDamage(last, err)
@@ -82,16 +89,18 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 		end.Checkpoint = slices.Values(chunks)
 	}
 
-	return l.seal(sealing{builder: b, rotation: end, from: inputs[0].summary.Load().From}, atOnce)
+	return l.seal(sealing{builder: b, rotation: end, from: inputs[0].summary.Load().From}, tryOnce)
 }
 
-// mergeTask returns the task of a merge. It looks once a second whether merging has fallen behind.
+// mergeTask returns the task that paces a merge. The task checks once a second whether merging has fallen behind, and
+// then runs at full speed.
 func (l *Log) mergeTask() *background.Task {
-	var looked time.Time
+	var checkedAt time.Time
 	behind := false
 	return l.scheduler.Task(func() bool {
-		if time.Since(looked) >= time.Second {
-			looked, behind = time.Now(), l.replica().Behind(l.options.SegmentBytes)
+		if time.Since(checkedAt) >= time.Second {
+			checkedAt = time.Now()
+			behind = l.replica().Behind(l.options.SegmentBytes)
 		}
 		return behind
 	})
@@ -105,19 +114,23 @@ func (b *builder) abandon() error {
 	return errors.Join(b.discard(), b.seg.close(), os.RemoveAll(b.seg.dir))
 }
 
-// copyBatches copies the batches that a merge keeps, one partition after the other.
+// copyBatches copies the batches that a merge keeps, one partition after the other, so that the output is sorted by
+// partition.
 func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segments []*segment) error {
 	c := copier{log: l, to: b}
+
+	// Copying by partition reads the inputs in random order. If much of an input is kept, it is faster to read it ahead.
 	for _, s := range segments {
-		if keptBytes(m, s) > s.summary.Load().Contents.Bytes/wantedPart {
+		if keptBytes(m, s) > s.summary.Load().Contents.Bytes/readAheadDivisor {
 			s.readWhole(s.summary.Load())
 		}
 	}
 
 	for _, id := range partitionsOf(segments) {
+		// A remover drops records. It also joins adjacent empty batches, so a merge of several inputs always has one.
 		c.remover = nil
 		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 || m.EraseMs > 0 {
-			c.remover = list.Remover() // it also joins the inputs' empty batches
+			c.remover = list.Remover()
 			c.remover.Compressor = &l.compressor
 			if m.EraseMs > 0 {
 				c.remover.From = m.Low(id)
@@ -138,6 +151,7 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 			}
 		}
 
+		// The remover holds back an empty batch, in case it can join the next one to it.
 		if c.remover != nil {
 			if err := c.add(c.remover.Flush(nil)); err != nil {
 				return err
@@ -161,19 +175,20 @@ func partitionsOf(segments []*segment) []topic.PartitionID {
 type copier struct {
 	log     *Log
 	to      *builder
-	remover *batch.Remover // of the current partition; nil = its batches stay as they are
+	remover *batch.Remover // filters the current partition; if it is nil, the batches stay as they are
 	chunk   []Batch
 	bytes   int
 }
 
 // extent copies the batches of one partition in a segment that have records from low on.
 func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
-	db, err := s.enter()
+	db, err := s.acquire()
 	if err != nil {
 		return c.log.noteDamage(s, err)
 	}
-	defer s.leave()
+	defer s.release()
 
+	// Each step copies about one value, and then yields to publishers.
 	for at := max(low, e.Base); at < e.Next; {
 		r := coldRead{part: e.Partition, from: at, next: at, end: e.Next, maxBytes: valueBytesMax,
 			publishers: s.publishers(), cipher: s.cipher()}
@@ -203,7 +218,7 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 	return nil
 }
 
-// add adds stored batches of one partition.
+// add collects stored batches of one partition, and writes them once they fill a chunk. It keeps raw until then.
 func (c *copier) add(raw []byte) error {
 	var b batch.Batch
 	for len(raw) > 0 {
@@ -227,6 +242,7 @@ func (c *copier) flush() error {
 	if len(c.chunk) == 0 {
 		return nil
 	}
+
 	err := c.to.write(c.chunk, &c.log.metrics)
 	clear(c.chunk)
 	c.chunk, c.bytes = c.chunk[:0], 0

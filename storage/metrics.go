@@ -31,6 +31,8 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 	gauge := func(name, help string, value func() float64) {
 		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
+
+	// Gauges are computed when they are scraped, so the log need not update them.
 	gauge("waxwing_storage_tail_bytes", "Memory of the newest batches.",
 		func() float64 { return float64(l.queue.tailBytes()) })
 	gauge("waxwing_storage_queue_bytes", "Batches that Badger does not have yet.",

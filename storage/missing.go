@@ -10,20 +10,21 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// repairs describes what a log lacks, besides the records in damaged segments.
+// repairs tracks the records and segments that a log lacks. Damaged segments are tracked by the scrub instead.
 type repairs struct {
 	signal   chan struct{} // cap 1. There may be something to repair.
 	swapping sync.Mutex    // held while segments are replaced by those of other nodes
 
 	mu          sync.Mutex
-	checked     bool            // Guarded by mu. missing is known.
+	checked     bool            // Guarded by mu. FindMissingRanges has run, so missing is valid.
 	missing     error           // Guarded by mu. Names readable records that are in no segment; nil = there are none.
-	strays      []SegmentStatus // Guarded by mu. Folders that the start did not take, but that may have such records.
+	strays      []SegmentStatus // Guarded by mu. Folders outside the log, which may have the missing records.
 	unavailable []plan.ID       // Guarded by mu. Segments of the layout that no node has.
 }
 
 func (r *repairs) wake() { tick.Wake(r.signal) }
 
+// isComplete reports whether the log is known to have every readable record.
 func (r *repairs) isComplete() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,12 +67,13 @@ func (l *Log) FindMissingRanges() bool {
 // missing, the error names them and wraps ErrCorrupt.
 func (l *Log) CheckCoverage(id topic.PartitionID, low, next topic.Offset) error {
 	var tail plan.Span
-	if p := l.part(id); p != nil {
+	if p := l.partition(id); p != nil {
 		tail = p.inMemory() // read before the segments: batches that leave memory in the meantime are in a segment
 	}
 
+	// If the totals show that the sealed segments have no gap, only the unsealed ones need a search.
 	t, _, list := l.index.partition(id)
-	if sealedEnd := max(t.end, t.low); low >= t.low && t.offsets == sealedEnd-t.low { // the sealed ones have no gap
+	if sealedEnd := max(t.end, t.low); low >= t.low && t.offsets == sealedEnd-t.low {
 		low = min(max(low, sealedEnd), next)
 	} else {
 		list = l.set.segments()
@@ -108,25 +110,28 @@ func (l *Log) unreadable() []SegmentStatus {
 	})
 }
 
-// deleteStrays deletes the folders that the start did not take, once sealed segments without known damage have all
-// their readable records. The caller holds compactor.mu.
+// deleteStrays deletes the folders that the start left out of the log. Such a folder may have the only copy of some
+// records, so it stays until intact sealed segments have all readable ones. The caller holds compactor.mu.
 func (l *Log) deleteStrays() error {
 	r := l.replica()
 	if !r.Complete {
 		return nil
 	}
 
-	h, _ := l.Head()
+	head, _ := l.Head()
 	l.repairs.mu.Lock()
 	strays := slices.Clone(l.repairs.strays)
 	l.repairs.mu.Unlock()
 
+	// Going backwards keeps the indexes valid while elements are deleted.
 	for i, st := range slices.Backward(strays) {
-		if st.Last > h.Number || slices.ContainsFunc(r.Damaged, plan.ID{First: st.First, Last: st.Last}.Overlaps) {
+		if st.Last > head.Number || slices.ContainsFunc(r.Damaged, plan.ID{First: st.First, Last: st.Last}.Overlaps) {
 			continue
 		}
+
+		// Forget the folder before deleting it, because a new segment may then take its name.
 		l.repairs.mu.Lock()
-		l.repairs.strays = slices.Delete(l.repairs.strays, i, i+1) // first: a new segment may take the folder's name
+		l.repairs.strays = slices.Delete(l.repairs.strays, i, i+1)
 		l.repairs.mu.Unlock()
 		if err := remove(st.Dir); err != nil {
 			return err

@@ -16,7 +16,7 @@ type nextBuilder struct {
 	fail   func(error)
 
 	mu     sync.Mutex // also held while a segment is opened, so that take waits for it
-	number uint64     // Guarded by mu. 0 = already taken.
+	number uint64     // Guarded by mu. The number of the next segment; 0 once take has returned it.
 	ready  *builder   // Guarded by mu. nil = not opened yet.
 }
 
@@ -36,8 +36,8 @@ func (n *nextBuilder) loop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-n.wanted:
-			switch err := n.ahead(); {
-			case isShort(err):
+			switch err := n.openAhead(); {
+			case isShortage(err):
 				n.log.Warn("the next segment was not opened ahead of time; it is tried again at the rotation", "error", err)
 			case err != nil:
 				n.fail(err)
@@ -47,8 +47,8 @@ func (n *nextBuilder) loop(ctx context.Context) {
 	}
 }
 
-// ahead opens the next segment, unless it is open.
-func (n *nextBuilder) ahead() (err error) {
+// openAhead opens the next segment, unless it is already open or taken.
+func (n *nextBuilder) openAhead() (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ready == nil && n.number > 0 {
@@ -61,6 +61,7 @@ func (n *nextBuilder) ahead() (err error) {
 func (n *nextBuilder) take() (b *builder, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if b = n.ready; b == nil {
 		b, err = n.open(n.number)
 	}

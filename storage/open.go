@@ -21,25 +21,26 @@ const (
 // it.
 type openSegments struct {
 	options *Options
-	clock   atomic.Int64
+	clock   atomic.Int64 // counts reads, to order the segments by their last use
 
 	mu   sync.Mutex
-	list []*segment // Guarded by mu. Those that may be open.
+	list []*segment // Guarded by mu. The segments that may be open.
 }
 
 // makeReadable lets readers open a sealed segment.
-func (o *openSegments) makeReadable(s *segment, m *Summary) {
-	s.open = o.opener(s, m, func(error) { s.markCorrupt() })
+func (o *openSegments) makeReadable(s *segment, summary *Summary) {
+	s.open = o.opener(s, summary, func(error) { s.markCorrupt() })
 	s.opens = o
 }
 
-// add counts a sealed segment that was opened, and closes others that are too many. Those that have readers stay open
-// until the next call.
+// add registers a sealed segment that was just opened, and closes the least recently used ones beyond the limits.
+// Segments that have readers stay open at least until the next call.
 func (o *openSegments) add(s *segment) {
 	s.used.Store(o.clock.Add(1))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	// Readers keep changing the times of use, so the sort works on a copy of them.
 	type use struct {
 		*segment
 		at int64
@@ -52,23 +53,30 @@ func (o *openSegments) add(s *segment) {
 		}
 	}
 
+	// The new segment stays first. The others follow, most recently used first.
 	slices.SortFunc(uses[1:], func(a, b use) int { return cmp.Compare(b.at, a.at) })
+
 	o.list = make([]*segment, 0, len(uses))
 	mapped := int64(0)
 	for _, u := range uses {
 		if !u.isOpen() {
 			continue
 		}
+
 		mapped += u.summary.Load().diskBytes()
-		if fits := len(o.list) < o.options.OpenSegments && mapped <= o.options.MappedBytes; fits || u.segment == s ||
-			!u.closeIdle() {
-			o.list = append(o.list, u.segment)
+		fits := len(o.list) < o.options.OpenSegments && mapped <= o.options.MappedBytes
+		if !fits && u.segment != s {
+			if closed := u.closeIdle(); closed {
+				continue
+			}
 		}
+		o.list = append(o.list, u.segment)
 	}
 }
 
-// fitting returns how many of the first inputs one merge may have. It visits them in turn for each partition, so it
-// would open one for each extent if they did not stay open. Half of the limits is left to readers.
+// fitting returns how many of the first inputs of a merge can be open together; two always can. A merge visits all
+// inputs for each partition, so it would reopen a segment for each extent if they did not stay open. Half of each limit
+// is left to readers.
 func (o *openSegments) fitting(inputs []*segment) int {
 	mapped := int64(0)
 	for i, s := range inputs {
@@ -81,23 +89,23 @@ func (o *openSegments) fitting(inputs []*segment) int {
 }
 
 // separately opens the database of a sealed segment for one reader, and closes it after read.
-func (o *openSegments) separately(dir string, m *Summary, read func(*segment, *badger.DB) error) error {
-	s := newSealed(dir, m)
-	o.makeReadable(s, m)
-	db, err := s.enter()
+func (o *openSegments) separately(dir string, summary *Summary, read func(*segment, *badger.DB) error) error {
+	s := newSealed(dir, summary)
+	o.makeReadable(s, summary)
+	db, err := s.acquire()
 	if err != nil {
 		return err
 	}
 	defer s.closeIdle()
-	defer s.leave()
+	defer s.release()
 	return read(s, db)
 }
 
 // opener returns a function that checks the small files of a sealed segment and opens it for reading. onError is called
 // with everything that Badger logs as an error.
-func (o *openSegments) opener(s *segment, m *Summary, onError func(error)) func() (*badger.DB, error) {
+func (o *openSegments) opener(s *segment, summary *Summary, onError func(error)) func() (*badger.DB, error) {
 	return func() (*badger.DB, error) {
-		if err := checkFiles(s.dir, m); err != nil {
+		if err := checkFiles(s.dir, summary); err != nil {
 			return nil, err
 		}
 
@@ -108,7 +116,8 @@ func (o *openSegments) opener(s *segment, m *Summary, onError func(error)) func(
 		if err != nil {
 			return nil, err
 		}
-		if err := s.opened(m); err != nil {
+
+		if err := s.disableReadAhead(summary); err != nil {
 			o.options.Logger.Warn("reads of the segment will be slow where the disk reads far ahead", "segment",
 				filepath.Base(s.dir), "error", err)
 		}

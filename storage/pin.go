@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// pins are the open pins of a log, and the segments that wait for them.
+// pins counts the pins of a log, and holds the removed segments until they can be deleted.
 type pins struct {
 	sweeping sync.Mutex // held while retired segments are deleted
 
@@ -20,7 +20,7 @@ type pins struct {
 type Pin struct {
 	log      *Log
 	segments []*segment
-	complete bool // no records were missing
+	complete bool // no records were missing when the pin was taken
 	release  sync.Once
 }
 
@@ -29,24 +29,24 @@ func (l *Log) Pin() *Pin {
 	complete := l.repairs.isComplete()
 	l.pins.mu.Lock()
 	defer l.pins.mu.Unlock()
-	h := &Pin{log: l, segments: l.committed(), complete: complete}
-	for _, s := range h.segments {
+	pin := &Pin{log: l, segments: l.committed(), complete: complete}
+	for _, s := range pin.segments {
 		l.pins.count[s.ID]++
 	}
-	return h
+	return pin
 }
 
 // Release unpins the segments. It can be called more than once.
 func (p *Pin) Release() {
 	p.release.Do(func() {
-		t := &p.log.pins
-		t.mu.Lock()
-		defer t.mu.Unlock()
+		pins := &p.log.pins
+		pins.mu.Lock()
+		defer pins.mu.Unlock()
 
 		for _, s := range p.segments {
-			t.count[s.ID]--
-			if t.count[s.ID] == 0 {
-				delete(t.count, s.ID)
+			pins.count[s.ID]--
+			if pins.count[s.ID] == 0 {
+				delete(pins.count, s.ID)
 			}
 		}
 		p.log.compactor.wake()
@@ -63,10 +63,10 @@ func (p *Pin) Repaired() bool {
 // KeepsDeleted reports whether some of the segments have left the log, so that only pins keep them on the disk. bytes
 // counts their batches.
 func (p *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
-	t := &p.log.pins
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, s := range t.retired {
+	pins := &p.log.pins
+	pins.mu.Lock()
+	defer pins.mu.Unlock()
+	for _, s := range pins.retired {
 		if slices.Contains(p.segments, s) {
 			bytes += s.summary.Load().Contents.Bytes
 			keeps = true
@@ -75,7 +75,8 @@ func (p *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
 	return bytes, keeps
 }
 
-// retire notes the segments that remove takes out of the log.
+// retire calls remove, which takes the listed segments out of the log, and queues them for deletion. Both happen under
+// one lock, so that Pin and forCopy find each segment in one of the two places.
 func (p *pins) retire(list []*segment, remove func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,7 +103,8 @@ func (p *pins) takeUnpinned() *segment {
 	return nil
 }
 
-// forCopy returns the newest copy of a sealed segment, which may be retired, or nil.
+// forCopy finds a sealed segment for an export or for another node. It prefers the newest folder with that name, and
+// also finds retired segments. It returns nil if there is none.
 func (l *Log) forCopy(name string) *segment {
 	d, ok := parseFolder(name)
 	l.pins.mu.Lock()

@@ -14,8 +14,7 @@ type replica struct {
 	segments map[plan.ID]*segment
 }
 
-// replica is empty until the layout is known. If the raft log still has the entries of a damaged segment, the segment
-// before it is needed to rebuild it, so neither that one nor a later one counts as old.
+// replica describes the current sealed segments. The result is empty until the layout is known.
 func (l *Log) replica() *replica {
 	r := &replica{segments: map[plan.ID]*segment{}}
 	layout := l.compactor.layout.Load()
@@ -23,12 +22,18 @@ func (l *Log) replica() *replica {
 		return r
 	}
 
-	h, _ := l.Head()
-	r.Layout, r.Old, r.Complete = *layout, plan.Old(h.Number), l.repairs.isComplete()
+	head, _ := l.Head()
+	r.Layout = *layout
+	r.Old = plan.Old(head.Number)
+	r.Complete = l.repairs.isComplete()
 	r.Usage = func(id plan.ID) plan.Usage { return l.index.usage(r.segments[id]) }
+
 	for _, s := range l.committed() {
 		r.Sealed = append(r.Sealed, s.ID)
 		r.segments[s.ID] = s
+
+		// Rebuilding a damaged segment from the raft log needs the checkpoint of the segment before it. So neither that
+		// segment nor a later one counts as old.
 		f := l.scrub.finding(s)
 		if f.held {
 			r.Old = min(r.Old, plan.Old(s.Last))
@@ -54,7 +59,8 @@ func (r *replica) segmentsOf(ids []plan.ID) (list []*segment) {
 // Expiring reports whether retention is about to delete all records of an extent. A nil function never does.
 type Expiring func(Extent) bool
 
-// planner is replica for the leader. A segment is expiring if most of its readable bytes are.
+// planner returns the same as replica, with Expiring set for the leader's decisions. A segment is expiring if retention
+// is about to delete most of its readable bytes.
 func (l *Log) planner(expiring Expiring) *replica {
 	r := l.replica()
 	if expiring == nil {
@@ -62,21 +68,21 @@ func (l *Log) planner(expiring Expiring) *replica {
 	}
 
 	r.Expiring = func(id plan.ID) bool {
-		var goes, stays uint64
+		var expiringBytes, otherBytes uint64
 		r.segments[id].each(func(e Extent) {
 			if n := e.bytesFrom(l.parts.lowIn(e)); n > 0 && expiring(e) {
-				goes += n
+				expiringBytes += n
 			} else {
-				stays += n
+				otherBytes += n
 			}
 		})
-		return goes > stays
+		return expiringBytes > otherBytes
 	}
 
 	return r
 }
 
-// PlanMerge returns the next deletion, or merge that frees space, for the leader to propose; nil = there is none.
+// PlanMerge returns the next deletion or space-saving merge for the leader to propose, or nil if there is none.
 func (l *Log) PlanMerge(expiring Expiring) *plan.Merge {
 	r := l.planner(expiring)
 	m := r.Choose(l.options.SegmentBytes)
@@ -100,9 +106,9 @@ func (l *Log) PlanShort() *plan.Merge {
 
 // NewestDeadBytes returns the size of the deleted records in the segments that are too new to be merged or deleted.
 func (l *Log) NewestDeadBytes() (n uint64) {
-	h, _ := l.Head()
+	head, _ := l.Head()
 	for _, s := range l.set.segments() {
-		if s.Last > plan.Old(h.Number) {
+		if s.Last > plan.Old(head.Number) {
 			u := l.index.usage(s)
 			n += u.Bytes - u.Live
 		}
@@ -110,7 +116,7 @@ func (l *Log) NewestDeadBytes() (n uint64) {
 	return n
 }
 
-// PlanSort returns a merge that sorts a segment by partition; nil = none needs it, or space is short.
+// PlanSort returns a merge that sorts a segment by partition, or nil if no segment needs that or space is short.
 func (l *Log) PlanSort(expiring Expiring) *plan.Merge {
 	if s := l.Space(); s.Free < s.Guard+2*uint64(l.options.SegmentBytes) {
 		return nil
@@ -138,7 +144,11 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 	lows := map[topic.PartitionID]topic.Offset{}
 	for _, s := range inputs {
 		s.each(func(e Extent) {
-			if low := l.parts.lowIn(e); !m.Checkpoint && (low >= e.FirstEnd || low > e.Base && m.EraseMs > 0) {
+			// A low offset matters only if the merge drops something below it: a whole batch, or any record if it erases. An
+			// output that keeps its checkpoint also keeps its trimmed records.
+			low := l.parts.lowIn(e)
+			dropsRecords := low >= e.FirstEnd || low > e.Base && m.EraseMs > 0
+			if dropsRecords && !m.Checkpoint {
 				lows[e.Partition] = low
 			}
 		})
@@ -148,7 +158,9 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 		m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: lows[id]})
 	}
 
-	if len(lows) > plan.LowsMax && len(inputs) > 1 { // the output could be too large: trim one segment at a time
+	// A command holds at most LowsMax offsets, and the other partitions are copied whole. The output of several inputs
+	// could then be too large, so rewrite just the first input that has trimmed records.
+	if len(lows) > plan.LowsMax && len(inputs) > 1 {
 		i := slices.IndexFunc(inputs, func(s *segment) bool { u := l.index.usage(s); return u.Live < u.Bytes })
 		if i >= 0 && r.Mergeable(m.Inputs[i]) {
 			return l.withLows(r, r.MergeOf(m.Inputs[i:i+1]))

@@ -17,12 +17,12 @@ type queuedRotation struct {
 // queue has the chunks that are not written to Badger yet, in append order.
 type queue struct {
 	max   int64
-	bytes atomic.Int64 // of the batches that Badger does not have yet; changed with mu held
+	bytes atomic.Int64 // size of the batches that Badger does not have yet; changed with mu held
 
 	mu     sync.Mutex
 	room   *sync.Cond
 	chunks []chunk       // Guarded by mu. The last one grows.
-	number uint64        // Guarded by mu. Of the newest chunk.
+	number uint64        // Guarded by mu. The number of the newest chunk.
 	cache  cache         // Guarded by mu.
 	closed error         // Guarded by mu. Why the queue is closed; nil = open.
 	full   chan struct{} // cap 1. Enough is queued for a write.
@@ -47,9 +47,9 @@ func (q *queue) wait() error {
 	return q.closed
 }
 
-// put appends batches to their partitions, which are in parts, until one fails. It returns the waiters to wake, and the
-// size of the appended batches. The caller has called wait.
-func (q *queue) put(parts []*part, bs []Batch) (waiters []*Waiter, bytes int64, err error) {
+// put appends each batch bs[i] to its partition parts[i], and stops at the first error. It returns the waiters to wake,
+// and the size of the appended batches. The caller has called wait.
+func (q *queue) put(parts []*partition, bs []Batch) (waiters []*Waiter, bytes int64, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -71,8 +71,9 @@ func (q *queue) put(parts []*part, bs []Batch) (waiters []*Waiter, bytes int64, 
 	return waiters, bytes, err
 }
 
-// prefetchLocked loads the first and the last field of each partition, and of the place for its next batch.
-func prefetchLocked(parts []*part) {
+// prefetchLocked loads into the processor's cache the first and the last field of each partition, and of the slot for
+// its next batch. The cache misses then overlap, instead of stalling put one after the other.
+func prefetchLocked(parts []*partition) {
 	for _, p := range parts {
 		prefetch.Word(p.chunk + uint64(p.id))
 	}
@@ -93,7 +94,8 @@ func (q *queue) growingLocked() *chunk {
 	return &q.chunks[len(q.chunks)-1]
 }
 
-// chunkBytesMax leaves room for the batches that arrive while the writer begins a chunk.
+// chunkBytesMax returns the maximum size of a chunk. It leaves an eighth of the queue for the batches that arrive while
+// the writer begins to write the chunk.
 func (q *queue) chunkBytesMax() int64 { return q.max / 8 * 7 }
 
 // isDueLocked reports whether the oldest chunk is complete.
@@ -109,10 +111,10 @@ func (q *queue) isBehind() bool {
 }
 
 // putRotation adds a rotation. The caller has called wait.
-func (q *queue) putRotation(c *queuedRotation) {
+func (q *queue) putRotation(rotation *queuedRotation) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.chunks = append(q.chunks, chunk{rotation: c})
+	q.chunks = append(q.chunks, chunk{rotation: rotation})
 	tick.Wake(q.full)
 }
 

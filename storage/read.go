@@ -20,13 +20,14 @@ import (
 // only if that contains from. Errors wrap ErrTrimmed, ErrRange, ErrCorrupt or ErrClosed.
 func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []byte) (out []byte, next topic.Offset,
 	records uint32, err error) {
-	p := l.part(id)
+	p := l.partition(id)
 	if p == nil {
-		p = &part{id: id} // nothing was appended yet
+		p = &partition{id: id} // nothing was appended yet
 	}
 
-	var room [16]Batch
-	bs, hot, err := p.inTail(from, maxBytes, room[:0])
+	// inTail only collects references, usually on the stack. The bytes are copied outside the partition's lock.
+	var buf [16]Batch
+	bs, hot, err := p.inTail(from, maxBytes, buf[:0])
 	if err != nil {
 		return dst, from, 0, err
 	}
@@ -47,8 +48,9 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 // pacedBytesMin is the size from which a read is worth pacing.
 const pacedBytesMin = 16 << 10
 
-// PaceRead counts the stored bytes by which a client has advanced from an offset, and returns how long it should wait
-// for more. Only reads of sealed segments wait. It is not for leased records, whose time would run out meanwhile.
+// PaceRead counts the stored bytes that a client has read from an offset on, and returns how long the client should
+// wait before its next read. Only reads of sealed segments wait. Do not use it for leased records, whose leases would
+// run out meanwhile.
 func (l *Log) PaceRead(id topic.PartitionID, from topic.Offset, bytes int) time.Duration {
 	if bytes < pacedBytesMin {
 		return 0
@@ -62,11 +64,11 @@ func (l *Log) PaceRead(id topic.PartitionID, from topic.Offset, bytes int) time.
 // readCold reads from the segment that contains the offset.
 func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, dst []byte) (out []byte,
 	next topic.Offset, records uint32, err error) {
-	s, db, extent, err := l.enter(id, from)
+	s, db, extent, err := l.acquire(id, from)
 	if err != nil {
 		return dst, from, 0, err
 	}
-	defer s.leave()
+	defer s.release()
 
 	r := coldRead{part: id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst),
 		publishers: s.publishers(), cipher: s.cipher()}
@@ -76,30 +78,34 @@ func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, ds
 		return r.run(txn)
 	})
 
+	// Damage is recorded even if the read has got past it. If there are intact records, the caller gets them, and meets
+	// the error when it reads the damaged offset itself.
 	if err = cmp.Or(r.damage, err); err != nil {
 		err = fmt.Errorf("read partition %d at %d, in segment %s: %w", id, r.next, s.name(), l.noteDamage(s, err))
-		if r.records == 0 { // else the next read reports it
+		if r.records == 0 {
 			return dst, from, 0, err
 		}
 	}
 
-	if maxBytes > 0 { // else it is a step of a search, and no reason to read ahead
-		s.readSome(len(r.out) - r.start)
+	// A search reads single batches with maxBytes 0, which is no reason to read ahead.
+	if maxBytes > 0 {
+		s.noteRead(len(r.out) - r.start)
 	}
 	return r.out, r.next, r.records, nil
 }
 
-// enter finds the segment that contains a record and opens it for reading. The caller must call leave. If the segment
-// is deleted in between, because it was trimmed or merged, enter searches again.
-func (l *Log) enter(id topic.PartitionID, offset topic.Offset) (*segment, *badger.DB, Extent, error) {
+// acquire finds the segment that contains a record and opens it for reading. The caller must call release. If the
+// segment is deleted in between, because it was trimmed or merged, acquire searches again.
+func (l *Log) acquire(id topic.PartitionID, offset topic.Offset) (*segment, *badger.DB, Extent, error) {
 	for {
 		s, extent := l.set.find(id, offset)
 		if s == nil {
 			return nil, nil, Extent{}, l.missing(id, offset)
 		}
 
-		db, err := s.enter()
+		db, err := s.acquire()
 		if errors.Is(err, errGone) {
+			// A segment that is gone but still in the set means that the whole log was closed.
 			if now, _ := l.set.find(id, offset); now == s {
 				return nil, nil, Extent{}, ErrClosed
 			}
@@ -115,7 +121,7 @@ func (l *Log) enter(id topic.PartitionID, offset topic.Offset) (*segment, *badge
 
 // missing returns the reason why no segment contains an offset.
 func (l *Log) missing(id topic.PartitionID, offset topic.Offset) error {
-	if p := l.part(id); p != nil {
+	if p := l.partition(id); p != nil {
 		if _, _, err := p.inTail(offset, 0, nil); err != nil {
 			return err // trimmed or dropped in the meantime
 		}
@@ -133,10 +139,10 @@ type coldRead struct {
 	start    int // where this read started to append to out
 	next     topic.Offset
 	records  uint32
-	full     bool
-	damage   error // of the last batch that could not be parsed
+	full     bool  // the read has reached its limit
+	damage   error // the error of the last batch that could not be parsed
 
-	publishers batch.Publishers // of the segment
+	publishers batch.Publishers // the segment's table for short batches
 	cipher     *keyring.Cipher
 	batch      batch.Batch
 }
@@ -159,6 +165,8 @@ func (r *coldRead) run(txn *badger.Txn) error {
 		if r.next == before {
 			return fmt.Errorf("%w: a value contains no record of the expected range", ErrCorrupt)
 		}
+
+		// Offsets are dense, so the next value must begin exactly where this one ended.
 		item, err = txn.Get(key(r.part, r.next))
 	}
 
@@ -168,7 +176,7 @@ func (r *coldRead) run(txn *badger.Txn) error {
 	return err
 }
 
-// collect appends the requested batches of one value.
+// collect appends the requested batches of one value to r.out. It sets r.full when the read must end.
 func (r *coldRead) collect(value []byte) error {
 	if len(value) == 0 {
 		return fmt.Errorf("%w: empty value", ErrCorrupt)
@@ -182,16 +190,25 @@ func (r *coldRead) collect(value []byte) error {
 			if r.records > 0 {
 				return r.damage
 			}
-			continue // from may be in a later batch; docs/decisions/0420 says why only the length leads there
+
+			// Nothing is collected yet, so the wanted offset may be in a later, intact batch. Parse skips the damaged one by its
+			// length. Searching for the next batch could find one forged inside a record (docs/decisions/0420).
+			continue
 		}
 
 		if b.End() <= r.from {
 			continue
 		}
+
+		// The first batch may begin before the wanted offset. Every later one must follow without a gap.
 		if b.Partition != r.part || (b.BaseOffset != r.next && r.records > 0) || b.BaseOffset > r.next {
 			return fmt.Errorf("%w: batch of partition %d at %d", ErrCorrupt, b.Partition, b.BaseOffset)
 		}
-		if r.records > 0 && len(r.out)-r.start+len(b.Raw) > r.maxBytes || b.Count > math.MaxUint32-r.records {
+
+		// The first batch is taken whatever its size.
+		tooLarge := r.records > 0 && len(r.out)-r.start+len(b.Raw) > r.maxBytes
+		countOverflows := b.Count > math.MaxUint32-r.records
+		if tooLarge || countOverflows {
 			r.full = true
 			return nil
 		}
@@ -208,13 +225,14 @@ func (r *coldRead) collect(value []byte) error {
 	return nil
 }
 
-// find returns the value whose first batch is at or before offset.
+// find returns the last value of a partition that begins at or before offset.
 func find(txn *badger.Txn, p topic.PartitionID, offset topic.Offset) (*badger.Item, error) {
 	item, err := txn.Get(key(p, offset))
 	if !errors.Is(err, badger.ErrKeyNotFound) {
 		return item, err
 	}
 
+	// No value begins exactly there, so seek backwards within the partition.
 	o := badger.IteratorOptions{Reverse: true, PrefetchValues: false, Prefix: key(p, 0)[:8]}
 	it := txn.NewIterator(o)
 	it.Seek(key(p, offset))
@@ -223,6 +241,7 @@ func find(txn *badger.Txn, p topic.PartitionID, offset topic.Offset) (*badger.It
 		return nil, badger.ErrKeyNotFound
 	}
 
+	// The iterator's item is invalid once the iterator is closed, so get the value by its key.
 	base := baseOf(it.Item().Key())
 	it.Close()
 	return txn.Get(key(p, base))

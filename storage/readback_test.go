@@ -37,8 +37,8 @@ func TestSealReadsBack(t *testing.T) {
 			if err := l.Flush(); !errors.Is(err, storage.ErrCorrupt) || failed != 1 {
 				t.Errorf("sealed with %v, %d reports; want ErrCorrupt", err, failed)
 			}
-			if h, ok := l.Head(); ok {
-				t.Errorf("it became the head: %+v", h)
+			if head, ok := l.Head(); ok {
+				t.Errorf("it became the head: %+v", head)
 			}
 			if _, err := os.Stat(filepath.Join(dir, "segments", "0000000001-0000000001", "SEALED")); !errors.Is(err,
 				os.ErrNotExist) {

@@ -45,16 +45,18 @@ var ErrWrongSegment = errors.New("the other node's segment is not the requested 
 // received returns a segment that was received completely, or nil.
 func (l *Log) received(from string, e *ListedSegment) *segment {
 	dir := filepath.Join(l.options.Dir, from, e.Name())
-	m, err := readSummary(dir, e.ID, l.options.Keys)
-	if err != nil || !e.is(m) {
+	summary, err := readSummary(dir, e.ID, l.options.Keys)
+	if err != nil || !e.is(summary) {
 		return nil
 	}
-	s := newSealed(dir, m)
-	l.opens.makeReadable(s, m)
+
+	s := newSealed(dir, summary)
+	l.opens.makeReadable(s, summary)
 	return s
 }
 
-// withFolders chooses the folders of received segments, and keeps the names free during commit.
+// withFolders chooses the final folders of received segments, and calls commit. It holds Log.space meanwhile, so that
+// no new segment takes one of these names.
 func (l *Log) withFolders(received []*segment, commit func() error) error {
 	l.space.Lock()
 	defer l.space.Unlock()
@@ -65,17 +67,18 @@ func (l *Log) withFolders(received []*segment, commit func() error) error {
 }
 
 // DeleteReceived deletes received segments that are not in the listing.
-func (l *Log) DeleteReceived(li *Listing) error {
-	return l.keepReceived(func(id plan.ID) bool { return li.find(id) != nil })
+func (l *Log) DeleteReceived(listing *Listing) error {
+	return l.keepReceived(func(id plan.ID) bool { return listing.find(id) != nil })
 }
 
-// keepReceived deletes all that was received for an install, except the segments that keep selects.
+// keepReceived deletes the segments that were received for an install, except those that keep selects.
 func (l *Log) keepReceived(keep func(plan.ID) bool) error {
 	dir := filepath.Join(l.options.Dir, installDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
+
 	for _, e := range entries {
 		if d, ok := parseFolder(e.Name()); err == nil && (!ok || !keep(d.ID)) {
 			err = remove(filepath.Join(dir, e.Name()))
@@ -87,13 +90,13 @@ func (l *Log) keepReceived(keep func(plan.ID) bool) error {
 // Receiver receives one sealed segment from another node. After an interruption or a restart, a new Receiver for the
 // same segment continues where the last one stopped. Only one goroutine may use it.
 type Receiver struct {
-	log   *Log
-	want  ListedSegment
-	dir   string
-	m     *Summary // from the other node; nil before Begin
-	limit *rate.Limiter
+	log     *Log
+	want    ListedSegment
+	dir     string
+	summary *Summary // from the other node; nil before Begin
+	limit   *rate.Limiter
 
-	file  *os.File // being written
+	file  *os.File // the file that is being written
 	name  string
 	dirty int64 // bytes written since the last fsync
 }
@@ -113,65 +116,69 @@ var ErrOtherSource = errors.New("a part of the segment was received from another
 // with different files, Begin returns ErrOtherSource, or deletes that part if restart is true. Other errors wrap
 // ErrWrongSegment or keyring.ErrNoKey, or come from the disk.
 func (r *Receiver) Begin(sealed []byte, restart bool) error {
-	m, err := r.want.parseSummary(sealed, r.log.options.Keys)
+	summary, err := r.want.parseSummary(sealed, r.log.options.Keys)
 	if err != nil {
 		return err
 	}
-	if err := checkOffered(m); err != nil {
+	if err := checkOffered(summary); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 
+	// Replicas store the same batches in different files. So a transfer can continue only if SEALED, which describes the
+	// files, is the same as in the earlier attempt.
 	had, err := os.ReadFile(filepath.Join(r.dir, sourceFile))
 	if err == nil && !bytes.Equal(had, sealed) && !restart {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), ErrOtherSource)
 	}
 
 	if err != nil || !bytes.Equal(had, sealed) {
-		if err := r.fresh(); err != nil {
+		if err := r.resetFolder(); err != nil {
 			return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 		}
 	}
 
-	missing := m.diskBytes()
-	for _, f := range m.Files {
-		missing -= r.have(f)
+	missing := summary.diskBytes()
+	for _, f := range summary.Files {
+		missing -= r.receivedBytes(f)
 	}
 
 	if err := roomFor(r.log.options.Dir, uint64(missing)+r.log.receiveSpare()); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 
-	r.m = m
+	// SOURCE is durable before any data arrives, so that a restart can tell where the partial files came from.
+	r.summary = summary
 	return failpoint.Step("install.begin", func() error {
 		return errors.Join(durable.WriteFile(filepath.Join(r.dir, sourceFile), sealed), durable.SyncDir(r.dir),
 			durable.SyncDir(filepath.Dir(r.dir)), durable.SyncDir(r.log.options.Dir))
 	})
 }
 
-// receiveSpare is what must stay free after a segment was received. It is less than the guard, because a node must be
-// able to come back with a disk that is as full as those of the others.
+// receiveSpare returns the space that must stay free after a segment was received. It is less than the guard, because a
+// node must be able to catch up with a disk that is as full as those of the other nodes.
 func (l *Log) receiveSpare() uint64 { return uint64(LogFileBytes(l.options.SegmentBytes)) + guardSpare }
 
 // parseSummary reads another node's file SEALED, which must describe this segment.
 func (s *ListedSegment) parseSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
-	m, err := openSummary(text, keys)
+	summary, err := openSummary(text, keys)
 	switch {
 	case errors.Is(err, keyring.ErrNoKey):
 		return nil, fmt.Errorf("receive segment %s: %w", s.ID, err)
 	case err != nil:
 		return nil, fmt.Errorf("receive segment %s: %w: %w", s.ID, ErrWrongSegment, err)
-	case !s.is(m):
-		return nil, fmt.Errorf("receive segment %s: %w: it holds %+v", s.ID, ErrWrongSegment, m.Contents)
+	case !s.is(summary):
+		return nil, fmt.Errorf("receive segment %s: %w: it holds %+v", s.ID, ErrWrongSegment, summary.Contents)
 	}
-	return m, nil
+	return summary, nil
 }
 
 // checkOffered checks the names and sizes of the files, which the other node has chosen.
-func checkOffered(m *Summary) error {
+func checkOffered(summary *Summary) error {
 	seen := map[string]bool{}
-	for _, f := range m.Files {
-		if !isSealedFile(f.Name) || filepath.Base(f.Name) != f.Name || seen[f.Name] || f.Size < 0 ||
-			f.Size > segmentBytesMax+overshootBytes {
+	for _, f := range summary.Files {
+		validName := isSealedFile(f.Name) && filepath.Base(f.Name) == f.Name && !seen[f.Name]
+		validSize := f.Size >= 0 && f.Size <= segmentBytesMax+overshootBytes
+		if !validName || !validSize {
 			return fmt.Errorf("%w: a file %q of %d bytes", ErrWrongSegment, f.Name, f.Size)
 		}
 		seen[f.Name] = true
@@ -179,8 +186,8 @@ func checkOffered(m *Summary) error {
 	return nil
 }
 
-// fresh replaces the folder by an empty one.
-func (r *Receiver) fresh() error {
+// resetFolder replaces the segment's folder by one without received files.
+func (r *Receiver) resetFolder() error {
 	if err := os.RemoveAll(r.dir); err != nil {
 		return err
 	}
@@ -190,8 +197,8 @@ func (r *Receiver) fresh() error {
 	return makeDiscard(r.dir)
 }
 
-// have returns how much of a file was received.
-func (r *Receiver) have(f File) int64 {
+// receivedBytes returns how much of a file was received.
+func (r *Receiver) receivedBytes(f File) int64 {
 	info, err := os.Stat(filepath.Join(r.dir, f.Name))
 	if err != nil {
 		return 0
@@ -202,8 +209,10 @@ func (r *Receiver) have(f File) int64 {
 // Next returns the next file to fetch, the offset to continue at, and the size of the file. ok is false if all files
 // are complete.
 func (r *Receiver) Next() (name string, offset, size int64, ok bool) {
-	for _, f := range r.m.Files {
-		have := r.have(f)
+	for _, f := range r.summary.Files {
+		have := r.receivedBytes(f)
+
+		// An empty file is complete only once it exists.
 		if _, err := os.Stat(filepath.Join(r.dir, f.Name)); have < f.Size || err != nil {
 			return f.Name, have, f.Size, true
 		}
@@ -213,6 +222,7 @@ func (r *Receiver) Next() (name string, offset, size int64, ok bool) {
 
 // Write writes bytes to the file and at the offset from Next. It limits its rate, so that the disk is not overloaded.
 func (r *Receiver) Write(ctx context.Context, name string, offset int64, b []byte) error {
+	// WaitN refuses more than the limiter's burst.
 	if err := r.limit.WaitN(ctx, min(len(b), receiveBurst)); err != nil {
 		return err
 	}
@@ -245,6 +255,7 @@ func (r *Receiver) switchTo(name string) (err error) {
 	if err := r.endFile(); err != nil {
 		return err
 	}
+
 	r.file, err = os.OpenFile(filepath.Join(r.dir, name), os.O_CREATE|os.O_WRONLY, 0o600)
 	r.name = name
 	return err
@@ -254,12 +265,13 @@ func (r *Receiver) endFile() error {
 	if r.file == nil {
 		return nil
 	}
+
 	f := r.file
 	r.file, r.dirty = nil, 0
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// Close closes the Receiver. What was received is kept.
+// Close closes the Receiver. The received files stay, so that another Receiver can continue.
 func (r *Receiver) Close() error { return r.endFile() }
 
 // Finish makes the segment durable, verifies it by reading it back from disk, and then marks it as sealed. If it is
@@ -267,12 +279,14 @@ func (r *Receiver) Close() error { return r.endFile() }
 func (r *Receiver) Finish(ctx context.Context) error {
 	err := failpoint.Step("install.sync", r.sync)
 	if err == nil {
-		err = r.log.verifyFolder(ctx, r.dir, r.m,
+		err = r.log.verifyFolder(ctx, r.dir, r.summary,
 			func(n int) error { return r.limit.WaitN(ctx, min(n, receiveBurst)) }, nil)
 	}
 	if err == nil {
 		err = failpoint.Step("install.seal", r.seal)
 	}
+
+	// An interrupted check says nothing about the files, so they stay for the next attempt.
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -287,7 +301,7 @@ func (r *Receiver) sync() error {
 	if err := r.endFile(); err != nil {
 		return err
 	}
-	for _, f := range r.m.Files {
+	for _, f := range r.summary.Files {
 		if err := syncAndForget(filepath.Join(r.dir, f.Name)); err != nil {
 			return err
 		}
@@ -321,6 +335,7 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 		return 0, 0, fmt.Errorf("segment %s: %w: %s", segment, ErrKnownCorrupt, f.damage)
 	}
 
+	// The name comes from another node, so serve only SEALED and the files that it lists.
 	known := slices.ContainsFunc(s.summary.Load().Files, func(f File) bool { return f.Name == name })
 	if !known && name != summaryFile || offset < 0 {
 		return 0, 0, fmt.Errorf("segment %s, file %q at %d: %w", segment, name, offset, ErrNoFile)
@@ -328,6 +343,7 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 
 	f, err := os.Open(filepath.Join(s.dir, name))
 	if err != nil {
+		// A missing file is no damage if the segment was deleted meanwhile.
 		if !l.set.has(s) {
 			return 0, 0, fmt.Errorf("segment %s: %w", segment, ErrNoSegment)
 		}

@@ -12,7 +12,7 @@ import (
 // Sealed describes a sealed segment for the search of obsolete records.
 type Sealed struct {
 	ID      plan.ID
-	Bytes   uint64 // of stored batches
+	Bytes   uint64 // size of the stored batches
 	Extents Extents
 	Damaged bool // it cannot be merged
 }
@@ -29,7 +29,8 @@ func (l *Log) Sealed() (list []Sealed, complete bool) {
 	return list, len(lacking) == 0
 }
 
-// Merged reports whether the node has carried out the merge with an output. An error says that it cannot.
+// Merged reports whether the node has carried out the merge that writes output. It returns an error if the node cannot
+// carry it out, and must fetch the output instead.
 func (l *Log) Merged(output plan.ID) (bool, error) {
 	pending, lacking := l.replica().Pending()
 	if slices.ContainsFunc(lacking, output.Overlaps) {
@@ -38,12 +39,14 @@ func (l *Log) Merged(output plan.ID) (bool, error) {
 	return !slices.ContainsFunc(pending, func(m *plan.Merge) bool { return m.Output == output }), nil
 }
 
-// HasMerged reports whether the segments have none of the records that so many of the first merges remove.
+// HasMerged reports whether this node has carried out the layout's merges up to generation merges, so that its segments
+// have none of the records that these merges remove.
 func (l *Log) HasMerged(merges uint64) bool {
 	if merges == 0 {
 		return true
 	}
 
+	// Readers call this often, so the result is cached until the segments change.
 	edits := l.compactor.edits.Load()
 	if known := l.compactor.merged.Load(); known != nil && known.edits == edits && merges <= known.merges {
 		return true
@@ -53,12 +56,15 @@ func (l *Log) HasMerged(merges uint64) bool {
 	done := r.Layout.Generation
 	pending, lacking := r.Pending()
 	if r.SealsInput() {
+		// A merge waits for a segment that is not sealed yet, and pending does not list it.
 		return false
 	} else if len(pending) > 0 {
 		done = pending[0].Output.Generation - 1
 	}
 
-	for _, id := range r.Sealed { // where the node has no older segment, readers meet the damage
+	// Where the node must fetch an output, it serves its older segments meanwhile, which lack the later merges. If it has
+	// no older segment there, readers get an error instead of removed records.
+	for _, id := range r.Sealed {
 		if slices.ContainsFunc(lacking, id.Overlaps) {
 			done = min(done, id.Generation)
 		}
@@ -68,11 +74,13 @@ func (l *Log) HasMerged(merges uint64) bool {
 	return merges <= done
 }
 
-// mergedState says how many merges were done after a number of edits. A repair may undo some.
+// mergedState says how many merges were done when compactor.edits had a certain value. It is valid only until the next
+// edit, because a repair may bring back the inputs of a merge.
 type mergedState struct{ merges, edits uint64 }
 
-// PlanRemoval returns the merge that removes records from the segment with a number. The error is ErrTryLater while
-// another merge is pending.
+// PlanRemoval returns the merge that removes the listed records from a segment, which is given by its number.
+// tombstones says that some are the last records of their keys. Those must stay while the node lacks a segment, because
+// it may still have older records of these keys. The error is ErrTryLater while another merge is pending.
 func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (*plan.Merge, error) {
 	r := l.replica()
 	pending, lacking := r.Pending()
@@ -93,19 +101,23 @@ func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (
 	return m, nil
 }
 
-// noteRemovals makes readers use the segments, not the copies in memory, where merges remove records.
+// noteRemovals makes readers bypass the tails for the offsets from which merges remove records. A merge changes only
+// segments, so the tails would still serve these records.
 func (l *Log) noteRemovals(merges []plan.Merge) {
 	note := func(id topic.PartitionID, end topic.Offset) {
-		if p := l.part(id); p != nil {
+		if p := l.partition(id); p != nil {
 			p.mu.Lock()
 			p.removed = max(p.removed, end)
 			p.mu.Unlock()
 		}
 	}
+
 	for _, m := range merges {
 		for _, r := range m.Removals {
 			note(r.Partition, r.End)
 		}
+
+		// An erasing merge does not list its expired records, so all extents of its inputs are affected.
 		for _, s := range l.set.segments() {
 			if m.EraseMs > 0 && s.Overlaps(m.Output) && s.ID != m.Output {
 				s.each(func(e Extent) { note(e.Partition, e.Next) })

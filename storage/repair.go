@@ -38,20 +38,20 @@ func (l *Log) NeedsRepair() bool {
 	return len(lacking) > 0 || l.CheckSegments() != nil
 }
 
-// Repairs returns the repairs that are possible with another node's segments. With inputs, it returns those with
-// segments that the other node has yet to merge.
-func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
+// Repairs returns the repairs that are possible with another node's segments. If inputs is set, it instead returns the
+// repairs that fetch segments which the other node has not merged yet.
+func (l *Log) Repairs(listing *Listing, inputs bool) (list []*Repair) {
 	planned := sealedOf(l.set.segments())
 	own := l.replica()
 	var other []plan.ID
-	for _, e := range li.Segments {
+	for _, e := range listing.Segments {
 		other = append(other, e.ID)
 	}
 
 	for _, ids := range own.Repairs(other, inputs) {
 		r := &Repair{log: l, planned: planned, routine: l.repairs.missingRecords() == nil}
 		for _, id := range ids {
-			r.want = append(r.want, *li.find(id))
+			r.want = append(r.want, *listing.find(id))
 			r.routine = r.routine && !slices.ContainsFunc(own.Damaged, id.Overlaps)
 		}
 		list = append(list, r)
@@ -60,13 +60,14 @@ func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
 	return list
 }
 
-// NoteUnavailable takes the listings of all other nodes. PlanMerge replaces merges whose output none of them has.
+// NoteUnavailable records which of the segments that this node lacks are in none of the listings of all other nodes.
+// PlanMerge then replaces the merges that should have written these segments.
 func (l *Log) NoteUnavailable(all []*Listing) {
 	_, lacking := l.replica().Pending()
 	l.repairs.mu.Lock()
 	defer l.repairs.mu.Unlock()
 	l.repairs.unavailable = slices.DeleteFunc(lacking, func(id plan.ID) bool {
-		return slices.ContainsFunc(all, func(li *Listing) bool { return li.find(id) != nil })
+		return slices.ContainsFunc(all, func(listing *Listing) bool { return listing.find(id) != nil })
 	})
 }
 
@@ -90,7 +91,7 @@ func (r *Repair) SetRepairing(now bool) {
 func (r *Repair) CheckFits(sealed [][]byte) error {
 	var add []*segment
 	for i, text := range sealed {
-		m, err := r.want[i].parseSummary(text, r.log.options.Keys)
+		summary, err := r.want[i].parseSummary(text, r.log.options.Keys)
 		if err != nil {
 			return err
 		}
@@ -98,10 +99,11 @@ func (r *Repair) CheckFits(sealed [][]byte) error {
 		for _, s := range sealedOf(r.log.set.segments()) {
 			if own := listed(s.summary.Load()); !own.fits(r.want[i]) {
 				return fmt.Errorf("segment %s (entries %d to %d, digest %s) beside %s here (entries %d to %d, digest %s): %w",
-					m.ID, m.From, m.End.Index, m.Contents.Digest, s.ID, own.From, own.Index, own.Sum, ErrSegmentsDiffer)
+					summary.ID, summary.From, summary.End.Index, summary.Contents.Digest,
+					s.ID, own.From, own.Index, own.Sum, ErrSegmentsDiffer)
 			}
 		}
-		add = append(add, newSealed("", m))
+		add = append(add, newSealed("", summary))
 	}
 
 	return r.log.checkReplacement(r.log.overlapped(add), add)
@@ -146,7 +148,8 @@ func (r *Repair) Swap() error {
 			l.metrics.repaired.Add(float64(len(add)))
 		}
 		l.FindMissingRanges()
-	} else if !isShort(err) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, ErrTryLater) {
+	} else if !isShortage(err) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, ErrTryLater) {
+		// These three errors leave the log unchanged. After any other, the disk and the memory may disagree.
 		err = fmt.Errorf("%w: repair of segment %s: %w", ErrFailed, add[0].ID, err)
 		l.fail(err)
 	}

@@ -15,7 +15,7 @@ import (
 // Trim raises the first readable offset of a partition to low. Readers below it get ErrTrimmed. The disk space is freed
 // when the segments are deleted or merged.
 func (l *Log) Trim(id topic.PartitionID, low topic.Offset) {
-	p := l.partOrNew(id)
+	p := l.partitionOrNew(id)
 	p.mu.Lock()
 	p.low = max(p.low, low)
 	p.mu.Unlock()
@@ -23,11 +23,11 @@ func (l *Log) Trim(id topic.PartitionID, low topic.Offset) {
 	l.compactor.wake()
 }
 
-// LowOffsetByAge returns the offset after the last record here that was appended before beforeMs (unix ms), or 0 if
-// there is none: records below the low offset may live on elsewhere. Append times never decrease, so it skips segments
-// by their extents and uses a binary search in one segment.
-func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (cut topic.Offset, err error) {
-	p := l.part(id)
+// LowOffsetByAge returns the offset after the last local record that was appended before beforeMs (unix ms). If there
+// is none, it returns 0 and not the low offset, because the records below that may still be in the tier. Append times
+// never decrease, so it skips segments by their extents and uses a binary search in one segment.
+func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (newLow topic.Offset, err error) {
+	p := l.partition(id)
 	if p == nil {
 		return 0, nil
 	}
@@ -36,28 +36,31 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (cut topic.Of
 	_, sealed, unsealed := l.index.partition(id)
 	for e := range extentsIn(id, withoutOld(sealed, id, beforeMs), unsealed) {
 		switch {
-		case e.Next <= low:
-		case e.LastMs < beforeMs:
-			cut = e.Next
-		case e.FirstMs >= beforeMs:
-			return cut, nil
-		default:
+		case e.Next <= low: // already trimmed
+		case e.LastMs < beforeMs: // all records are old
+			newLow = e.Next
+		case e.FirstMs >= beforeMs: // no record is old
+			return newLow, nil
+		default: // the boundary is inside this extent
 			at, err := l.searchCold(id, max(low, e.Base), e.Next, beforeMs)
 			if at > max(low, e.Base) {
-				cut = at
+				newLow = at
 			}
-			return cut, err
+			return newLow, err
 		}
 	}
 
-	if low, first, found := p.searchTail(beforeMs); found && first > low { // the remaining records are only in memory
-		cut = max(cut, min(first, end))
+	// All records in segments are old, so the boundary may be among those that are only in memory.
+	if low, first, found := p.searchTail(beforeMs); found && first > low {
+		newLow = max(newLow, min(first, end))
 	}
-	return cut, nil
+	return newLow, nil
 }
 
-// withoutOld drops the segments before the last one in which a partition has only records from before a time.
+// withoutOld skips, by a binary search, the segments in which all records of a partition were appended before beforeMs.
+// It keeps the last of them, because its end may be the new low offset.
 func withoutOld(list []*segment, id topic.PartitionID, beforeMs int64) []*segment {
+	// A segment without the partition is judged by the next one that has it.
 	isYoung := func(from int) bool {
 		for e := range extentsIn(id, list[from:]) {
 			return e.LastMs >= beforeMs
@@ -71,10 +74,10 @@ func withoutOld(list []*segment, id topic.PartitionID, beforeMs int64) []*segmen
 }
 
 // LowOffsetBySize returns the low offset that keeps at least keep bytes of the newest batches, as Kafka does, and at
-// most one value of about 256 KiB more. Short batches count in full, by an estimate. It returns 0 if the log has no
-// more than that. keep must not be 0.
+// most one value of about 256 KiB more. Short batches count with their estimated full size. It returns 0 if there is
+// nothing to trim. keep must not be 0.
 func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, error) {
-	p := l.part(id)
+	p := l.partition(id)
 	if p == nil {
 		return 0, nil
 	}
@@ -86,11 +89,14 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 		stored = max(stored, e.Next)
 	}
 
+	// Count from the newest batch backwards, starting with those that are only in memory. left is how many bytes must
+	// still be kept.
 	left, at := p.newest(stored, keep)
 	if left == 0 && at > stored {
 		return min(at, end), nil
 	}
 
+	// within finds the offset in the one extent where the limit is reached.
 	within := func(s *segment, e Extent, keep uint64) (topic.Offset, error) {
 		at, err := l.boundary(p, s, boundaryQuery{s.ID, e, keep})
 		if at <= low {
@@ -107,8 +113,10 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 		}
 	}
 
+	// A partition usually exceeds its limit by little, so the search of the sealed segments starts with the oldest. later
+	// is the size of the sealed records after the current extent.
 	later := t.bytes
-	for e, s := range extentsIn(id, sealed) { // from the oldest on, because few bytes are too many
+	for e, s := range extentsIn(id, sealed) {
 		_, bytes := e.readable(t.low)
 		later -= bytes
 		if later > left || bytes == 0 {
@@ -138,7 +146,7 @@ func extentsIn(id topic.PartitionID, lists ...[]*segment) iter.Seq2[Extent, *seg
 // PartitionBytes returns the size of a partition's readable batches. For a segment whose first records are trimmed, it
 // assumes that all records have the same size.
 func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
-	p := l.part(id)
+	p := l.partition(id)
 	if p == nil {
 		return 0
 	}
@@ -153,6 +161,7 @@ func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
 		}
 	}
 
+	// Add the batches that are only in memory: their size is what newest subtracts from a huge number.
 	const all = 1 << 62
 	left, _ := p.newest(stored, all)
 	return bytes + all - left
@@ -164,26 +173,27 @@ func (l *Log) SealedBytes(id topic.PartitionID) uint64 {
 	return t.bytes
 }
 
-// DrainAppended returns the bytes that were appended to a partition since the last call. It is for one observer.
+// DrainAppended returns the bytes that were appended to a partition since the last call. It resets the count, so there
+// must be only one caller.
 func (l *Log) DrainAppended(id topic.PartitionID) (bytes uint64) {
-	if p := l.part(id); p != nil {
+	if p := l.partition(id); p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		bytes, p.fresh = p.fresh, 0
+		bytes, p.appendedBytes = p.appendedBytes, 0
 	}
 	return bytes
 }
 
 // bounds returns the first readable offset and the next offset.
-func (p *part) bounds() (low, end topic.Offset) {
+func (p *partition) bounds() (low, end topic.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.low, p.end
 }
 
-// newest subtracts the sizes of the tail's batches from keep, from the newest down to offset stored. If keep is
-// used up, left is 0, and at is the batch that does so.
-func (p *part) newest(stored topic.Offset, keep uint64) (left uint64, at topic.Offset) {
+// newest subtracts the sizes of the tail's batches from keep, from the newest down to offset stored, and returns the
+// rest. It stops when nothing is left. at is the base offset of the last batch that it has counted.
+func (p *partition) newest(stored topic.Offset, keep uint64) (left uint64, at topic.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left, at = keep, p.end
@@ -194,7 +204,7 @@ func (p *part) newest(stored topic.Offset, keep uint64) (left uint64, at topic.O
 	return left, at
 }
 
-// boundaryQuery asks for the offset in an extent from which on it has at least keep bytes.
+// boundaryQuery asks for the highest offset in an extent at which a value begins and at least keep bytes follow.
 type boundaryQuery struct {
 	segment plan.ID
 	extent  Extent
@@ -206,28 +216,30 @@ type boundaryAnswer struct {
 	at topic.Offset
 }
 
-// boundary answers a query. It remembers the last answer, so that an idle partition opens no segment.
-func (l *Log) boundary(p *part, s *segment, q boundaryQuery) (at topic.Offset, err error) {
+// boundary answers a query from the sizes of the values, newest first, without reading them. It caches the last answer,
+// so that the repeated checks of an idle partition open no segment.
+func (l *Log) boundary(p *partition, s *segment, q boundaryQuery) (at topic.Offset, err error) {
 	if last := p.boundary.Load(); last != nil && last.boundaryQuery == q {
 		return last.at, nil
 	}
 
 	e, keep := q.extent, q.keep
-	db, err := s.enter()
+	db, err := s.acquire()
 	if errors.Is(err, errGone) {
 		return 0, nil // it was merged in the meantime; the next call finds the new segment
 	}
 	if err != nil {
 		return 0, l.noteDamage(s, err)
 	}
-	defer s.leave()
+	defer s.release()
 
 	at = e.Next
 	err = s.view(db, func(txn *badger.Txn) error {
 		it := txn.NewIterator(badger.IteratorOptions{Reverse: true, Prefix: key(e.Partition, 0)[:8]})
 		defer it.Close()
 		for it.Seek(key(e.Partition, e.Next)); it.Valid() && keep > 0; it.Next() {
-			keep, at = keep-min(fullBytes(it.Item()), keep), baseOf(it.Item().Key())
+			keep -= min(fullBytes(it.Item()), keep)
+			at = baseOf(it.Item().Key())
 		}
 		return nil
 	})

@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// found is the result of scan.
-type found struct {
+// scanResult sorts the folders of a log into those that make up the log, and the others.
+type scanResult struct {
 	manifest
 	manifestErr error           // why the MANIFEST was not used
 	sealed      []*segment      // the log: in order, without overlap
@@ -21,22 +21,24 @@ type found struct {
 }
 
 // scan reads the MANIFEST and all files SEALED of a log. It changes nothing.
-func scan(root string, keys *keyring.Ring) (*found, error) {
+func scan(root string, keys *keyring.Ring) (*scanResult, error) {
 	return scanKeeping(root, keys, func(*Summary) {})
 }
 
-// dropExtents is for a scan that only needs the head.
-func dropExtents(m *Summary) { m.Extents = Extents{} }
+// dropExtents saves memory in a scan that only needs the head.
+func dropExtents(summary *Summary) { summary.Extents = Extents{} }
 
-// scanKeeping is scan. It passes each summary to keep before it reads the next one.
-func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*found, error) {
-	f := new(found)
-	f.manifest, f.manifestErr = readManifest(root)
-	if err := f.manifestErr; err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errManifest) {
+// scanKeeping is like scan, but passes each summary to keep before it reads the next one. keep can move or drop the
+// extents, so that those of all segments are never on the heap together.
+func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*scanResult, error) {
+	// A missing or damaged MANIFEST is no error, because the files SEALED are enough to rebuild it.
+	found := new(scanResult)
+	found.manifest, found.manifestErr = readManifest(root)
+	if err := found.manifestErr; err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errManifest) {
 		return nil, fmt.Errorf("%s: %w", root, err)
 	}
 
-	all, err := f.list(root)
+	all, err := found.list(root)
 	if err != nil {
 		return nil, err
 	}
@@ -44,35 +46,40 @@ func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*found, 
 	var sealed []*segment
 	var folders []plan.Folder
 	for _, s := range all {
-		m, err := readSummary(s.dir, s.ID, keys)
-		listed := slices.Contains(f.folders, s.folder)
+		summary, err := readSummary(s.dir, s.ID, keys)
+		listed := slices.Contains(found.folders, s.folder)
 		switch {
 		case err == nil:
-			keep(m)
-			s.summary.Store(m)
+			keep(summary)
+			s.summary.Store(summary)
 			sealed = append(sealed, s)
 			folders = append(folders, plan.Folder{ID: s.ID, Listed: listed})
 		case !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errSummary):
+			// This is no damage, but for example a missing key or a newer format.
 			return nil, fmt.Errorf("%s: %w", s.dir, err)
 		case errors.Is(err, errSummary):
-			f.strays = append(f.strays, s.strayStatus(err))
-		case f.manifestErr == nil && s.Last > f.last():
-			f.unsealed = append(f.unsealed, s.strayStatus(nil))
+			found.strays = append(found.strays, s.strayStatus(err))
+		case found.manifestErr == nil && s.Last > found.last():
+			// The start deletes unsealed folders, so only an intact MANIFEST can show that a folder was never sealed. Any other
+			// folder without SEALED may have the only copy of its records.
+			found.unsealed = append(found.unsealed, s.strayStatus(nil))
 		default:
-			f.strays = append(f.strays, s.strayStatus(nil))
+			found.strays = append(found.strays, s.strayStatus(nil))
 		}
 	}
 
-	for _, i := range plan.Resolve(folders, len(f.folders)) {
-		f.sealed, sealed[i] = append(f.sealed, sealed[i]), nil
+	// After a crash, the disk may have both the inputs and the output of a merge. The folders that lose become strays.
+	for _, i := range plan.Resolve(folders, len(found.folders)) {
+		found.sealed = append(found.sealed, sealed[i])
+		sealed[i] = nil
 	}
 
 	for _, s := range sealed {
 		if s != nil {
-			f.strays = append(f.strays, s.strayStatus(nil))
+			found.strays = append(found.strays, s.strayStatus(nil))
 		}
 	}
-	return f, nil
+	return found, nil
 }
 
 // last returns the number of the last listed segment, or 0.
@@ -101,6 +108,7 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 		seen[d] = true
 	}
 
+	// An edit writes the MANIFEST before it moves received segments, and a crash may have come in between.
 	for _, d := range m.folders {
 		for _, from := range []string{installDir, repairDir} {
 			dir := filepath.Join(root, from, d.String())

@@ -19,7 +19,7 @@ const (
 	ScrubBytesPerSecondMin     = 1 << 20
 	ScrubIntervalDefault       = 24 * time.Hour
 
-	scrubAgain = 10 * time.Second // delay after a check that could not be completed, and after new damage
+	scrubRetryAfter = 10 * time.Second // delay after a check that could not be completed, and after new damage
 )
 
 // scrub checks sealed segments in the background, starting with the one whose last check is the oldest. The results are
@@ -27,27 +27,27 @@ const (
 type scrub struct {
 	signal chan struct{} // cap 1. A pass was requested, or a segment was sealed or found damaged.
 
-	mu    sync.Mutex
-	asked time.Time // Guarded by mu. When a pass was last requested.
-	now   string    // Guarded by mu. The segment being checked; "" = none.
+	mu        sync.Mutex
+	requested time.Time // Guarded by mu. When a pass was last requested.
+	current   string    // Guarded by mu. The segment being checked; "" = none.
 }
 
 // finding is the result of the last check of a segment.
 type finding struct {
 	checked   time.Time
-	due       bool   // a pass was requested since
-	damage    string // "" = none
-	held      bool   // the raft log still has its entries, and must keep them
+	due       bool   // a pass was requested after the last check began
+	damage    string // the error of the check; empty if the segment is intact
+	held      bool   // the raft log must keep the entries of the damaged segment, to rebuild it
 	repairing bool   // its records are being fetched from another node
 
-	// A read error can pass, so a damaged segment is checked again, each time after twice the pause.
+	// A read error can be temporary, so a damaged segment is checked again. The pause doubles each time.
 	again time.Time
 	pause time.Duration
 }
 
 // postpone sets the next check of a damaged segment.
 func (f *finding) postpone() {
-	f.pause = min(max(2*f.pause, scrubAgain), ScrubIntervalDefault)
+	f.pause = min(max(2*f.pause, scrubRetryAfter), ScrubIntervalDefault)
 	f.again = time.Now().Add(f.pause)
 }
 
@@ -59,41 +59,41 @@ func (f *finding) next(interval time.Duration) time.Time {
 	return f.again
 }
 
-func (s *scrub) init() { s.signal = make(chan struct{}, 1) }
+func (sc *scrub) init() { sc.signal = make(chan struct{}, 1) }
 
-func (s *scrub) wake() { tick.Wake(s.signal) }
+func (sc *scrub) wake() { tick.Wake(sc.signal) }
 
-func (c *scrub) finding(s *segment) finding {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (sc *scrub) finding(s *segment) finding {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 	return s.finding
 }
 
 // note changes a finding and returns the previous one.
-func (c *scrub) note(s *segment, change func(*finding)) (before finding) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (sc *scrub) note(s *segment, change func(*finding)) (before finding) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 	before = s.finding
 	change(&s.finding)
 	return before
 }
 
 // setCurrent records the name of the segment that is being checked.
-func (s *scrub) setCurrent(name string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.now = name
+func (sc *scrub) setCurrent(name string) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	sc.current = name
 }
 
 // scrubLoop checks segments that are due until ctx ends.
 func (l *Log) scrubLoop(ctx context.Context) {
 	limit := rate.NewLimiter(rate.Limit(l.options.ScrubBytesPerSecond), ScrubBytesPerSecondMin)
 	for ctx.Err() == nil {
-		s, in := l.due(time.Now())
+		s, wait := l.due(time.Now())
 		if s == nil {
 			select {
 			case <-ctx.Done():
-			case <-time.After(in):
+			case <-time.After(wait):
 			case <-l.scrub.signal:
 			}
 			continue
@@ -102,31 +102,37 @@ func (l *Log) scrubLoop(ctx context.Context) {
 		l.scrub.setCurrent(s.name())
 		err := l.check(ctx, s, limit)
 		l.scrub.setCurrent("")
+
+		// check has reported any damage. After other errors the segment is still due, so pause before the next attempt.
 		if err != nil && !errors.Is(err, ErrCorrupt) && ctx.Err() == nil {
 			l.options.Logger.Warn("a segment was not checked; it is tried again", "segment", s.name(), "error", err)
-			tick.Pause(ctx, scrubAgain)
+			tick.Pause(ctx, scrubRetryAfter)
 		}
 	}
 }
 
 // due returns the segment to check now, or nil and the time until the next check.
-func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
-	var last finding
+func (l *Log) due(now time.Time) (oldest *segment, wait time.Duration) {
+	var oldestFinding finding
 	interval := l.options.ScrubInterval
 	for _, s := range sealedOf(l.set.segments()) {
 		f := l.scrub.finding(s)
-		if oldest == nil || f.due && !last.due || f.due == last.due && f.next(interval).Before(last.next(interval)) {
-			oldest, last = s, f
+
+		// Requested checks come first. Among equals, the earliest time wins.
+		earlier := f.next(interval).Before(oldestFinding.next(interval))
+		moreUrgent := f.due && !oldestFinding.due || f.due == oldestFinding.due && earlier
+		if oldest == nil || moreUrgent {
+			oldest, oldestFinding = s, f
 		}
 	}
 
 	if oldest == nil {
 		return nil, interval
 	}
-	if in = last.next(interval).Sub(now); last.due || in <= 0 {
+	if wait = oldestFinding.next(interval).Sub(now); oldestFinding.due || wait <= 0 {
 		return oldest, 0
 	}
-	return nil, in
+	return nil, wait
 }
 
 // check verifies a sealed segment and records the result. If limit is nil, it reads as fast as possible. If the segment
@@ -134,6 +140,8 @@ func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
 func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error {
 	pace := func(n int) error {
 		l.metrics.scrubbed.Add(float64(n))
+
+		// Stop reading a segment that has left the log.
 		if !l.set.has(s) {
 			return errGone
 		}
@@ -155,7 +163,8 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 	case errors.Is(err, ErrCorrupt):
 		l.markDamaged(s, err)
 		l.scrub.note(s, func(f *finding) {
-			f.checked, f.due = time.Now(), f.due && l.scrub.asked.After(began)
+			f.checked = time.Now()
+			f.due = f.due && l.scrub.requested.After(began) // a pass that was requested meanwhile needs another check
 			f.postpone()
 		})
 	default:
@@ -171,7 +180,7 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 // segment stays due.
 func (l *Log) markIntact(s *segment, began time.Time) {
 	before := l.scrub.note(s, func(f *finding) {
-		*f = finding{checked: time.Now(), due: f.due && l.scrub.asked.After(began)}
+		*f = finding{checked: time.Now(), due: f.due && l.scrub.requested.After(began)}
 	})
 	if before.damage != "" {
 		l.options.Logger.Info("a segment that was damaged is whole again: the disk gave other bytes this time",
@@ -185,10 +194,13 @@ func (l *Log) markDamaged(s *segment, err error) {
 	if s.summary.Load() == nil || !l.set.has(s) {
 		return
 	}
-	if errors.Is(err, ErrNewer) { // its checksum is right, so a repair would only destroy it
+
+	// Data in a newer format has passed its checksum. It is not damaged, and a repair would only destroy it.
+	if errors.Is(err, ErrNewer) {
 		return
 	}
 
+	// The raft log always has the entries of the newest sealed segment, but not those of older ones.
 	held := l.isHead(s)
 	before := l.scrub.note(s, func(f *finding) {
 		if f.damage == "" {
@@ -231,16 +243,16 @@ func (l *Log) advice(held bool) string {
 }
 
 func (l *Log) isHead(s *segment) bool {
-	h, ok := l.Head()
-	return ok && h.Number == s.Last
+	head, ok := l.Head()
+	return ok && head.Number == s.Last
 }
 
 // RepairLogStart returns the first entry of the raft log that is needed to rebuild a damaged segment. ok is false if
 // there is no such segment.
 func (l *Log) RepairLogStart() (from uint64, ok bool) {
 	for _, s := range l.set.segments() {
-		if m := s.summary.Load(); m != nil && l.scrub.finding(s).held {
-			return m.From, true // the oldest
+		if summary := s.summary.Load(); summary != nil && l.scrub.finding(s).held {
+			return summary.From, true // the oldest
 		}
 	}
 	return 0, false
@@ -259,14 +271,14 @@ func (l *Log) CheckSegments() error {
 
 // Scrub requests a check of all sealed segments. It runs in the background, at the configured rate.
 func (l *Log) Scrub() {
-	c := &l.scrub
-	c.mu.Lock()
-	c.asked = time.Now()
-	c.mu.Unlock()
+	sc := &l.scrub
+	sc.mu.Lock()
+	sc.requested = time.Now()
+	sc.mu.Unlock()
 	for _, s := range sealedOf(l.set.segments()) {
-		c.note(s, func(f *finding) { f.due = true })
+		sc.note(s, func(f *finding) { f.due = true })
 	}
-	c.wake()
+	sc.wake()
 }
 
 // ScrubStatus is the progress of the scrub.
@@ -284,14 +296,16 @@ type ScrubStatus struct {
 // ScrubStatus returns the progress of the scrub.
 func (l *Log) ScrubStatus() ScrubStatus {
 	st := ScrubStatus{BytesPerSecond: l.options.ScrubBytesPerSecond, Interval: l.options.ScrubInterval}
+
+	// Segments that the start could not read are not in the set, but count as damaged.
 	st.Damaged = len(l.unreadable())
-	c := &l.scrub
+	sc := &l.scrub
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	st.Segment = c.now
-	st.Asked = c.asked
+	st.Segment = sc.current
+	st.Asked = sc.requested
 	since := time.Now().Add(-l.options.ScrubInterval)
 	for _, s := range sealedOf(l.set.segments()) {
 		st.Sealed++
@@ -344,6 +358,8 @@ func (l *Log) VerifySegment(ctx context.Context, name string, bytesPerSecond int
 	if bytesPerSecond > 0 {
 		limit = rate.NewLimiter(rate.Limit(bytesPerSecond), ScrubBytesPerSecondMin)
 	}
+
+	// Damage is no error of this call: it is part of the status.
 	if err := l.check(ctx, s, limit); err != nil && !errors.Is(err, ErrCorrupt) {
 		return SegmentStatus{}, fmt.Errorf("segment %s: %w", name, err)
 	}

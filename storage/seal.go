@@ -25,11 +25,11 @@ import (
 
 // Rotation ends the active segment after an entry of the raft log.
 type Rotation struct {
-	Number     uint64 // of the active segment
+	Number     uint64 // the number of the active segment
 	Point      LogPosition
 	Checkpoint iter.Seq[[]byte] // the owner's state at Point, in chunks; read later, by another goroutine
 
-	Version format.ClusterVersion // at Point
+	Version format.ClusterVersion // the cluster version at Point
 }
 
 // sealing is a segment that is about to be sealed.
@@ -43,12 +43,15 @@ type sealing struct {
 const closeTimeout = 30 * time.Second
 
 // seal makes a segment durable and immutable, and verifies it by reading it back from disk. If a step fails, the folder
-// has no SEALED, and the next start deletes it and rebuilds the segment from the raft log. until runs the steps that
+// has no SEALED, and the next start deletes it and rebuilds the segment from the raft log. retry runs the steps that
 // need disk space.
-func (l *Log) seal(s sealing, until untilRoom) error {
+func (l *Log) seal(s sealing, retry retryFunc) error {
 	b := s.builder
-	m := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from, Version: s.rotation.Version, cipher: b.seg.building}
+	summary := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from, Version: s.rotation.Version,
+		cipher: b.seg.buildCipher}
 	start := time.Now()
+
+	// Each step is a failpoint for the tests, and is skipped once an earlier one has failed.
 	var err error
 	step := func(name string, do func() error) {
 		if err == nil {
@@ -57,18 +60,18 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	}
 
 	step("seal.checkpoint", func() (err error) {
-		m.Chunks, m.ChunkSum, err = b.writeCheckpoint(s.rotation.Checkpoint, until)
-		if m.Chunks > 0 { // most merges write none
+		summary.Chunks, summary.ChunkSum, err = b.writeCheckpoint(s.rotation.Checkpoint, retry)
+		if summary.Chunks > 0 { // most merges write no checkpoint
 			l.metrics.checkpoint.WithLabelValues().Set(float64(b.checkpointBytes))
 		}
 		return err
 	})
 
-	b.describe(m)
-	step("seal.close", func() error { return l.closeBuilder(b, until) })
+	b.describe(summary)
+	step("seal.close", func() error { return l.closeBuilder(b, retry) })
 	step("seal.sync", func() error { return b.sync() })
 	step("seal.verify", func() error {
-		err := l.readBack(b.seg, m, b.task)
+		err := l.readBack(b.seg, summary, b.task)
 		if errors.Is(err, errDigestDiffers) && guard.Recovered() > b.panicsBefore {
 			// A panic while a batch is unpacked changes its digest. That is no fault of the disk, and must not stop the
 			// node. Every batch has passed its checksum, and the next scrub compares the digest again.
@@ -78,10 +81,11 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 		return err
 	})
 
+	// SEALED is written last, and by rename, because its existence says that the rest is durable and verified.
 	temporary := filepath.Join(b.seg.dir, summaryFile+".tmp")
 	step("seal.summary", func() error {
-		return until(func() error {
-			text := m.cipher.SealFile(m.append(nil))
+		return retry(func() error {
+			text := summary.cipher.SealFile(summary.append(nil))
 			return failpoint.Step("file.sync", func() error { return durable.WriteFile(temporary, text) })
 		})
 	})
@@ -92,43 +96,44 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 		return fmt.Errorf("seal segment %s: %w", filepath.Base(b.seg.dir), err)
 	}
 
-	l.extents.keep(m)
-	b.seg.becomeSealed(m)
+	l.extents.keep(summary)
+	b.seg.becomeSealed(summary)
 	l.opens.add(b.seg)
 	l.checkedNow(b.seg) // the read-back was a complete check
 	l.scrub.wake()
+
 	took := time.Since(start)
-	l.metrics.sealed(m, took)
-	l.options.Logger.Info("segment sealed", "segment", filepath.Base(b.seg.dir), "index", m.End.Index, "bytes",
-		m.Contents.Bytes, "batches", m.Contents.Batches, "partitions", m.Extents.Len(), "took",
+	l.metrics.sealed(summary, took)
+	l.options.Logger.Info("segment sealed", "segment", filepath.Base(b.seg.dir), "index", summary.End.Index, "bytes",
+		summary.Contents.Bytes, "batches", summary.Contents.Batches, "partitions", summary.Extents.Len(), "took",
 		took.Round(time.Millisecond))
 	return nil
 }
 
 // becomeSealed sets the summary, which replaces the map of extents.
-func (s *segment) becomeSealed(m *Summary) {
-	s.summary.Store(m)
+func (s *segment) becomeSealed(summary *Summary) {
+	s.summary.Store(summary)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.extents = nil
 }
 
 // describe fills in the contents and extents of a summary.
-func (b *builder) describe(m *Summary) {
-	m.Contents = b.contents
-	m.Publishers = b.shortener.Publishers
+func (b *builder) describe(summary *Summary) {
+	summary.Contents = b.contents
+	summary.Publishers = b.shortener.Publishers
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 	for _, e := range b.seg.extents {
-		m.Extents.list = append(m.Extents.list, *e)
+		summary.Extents.list = append(summary.Extents.list, *e)
 	}
-	slices.SortFunc(m.Extents.list, func(a, b Extent) int { return cmp.Compare(a.Partition, b.Partition) })
+	slices.SortFunc(summary.Extents.list, func(a, b Extent) int { return cmp.Compare(a.Partition, b.Partition) })
 }
 
 // closeBuilder waits for the readers to leave, and closes the database with a timeout. No other database may be opened
 // at the same time, because it could take the space that the ballast has freed.
-func (l *Log) closeBuilder(b *builder, until untilRoom) error {
-	if err := until(b.room.mayClose); err != nil {
+func (l *Log) closeBuilder(b *builder, retry retryFunc) error {
+	if err := retry(b.space.mayClose); err != nil {
 		return err
 	}
 
@@ -139,11 +144,14 @@ func (l *Log) closeBuilder(b *builder, until untilRoom) error {
 		return err
 	}
 
+	// Closing unmaps the files, so readers wait until readBack has opened the database again.
 	b.seg.blockReaders()
-	if err := b.room.dropBallast(); err != nil {
+	if err := b.space.dropBallast(); err != nil {
 		return err
 	}
-	if err := failpoint.Step("seal.table", func() error { return until(b.writeTable) }); err != nil {
+
+	// Write the last table here, where a full disk is an error that can be retried. In Close it would be a signal.
+	if err := failpoint.Step("seal.table", func() error { return retry(b.writeTable) }); err != nil {
 		return err
 	}
 	return errors.Join(closeInTime(b.db), b.logged.err())
@@ -163,11 +171,12 @@ func closeInTime(db *badger.DB) error {
 // sync fsyncs all files and folders of the segment, and drops the files from the page cache, so that the read-back
 // reads the disk.
 func (b *builder) sync() error {
-	if err := b.room.vlog.Sync(); err != nil {
+	// This descriptor has been open since the file was created, so its fsync reports every failed write-back.
+	if err := b.space.vlog.Sync(); err != nil {
 		return err
 	}
 
-	b.room.close()
+	b.space.close()
 	entries, err := os.ReadDir(b.seg.dir)
 	if err != nil {
 		return err
@@ -213,6 +222,8 @@ func files(dir string) ([]File, error) {
 		}
 
 		f.Size = info.Size()
+
+		// Value logs are large, and their batches have checksums of their own.
 		if !isValueLog(f.Name) {
 			if f.Sum, err = fileSum(filepath.Join(dir, f.Name)); err != nil {
 				return nil, err
@@ -232,27 +243,27 @@ func isSealedFile(name string) bool {
 }
 
 // readBack opens the closed segment read-only, admits readers again, and compares the whole segment with its summary.
-func (l *Log) readBack(s *segment, m *Summary, task *background.Task) (err error) {
-	if m.Files, err = files(s.dir); err != nil {
+func (l *Log) readBack(s *segment, summary *Summary, task *background.Task) (err error) {
+	if summary.Files, err = files(s.dir); err != nil {
 		return err
 	}
 
-	l.opens.makeReadable(s, m)
+	l.opens.makeReadable(s, summary)
 	db, err := s.open()
 	if err != nil {
 		return err
 	}
 
 	s.admitReaders(db)
-	if _, err := s.enter(); err != nil {
+	if _, err := s.acquire(); err != nil {
 		return err
 	}
-	defer s.leave()
-	return verify(context.Background(), s, m, db, s.markCorrupt, func(int) error { task.Yield(); return nil }, task)
+	defer s.release()
+	return verify(context.Background(), s, summary, db, s.markCorrupt, func(int) error { task.Yield(); return nil }, task)
 }
 
-// openSealed opens the database of a segment that has passed checkFiles. So an error is no damage, whatever Badger
-// makes of its cause: it flattens errors into text, or panics.
+// openSealed opens the database of a segment that has passed checkFiles, so it never reports an error as damage. Badger
+// reduces the causes of errors to text, or panics. openSealed recovers, and restores the cause of a shortage.
 func openSealed(o badger.Options) (db *badger.DB, err error) {
 	defer func() {
 		if p := recover(); p != nil {

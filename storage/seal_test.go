@@ -107,11 +107,11 @@ func TestSealedSurvivesRestart(t *testing.T) {
 	want := sealedDir(t, dir)
 	var heads []storage.Head
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
-	l.OnSeal(func(h storage.Head) { heads = append(heads, h) })
-	h, ok := l.Head()
-	if !ok || h.Number != 2 || h.From != 101 || h.Point.Index != 200 || h.Point.Term != 3 ||
-		string(h.Point.Meta) != "members" {
-		t.Errorf("head %+v, %t", h, ok)
+	l.OnSeal(func(head storage.Head) { heads = append(heads, head) })
+	head, ok := l.Head()
+	if !ok || head.Number != 2 || head.From != 101 || head.Point.Index != 200 || head.Point.Term != 3 ||
+		string(head.Point.Meta) != "members" {
+		t.Errorf("head %+v, %t", head, ok)
 	}
 
 	if got := checkpointOf(t, l); !slices.Equal(got, []string{"state at", "200"}) {
@@ -177,9 +177,9 @@ func TestSealFaults(t *testing.T) {
 				l.Close()
 
 				l = open(t, storage.Options{Dir: dir, TailBytes: 1})
-				if h, ok := l.Head(); ok {
-					if slices.Index(sealSteps, step) < slices.Index(sealSteps, "seal.rename") || h.Point.Index != 50 {
-						t.Fatalf("head %+v although %s failed", h, step)
+				if head, ok := l.Head(); ok {
+					if slices.Index(sealSteps, step) < slices.Index(sealSteps, "seal.rename") || head.Point.Index != 50 {
+						t.Fatalf("head %+v although %s failed", head, step)
 					}
 					if err := l.RestorePartition(1, 0, 20); err != nil {
 						t.Fatal(err)
@@ -308,8 +308,8 @@ func TestDamagedHeadIsKept(t *testing.T) {
 	}
 
 	l := open(t, storage.Options{Dir: dir})
-	if h, ok := l.Head(); !ok || h.Number != 1 {
-		t.Errorf("head %+v", h)
+	if head, ok := l.Head(); !ok || head.Number != 1 {
+		t.Errorf("head %+v", head)
 	}
 
 	compact(t, l)

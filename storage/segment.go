@@ -27,11 +27,11 @@ type segment struct {
 	folder
 	dir         string
 	open        func() (*badger.DB, error) // opens the sealed segment
-	opens       *openSegments              // counts it, once it is sealed
-	building    *keyring.Cipher            // of a segment that this process writes; nil = it is not encrypted
+	opens       *openSegments              // limits the open segments; set when the segment is sealed
+	buildCipher *keyring.Cipher            // the cipher until the segment is sealed; nil without encryption
 	summary     atomic.Pointer[Summary]    // nil until the segment is sealed
-	used        atomic.Int64               // when it was last entered, by openSegments.clock
-	pieces      atomic.Int64               // bytes read since the whole segment was last read ahead
+	used        atomic.Int64               // when it was last acquired, by openSegments.clock
+	bytesRead   atomic.Int64               // bytes read since the whole segment was last read ahead
 	mergeFailed atomic.Bool                // a merge of it has failed; not merged until the next start
 	expiresMs   atomic.Int64               // Contents.ExpiresMs, until it is sealed
 	damaged     atomic.Bool                // a read found a bad block, so Badger would hang in Close
@@ -40,7 +40,7 @@ type segment struct {
 	mu      sync.Mutex
 	free    *sync.Cond                    // signals that users is 0 or blocked is false
 	extents map[topic.PartitionID]*Extent // Guarded by mu. nil once the segment is sealed.
-	table   batch.Publishers              // Guarded by mu. Until the segment is sealed.
+	table   batch.Publishers              // Guarded by mu. The publishers, until the summary has them.
 	db      *badger.DB                    // Guarded by mu. nil = closed.
 	users   int                           // Guarded by mu. Number of readers.
 	blocked bool                          // Guarded by mu. New readers must wait, because db is being replaced.
@@ -57,18 +57,19 @@ func newSegment(dir string, d folder) *segment {
 func (s *segment) name() string { return s.String() }
 
 // newSealed returns a sealed segment.
-func newSealed(dir string, m *Summary) *segment {
-	s := newSegment(dir, folder{ID: m.ID})
-	s.summary.Store(m)
+func newSealed(dir string, summary *Summary) *segment {
+	s := newSegment(dir, folder{ID: summary.ID})
+	s.summary.Store(summary)
 	return s
 }
 
-// publishers returns the table for the short batches of the extents that the segment has now.
+// publishers returns the table that restores short batches. It grows while the segment is active, so get it after the
+// extent that is to be read.
 func (s *segment) publishers() batch.Publishers {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m := s.summary.Load(); m != nil {
-		return m.Publishers
+	if summary := s.summary.Load(); summary != nil {
+		return summary.Publishers
 	}
 	return s.table
 }
@@ -82,21 +83,24 @@ func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
 			return *e, true
 		}
 	}
-	if m := s.summary.Load(); m != nil { // also if it was sealed in the meantime
-		return m.Extents.Find(id)
+
+	// Load the summary again: the segment may have been sealed, and its map cleared, since the first check.
+	if summary := s.summary.Load(); summary != nil {
+		return summary.Extents.Find(id)
 	}
 	return Extent{}, false
 }
 
 // each calls yield for every extent. In a sealed segment they are ordered by partition.
 func (s *segment) each(yield func(Extent)) {
-	if m := s.summary.Load(); m != nil {
-		for e := range m.Extents.All() {
+	if summary := s.summary.Load(); summary != nil {
+		for e := range summary.Extents.All() {
 			yield(e)
 		}
 		return
 	}
 
+	// Copy the extents, so that yield runs without the lock.
 	s.mu.Lock()
 	list := make([]Extent, 0, len(s.extents))
 	for _, e := range s.extents {
@@ -109,11 +113,11 @@ func (s *segment) each(yield func(Extent)) {
 	}
 }
 
-// enter returns the database for a reader, and opens it if necessary. The caller must call leave.
-func (s *segment) enter() (*badger.DB, error) {
+// acquire returns the database for a reader, and opens it if necessary. The caller must call release.
+func (s *segment) acquire() (*badger.DB, error) {
 	db, opened, err := s.addUser()
 	switch {
-	case err != nil || s.summary.Load() == nil:
+	case err != nil || s.summary.Load() == nil: // only sealed segments count towards the limits
 	case opened:
 		s.opens.add(s)
 	default:
@@ -122,6 +126,7 @@ func (s *segment) enter() (*badger.DB, error) {
 	return db, err
 }
 
+// addUser counts a reader, and reports whether it had to open the database.
 func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +152,8 @@ func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 	return s.db, opened, nil
 }
 
-func (s *segment) leave() {
+// release ends a read that began with acquire.
+func (s *segment) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.users--
@@ -156,7 +162,7 @@ func (s *segment) leave() {
 	}
 }
 
-// view runs read in a guarded transaction. The caller has db from enter.
+// view runs read in a guarded transaction. The caller has db from acquire.
 func (s *segment) view(db *badger.DB, read func(*badger.Txn) error) error {
 	return guarded(s.markCorrupt, func() error {
 		txn := db.NewTransactionAt(timestamp, false)
@@ -176,9 +182,12 @@ func (s *segment) isOpen() bool {
 func (s *segment) closeIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.db == nil || s.users > 0 || s.blocked || s.isCorrupt() || s.summary.Load() == nil {
+
+	inUse := s.users > 0 || s.blocked
+	if s.db == nil || inUse || s.isCorrupt() || s.summary.Load() == nil {
 		return false
 	}
+
 	_ = s.db.Close() // read-only, so an error does not matter
 	s.db = nil
 	return true
@@ -204,7 +213,7 @@ func (s *segment) admitReaders(db *badger.DB) {
 }
 
 // markCorrupt records that a read found a bad block. The database then stays open until the process ends, because
-// Badger would hang in Close. It takes no lock, because Badger's logger may call it during enter.
+// Badger would hang in Close. It takes no lock, because Badger's logger may call it during acquire.
 func (s *segment) markCorrupt() { s.damaged.Store(true) }
 
 func (s *segment) isCorrupt() bool { return s.damaged.Load() }
@@ -216,6 +225,7 @@ func (s *segment) close() error {
 	s.gone = true
 	s.mu.Unlock()
 	s.admitReaders(nil)
+
 	if db == nil || s.isCorrupt() {
 		return nil
 	}
@@ -224,8 +234,8 @@ func (s *segment) close() error {
 
 // checkFiles compares the segment's files with its summary. This must happen before Badger opens them, because a
 // damaged table makes it panic in a goroutine of its own, where the panic cannot be recovered.
-func checkFiles(dir string, m *Summary) error {
-	for _, f := range m.Files {
+func checkFiles(dir string, summary *Summary) error {
+	for _, f := range summary.Files {
 		name := filepath.Join(dir, f.Name)
 		info, err := os.Stat(name)
 		if err != nil {
@@ -236,6 +246,7 @@ func checkFiles(dir string, m *Summary) error {
 				f.Size)
 		}
 
+		// A value log is too large to be read at every open, and has no checksum in the summary.
 		if isValueLog(f.Name) {
 			if err := checkValueLog(name); err != nil {
 				return err
@@ -277,8 +288,8 @@ func checkValueLog(name string) error {
 // errUnclean is EUCLEAN, with which Linux reports a damaged file system.
 const errUnclean = syscall.Errno(117)
 
-// asDamage marks an error of reading a file as damage if it says that the file is gone, short or unreadable. Others,
-// such as a limit of this process or a timeout of a network disk, may pass.
+// asDamage wraps an error of reading a file in ErrCorrupt if it says that the file is gone, short or unreadable. Other
+// errors, such as a limit of this process or a timeout of a network disk, may be temporary, and stay as they are.
 func asDamage(err error) error {
 	for _, damage := range []error{os.ErrNotExist, io.EOF, io.ErrUnexpectedEOF, syscall.EIO, syscall.EBADMSG, errUnclean,
 		syscall.EISDIR, syscall.ENOTDIR} {

@@ -37,14 +37,16 @@ func (s *set) find(id topic.PartitionID, offset topic.Offset) (*segment, Extent)
 	return findIn(s.segments(), id, offset)
 }
 
-// findIn is a binary search, in which a segment without the partition stands for the one before it. It starts with the
+// findIn returns the segment of a list that contains a record, or nil. It is a binary search whose first probe is the
 // newest segment, because most reads are of recent records.
 func findIn(list []*segment, id topic.PartitionID, offset topic.Offset) (*segment, Extent) {
 	for middle := len(list) - 1; len(list) > 0; middle = len(list) / 2 {
+		// A segment without the partition gives no direction, so use the nearest earlier one that has it.
 		i := middle
 		e, ok := list[i].extent(id)
-		for ; !ok && i > 0; e, ok = list[i].extent(id) {
+		for !ok && i > 0 {
 			i--
+			e, ok = list[i].extent(id)
 		}
 
 		switch {
@@ -59,8 +61,8 @@ func findIn(list []*segment, id topic.PartitionID, offset topic.Offset) (*segmen
 	return nil, Extent{}
 }
 
-// has reports whether s is still part of the log.
-func (t *set) has(s *segment) bool { return slices.Contains(t.segments(), s) }
+// has reports whether a segment is still part of the log.
+func (s *set) has(seg *segment) bool { return slices.Contains(s.segments(), seg) }
 
 // named returns the segment with this name, or nil.
 func (s *set) named(name string) *segment {
@@ -78,9 +80,9 @@ func sealedOf(list []*segment) []*segment {
 	return list[:sort.Search(len(list), func(i int) bool { return list[i].summary.Load() == nil })]
 }
 
-// committed returns the sealed segments up to the head.
+// committed returns the sealed segments up to the head. It leaves out one that is sealed, but not in the MANIFEST yet.
 func (l *Log) committed() []*segment {
-	h, _ := l.Head()
+	head, _ := l.Head()
 	list := sealedOf(l.set.segments())
-	return list[:sort.Search(len(list), func(i int) bool { return list[i].Last > h.Number })]
+	return list[:sort.Search(len(list), func(i int) bool { return list[i].Last > head.Number })]
 }

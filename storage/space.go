@@ -44,18 +44,21 @@ const (
 	emptySpare    = 8 << 20  // for the small files of an empty log
 )
 
-// A segment takes this part of the disk by default, but not less than segmentBytesSmall.
+// By default a segment takes about 1/segmentsPerDisk of the disk, but not less than segmentBytesSmall.
 const (
 	segmentsPerDisk   = 64
 	segmentBytesSmall = 4 << 20
 )
 
-// segmentBytesFor returns the default size of segments for a disk, and for the guard if it is not 0.
+// segmentBytesFor returns the default size of segments for a disk of total bytes. If a guard is configured (not 0), the
+// segments are also small enough to work with that guard.
 func segmentBytesFor(total, guard uint64) int64 {
 	size := int64(SegmentBytesDefault)
 	for ; size > segmentBytesSmall; size /= 2 {
-		if uint64(size) <= total/segmentsPerDisk*9/8 && // a file system keeps a part for itself
-			(guard == 0 || GuardMin(size) <= guard && guard+workingBytes(size) <= total) {
+		// Allow an eighth more, because a file system reports less than the nominal size of its disk.
+		fitsDisk := uint64(size) <= total/segmentsPerDisk*9/8
+		fitsGuard := guard == 0 || GuardMin(size) <= guard && guard+workingBytes(size) <= total
+		if fitsDisk && fitsGuard {
 			break
 		}
 	}
@@ -65,19 +68,19 @@ func segmentBytesFor(total, guard uint64) int64 {
 // SegmentBytes returns Options.SegmentBytes, or its default for this disk.
 func (l *Log) SegmentBytes() int64 { return l.options.SegmentBytes }
 
-// While little is retained, segments of the default size end early: at a part of what is retained, but not below
-// SegmentBytesEarly. Otherwise the passingSegments would take many times the space of the records. That begins when
-// records are first deleted, because small segments cost time.
+// While little is retained, segments of the default size end early: at 1/retainedSegments of the retained bytes, but
+// not below SegmentBytesEarly. Otherwise the passingSegments would take many times the space of the retained records.
+// This begins only once records have been deleted, because small segments cost time.
 const (
 	SegmentBytesEarly = 64 << 20
 	retainedSegments  = 16
 )
 
-// EndsEarly reports whether an active segment with so many bytes should be rotated although it is not full.
+// EndsEarly reports whether an active segment of the given size should be rotated although it is not full.
 func (l *Log) EndsEarly(bytes int64) bool {
 	left := retainedSegments * bytes
 	list := l.set.segments()
-	deletes := list[0].First > 1
+	deletes := list[0].First > 1 // whether the log shows any sign of deleted records
 	for _, s := range list {
 		u := l.index.usage(s)
 		left -= int64(u.Live)
@@ -101,8 +104,8 @@ func GuardMin(segmentBytes int64) uint64 {
 // ErrDiskTooSmall means that publishes would be refused even if no record was retained.
 var ErrDiskTooSmall = errors.New("the disk is too small")
 
-// passingSegments is how often a record may be on the disk until it can be deleted: in the active segment and the two
-// newest sealed ones, and in the raft log of the first two.
+// passingSegments is the disk space, in segments, of records that cannot be deleted yet even if nothing is retained:
+// the active segment, the two newest sealed ones, and the raft log of the active and the newest sealed one.
 const passingSegments = 5
 
 // workingBytes returns the space of a log in use that retains nothing: the records that pass through it, a file of the
@@ -120,16 +123,16 @@ func (s Space) checkSize(dir string, segmentBytes int64) error {
 		return nil
 	}
 
-	do := fmt.Sprintf("use a disk of at least %d MiB", (s.Guard+working)>>20+1)
+	advice := fmt.Sprintf("use a disk of at least %d MiB", (s.Guard+working)>>20+1)
 	switch {
 	case s.Total >= GuardMin(segmentBytes)+working && s.Guard > guardFor(s.Total, segmentBytes):
-		do += fmt.Sprintf(", or set storage.guard_bytes to %d or less", s.Total-working)
+		advice += fmt.Sprintf(", or set storage.guard_bytes to %d or less", s.Total-working)
 	case segmentBytes > segmentBytesSmall:
-		do += ", or leave storage.segment_bytes to its default"
+		advice += ", or leave storage.segment_bytes to its default"
 	}
 
 	return fmt.Errorf("%w: the disk of %s has %d MiB, but %d MiB must stay free (storage.guard_bytes), and the log "+
-		"needs %d MiB to work: %s", ErrDiskTooSmall, dir, s.Total>>20, s.Guard>>20, working>>20, do)
+		"needs %d MiB to work: %s", ErrDiskTooSmall, dir, s.Total>>20, s.Guard>>20, working>>20, advice)
 }
 
 // guardFor returns the default guard.
@@ -143,7 +146,7 @@ type space struct {
 	now   atomic.Pointer[Space]
 	taken atomic.Int64 // bytes appended since the last measurement
 
-	writing, merging atomic.Pointer[error] // the shortage that each waits for; nil = none
+	writing, merging atomic.Pointer[error] // the shortage that stalls the writer and the compactor, or nil
 }
 
 // Space returns the last measurement of the disk, minus the space for batches that were appended since or are not
@@ -154,24 +157,27 @@ func (l *Log) Space() Space {
 	return s
 }
 
-// look measures the free space.
-func (l *Log) look() error {
+// measureSpace measures the free space.
+func (l *Log) measureSpace() error {
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
+
 	taken := l.disk.taken.Load()
 	free, total, err := diskSpace(l.options.Dir)
 	if err != nil {
 		return err
 	}
+
 	l.disk.now.Store(&Space{free, total, cmp.Or(l.options.GuardBytes, guardFor(total, l.options.SegmentBytes))})
 	l.disk.taken.Add(-taken) // bytes appended before the measurement are included in it, or are in the queue
 	return nil
 }
 
-// Measure measures the free space now, so that Space shows what was freed. Run reports if that fails.
-func (l *Log) Measure() { _ = l.look() }
+// Measure measures the free space now, so that Space includes space that was just freed. It ignores errors, because Run
+// measures regularly and logs them.
+func (l *Log) Measure() { _ = l.measureSpace() }
 
-// Stuck returns the shortage, usually of disk space, for which writing or merging waits; nil = there is none.
+// Stuck returns the shortage, usually of disk space, that stalls writing or merging, or nil.
 func (l *Log) Stuck() error {
 	if err := cmp.Or(l.disk.writing.Load(), l.disk.merging.Load()); err != nil {
 		return *err
@@ -184,10 +190,12 @@ func (l *Log) Freeing() bool {
 	if l.Stuck() != nil {
 		return false
 	}
+
 	if !l.compactor.mu.TryLock() {
-		return true
+		return true // a pass of the compactor is running
 	}
 	defer l.compactor.mu.Unlock()
+
 	r := l.replica()
 	return r.Sealing() || r.NextMerge() != nil || len(r.Obsolete(false)) > 0
 }
@@ -196,6 +204,8 @@ func (l *Log) Freeing() bool {
 // the space that sealing needs. Without it the raft log could never be trimmed again.
 func (l *Log) RoomForEntries(bytes uint64) error {
 	need := DiskFactor*bytes + GuardMin(l.options.SegmentBytes) - guardSpare
+
+	// Far from the limit, the last measurement is good enough, and saves a system call.
 	if l.Space().Free >= need+2*l.Space().Guard {
 		return nil
 	}
@@ -205,7 +215,7 @@ func (l *Log) RoomForEntries(bytes uint64) error {
 // spaceLoop measures the free space regularly until ctx ends.
 func (l *Log) spaceLoop(ctx context.Context) {
 	for range tick.Every(ctx, spaceEvery) {
-		if err := l.look(); err != nil {
+		if err := l.measureSpace(); err != nil {
 			l.options.Logger.Error("free space is not known", "error", err)
 		}
 	}

@@ -42,16 +42,30 @@ type SegmentStatus struct {
 // Info describes the segment to an administrator.
 func (s *SegmentStatus) Info() protocol.SegmentInfo {
 	const filesMax = 1_000
-	n := &s.Contents
-	info := protocol.SegmentInfo{Name: s.Name, Dir: s.Dir, State: protocol.SegmentState(s.State), First: s.First,
-		Last: s.Last, From: s.From, Index: s.Index, Partitions: s.Extents.Len(), Values: n.Values, Batches: n.Batches,
-		Records: n.Records, Bytes: n.Bytes, DiskBytes: uint64(s.DiskBytes()), Checked: s.Checked.UTC(), Error: s.Error,
-		Files: []protocol.SegmentFile{}}
+	contents := &s.Contents
+	info := protocol.SegmentInfo{
+		Name:       s.Name,
+		Dir:        s.Dir,
+		State:      protocol.SegmentState(s.State),
+		First:      s.First,
+		Last:       s.Last,
+		From:       s.From,
+		Index:      s.Index,
+		Partitions: s.Extents.Len(),
+		Values:     contents.Values,
+		Batches:    contents.Batches,
+		Records:    contents.Records,
+		Bytes:      contents.Bytes,
+		DiskBytes:  uint64(s.DiskBytes()),
+		Checked:    s.Checked.UTC(),
+		Error:      s.Error,
+		Files:      []protocol.SegmentFile{},
+	}
 	if s.Key != (keyring.ID{}) {
 		info.Key = s.Key.String()
 	}
-	if s.State == StateSealed {
-		info.Digest = n.Digest.String()
+	if s.State == StateSealed { // only a sealed segment has a digest
+		info.Digest = contents.Digest.String()
 	}
 
 	switch {
@@ -63,7 +77,7 @@ func (s *SegmentStatus) Info() protocol.SegmentInfo {
 
 	for _, f := range s.Files[:min(len(s.Files), filesMax)] {
 		file := protocol.SegmentFile{Name: f.Name, Size: uint64(f.Size)}
-		if f.Sum != 0 {
+		if f.Sum != 0 { // value logs and the files of unsealed segments have no checksum
 			file.CRC = fmt.Sprintf("%08x", f.Sum)
 		}
 		info.Files = append(info.Files, file)
@@ -98,11 +112,12 @@ func (l *Log) statusOf(s *segment) SegmentStatus {
 	return st
 }
 
+// status describes a segment without the results of checks. It reports any unsealed segment as StateSealing.
 func (s *segment) status() SegmentStatus {
 	st := SegmentStatus{Name: s.name(), Dir: s.dir, State: StateSealing, First: s.First, Last: s.Last,
 		Key: s.cipher().Key()}
-	m := s.summary.Load()
-	if m == nil {
+	summary := s.summary.Load()
+	if summary == nil {
 		s.each(func(e Extent) {
 			st.Extents.list = append(st.Extents.list, e)
 			st.Contents.Bytes += e.Bytes
@@ -114,11 +129,11 @@ func (s *segment) status() SegmentStatus {
 	}
 
 	st.State = StateSealed
-	st.From = m.From
-	st.Index = m.End.Index
-	st.Contents = m.Contents
-	st.Extents = m.Extents
-	st.Files = m.Files
+	st.From = summary.From
+	st.Index = summary.End.Index
+	st.Contents = summary.Contents
+	st.Extents = summary.Extents
+	st.Files = summary.Files
 	return st
 }
 

@@ -40,17 +40,17 @@ type Summary struct {
 	plan.ID
 	End      LogPosition // where it ends
 	From     uint64      // raft index of its first entry
-	Chunks   uint64      // of the checkpoint; 0 = a merge has dropped it
+	Chunks   uint64      // the number of chunks in the checkpoint; 0 if a merge has dropped it
 	ChunkSum uint64      // XXH64 over the chunks
 	Contents Contents
 	Extents  Extents
 	Files    []File
 
-	Publishers batch.Publishers // of its short batches; like the files, they may differ between replicas
+	Publishers batch.Publishers // the table for its short batches; like the files, it may differ between replicas
 
-	Version format.ClusterVersion // at End; it decides the format
+	Version format.ClusterVersion // the cluster version at End, which decides the format
 
-	cipher *keyring.Cipher // of the files; nil = they are not encrypted
+	cipher *keyring.Cipher // nil if the segment is not encrypted
 }
 
 // LogPosition is the position in the raft log where a segment ends, with metadata of the log's owner.
@@ -88,6 +88,7 @@ func (s *Summary) fields(f *codec.Fields) {
 		if f.Reading() {
 			codec.Packed(f, &s.Extents.list, math.MaxInt, (*Extent).fields)
 		} else {
+			// The list may be in a mapped file with encrypted times, which All decrypts.
 			codec.Packed(f, new(slices.Collect(s.Extents.All())), math.MaxInt, (*Extent).fields)
 		}
 
@@ -132,20 +133,21 @@ func openSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	m, err := parseSummary(text)
+
+	summary, err := parseSummary(text)
 	if err == nil {
-		m.cipher = c
+		summary.cipher = c
 	}
-	return m, err
+	return summary, err
 }
 
 // parseSummary reads and checks a plain summary.
 func parseSummary(b []byte) (*Summary, error) {
-	m := new(Summary)
-	if err := summaryFormat.parse(b, m.fields); err != nil {
+	summary := new(Summary)
+	if err := summaryFormat.parse(b, summary.fields); err != nil {
 		return nil, err
 	}
-	return m, m.check()
+	return summary, summary.check()
 }
 
 // check checks the rules that every summary follows.

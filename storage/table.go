@@ -66,18 +66,19 @@ func (b *builder) writeTable() error {
 		return err
 	}
 
-	err = orFull(func() error { return badgerWriteTable(b.db, *at, nil) })
+	err = catchDiskFull(func() error { return badgerWriteTable(b.db, *at, nil) })
 	if err == nil {
 		return nil
 	}
 
-	after, err2 := b.tables()
+	// Badger leaves the partly written table behind, and does not say its name. Delete every table that is new.
+	after, cleanupErr := b.tables()
 	for name := range after {
 		if !before[name] {
-			err2 = errors.Join(err2, os.Remove(name))
+			cleanupErr = errors.Join(cleanupErr, os.Remove(name))
 		}
 	}
-	return errors.Join(err, err2)
+	return errors.Join(err, cleanupErr)
 }
 
 // rotateMemtable writes the memtable to a table and replaces it by an empty one, with reserved space for its file. If
@@ -92,7 +93,7 @@ func (b *builder) rotateMemtable() error {
 		return err
 	}
 	replaceMemtable(b.db, next)
-	b.room.tables = 0
+	b.space.memtableUsed = 0
 	return nil
 }
 
@@ -105,9 +106,9 @@ func (b *builder) newMemtable() (next unsafe.Pointer, err error) {
 		return nil, err
 	}
 
-	err = errors.Join(Preallocate(f, 0, b.room.table), f.Close())
+	err = errors.Join(Preallocate(f, 0, b.space.memtableSize), f.Close())
 	if err == nil {
-		err = orFull(func() (err error) { next, err = badgerNewMemtable(b.db); return err })
+		err = catchDiskFull(func() (err error) { next, err = badgerNewMemtable(b.db); return err })
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(name))
@@ -128,9 +129,9 @@ func (b *builder) tables() (map[string]bool, error) {
 	return list, err
 }
 
-// orFull runs a step that writes to new memory-mapped files in this goroutine. If the disk has no free block for a
-// page, orFull returns ENOSPC.
-func orFull(step func() error) (err error) {
+// catchDiskFull runs a step that writes to new memory-mapped files in this goroutine. If the disk has no free block for
+// a page, it returns ENOSPC instead of letting the signal end the process.
+func catchDiskFull(step func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		p := recover()
@@ -143,7 +144,8 @@ func orFull(step func() error) (err error) {
 	return withShortage(step())
 }
 
-// withShortage gives an error of Badger its cause back, if that is a shortage. Badger only keeps the text.
+// withShortage recognises a shortage in the text of an error from Badger, and wraps the matching errno. Badger does not
+// wrap the causes of its errors.
 func withShortage(err error) error {
 	for _, cause := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.ENFILE, syscall.EMFILE, syscall.ENOMEM} {
 		if err != nil && !durable.IsShortage(err) && strings.Contains(err.Error(), cause.Error()) {

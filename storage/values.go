@@ -12,19 +12,19 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// values are what a builder writes to Badger in one step.
+// values holds the entries that a builder writes to Badger in one step.
 type values struct {
 	list       []value
-	bytes      []byte // of all values
+	bytes      []byte // the contents of all values, one after the other
 	contents   Contents
-	tableBytes int64 // the most that they take in a memtable
+	tableBytes int64 // upper bound of their size in a memtable
 }
 
 // value is one entry of Badger: consecutive batches of one partition.
 type value struct {
 	batches   []Batch
-	fullBytes int // of the batches
-	bytes     int // after they were shortened and encrypted
+	fullBytes int // the size of the batches as they were appended
+	bytes     int // their size after they were shortened and encrypted
 }
 
 // firstValue returns the batches that form the next value.
@@ -40,12 +40,14 @@ func firstValue(sorted []Batch) (v value) {
 	return v
 }
 
-// fill replaces the values by those of the first batches: about bytesMax, and about tableBytesMax in a memtable.
+// fill replaces the content of vs by values made from the first batches of sorted. It stops once these have bytesMax,
+// or take tableBytesMax in a memtable.
 func (vs *values) fill(sorted []Batch, s *batch.Shortener, c *keyring.Cipher, bytesMax uint64, tableBytesMax int64) {
 	vs.list = vs.list[:0]
 	vs.bytes = vs.bytes[:0]
 	vs.contents = Contents{}
 	vs.tableBytes = 0
+
 	for len(sorted) > 0 && vs.contents.Bytes < bytesMax && vs.tableBytes < tableBytesMax {
 		v := firstValue(sorted)
 		vs.add(v, s, c)
@@ -53,11 +55,13 @@ func (vs *values) fill(sorted []Batch, s *batch.Shortener, c *keyring.Cipher, by
 	}
 }
 
-// prefetchBytes is the start of a batch, after which the processor reads ahead by itself.
+// prefetchBytes is how much of each batch is prefetched. After that, the processor reads ahead by itself.
 const prefetchBytes = 1 << 10
 
+// add shortens and encrypts the batches of a value, and appends the result.
 func (vs *values) add(v value, s *batch.Shortener, c *keyring.Cipher) {
-	for i := range v.batches { // they are scattered
+	// The batches are scattered in memory. Prefetching lets their cache misses overlap.
+	for i := range v.batches {
 		prefetch.Bytes(v.batches[i].Raw[:min(len(v.batches[i].Raw), prefetchBytes)])
 	}
 
@@ -106,7 +110,8 @@ func (vs *values) release() {
 	}
 }
 
-// stepsPerDoubling scales the user byte b of a value: its batches are 2^(b/stepsPerDoubling) times as large in full.
+// stepsPerDoubling is the scale of Badger's user byte b of a value: before they were shortened, its batches were
+// 2^(b/stepsPerDoubling) times as large as the value.
 const stepsPerDoubling = 32
 
 // factor returns the user byte. It is rounded at random, so that the errors of many values cancel out.

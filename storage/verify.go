@@ -27,12 +27,12 @@ type pacer func(bytes int) error
 // verify reads a whole segment and compares it with its summary: the CRC of each batch, dense offsets, extents,
 // counts, digest and checkpoint. onCorrupt is called as in guarded. pace slows the reading, and task the
 // comparing. A difference is reported as ErrCorrupt.
-func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrupt func(), pace pacer,
+func verify(ctx context.Context, s *segment, summary *Summary, db *badger.DB, onCorrupt func(), pace pacer,
 	task *background.Task) (err error) {
-	err = warm(s.dir, m, pace)
+	err = warm(s.dir, summary, pace)
 	if err == nil {
 		err = guarded(onCorrupt, func() error {
-			return compare(ctx, m, db, func(topic.PartitionID, topic.Offset, []byte) error { task.Yield(); return nil })
+			return compare(ctx, summary, db, func(topic.PartitionID, topic.Offset, []byte) error { task.Yield(); return nil })
 		})
 	}
 	if err != nil {
@@ -41,14 +41,16 @@ func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrup
 	return nil
 }
 
-// compare reads every value in key order. checked gets the values that pass their own checks, decrypted.
-func compare(ctx context.Context, m *Summary, db *badger.DB,
+// compare reads every value in key order, and compares the database with its summary. It passes each intact value,
+// decrypted, to checked.
+func compare(ctx context.Context, summary *Summary, db *badger.DB,
 	checked func(topic.PartitionID, topic.Offset, []byte) error) error {
-	v := verifier{want: m, sum: xxhash.New()}
+	v := verifier{want: summary, sum: xxhash.New()}
 	txn := db.NewTransactionAt(timestamp, false)
 	defer txn.Discard()
 
-	it := txn.NewIterator(badger.IteratorOptions{}) // no prefetch: it would fault beyond recover
+	// Prefetching is off: Badger would read in its own goroutines, where the fault of a bad block cannot be recovered.
+	it := txn.NewIterator(badger.IteratorOptions{})
 	defer it.Close()
 
 	for it.Rewind(); it.Valid(); it.Next() {
@@ -65,9 +67,9 @@ func compare(ctx context.Context, m *Summary, db *badger.DB,
 
 // warm reads the value logs sequentially into the page cache. The comparison then reads them in key order, which would
 // be slow from disk.
-func warm(dir string, m *Summary, pace pacer) error {
+func warm(dir string, summary *Summary, pace pacer) error {
 	buf := make([]byte, 1<<20)
-	for _, path := range m.valueLogs(dir) {
+	for _, path := range summary.valueLogs(dir) {
 		if err := warmFile(path, buf, pace); err != nil {
 			return err
 		}
@@ -103,7 +105,7 @@ func warmFile(name string, buf []byte, pace pacer) error {
 type verifier struct {
 	want   *Summary
 	got    Contents
-	extent Extent // being read
+	extent Extent // the extent that is being read
 	next   int    // index of the next extent in want.Extents
 	chunks uint64
 	sum    *xxhash.Digest
@@ -150,6 +152,7 @@ func (v *verifier) value(id topic.PartitionID, base topic.Offset, value []byte) 
 	return v.batches(value, id, base)
 }
 
+// batches checks that the batches of a value are intact, begin at its key, and continue the current extent.
 func (v *verifier) batches(value []byte, id topic.PartitionID, base topic.Offset) error {
 	prefetch.Bytes(value[:min(len(value), valueBytesWanted)])
 	for b := &v.batch; len(value) > 0; {
@@ -217,35 +220,39 @@ func Verify(ctx context.Context, dir string, keys *keyring.Ring, report func(Seg
 	return inspect(ctx, dir, keys, report, func(l *Log, s *segment) error { return l.verifyOnce(ctx, s, nil, nil) })
 }
 
-// List is Verify that reads only the file SEALED of each segment, and none of its records.
+// List is like Verify, but reads only the file SEALED of each segment, and none of its records.
 func List(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus)) error {
 	return inspect(ctx, dir, keys, report, func(*Log, *segment) error { return nil })
 }
 
+// inspect reports every folder of a stopped log, with the result of check for the sealed segments.
 func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus),
 	check func(*Log, *segment) error) error {
-	f, err := scan(dir, keys)
+	found, err := scan(dir, keys)
 	if err != nil {
 		return err
 	}
 
 	l := newLog(Options{Dir: dir, Keys: keys})
-	if f.manifestErr != nil && len(f.sealed) > 0 {
+
+	// A log without sealed segments loses nothing with its MANIFEST.
+	if found.manifestErr != nil && len(found.sealed) > 0 {
 		report(SegmentStatus{Name: ManifestFile, Dir: dir, State: StateCorrupt,
-			Error: fmt.Sprintf("%v; the next start rebuilds it", f.manifestErr)})
+			Error: fmt.Sprintf("%v; the next start rebuilds it", found.manifestErr)})
 	}
 
-	for _, st := range slices.Concat(f.strays, f.unsealed) {
+	for _, st := range slices.Concat(found.strays, found.unsealed) {
 		report(st)
 	}
 
-	for _, s := range f.sealed {
+	for _, s := range found.sealed {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 
+		// A shortage says nothing about the segment, so it ends the inspection instead of being reported as damage.
 		st := s.status()
-		if err := check(l, s); isShort(err) {
+		if err := check(l, s); isShortage(err) {
 			return err
 		} else if err != nil {
 			st.Error = err.Error()
@@ -260,37 +267,40 @@ func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(Se
 // reads the disk, and after that, so that the cache keeps what readers need. Pages that readers have mapped stay in the
 // cache.
 func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
-	m := s.summary.Load()
-	if err := l.checkSummary(s.dir, m); err != nil {
+	summary := s.summary.Load()
+	if err := l.checkSummary(s.dir, summary); err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
 	}
-	forget(s.dir, m)
-	defer forget(s.dir, m)
-	return l.verifyFolder(ctx, s.dir, m, pace, task)
+
+	forget(s.dir, summary)
+	defer forget(s.dir, summary)
+	return l.verifyFolder(ctx, s.dir, summary, pace, task)
 }
 
 // verifyFolder compares the database in a folder with a summary.
-func (l *Log) verifyFolder(ctx context.Context, dir string, m *Summary, pace pacer, task *background.Task) error {
-	return l.opens.separately(dir, m, func(s *segment, db *badger.DB) error {
-		return verify(ctx, s, m, db, s.markCorrupt, pace, task)
+func (l *Log) verifyFolder(ctx context.Context, dir string, summary *Summary, pace pacer, task *background.Task) error {
+	return l.opens.separately(dir, summary, func(s *segment, db *badger.DB) error {
+		return verify(ctx, s, summary, db, s.markCorrupt, pace, task)
 	})
 }
 
 // checkSummary compares the file SEALED with the summary in memory, because the next start needs the file.
-func (l *Log) checkSummary(dir string, m *Summary) error {
+func (l *Log) checkSummary(dir string, summary *Summary) error {
 	text, err := os.ReadFile(filepath.Join(dir, summaryFile))
 	if err != nil {
 		return asDamage(err)
 	}
-	if text, _, _ = l.options.Keys.OpenFile(text); !bytes.Equal(text, m.append(nil)) {
+
+	// If the decryption fails, the comparison fails too.
+	if text, _, _ = l.options.Keys.OpenFile(text); !bytes.Equal(text, summary.append(nil)) {
 		return fmt.Errorf("%w: %w since it was read", ErrCorrupt, errSummary)
 	}
 	return nil
 }
 
 // forget drops the segment's files from the page cache, except pages in use.
-func forget(dir string, m *Summary) {
-	for _, file := range m.Files {
+func forget(dir string, summary *Summary) {
+	for _, file := range summary.Files {
 		if f, err := os.Open(filepath.Join(dir, file.Name)); err == nil {
 			_ = pagecache.Forget(f)
 			_ = f.Close()

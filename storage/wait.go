@@ -16,7 +16,7 @@ type Waiter struct {
 
 // AddWaiter registers w. It returns false and does nothing if the record exists already or the partition was dropped.
 func (l *Log) AddWaiter(w *Waiter) bool {
-	p := l.partOrNew(w.Partition)
+	p := l.partitionOrNew(w.Partition)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.dropped || p.end > w.From {
@@ -28,7 +28,7 @@ func (l *Log) AddWaiter(w *Waiter) bool {
 
 // RemoveWaiter removes w. A running Append may still wake it.
 func (l *Log) RemoveWaiter(w *Waiter) {
-	p := l.part(w.Partition)
+	p := l.partition(w.Partition)
 	if p == nil {
 		return
 	}
@@ -76,7 +76,7 @@ func (s *sealSignal) broadcast() {
 func (l *Log) WaitSealed(ctx context.Context, number uint64) error {
 	for {
 		next := l.sealed.wait()
-		if h, ok := l.Head(); ok && h.Number >= number {
+		if head, ok := l.Head(); ok && head.Number >= number {
 			return nil
 		}
 		select {

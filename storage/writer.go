@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 )
 
-// Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/internals/design.md section 7),
-// so it collects batches and groups those of one partition into larger values.
+// Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/internals/design.md
+// section 7), so it collects batches and groups those of one partition into larger values.
 const (
 	chunkBytesMin    = 4 << 20         // size at which the batches of few partitions are written
 	valueBytesWanted = 16 << 10        // what the writer tries to collect for each partition
@@ -19,7 +19,7 @@ const (
 	valueBytesMax    = 256 << 10       // maximum size of a value, unless it is a single larger batch
 	writeAtLatest    = 4 * time.Second // maximum delay of a write, so that an idle node frees its memory
 
-	pacedBytesPerSecond = 16 << 20 // if more is appended, the writer has no time to pause
+	pacedBytesPerSecond = 16 << 20 // above this rate of appends, the writer has no time to yield to publishers
 )
 
 // Run writes queued batches to Badger, and seals segments, until ctx ends. It does not write the batches that are still
@@ -31,6 +31,7 @@ func (l *Log) Run(ctx context.Context) error {
 			return err
 		}
 
+		// All loops have stopped for an install. They start again in the next iteration.
 		if err == nil {
 			if err = s.do(); err != nil {
 				err = fmt.Errorf("%w: %w", ErrFailed, err)
@@ -49,6 +50,7 @@ func (l *Log) Run(ctx context.Context) error {
 func (l *Log) runUntilSwap(ctx context.Context) (*swap, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	done := make(chan error, 1)
 	go func() { done <- l.loops(ctx) }()
 	select {
@@ -80,8 +82,8 @@ func (l *Log) loops(ctx context.Context) error {
 
 // writeLoop writes queued batches until ctx ends.
 func (l *Log) writeLoop(ctx context.Context) error {
-	tick := time.NewTicker(writeAtLatest)
-	defer tick.Stop()
+	ticker := time.NewTicker(writeAtLatest)
+	defer ticker.Stop()
 
 	for {
 		late := false
@@ -89,8 +91,8 @@ func (l *Log) writeLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-l.queue.full:
-			tick.Reset(writeAtLatest)
-		case <-tick.C:
+			ticker.Reset(writeAtLatest)
+		case <-ticker.C:
 			late = true
 		}
 
@@ -103,12 +105,14 @@ func (l *Log) writeLoop(ctx context.Context) error {
 	}
 }
 
-// writeQueued writes the complete chunks. With all, it also writes the first incomplete one.
+// writeQueued writes the complete chunks and carries out rotations. If all is set, it also writes one incomplete chunk.
+// It writes only one, because steady appends would otherwise keep it writing tiny values.
 func (l *Log) writeQueued(ctx context.Context, all bool) error {
 	for ctx.Err() == nil {
 		c := l.queue.take(false)
 		if all && c.rotation == nil && len(c.shares) == 0 {
-			c, all = l.queue.take(true), false
+			c = l.queue.take(true)
+			all = false
 		}
 
 		switch {
@@ -129,23 +133,29 @@ func (l *Log) writeQueued(ctx context.Context, all bool) error {
 
 // write writes the batches of a chunk to the active segment, some partitions at a time, and frees their memory.
 func (l *Log) write(ctx context.Context, c *chunk) error {
-	var memory []Batch
-	cached := c.bytes <= l.options.TailBytes // its batches share allocations, so a part would keep all in memory
+	var buf []Batch
+
+	// A chunk that is larger than the cache is evicted completely. Its batches share allocations, so keeping some of them
+	// would keep the memory of all.
+	cached := c.bytes <= l.options.TailBytes
+
 	l.active.task = nil
 	if l.scheduler.Rate() < pacedBytesPerSecond {
 		l.active.task = l.scheduler.Task(l.queue.isBehind)
 	}
 
-	for c.sort(); len(c.shares) > 0; {
-		batches, shares, bytes := c.next(memory[:0])
-		if err := l.until(ctx)(func() error { return l.active.write(batches, &l.metrics) }); err != nil {
+	c.sort()
+	for len(c.shares) > 0 {
+		batches, shares, bytes := c.next(buf[:0])
+		if err := l.retryShortage(ctx)(func() error { return l.active.write(batches, &l.metrics) }); err != nil {
 			return err
 		}
+
 		for _, s := range shares {
 			s.part.wrote(s.end)
 		}
 		l.queue.wrote(shares, bytes, cached)
-		memory = batches
+		buf = batches
 	}
 
 	return nil
@@ -154,7 +164,7 @@ func (l *Log) write(ctx context.Context, c *chunk) error {
 // rotate passes the active segment to sealLoop and activates the next one.
 func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 	var next *builder
-	err := l.until(ctx)(func() (err error) { next, err = l.next.take(); return err })
+	err := l.retryShortage(ctx)(func() (err error) { next, err = l.next.take(); return err })
 	if err != nil {
 		return err
 	}
@@ -162,6 +172,7 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 		return err
 	}
 
+	// The next builder takes over the write buffers, which sealing does not need.
 	old := l.active
 	next.values, old.values = old.values, values{}
 	l.activate(next)
@@ -169,6 +180,7 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 		return err
 	}
 
+	// This blocks while sealing is behind, which in the end slows down Append.
 	select {
 	case l.sealing <- sealing{builder: old, rotation: rotation.Rotation, from: rotation.from}:
 	case <-ctx.Done():
@@ -179,42 +191,45 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 
 // activate makes b the active segment.
 func (l *Log) activate(b *builder) {
-	l.active, b.seg.building = b, l.options.Keys.NewCipher() // the key may have changed since b was opened
+	l.active = b
+	b.seg.buildCipher = l.options.Keys.NewCipher() // the key may have changed since b was opened
 	l.set.change(func(list []*segment) []*segment { return append(list, b.seg) })
 	l.next.prepare(b.seg.Last + 1)
 }
 
-// untilRoom runs a step that may fail because of a shortage, usually of disk space. The step has then changed nothing.
+// retryFunc runs a step that may fail because of a shortage, usually of disk space. The step has then changed nothing.
 // The implementations decide whether to repeat it.
-type untilRoom func(step func() error) error
+type retryFunc func(step func() error) error
 
-// atOnce runs a step once.
-func atOnce(step func() error) error { return step() }
+// tryOnce is the retryFunc that never repeats a step.
+func tryOnce(step func() error) error { return step() }
 
 // errStopped means that the log was closed while a step waited. No data is lost, because the raft log has it.
 var errStopped = errors.New("the log was closed while it waited for disk space")
 
-// roomAgain is how often a step that waits for space is repeated.
-const roomAgain = time.Second
+// shortageRetryEvery is how often a step that waits for space is repeated.
+const shortageRetryEvery = time.Second
 
-// until returns a function that repeats a step until there is no shortage, or ctx ends. Publishers wait during that
-// time, but reads, trims and deletions continue.
-func (l *Log) until(ctx context.Context) untilRoom {
+// retryShortage returns a function that repeats a step until there is no shortage, or ctx ends. Publishers wait during
+// that time, but reads, trims and deletions continue.
+func (l *Log) retryShortage(ctx context.Context) retryFunc {
 	return func(step func() error) error {
 		err := step()
-		if !isShort(err) {
+		if !isShortage(err) {
 			return err
 		}
 
 		l.options.Logger.Error("writing waits until there is disk space", "error", err)
+
+		// Stuck reports this error. The writer and the sealer may both be waiting, so each clears only its own.
 		stuck := fmt.Errorf("writing waits: %w", err)
 		l.disk.writing.Store(&stuck)
 		defer l.disk.writing.CompareAndSwap(&stuck, nil)
 
-		again := time.NewTicker(roomAgain)
+		again := time.NewTicker(shortageRetryEvery)
 		defer again.Stop()
 
-		for isShort(err) {
+		for isShortage(err) {
 			select {
 			case <-again.C:
 				err = step()
@@ -249,14 +264,17 @@ func (l *Log) sealLoop(ctx context.Context) error {
 // sealOne seals a segment and makes it the head. An error ends the process. If the folder has no SEALED then, the next
 // start rebuilds the segment from the raft log.
 func (l *Log) sealOne(ctx context.Context, s sealing) error {
+	// Sealing must finish well before the next segment is full. So it stops yielding to publishers once another segment is
+	// waiting, or about half a segment has been appended meanwhile.
 	began := time.Now()
 	half := float64(s.builder.contents.Bytes / 2)
-	s.builder.task = l.scheduler.Task(func() bool { // it must be done well before the next segment ends
+	s.builder.task = l.scheduler.Task(func() bool {
 		return len(l.sealing) > 0 || l.scheduler.Rate()*time.Since(began).Seconds() > half
 	})
-	err := l.seal(s, l.until(ctx))
+
+	err := l.seal(s, l.retryShortage(ctx))
 	if err == nil {
-		err = l.until(ctx)(func() error { return l.commit(edit{}) })
+		err = l.retryShortage(ctx)(func() error { return l.commit(edit{}) })
 	}
 
 	if errors.Is(err, errStopped) {
@@ -266,8 +284,8 @@ func (l *Log) sealOne(ctx context.Context, s sealing) error {
 		return err
 	}
 
-	h, _ := l.Head()
-	l.onSeal(h)
+	head, _ := l.Head()
+	l.onSeal(head)
 	l.sealed.broadcast()
 	return nil
 }

@@ -4,9 +4,9 @@ import "slices"
 
 // The methods in this file run on the leader. They return the next merge to propose, without its Lows, or nil.
 
-// Choose returns a deletion, or a merge that frees space or joins small segments into one of at most most bytes. The
+// Choose returns a deletion, or a merge that frees space or joins small segments into one of at most segmentBytes. The
 // leader proposes a merge only when it has finished the previous one, but deletions never wait.
-func (r *Replica) Choose(most int64) *Merge {
+func (r *Replica) Choose(segmentBytes int64) *Merge {
 	var old []Usage
 	for _, id := range r.Layout.Segments {
 		if id.Last <= r.Old {
@@ -14,6 +14,8 @@ func (r *Replica) Choose(most int64) *Merge {
 		}
 	}
 
+	// First delete adjacent segments without readable records, which costs no writes. A segment that this node lacks also
+	// looks empty, so it counts as dead only if no records are missing here.
 	dead := func(i int) bool { return old[i].Live == 0 && (r.Complete || has(r.Sealed, r.Layout.Segments[i])) }
 	for from := range old {
 		to := from
@@ -25,14 +27,16 @@ func (r *Replica) Choose(most int64) *Merge {
 		}
 	}
 
-	from, to := Run(old, most)
+	from, to := Run(old, segmentBytes)
 
-	// There may be time to wait for retention. Only segments of a run are looked at, because that reads their extents.
-	for again := from < to && !r.wasteful(most); again; from, to = Run(old, most) {
+	// Unless too much space is wasted, do not rewrite segments that retention is about to delete: exclude them, and look
+	// for another run. Only the segments of a run are tested, because the test reads all their extents.
+	for again := from < to && !r.wasteful(segmentBytes); again; from, to = Run(old, segmentBytes) {
 		again = false
 		for i := from; i < to; i++ {
 			if r.expiring(r.Layout.Segments[i]) {
-				old[i].Fixed, again = true, true
+				old[i].Fixed = true
+				again = true
 			}
 		}
 	}
@@ -40,28 +44,29 @@ func (r *Replica) Choose(most int64) *Merge {
 	return r.MergeOf(r.Layout.Segments[from:min(to, from+InputsMax)])
 }
 
-// ChooseShort is for a disk that is short of space. It returns the merge of the one old segment that frees the largest
-// part of itself, if that is at least a tenth, and keeps at most room bytes.
+// ChooseShort is for a disk that is short of space. It returns a merge that rewrites the old segment with the largest
+// fraction of dead bytes. That fraction must be at least a tenth, and the live bytes must fit into room.
 func (r *Replica) ChooseShort(room uint64) *Merge {
 	var best []ID
-	least := 1 - 1.0/shortDeadPart
+	bestLiveFraction := 1 - 1.0/deadMinDivisor
 	for i, id := range r.Layout.Segments {
 		if id.Last > r.Old || !r.Mergeable(id) {
 			continue
 		}
-		if u := r.Usage(id); u.Live > 0 && u.Live <= room && float64(u.Live) <= least*float64(u.Bytes) {
+		if u := r.Usage(id); u.Live > 0 && u.Live <= room && float64(u.Live) <= bestLiveFraction*float64(u.Bytes) {
 			best = r.Layout.Segments[i : i+1]
-			least = float64(u.Live) / float64(u.Bytes)
+			bestLiveFraction = float64(u.Live) / float64(u.Bytes)
 		}
 	}
 
 	return r.MergeOf(best)
 }
 
-// shortDeadPart limits ChooseShort to nine bytes written for each that is freed.
-const shortDeadPart = 10
+// With deadMinDivisor, ChooseShort writes at most nine bytes for each byte that it frees.
+const deadMinDivisor = 10
 
-// usageWithin adds up what the node has in the place of a segment of the layout.
+// usageWithin adds up the usage of this node's segments that overlap a segment of the layout. There are several if the
+// node has not merged them yet.
 func (r *Replica) usageWithin(id ID) Usage {
 	sum := Usage{Fixed: !r.Mergeable(id)}
 	for _, own := range overlapping(r.Sealed, id) {

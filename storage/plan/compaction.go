@@ -23,7 +23,8 @@ func Live(base, next, low int64, bytes uint64) uint64 {
 	return max(uint64(float64(bytes)*float64(next-low)/float64(next-base)), 1)
 }
 
-// Usage is what a segment holds, and how much of it is still readable. A fixed one must stay as it is.
+// Usage has the size of a segment's batches, and how much of that is still readable. A fixed segment must not be
+// merged.
 type Usage struct {
 	Bytes, Live uint64
 	Fixed       bool
@@ -31,29 +32,29 @@ type Usage struct {
 
 func (u Usage) isMostlyDead() bool { return !u.Fixed && u.Live*100 < u.Bytes*mergeLivePercent }
 
-// Run finds adjacent old segments, from..to-1, that are worth rewriting and fit into one segment of most bytes. It
+// Run finds adjacent old segments, from..to-1, that are worth rewriting and whose live bytes fit into segmentBytes. It
 // prefers the first run that is mostly dead, then a run of small segments. The range is empty if there is none.
-func Run(old []Usage, most int64) (from, to int) {
+func Run(old []Usage, segmentBytes int64) (from, to int) {
 	for from := range old {
 		to, live := from, uint64(0)
-		for ; to < len(old) && old[to].isMostlyDead() && live+old[to].Live <= uint64(most); to++ {
+		for ; to < len(old) && old[to].isMostlyDead() && live+old[to].Live <= uint64(segmentBytes); to++ {
 			live += old[to].Live
 		}
 		if to > from {
 			return from, to
 		}
 	}
-	return small(old, uint64(most))
+	return small(old, uint64(segmentBytes))
 }
 
 // small finds at least mergeSmallRun neighbours that fit into one segment, none larger than half of the result. So a
 // merged segment is rewritten only when its size can double.
-func small(old []Usage, most uint64) (from, to int) {
+func small(old []Usage, segmentBytes uint64) (from, to int) {
 	for from := range old {
 		sum := uint64(0)
 		largest := uint64(0)
 		end := 0
-		for i := from; i < len(old) && !old[i].Fixed && sum+old[i].Live <= most; i++ {
+		for i := from; i < len(old) && !old[i].Fixed && sum+old[i].Live <= segmentBytes; i++ {
 			sum += old[i].Live
 			largest = max(largest, old[i].Live)
 			if i-from+1 >= mergeSmallRun && 2*largest <= sum {

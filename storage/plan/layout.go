@@ -13,7 +13,7 @@ import (
 // on all replicas.
 type ID struct {
 	First, Last uint64 // the numbers of the rotations that it covers
-	Generation  uint64 // of the merge that wrote it; 0 = it was never merged
+	Generation  uint64 // the number of the merge that wrote it; 0 if it was never merged
 }
 
 // String returns a name such as 0000000007-0000000007, or 0000000003-0000000006.2 for a merged segment.
@@ -66,7 +66,7 @@ func Ordered(list []ID) bool {
 // its inputs, so a replica can carry it out at any later time.
 type Merge struct {
 	Output     ID
-	Inputs     []ID  // none = the segments are deleted, and there is no output
+	Inputs     []ID  // without inputs, the segments are deleted, and there is no output
 	Lows       []Low // by partition; other partitions are copied whole
 	Checkpoint bool  // Output keeps the checkpoint of its only input, because a start may need it
 
@@ -112,9 +112,14 @@ func (m *Merge) Low(id topic.PartitionID) topic.Offset {
 
 // Valid reports whether the merge is well-formed.
 func (m *Merge) Valid() bool {
-	return Ordered([]ID{m.Output}) && Ordered(m.Inputs) && m.Output.includesAll(m.Inputs) && !has(m.Inputs, m.Output) &&
-		slices.IsSortedFunc(m.Lows, func(a, b Low) int { return cmp.Compare(a.Partition, b.Partition) }) &&
-		(!m.Checkpoint || len(m.Inputs) == 1 && m.Output.First == m.Output.Last) && m.Removals.Valid()
+	if !Ordered([]ID{m.Output}) || !Ordered(m.Inputs) {
+		return false
+	}
+
+	replacesInputs := m.Output.includesAll(m.Inputs) && !has(m.Inputs, m.Output)
+	lowsSorted := slices.IsSortedFunc(m.Lows, func(a, b Low) int { return cmp.Compare(a.Partition, b.Partition) })
+	checkpointFits := !m.Checkpoint || len(m.Inputs) == 1 && m.Output.First == m.Output.Last
+	return replacesInputs && lowsSorted && checkpointFits && m.Removals.Valid()
 }
 
 // Layout is the part of the replicated state that says which sealed segments every replica should have. Its slices
@@ -131,8 +136,8 @@ func (l Layout) Rotated(number uint64) Layout {
 	return l
 }
 
-// Merged returns the layout after a merge, or the reason why the merge does not fit. Segments only ever grow together:
-// if two replicas have segments that overlap, one includes the other.
+// Merged returns the layout after a merge, or the reason why the merge does not fit. Segments are joined, but never
+// split. So if two replicas have segments that overlap, one includes the other.
 func (l Layout) Merged(m *Merge) (Layout, error) {
 	if !m.Valid() {
 		return l, fmt.Errorf("the merge into segment %s is malformed", m.Output)
@@ -150,6 +155,7 @@ func (l Layout) Merged(m *Merge) (Layout, error) {
 
 	l.Generation++
 	if len(m.Inputs) == 0 {
+		// This is a deletion. No replica needs to carry out the earlier merges whose outputs it deletes.
 		l.Segments = slices.Concat(l.Segments[:from], l.Segments[to:])
 		l.Merges = slices.DeleteFunc(slices.Clone(l.Merges), func(o Merge) bool { return m.Output.Includes(o.Output) })
 		return l, nil

@@ -21,14 +21,15 @@ type Fit uint8
 // Values of Fit. A node may start only with the first.
 const (
 	Fits       Fit = iota
-	NoSegment      // it begins after entry 1, and no segment has the earlier entries
-	EndsEarly      // it ends before the sealed point: acknowledged entries are lost
-	BeginsLate     // it begins after the sealed point
-	OtherTerm      // its entry of the point has another term
+	NoSegment      // the log begins after entry 1, and no segment has the earlier entries
+	EndsEarly      // the log ends before the sealed point: acknowledged entries are lost
+	BeginsLate     // the log begins after the sealed point
+	OtherTerm      // the log's entry at the sealed point has another term
 )
 
-// FitLog checks a log of entries first..last (0, 0: empty) against the newest sealed point (index and term; 0: none).
-// termAt is asked for the term of the log's own entry of the point, if the log has it.
+// FitLog checks a raft log with the entries first..last against the sealed point: the index and term at which the
+// newest sealed segment ends. first and last are 0 for an empty log, and index is 0 if nothing is sealed. termAt
+// returns the term of the log's entry at index, and is called only if the log has that entry.
 func FitLog(first, last, index, term uint64, termAt func() (uint64, error)) (Fit, error) {
 	switch {
 	case index == 0 && first > 1:

@@ -103,7 +103,7 @@ func TestLog(t *testing.T) {
 
 // TestMerge: which run of old segments is merged.
 func TestMerge(t *testing.T) {
-	const most = 800
+	const segmentBytes = 800
 	u := func(bytes, live uint64) plan.Usage { return plan.Usage{Bytes: bytes, Live: live} }
 	times := func(n int, u plan.Usage) (list []plan.Usage) { return slices.Repeat([]plan.Usage{u}, n) }
 	join := func(lists ...[]plan.Usage) []plan.Usage { return slices.Concat(lists...) }
@@ -132,7 +132,7 @@ func TestMerge(t *testing.T) {
 		"a fixed one ends small ones":        {join(times(7, small), []plan.Usage{fixed}, times(7, small)), 0, 0},
 		"so many as fit":                     {times(40, u(90, 90)), 0, 8},
 	} {
-		if from, to := plan.Run(c.old, most); from != c.from || to != c.to {
+		if from, to := plan.Run(c.old, segmentBytes); from != c.from || to != c.to {
 			t.Errorf("%s: %d to %d, want %d to %d", name, from, to, c.from, c.to)
 		}
 	}

@@ -32,11 +32,12 @@ type Removals []Removal
 func (list Removals) Valid() bool {
 	last, size := Removal{}, 0
 	for _, r := range list {
-		if r.Partition < last.Partition || r.Partition == last.Partition && r.Base < last.End ||
-			r.End <= r.Base || !r.Offsets.Within(uint64(r.End-r.Base)) {
+		outOfOrder := r.Partition < last.Partition || r.Partition == last.Partition && r.Base < last.End
+		if outOfOrder || r.End <= r.Base || !r.Offsets.Within(uint64(r.End-r.Base)) {
 			return false
 		}
-		last, size = r, size+r.Size()
+		last = r
+		size += r.Size()
 	}
 	return size <= RemovalBytesMax
 }
@@ -47,7 +48,7 @@ func (list Removals) Of(id topic.PartitionID) Removals {
 	return list[:sort.Search(len(list), func(i int) bool { return list[i].Partition > id })]
 }
 
-// Remover returns what carries out the removals of one partition.
+// Remover returns a batch.Remover that drops the listed records. They must all belong to one partition.
 func (list Removals) Remover() *batch.Remover {
 	var offsets batch.RunCursor
 	return &batch.Remover{NextRemoved: func(at topic.Offset) topic.Offset {

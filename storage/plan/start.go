@@ -12,9 +12,9 @@ type Folder struct {
 	Listed bool // in the file MANIFEST
 }
 
-// Resolve returns the indexes of the folders that make up the log, oldest first. The MANIFEST lists a number of
-// folders. If all of them are there, they win over folders that overlap them. Otherwise the latest merge wins. A folder
-// that overlaps no other is always taken, so a MANIFEST that is lost or outdated hides no record.
+// Resolve returns the indexes of the folders that make up the log, oldest first. listed is the number of folders in the
+// MANIFEST. If all of them were found, they win over folders that overlap them. Otherwise the latest merge wins. A
+// folder that overlaps no other is always taken, so a MANIFEST that is lost or outdated hides no record.
 func Resolve(found []Folder, listed int) (keep []int) {
 	order := make([]int, len(found))
 	for i, f := range found {
@@ -24,6 +24,7 @@ func Resolve(found []Folder, listed int) (keep []int) {
 		}
 	}
 
+	// listed now counts the listed folders that were not found.
 	rank := func(f Folder) uint64 {
 		if f.Listed && listed == 0 {
 			return math.MaxUint64
@@ -31,11 +32,13 @@ func Resolve(found []Folder, listed int) (keep []int) {
 		return f.Generation
 	}
 
+	// Take the folders by descending rank, and skip each that overlaps one already taken.
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(rank(found[j]), rank(found[i])) })
 	var taken []ID
 	for _, i := range order {
 		if from, to := bounds(taken, found[i].ID); from == to {
-			taken, keep = slices.Insert(taken, from, found[i].ID), slices.Insert(keep, from, i)
+			taken = slices.Insert(taken, from, found[i].ID)
+			keep = slices.Insert(keep, from, i)
 		}
 	}
 	return keep
