@@ -19,15 +19,15 @@ const checksMax = 16 // goroutines of Check
 // CheckOptions say how a partition is checked. With the zero value, a check follows the links and compares the sizes of
 // all objects.
 type CheckOptions struct {
-	// Reads says of which offsets the blocks of an object are read as well.
+	// Reads gets the offsets of each object, and returns those whose blocks are also downloaded and verified.
 	Reads func(object state.OffsetRange) state.OffsetRange
 
-	// Done is told of each block that was read, and of each object that was not, in one call at a time.
+	// Done is called for each block that was read, and once for each object that was not. Calls are never concurrent.
 	Done func(offsets state.OffsetRange, bytes uint64, intact bool)
 
-	Sizes  map[state.TierObject]int64 // from a listing that is newer than the partition's state
+	Sizes  map[state.TierObject]int64 // known sizes of objects, from a listing that is newer than the partition's state
 	Listed []string                   // the clusters whose folders Sizes covers; the check lists the others
-	Needed map[state.TierObject]bool  // gets the objects that were found, as in Store.Objects
+	Needed map[state.TierObject]bool  // if not nil, the check adds the objects that it finds, as Store.Objects does
 
 	within *state.OffsetRange // only objects with some of these offsets are checked; nil = all
 }
@@ -35,9 +35,9 @@ type CheckOptions struct {
 // ReadAll is the CheckOptions.Reads that selects every block.
 func ReadAll(object state.OffsetRange) state.OffsetRange { return object }
 
-// Check finds all damage in the tier of the store's state, in no order. With contents it reads all objects. It tells
-// progress, in one call at a time, how many bytes of batches are done. An error means that the bucket has failed, or
-// ctx has ended.
+// Check finds all damage in the tier of the store's state, in no order. If contents is set, it also reads all objects.
+// It calls progress, never concurrently, with the bytes of batches checked so far. An error means that the bucket has
+// failed, or ctx has ended.
 func (s *Store) Check(ctx context.Context, contents bool, progress func(done uint64)) ([]Damage, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -76,11 +76,12 @@ func (s *Store) CheckPartition(ctx context.Context, p *state.Partition, o CheckO
 	return c.damage, context.Cause(ctx)
 }
 
-// ErrNotLost refuses to give up a range of records.
+// ErrNotLost means that a range of records cannot be given up; see ConfirmLoss.
 var ErrNotLost = errors.New("these are not exactly the offsets of lost records")
 
-// ConfirmLoss returns nil if no record of a range in a partition's tier can be read now, and if the range cuts through
-// no object or block that is lost as a whole. Otherwise the error wraps ErrNotLost, or is that of the bucket.
+// ConfirmLoss checks a range of a partition's tier before it is given up. No record in it may be readable, and it must
+// include each lost object or block that it touches completely. Otherwise the error wraps ErrNotLost. Any other error
+// comes from the bucket.
 func (s *Store) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -107,18 +108,20 @@ func (s *Store) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.
 	return nil
 }
 
+// checker is one run of a check.
 type checker struct {
 	CheckOptions
 	store   *Store
 	fail    context.CancelCauseFunc
-	slots   chan struct{} // has an element for each goroutine; nil = there are none
+	slots   chan struct{} // a semaphore for its goroutines; if it is nil, the caller does all work
 	running sync.WaitGroup
 
 	mu     sync.Mutex
 	damage []Damage // Guarded by mu, as are the calls of Done.
 }
 
-// do runs work in a goroutine if one is free. Otherwise the caller does it, so work may call do.
+// do runs work in a new goroutine if a slot is free, and otherwise in the caller's. It never waits for a slot, so work
+// may call do without a deadlock.
 func (c *checker) do(work func() error) {
 	run := func() {
 		if err := work(); err != nil {
@@ -134,6 +137,7 @@ func (c *checker) do(work func() error) {
 	}
 }
 
+// partition follows the links of a partition, and checks each object.
 func (c *checker) partition(ctx context.Context, p *state.Partition) error {
 	within := state.OffsetRange{End: math.MaxInt64}
 	if c.within != nil {
@@ -162,6 +166,7 @@ func (c *checker) partition(ctx context.Context, p *state.Partition) error {
 	return nil
 }
 
+// object checks that an object exists and is long enough, and reads the blocks that CheckOptions.Reads selects.
 func (c *checker) object(ctx context.Context, p *state.Partition, link *state.TierLink, stored *listing) error {
 	whole := entryOf(link)
 	if !isWanted(p, whole) {
@@ -185,8 +190,8 @@ func (c *checker) object(ctx context.Context, p *state.Partition, link *state.Ti
 	return nil
 }
 
-// blocks reads those blocks of an object that have some offsets. It goes on after a damaged one, and after a download
-// that has broken off.
+// blocks reads the blocks of an object that overlap a range. It continues after a damaged block, and after a download
+// that broke off.
 func (c *checker) blocks(ctx context.Context, p *state.Partition, link *state.TierLink, reads state.OffsetRange) error {
 	blocks, err := c.store.uncachedIndex(p).blocks(ctx, link, reads.From)
 	if err != nil {
@@ -194,6 +199,8 @@ func (c *checker) blocks(ctx context.Context, p *state.Partition, link *state.Ti
 	}
 	blocks = slices.DeleteFunc(blocks, func(e entry) bool { return e.base >= reads.End })
 
+	// A download ends at its first error, so each iteration starts another one for the remaining blocks. The check fails
+	// only if a download makes no progress at all.
 	for len(blocks) > 0 {
 		before := len(blocks)
 
@@ -221,7 +228,7 @@ func (c *checker) note(p *state.Partition, e *entry, err error) error {
 	defer c.mu.Unlock()
 
 	if isDamage {
-		c.damage = append(c.damage, damage.open(p)...)
+		c.damage = append(c.damage, damage.unresolved(p)...)
 	}
 	if c.Done != nil && isWanted(p, e) {
 		c.Done(e.offsets(), e.bytes, !isDamage)
@@ -230,7 +237,7 @@ func (c *checker) note(p *state.Partition, e *entry, err error) error {
 	return nil
 }
 
-// listing has the sizes of a partition's objects. It lists the folder of a cluster when it first needs that.
+// listing has the sizes of a partition's objects. It lists the folder of each cluster on first use.
 type listing struct {
 	bucket   bucket.Bucket
 	sizes    map[state.TierObject]int64

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// What can be wrong with an object. Each text follows its name.
+// The values of Damage.Problem. In a message, each follows the name of the object.
 const (
 	problemMissing     = "is missing"
 	problemShort       = "is too short"
@@ -56,8 +56,8 @@ func asDamage(p *state.Partition, e *entry, err error) error {
 	return d
 }
 
-// open returns the parts of the damage that are neither deleted nor given up.
-func (d *Damage) open(p *state.Partition) (parts []Damage) {
+// unresolved returns the parts of the damage that are neither deleted nor given up.
+func (d *Damage) unresolved(p *state.Partition) (parts []Damage) {
 	end := min(d.End, p.Local())
 
 	for at := max(d.From, p.Low); at < end; {

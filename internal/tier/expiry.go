@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// expiryOf returns a function for the batches of a partition. The records of a batch that have expired at the time it
-// returns are left out of the bucket.
+// expiryOf returns a function that gives a cutoff time for each batch of a partition. Records of the batch that have
+// expired by that time are not uploaded.
 //
 // A time to live applies only to the first delivery, so an expired record stays if a group may still retry or replay
 // it. A round of erasure that began after its expiry overrides that, as it does on the disks.
@@ -37,7 +37,8 @@ func firstRedeliverable(view *state.View, id topic.PartitionID) topic.Offset {
 	for g := range view.Groups("") {
 		cursor, _ := view.Cursor(g.ID, id)
 		if cursor.Dead > 0 {
-			return 0 // A replay reads the original of a dead letter, and only the letter says which record that is.
+			// A replay reads the original of a dead letter, and the state does not know which record that is.
+			return 0
 		}
 
 		// A member may be working on any unsettled record. A group that has left the topic keeps its retries.

@@ -5,16 +5,18 @@ import (
 	"io"
 )
 
-const lookupsMax = 16 // at a time
+const lookupsMax = 16 // concurrent requests of Find
 
-// Find returns nil if this node's bucket has objects that the cluster has just written. It returns
-// when ctx ends or the log is closed, even if a mount hangs.
+// Find returns nil if this node's bucket has all the named objects. The leader asks this about objects that it has just
+// written, to prove that the nodes share one bucket. Find returns when ctx ends or the log is closed, even if a mount
+// hangs.
 func (l *Log) Find(ctx context.Context, names []string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.cache.ctx, cancel)()
 
-	results := make(chan error, len(names)) // No lookup waits for a caller that has returned.
+	// The channel has room for all results, so that no lookup blocks after Find has returned.
+	results := make(chan error, len(names))
 
 	for _, name := range names {
 		select {
@@ -23,7 +25,8 @@ func (l *Log) Find(ctx context.Context, names []string) error {
 			return context.Cause(ctx)
 		}
 
-		go func() { // It outlasts ctx only while the kernel holds it.
+		// The goroutine outlasts ctx only if it hangs in a system call. It then keeps its slot, which bounds the leak.
+		go func() {
 			results <- l.lookUp(ctx, name)
 			<-l.lookups
 		}()
@@ -43,6 +46,7 @@ func (l *Log) Find(ctx context.Context, names []string) error {
 	return nil
 }
 
+// lookUp reads the first byte of an object.
 func (l *Log) lookUp(ctx context.Context, name string) error {
 	if l.Store.Bucket == nil {
 		return ErrNoBucket

@@ -19,13 +19,13 @@ import (
 
 // The names of objects. They lie beside the folders of the archive, so that deleting an old archive spares them.
 //
-//	tier/CLUSTER/PARTITION/AT-RANDOM  records; in partition 0, a mark or a probe. archive.WriterSuffix follows
+//	tier/CLUSTER/PARTITION/AT-RANDOM  records; in partition 0, a GC snapshot or a probe. archive.WriterSuffix follows
 //	tier/marker/ID                    ties the bucket to state.Tiering
-//	tier/heir/CLUSTER/EPOCH           has the ID of the cluster that has taken over the objects of CLUSTER
-//	tier/lineage/CLUSTER/EVERY        has the ancestors of CLUSTER, which writes a mark every so many ms
+//	tier/heir/CLUSTER/EPOCH           has the ID of the successor, which has taken over the objects of CLUSTER
+//	tier/lineage/CLUSTER/EVERY        has the ancestors of CLUSTER, which writes a GC snapshot each EVERY ms
 //
-// An object is a row of parts. A part is a message of AES-256-GCM, whose key is derived from the key of the partition
-// and the object's name (HKDF, RFC 5869):
+// An object is a sequence of parts. A part is a message of AES-256-GCM, whose key is derived from the key of the
+// partition and the object's name (HKDF, RFC 5869):
 //
 //	+-------+--   --+-------+-------+     +----------+--------------------------+--------+
 //	| block |  ...  | block | table |     | nonce 12 | ciphertext               | tag 16 |
@@ -44,7 +44,7 @@ func Prefix(cluster string) string { return folder + cluster + "/" }
 // MarkerName returns the name of the marker of a tier.
 func MarkerName(id string) string { return folder + "marker/" + id }
 
-// HeirPrefix begins the names of the claims to a cluster's objects.
+// SuccessorPrefix begins the names of the claims with which other clusters take over a cluster's objects.
 func HeirPrefix(cluster string) string { return folder + "heir/" + cluster + "/" }
 
 // PartitionPrefix begins the names of the objects that a cluster has written for a partition.
@@ -62,7 +62,7 @@ func ParseName(name string) (id topic.PartitionID, o state.TierObject, ok bool) 
 	cluster, rest, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
 	o.Cluster = cluster
 	rest, o.Writer = archive.CutWriter(rest)
-	_, _ = fmt.Sscanf(rest, "%x/%x-%x", &id, &o.At, &o.Random)
+	_, _ = fmt.Sscanf(rest, "%x/%x-%x", &id, &o.At, &o.Random) // the comparison below catches every error
 
 	return id, o, Name(id, o) == name
 }
@@ -79,7 +79,7 @@ const blocksMax = 4096
 // entry describes a block. It has all offsets from base to next-1.
 type entry struct {
 	base, next topic.Offset
-	bytes      uint64 // of stored batches
+	bytes      uint64 // the size of its stored batches
 	lastMs     int64  // the latest append time
 	maxMs      int64  // the largest timestamp; at least 0
 	part       state.TierPart
@@ -87,7 +87,7 @@ type entry struct {
 
 func (e *entry) offsets() state.OffsetRange { return state.OffsetRange{From: e.base, End: e.next} }
 
-// fields leaves out the name of the object, which is that of the table.
+// fields leaves out the name of the object, because a block is always in the same object as its table.
 func (e *entry) fields(f *codec.Fields) {
 	codec.UintMax(f, &e.base, math.MaxInt64)
 	codec.UintMax(f, &e.next, math.MaxInt64)
@@ -124,7 +124,7 @@ func parseTable(b []byte, object state.TierObject) (*table, error) {
 	return t, err
 }
 
-// parse reads a table or a mark. Errors wrap storage.ErrCorrupt or format.ErrNewer.
+// parse decodes a table or a GC snapshot. Errors wrap storage.ErrCorrupt or format.ErrNewer.
 func parse(b []byte, fields func(*codec.Fields)) error {
 	b, err := format.Tier.CutHeader(b, storage.ErrCorrupt)
 	if err != nil {
@@ -137,11 +137,11 @@ func parse(b []byte, fields func(*codec.Fields)) error {
 
 // cipherFor returns the cipher of one object.
 func cipherFor(key *state.TierKey, name string) (cipher.AEAD, error) {
-	own, err := hkdf.Key(sha256.New, key[:], nil, "waxwing "+name, len(key))
+	objectKey, err := hkdf.Key(sha256.New, key[:], nil, "waxwing "+name, len(key))
 	if err != nil {
 		return nil, err
 	}
-	block, err := aes.NewCipher(own)
+	block, err := aes.NewCipher(objectKey)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ func (s *Store) index(p *state.Partition) index { return index{p, s.cachedTable}
 // uncachedIndex is for checks: a cached table would hide that its object is gone.
 func (s *Store) uncachedIndex(p *state.Partition) index { return index{p, s.readTable} }
 
-// errUnreachable is the error of records to which only missing or damaged objects have links.
+// errUnreachable means that records cannot be found, because every object with a link to them is missing or damaged.
 var errUnreachable = fmt.Errorf("%w: no intact object has a link to these records", storage.ErrCorrupt)
 
 // isUnreachable reports whether a link only stands in for objects that cannot be found.
@@ -32,21 +32,24 @@ func isUnreachable(l *state.TierLink) bool { return l.Table.Size == 0 }
 
 func everyLink(*state.TierLink) bool { return true }
 
-// objects yields the links to the objects that end after an offset and match, in order. If an object matches, the next
-// link after it must match as well, however far away that is.
+// objects yields, in order, the links to the objects that end after the offset from and that match. A link that does
+// not match is skipped together with the unknown objects before it. So if an object matches, match must also hold for
+// the next known link, however far away that is.
 //
-// Objects that cannot be found come as one link; see isUnreachable. An error means that the bucket has failed.
-func (i index) objects(ctx context.Context, from topic.Offset,
+// A run of objects that cannot be found comes as one link; see isUnreachable. An error means that the bucket has
+// failed.
+func (idx index) objects(ctx context.Context, from topic.Offset,
 	match func(*state.TierLink) bool) iter.Seq2[*state.TierLink, error] {
 	return func(yield func(*state.TierLink, error) bool) {
-		w := linkWalk{index: i, at: from, ahead: i.p.Tier.Links, intact: map[uint32]bool{}}
+		w := linkWalk{index: idx, at: from, ahead: idx.p.Tier.Links, intact: map[uint32]bool{}}
 
 		for len(w.ahead) > 0 {
 			link := &w.ahead[0]
 			wanted := link.Next > w.at && match(link)
 
+			// There are unknown objects before this link, and some of them may be wanted. Find their links first.
 			if wanted && link.Base > w.at {
-				if err := w.fillHole(ctx); err != nil {
+				if err := w.fillGap(ctx); err != nil {
 					yield(nil, err)
 					return
 				}
@@ -54,7 +57,7 @@ func (i index) objects(ctx context.Context, from topic.Offset,
 			}
 
 			if wanted {
-				found, err := i.orReplaced(ctx, link)
+				found, err := idx.orReplaced(ctx, link)
 				if !yield(found, err) || err != nil {
 					return
 				}
@@ -64,15 +67,16 @@ func (i index) objects(ctx context.Context, from topic.Offset,
 	}
 }
 
-// orReplaced returns the link, or that of its object's original if only the original is there.
-func (i index) orReplaced(ctx context.Context, link *state.TierLink) (*state.TierLink, error) {
-	replaced := i.p.Tier.Replaced
+// orReplaced returns the link itself, unless its object is a copy from Writer.Erase that is missing or damaged while
+// the original is intact. Then it returns the link to the original. A replica of the bucket may lack the copy.
+func (idx index) orReplaced(ctx context.Context, link *state.TierLink) (*state.TierLink, error) {
+	replaced := idx.p.Tier.Replaced
 	if len(replaced) == 0 || replaced[0].Next != link.Next {
 		return link, nil
 	}
 
 	for _, candidate := range []*state.TierLink{link, &replaced[0]} {
-		if _, err := i.read(ctx, i.p, candidate.Table); !errors.Is(err, storage.ErrCorrupt) {
+		if _, err := idx.read(ctx, idx.p, candidate.Table); !errors.Is(err, storage.ErrCorrupt) {
 			return candidate, err
 		}
 	}
@@ -80,15 +84,16 @@ func (i index) orReplaced(ctx context.Context, link *state.TierLink) (*state.Tie
 	return link, nil
 }
 
-// linkWalk is a way through the objects of a partition, from older to newer ones.
+// linkWalk iterates over the objects of a partition, from older to newer ones.
 type linkWalk struct {
 	index
-	at          topic.Offset     // all records before it are passed
+	at          topic.Offset     // the walk has passed all records before this offset
 	passedBytes uint64           // TotalBytes of the last link that was passed
 	ahead       []state.TierLink // the known links that are not passed; never changed in place
-	intact      map[uint32]bool  // by Number, for the objects ahead whose tables were read
+	intact      map[uint32]bool  // by Number: whether the table of an object ahead could be read; absent if not tried
 }
 
+// pass moves the walk beyond the first link ahead.
 func (w *linkWalk) pass(link *state.TierLink) {
 	w.at = max(w.at, link.Next)
 	w.passedBytes = max(w.passedBytes, link.TotalBytes)
@@ -96,14 +101,15 @@ func (w *linkWalk) pass(link *state.TierLink) {
 	delete(w.intact, link.Number)
 }
 
-// fillHole learns of objects before the first known one, from the nearest object that is intact. Links only get fewer
-// with age, so no later object knows more than that one.
-func (w *linkWalk) fillHole(ctx context.Context) error {
+// fillGap adds links to the objects before the first known one, from the table of the nearest intact object. Links only
+// get fewer with age, so no later object knows more. If that does not help, it adds a link that marks the gap as
+// unreachable.
+func (w *linkWalk) fillGap(ctx context.Context) error {
 	for i := range w.ahead {
 		guide := &w.ahead[i]
 		intact, wasRead := w.intact[guide.Number]
 		if intact {
-			break
+			break // its links were already added, and the gap remains
 		} else if wasRead {
 			continue
 		}
@@ -124,8 +130,8 @@ func (w *linkWalk) fillHole(ctx context.Context) error {
 	return nil
 }
 
-// unreachable returns a link that stands in for the objects before the first known one. It has the name of that one,
-// which would lead to them, and its times as upper bounds.
+// unreachable returns a link that stands in for the objects before the first known one. It names that first object,
+// whose table should lead to them, and uses its times as upper bounds.
 func (w *linkWalk) unreachable() state.TierLink {
 	next := &w.ahead[0]
 	total := next.TotalBytes - next.Bytes
@@ -136,50 +142,50 @@ func (w *linkWalk) unreachable() state.TierLink {
 }
 
 // objectAt returns the link to the object that has an offset.
-func (i index) objectAt(ctx context.Context, at topic.Offset) (*state.TierLink, error) {
-	for link, err := range i.objects(ctx, at, everyLink) {
+func (idx index) objectAt(ctx context.Context, at topic.Offset) (*state.TierLink, error) {
+	for link, err := range idx.objects(ctx, at, everyLink) {
 		return link, err
 	}
 
-	return nil, fmt.Errorf("%w: the tier of partition %d ends before offset %d", storage.ErrRange, i.p.ID, at)
+	return nil, fmt.Errorf("%w: the tier of partition %d ends before offset %d", storage.ErrRange, idx.p.ID, at)
 }
 
-// blocks returns the blocks of an object that end after an offset, of which there is at least one. An object that was
-// given up counts as one block. The error may be a *Damage.
-func (i index) blocks(ctx context.Context, link *state.TierLink, from topic.Offset) ([]entry, error) {
+// blocks returns the blocks of an object that end after the offset from. Without an error, there is at least one. An
+// object that was given up counts as one block. The error may be a *Damage.
+func (idx index) blocks(ctx context.Context, link *state.TierLink, from topic.Offset) ([]entry, error) {
 	whole := entryOf(link)
-	if !isWanted(i.p, whole) {
+	if !isWanted(idx.p, whole) {
 		return []entry{*whole}, nil
 	}
 	if isUnreachable(link) {
-		return nil, asDamage(i.p, whole, errUnreachable)
+		return nil, asDamage(idx.p, whole, errUnreachable)
 	}
 
-	t, err := i.read(ctx, i.p, link.Table)
+	t, err := idx.read(ctx, idx.p, link.Table)
 	if err != nil {
-		return nil, asDamage(i.p, whole, err)
+		return nil, asDamage(idx.p, whole, err)
 	}
 
 	first := slices.IndexFunc(t.blocks, func(e entry) bool { return e.next > from })
 	if first < 0 {
-		return nil, asDamage(i.p, whole, storage.ErrCorrupt)
+		return nil, asDamage(idx.p, whole, storage.ErrCorrupt)
 	}
 
 	return t.blocks[first:], nil
 }
 
-// findBlock returns the first offset from one on whose block matches, or the end of the tier. match must hold for
-// several blocks together if it holds for one of them.
+// findBlock returns the first offset at or after from whose block matches, or the end of the tier. match is also
+// applied to whole objects, to skip them unread. So it must hold for a run of blocks if it holds for one of them.
 func (s *Store) findBlock(ctx context.Context, p *state.Partition, from topic.Offset,
 	match func(*entry) bool) (topic.Offset, error) {
-	x := s.index(p)
+	idx := s.index(p)
 
-	for link, err := range x.objects(ctx, from, func(l *state.TierLink) bool { return match(entryOf(l)) }) {
+	for link, err := range idx.objects(ctx, from, func(l *state.TierLink) bool { return match(entryOf(l)) }) {
 		if err != nil {
 			return from, err
 		}
 
-		blocks, err := x.blocks(ctx, link, from)
+		blocks, err := idx.blocks(ctx, link, from)
 		if err != nil {
 			return from, err
 		}
@@ -194,16 +200,19 @@ func (s *Store) findBlock(ctx context.Context, p *state.Partition, from topic.Of
 	return p.Tier.End, nil
 }
 
-// Keep returns the highest offset, but at least p.Low, from which the tier has keep bytes or more, and these bytes.
-// It counts whole blocks, but none that was given up. The partition must have a tier.
+// Keep applies a size limit. It returns the highest offset from which the tier still has at least keep bytes, or p.Low
+// if it has less, and the bytes from there on. It counts whole blocks, except those that were given up. The partition
+// must have a tier.
 func (s *Store) Keep(ctx context.Context, p *state.Partition, keep uint64) (from topic.Offset, bytes uint64, _ error) {
 	const all = math.MaxInt64
-	x := s.index(p)
+	idx := s.index(p)
 	keep = min(keep, all)
 
-	var lostBytes uint64 // among the records that stay
+	// The links still count the bytes of ranges that were given up. So measure each such range among the records that
+	// stay, newest first, and ask for that much more.
+	var lostBytes uint64
 	for _, lost := range slices.Backward(p.Tier.Lost) {
-		_, after, err := x.newest(ctx, max(lost.End, p.Low), all)
+		_, after, err := idx.newest(ctx, max(lost.End, p.Low), all)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -211,27 +220,28 @@ func (s *Store) Keep(ctx context.Context, p *state.Partition, keep uint64) (from
 			break
 		}
 
-		_, including, err := x.newest(ctx, max(lost.From, p.Low), all)
+		_, including, err := idx.newest(ctx, max(lost.From, p.Low), all)
 		if err != nil {
 			return 0, 0, err
 		}
 		lostBytes += including - after
 	}
 
-	from, bytes, err := x.newest(ctx, p.Low, keep+lostBytes)
+	from, bytes, err := idx.newest(ctx, p.Low, keep+lostBytes)
 	return from, bytes - min(lostBytes, bytes), err
 }
 
-// newest is Keep from an offset on, which counts the blocks that were given up, too.
-func (x index) newest(ctx context.Context, low topic.Offset, keep uint64) (from topic.Offset, bytes uint64, _ error) {
-	p := x.p
+// newest is like Store.Keep with low in place of p.Low, but also counts the blocks that were given up.
+func (idx index) newest(ctx context.Context, low topic.Offset, keep uint64) (from topic.Offset, bytes uint64, _ error) {
+	p := idx.p
 
-	for link, err := range x.objects(ctx, low, func(l *state.TierLink) bool { return p.Tier.BytesAfter(l) < keep }) {
+	// The result lies in the first object after which fewer than keep bytes follow, so one iteration is enough.
+	for link, err := range idx.objects(ctx, low, func(l *state.TierLink) bool { return p.Tier.BytesAfter(l) < keep }) {
 		if err != nil {
 			return 0, 0, err
 		}
 
-		blocks, err := x.blocks(ctx, link, low)
+		blocks, err := idx.blocks(ctx, link, low)
 		bytes = p.Tier.BytesAfter(link)
 		for i := len(blocks) - 1; i >= 0 && bytes < keep; i-- {
 			from = max(blocks[i].base, low)
@@ -244,7 +254,7 @@ func (x index) newest(ctx context.Context, low topic.Offset, keep uint64) (from 
 	return p.Tier.End, 0, nil
 }
 
-// Objects adds the objects that the tier of a partition needs. It returns a *Damage if it cannot find all of them.
+// Objects adds the objects of a partition's tier to needed. It returns a *Damage if it cannot find all of them.
 func (s *Store) Objects(ctx context.Context, p *state.Partition, needed map[state.TierObject]bool) error {
 	for link, err := range s.uncachedIndex(p).objects(ctx, p.Low, everyLink) {
 		if err != nil {

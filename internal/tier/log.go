@@ -24,11 +24,11 @@ import (
 const CacheBytesDefault = 256 << 20
 
 const (
-	tablesPart  = 8                      // of the cache
-	catchUp     = 100 * time.Millisecond // for a state that is behind its disk, or a disk behind its state
-	markerEvery = 30 * time.Second       // between two looks for the marker, unless it is missing
-	markerRetry = time.Second
-	problemFor  = time.Minute // the status shows a failed download so long
+	tablesDivisor = 8                      // tables get an eighth of the cache
+	catchUpPause  = 100 * time.Millisecond // a read waits this long if the state and the disk disagree
+	markerEvery   = 30 * time.Second       // between two checks of the marker
+	markerRetry   = time.Second            // the same while the marker is missing
+	problemFor    = time.Minute            // how long the status shows a failed download
 )
 
 // Options of a Log.
@@ -50,63 +50,67 @@ type Log struct {
 	view    func() *state.View
 	cache   *cache
 	logger  *slog.Logger
-	lookups chan struct{} // has an element for each request of Find
+	lookups chan struct{} // a semaphore for the requests of Find
 
 	mu        sync.Mutex
 	marker    string    // Guarded by mu. The ID that was found in the bucket.
 	markerErr error     // Guarded by mu.
-	readErr   error     // Guarded by mu. Of the last download that has failed.
+	readErr   error     // Guarded by mu. The error of the last failed download.
 	readErrAt time.Time // Guarded by mu.
-	failures  uint64    // Guarded by mu. Of downloads.
+	failures  uint64    // Guarded by mu. The number of failed downloads.
 }
 
 // NewLog returns a log. It downloads until Run returns.
 func NewLog(o Options) *Log {
 	bytes := cmp.Or(o.CacheBytes, CacheBytesDefault)
-	l := &Log{Log: o.Local, Store: NewStore(o.Bucket, o.View, bytes/tablesPart), view: o.View,
+	l := &Log{Log: o.Local, Store: NewStore(o.Bucket, o.View, bytes/tablesDivisor), view: o.View,
 		logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}
 	l.Losses = &Losses{store: l.Store, byPartition: map[topic.PartitionID][]Damage{}}
 	l.lookups = make(chan struct{}, lookupsMax)
-	l.cache = newCache(l.Store, bytes-bytes/tablesPart, l.downloaded)
+	l.cache = newCache(l.Store, bytes-bytes/tablesDivisor, l.noteDownload)
 	return l
 }
 
-// Read is storage.Log.Read for the whole partition. With a view it returns only what is committed in that; see
-// state.View.Committed. by is the identity whose share of the cache a download takes. scanned counts the stored bytes
-// that it has read. It never waits: the error may be a *Pending. It is storage.ErrTrimmed only below the state's Low.
-// Offsets that were given up come as batches without records.
-func (l *Log) Read(view *state.View, by string, id topic.PartitionID, from topic.Offset, most int,
+// Read is like storage.Log.Read, but also reads the records in the bucket. If view is not nil, it returns only the
+// records that are committed in that view; see state.View.Committed. A download is charged to identity's share of the
+// cache. scanned is the size of the stored batches that were read, including those that were filtered out.
+//
+// Read never waits: the error may be a *Pending. It is storage.ErrTrimmed only below the state's Low. Offsets that were
+// given up come as batches without records.
+func (l *Log) Read(view *state.View, identity string, id topic.PartitionID, from topic.Offset, maxBytes int,
 	dst []byte) (out []byte, next topic.Offset, scanned int, err error) {
 	if view == nil {
-		out, next, _, err = l.Log.Read(id, from, most, dst)
+		out, next, _, err = l.Log.Read(id, from, maxBytes, dst)
 		scanned = len(out) - len(dst)
 	} else {
-		out, next, scanned, err = l.ReadLocal(view, id, from, most, dst)
+		out, next, scanned, err = l.ReadLocal(view, id, from, maxBytes, dst)
 	}
 
 	if !errors.Is(err, storage.ErrTrimmed) {
 		return out, next, scanned, err
 	}
 
+	// To the disk, deleted and offloaded records look the same. Only the newest state can tell them apart.
 	switch p, exists := l.view().Partition(id); {
 	case !exists:
 		return dst, from, 0, storage.ErrClosed
 	case from < p.Low:
 		return dst, from, 0, err
-	case from >= p.Local(): // after an install, the disk lacks what later entries delete or offload
-		return dst, from, 0, pendingFor(catchUp, nil)
+	case from >= p.Local():
+		// After an install the disk is ahead of the state. It lacks records that later entries delete or offload.
+		return dst, from, 0, pendingFor(catchUpPause, nil)
 	default:
-		out, next, err = l.readTier(by, &p, from, most, dst)
+		out, next, err = l.readTier(identity, &p, from, maxBytes, dst)
 		return out, next, len(out) - len(dst), err
 	}
 }
 
 // readTier is Read for an offset in the tier of a partition.
-func (l *Log) readTier(by string, p *state.Partition, from topic.Offset, most int, dst []byte) ([]byte, topic.Offset,
-	error) {
+func (l *Log) readTier(identity string, p *state.Partition, from topic.Offset, maxBytes int,
+	dst []byte) ([]byte, topic.Offset, error) {
 	lost := p.Tier.NextLost(from)
 	if from < lost.From {
-		return l.cache.read(by, p, from, most, dst)
+		return l.cache.read(identity, p, from, maxBytes, dst)
 	}
 
 	lost.From = from
@@ -115,7 +119,7 @@ func (l *Log) readTier(by string, p *state.Partition, from topic.Offset, most in
 
 // Prefetch starts the downloads of records that an identity is about to read, as far as the cache has room. A request
 // that needs one record after the other thus waits once for many partitions.
-func (l *Log) Prefetch(by string, records iter.Seq2[topic.PartitionID, topic.Offset]) {
+func (l *Log) Prefetch(identity string, records iter.Seq2[topic.PartitionID, topic.Offset]) {
 	view := l.view()
 	begun := map[topic.PartitionID]bool{} // The next record of a partition is likely to come with the first.
 
@@ -126,15 +130,16 @@ func (l *Log) Prefetch(by string, records iter.Seq2[topic.PartitionID, topic.Off
 		}
 
 		begun[id] = true
-		if !l.cache.prefetch(by, &p, at) {
+		if !l.cache.prefetch(identity, &p, at) {
 			return
 		}
 	}
 }
 
 // ReadLocal is Read for the disk alone: records in the bucket give storage.ErrTrimmed, too. view must not be nil.
-func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offset, most int,
+func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offset, maxBytes int,
 	dst []byte) (out []byte, next topic.Offset, scanned int, err error) {
+	// Records from the first open transaction on are not readable yet.
 	if from >= view.Stable(id) && from < view.NextOffset(id) {
 		return dst, from, 0, nil
 	}
@@ -144,21 +149,25 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 		return dst, from, 0, storage.ErrTrimmed
 	}
 
+	// The state forgets aborted transactions once a merge that removes their records is committed. Until this node has
+	// carried out that merge, its segments still have these records, and the view cannot filter them. So the reader waits.
 	if from < p.ForgottenBelow && !l.HasMerged(p.ForgottenMerges) {
 		if p.ForgottenMerges == state.MergesUndone {
 			return dst, from, 0, fmt.Errorf("%w: a repair has brought back aborted records below offset %d, which cannot be "+
 				"told from committed ones", storage.ErrCorrupt, p.ForgottenBelow)
 		}
 		l.Scheduler().Hurry()
-		return dst, from, 0, pendingFor(catchUp, nil)
+		return dst, from, 0, pendingFor(catchUpPause, nil)
 	}
 
-	if out, next, _, err = l.Log.Read(id, from, most, dst); err != nil {
+	out, next, _, err = l.Log.Read(id, from, maxBytes, dst)
+	if err != nil {
 		return dst, from, 0, err
 	}
 
 	scanned = len(out) - len(dst)
-	if out, next, err = view.Committed(id, out, len(dst), next); err != nil {
+	out, next, err = view.Committed(id, out, len(dst), next)
+	if err != nil {
 		return dst, from, 0, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 	}
 	return out, max(next, from), scanned, nil
@@ -178,7 +187,9 @@ func (l *Log) PartitionBytes(id topic.PartitionID) (local, tiered uint64) {
 	if p.Tier == nil {
 		return l.Log.PartitionBytes(id), 0
 	}
-	stale := l.LowOffset(id) < p.Tier.End // for a moment the disk still counts what has just moved
+
+	// For a moment after an offload, the disk still counts the records that have moved.
+	stale := l.LowOffset(id) < p.Tier.End
 	local = l.Log.PartitionBytes(id)
 	if stale {
 		local -= min(local, p.Tier.Bytes)
@@ -187,32 +198,38 @@ func (l *Log) PartitionBytes(id topic.PartitionID) (local, tiered uint64) {
 }
 
 // OffsetAt is storage.Log.OffsetAt for the whole partition. It waits as Await does, and its errors are those of Read.
-func (l *Log) OffsetAt(ctx context.Context, by string, id topic.PartitionID, timeMs int64) (at topic.Offset, _ error) {
+func (l *Log) OffsetAt(ctx context.Context, identity string, id topic.PartitionID,
+	timeMs int64) (at topic.Offset, _ error) {
 	err := Await(ctx, func() (err error) {
 		p, exists := l.view().Partition(id)
 		if p.Tier != nil && timeMs <= p.Tier.LastMs {
-			at, _, err = l.TimeInTier(ctx, by, &p, timeMs)
+			at, _, err = l.TimeInTier(ctx, identity, &p, timeMs)
 			return err
 		}
 
 		at, err = l.Log.OffsetAt(id, timeMs)
-		if exists && l.LowOffset(id) > p.Local() && (err != nil || at <= l.LowOffset(id)) { // it may have just moved
-			return pendingFor(catchUp, nil)
+
+		// If the disk was trimmed after p was read, the answer may be among the records that have just moved. Try again.
+		diskIsAhead := exists && l.LowOffset(id) > p.Local()
+		if diskIsAhead && (err != nil || at <= l.LowOffset(id)) {
+			return pendingFor(catchUpPause, nil)
 		}
 		return err
 	})
 	return at, err
 }
 
-// TimeInTier returns the first offset in the tier of a partition that was appended at or after a time, and a time
-// before which no record from there on was appended. If there is none, it returns the end of the tier.
-func (l *Log) TimeInTier(ctx context.Context, by string, p *state.Partition, timeMs int64) (at topic.Offset,
+// TimeInTier returns the first offset in the tier of a partition that was appended at or after timeMs, or the end of
+// the tier if there is none. atMs is a lower bound of the append times from that offset on.
+func (l *Log) TimeInTier(ctx context.Context, identity string, p *state.Partition, timeMs int64) (at topic.Offset,
 	atMs int64, err error) {
 	if timeMs <= p.Tier.FirstMs {
 		return p.Low, p.Tier.FirstMs, nil
 	} else if timeMs > p.Tier.LastMs {
 		return p.Tier.End, p.Tier.LastMs, nil
 	}
+
+	// The tables lead to the right block. The exact offset needs the batches of that block.
 	at, err = l.findBlock(ctx, p, p.Low, func(e *entry) bool { return e.lastMs >= timeMs })
 	var buf []byte
 	var b batch.Batch
@@ -221,24 +238,30 @@ func (l *Log) TimeInTier(ctx context.Context, by string, p *state.Partition, tim
 			return at, timeMs, nil
 		}
 
-		err = Await(ctx, func() (err error) { buf, _, err = l.readTier(by, p, at, blockBytes/4, buf[:0]); return err })
+		err = Await(ctx, func() (err error) {
+			buf, _, err = l.readTier(identity, p, at, blockBytes/4, buf[:0])
+			return err
+		})
 		for rest := buf; len(rest) > 0 && err == nil; at = b.End() {
-			if rest, err = batch.Parse(rest, &b); err == nil && b.TimeMs >= timeMs {
+			rest, err = batch.Parse(rest, &b)
+			if err == nil && b.TimeMs >= timeMs {
 				return at, b.TimeMs, nil
 			}
 		}
 	}
+
 	return at, p.Tier.LastMs, err
 }
 
-// findBlock is Store.findBlock with the patience and the errors of a read.
+// findBlock is like Store.findBlock, but gives up after ReadTimeout, and reports a failing bucket as a *Pending.
 func (l *Log) findBlock(ctx context.Context, p *state.Partition, from topic.Offset,
 	match func(*entry) bool) (topic.Offset, error) {
 	limited, cancel := tick.WithTimeout(ctx, Patience, nil)
 	defer cancel()
+
 	at, err := l.Store.findBlock(limited, p, from, match)
-	if ctx.Err() == nil {
-		l.downloaded(err)
+	if ctx.Err() == nil { // a caller that gives up is no failure of the bucket
+		l.noteDownload(err)
 	}
 	if err != nil && !errors.Is(err, storage.ErrCorrupt) {
 		return from, pendingFor(retryAfter, err)
@@ -259,6 +282,7 @@ func (l *Log) TimeSpans(id topic.PartitionID) []storage.TimeSpan {
 		return spans
 	}
 
+	// If the disk is ahead of the state, the tier's largest timestamp does not cover the whole span.
 	old := storage.TimeSpan{Base: p.Low, Next: local, MaxMs: math.MaxInt64}
 	if p.Local() >= local {
 		old.MaxMs = p.Tier.MaxMs
@@ -266,8 +290,8 @@ func (l *Log) TimeSpans(id topic.PartitionID) []storage.TimeSpan {
 	return append([]storage.TimeSpan{old}, spans...)
 }
 
-// SearchFrom is storage.Log.SearchFrom for a search that has come to an offset of a span. In the bucket it skips all
-// blocks without a match, so call it before each read.
+// SearchFrom is like storage.Log.SearchFrom, for a search that has reached the offset from in a span. In the bucket it
+// skips all blocks without a match, so call it before each read.
 func (l *Log) SearchFrom(ctx context.Context, id topic.PartitionID, s storage.TimeSpan, from topic.Offset,
 	timeMs int64) (topic.Offset, error) {
 	p, _ := l.view().Partition(id)
@@ -275,12 +299,13 @@ func (l *Log) SearchFrom(ctx context.Context, id topic.PartitionID, s storage.Ti
 	case from >= p.Low && from < p.Local():
 		return l.findBlock(ctx, &p, from, func(e *entry) bool { return e.maxMs >= timeMs })
 	case from > s.Base || from < l.LowOffset(id):
+		// On the disk, a search can skip records only at the start of a span.
 		return from, nil
 	}
 	return l.Log.SearchFrom(id, s, timeMs)
 }
 
-// Run looks for the marker of the tier, and for objects that come back, until ctx ends. It then ends all downloads.
+// Run checks the marker of the tier, and whether lost objects are back, until ctx ends. It then ends all downloads.
 func (l *Log) Run(ctx context.Context) {
 	defer l.cache.close()
 	l.cache.running.Go(func() { l.markerLoop(ctx) })
@@ -288,19 +313,20 @@ func (l *Log) Run(ctx context.Context) {
 	<-ctx.Done()
 }
 
+// markerLoop checks regularly that the bucket has the marker, for the status. It checks more often while that fails.
 func (l *Log) markerLoop(ctx context.Context) {
 	var found string
-	var at time.Time
+	var checkedAt time.Time
 	for now := range tick.NowAndEvery(ctx, markerRetry) {
 		id := l.view().Tiering().ID
-		if id == "" || id == found && now.Sub(at) < markerEvery {
+		if id == "" || id == found && now.Sub(checkedAt) < markerEvery {
 			continue
 		}
 
 		limited, cancel := context.WithTimeout(ctx, downloadTimeout)
 		err := l.Store.CheckMarker(limited, id)
 		cancel()
-		found, at = id, now
+		found, checkedAt = id, now
 		if err != nil {
 			found = ""
 		}
@@ -311,8 +337,8 @@ func (l *Log) markerLoop(ctx context.Context) {
 	}
 }
 
-// downloaded notes how a download has ended.
-func (l *Log) downloaded(err error) {
+// noteDownload records a failed download for the status. It logs only the first failure of a series.
+func (l *Log) noteDownload(err error) {
 	if err == nil || l.cache.ctx.Err() != nil {
 		return
 	}
@@ -321,12 +347,12 @@ func (l *Log) downloaded(err error) {
 	}
 
 	l.mu.Lock()
-	news := time.Since(l.readErrAt) > problemFor
+	isFirst := time.Since(l.readErrAt) > problemFor
 	l.readErr = err
 	l.readErrAt = time.Now()
 	l.failures++
 	l.mu.Unlock()
-	if news {
+	if isFirst {
 		l.logger.Warn("old records cannot be read from the bucket; their readers wait", "error", err)
 	}
 }
@@ -351,20 +377,24 @@ func (l *Log) TierStatus() *protocol.TierStatus {
 		}
 		return true
 	})
+
 	var partitions int
-	if s.Bytes, partitions = view.TierBytes(); !tiered && partitions == 0 {
+	s.Bytes, partitions = view.TierBytes()
+	if !tiered && partitions == 0 {
 		return nil
 	}
 	losses := l.Losses.describe(s)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, wasDamage := errors.AsType[*Damage](l.readErr) // Losses knows whether that is still so.
+
+	// Damage is reported only through Losses, which knows whether it still exists.
+	_, wasDamage := errors.AsType[*Damage](l.readErr)
 	s.Marker = l.marker
 	switch {
 	case l.Store.Bucket == nil:
 		s.Error = ErrNoBucket.Error()
-	case l.markerErr != nil && partitions > 0: // otherwise the leader makes a new one when it needs it
+	case l.markerErr != nil && partitions > 0: // without tiered records, the leader just writes a new marker
 		s.Error = l.markerErr.Error()
 	case losses != nil:
 		s.Error = losses.Error()

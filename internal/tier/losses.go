@@ -14,11 +14,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Partitions with a loss are checked again and again. That takes a part of the time, within limits for the pause.
+// Partitions with a loss are checked repeatedly. The pause is chosen so that the checks take about 1/recheckTimeDivisor
+// of the time, within a minimum and a maximum.
 const (
-	recheckPart     = 20
-	recheckPauseMin = 5 * time.Second
-	recheckPauseMax = 5 * time.Minute
+	recheckTimeDivisor = 20
+	recheckPauseMin    = 5 * time.Second
+	recheckPauseMax    = 5 * time.Minute
 )
 
 // Losses has the damage that the readers and sweeps of this node have met. A loss is open until its objects come back,
@@ -30,7 +31,7 @@ type Losses struct {
 	byPartition map[topic.PartitionID][]Damage // Guarded by mu. The lists are never changed in place.
 }
 
-// add notes what a reader has met. The next check finds the rest of the loss.
+// add records damage that a reader has found. The next check finds the full extent of the loss.
 func (l *Losses) add(d Damage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,18 +48,19 @@ func (l *Losses) open(p *state.Partition) (open []Damage) {
 	defer l.mu.Unlock()
 
 	for _, d := range l.byPartition[p.ID] {
-		open = append(open, d.open(p)...)
+		open = append(open, d.unresolved(p)...)
 	}
 
 	return open
 }
 
-// Check is Store.CheckPartition that also reads the blocks which are known to be damaged. It notes the result, and
-// reports whether the partition has an open loss.
+// Check is like Store.CheckPartition, but also reads the blocks that are known to be damaged. It records the result,
+// and reports whether the partition has an open loss.
 func (l *Losses) Check(ctx context.Context, p *state.Partition, o CheckOptions) (hasLoss bool, _ error) {
 	known := l.open(p)
 	sample := o.Reads
 
+	// A damaged object has the right size. If its blocks were not read again, the check would clear the loss.
 	o.Reads = func(object state.OffsetRange) (reads state.OffsetRange) {
 		if sample != nil {
 			reads = sample(object)
@@ -137,11 +139,11 @@ func (l *Losses) recheckLoop(ctx context.Context) {
 			if p.Tier == nil {
 				l.set(id, nil)
 			} else if _, err := l.Check(ctx, &p, CheckOptions{}); err != nil {
-				break // The bucket fails, which the search for the marker reports.
+				break // The bucket is failing, which markerLoop reports.
 			}
 		}
 
-		pause = min(max(recheckPart*time.Since(began), recheckPauseMin), recheckPauseMax)
+		pause = min(max(recheckTimeDivisor*time.Since(began), recheckPauseMin), recheckPauseMax)
 	}
 }
 

@@ -8,12 +8,12 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// Patience is how long a request waits for the bucket before it fails with an error that clients retry.
+// ReadTimeout is how long a request waits for the bucket before it fails with an error that clients retry.
 const Patience = 10 * time.Second
 
 // Pending is the error of a read whose records exist, but are not here yet. Read again when it is done.
 type Pending struct {
-	Cause error // why the last download has failed; nil = none has
+	Cause error // the error of the last download; nil if the reader just has to wait
 
 	done   context.Context
 	finish context.CancelFunc
@@ -61,12 +61,13 @@ func (p *Pending) Wait(ctx context.Context) bool {
 	}
 }
 
-// Await calls read again while it returns a Pending without a cause. It gives up after Patience, or when ctx ends.
+// Await repeats read while it returns a Pending without a cause. It gives up after ReadTimeout, or when ctx ends.
 func Await(ctx context.Context, read func() error) error {
 	err := read()
 	if AsPending(err) == nil {
 		return err
 	}
+
 	ctx, cancel := tick.WithTimeout(ctx, Patience, nil)
 	defer cancel()
 	for p := AsPending(err); p != nil && p.Cause == nil && p.Wait(ctx); p = AsPending(err) {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	tableReadsMax = 32  // at a time
-	entryBytes    = 160 // of memory, for a link or a block
+	tableReadsMax = 32  // concurrent downloads of tables
+	entryBytes    = 160 // the memory that a cached table needs for each link or block
 )
 
 // Errors of a node that cannot reach the tier.
@@ -39,7 +39,7 @@ type Store struct {
 	view   func() *state.View
 
 	downloaded, uploaded atomic.Uint64
-	tableReads           chan struct{} // has an element for each one that runs
+	tableReads           chan struct{} // a semaphore for the downloads of tables
 
 	mu         sync.Mutex
 	tables     map[[32]byte]*list.Element // Guarded by mu. Of recent, by sum.
@@ -52,7 +52,7 @@ type cachedTable struct {
 	*table
 }
 
-// NewStore returns a store that caches so many bytes of tables. view has the ID of the tier.
+// NewStore returns a store that caches up to tableBytes of tables. It gets the ID of the tier from view.
 func NewStore(b bucket.Bucket, view func() *state.View, tableBytes int) *Store {
 	return &Store{Bucket: b, view: view, tableReads: make(chan struct{}, tableReadsMax),
 		tables: map[[32]byte]*list.Element{}, tableBytes: tableBytes}
@@ -66,6 +66,7 @@ func (s *Store) CheckMarker(ctx context.Context, id string) error {
 	if s.Bucket == nil {
 		return ErrNoBucket
 	}
+
 	body, err := s.Bucket.Get(ctx, MarkerName(id), 0, -1)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return fmt.Errorf("%w %s; give every node the same bucket, with all of its folder tier", ErrNoMarker,
@@ -76,8 +77,9 @@ func (s *Store) CheckMarker(ctx context.Context, id string) error {
 	return body.Close()
 }
 
-// parts downloads adjacent parts of one object with one request, and yields their contents. These share buf if it has
-// room for all of them; otherwise each is valid until the next.
+// parts downloads adjacent parts of one object with one request, and yields their decrypted contents. If buf has room
+// for all of them, they are stored there and stay valid. Otherwise each is valid only until the next. The first error
+// ends the iteration.
 func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.TierKey, run []entry,
 	buf []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
@@ -108,9 +110,12 @@ func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.Tier
 				b = spare[:size]
 			}
 
+			// readPart compares the hash that the state vouches for. Decryption alone would not be enough, because a copy of the
+			// cluster has the same key. The part is then decrypted in place.
 			err := s.readPart(body, b, &e.part)
 			if err == nil {
-				if b, err = aead.Open(b[:0], nil, b, nil); err != nil {
+				b, err = aead.Open(b[:0], nil, b, nil)
+				if err != nil {
 					err = fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 				}
 			}
@@ -118,18 +123,21 @@ func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.Tier
 			if err != nil {
 				yield(nil, fmt.Errorf("read %s at %d: %w", name, e.part.Pos, err))
 				return
-			} else if !yield(b, nil) {
+			}
+			if !yield(b, nil) {
 				return
 			}
 		}
 	}
 }
 
-// get takes a missing object for damage only in the right bucket.
+// get requests a range of an object. A missing object counts as damage only if the bucket has the marker. Otherwise
+// this is the wrong bucket, or an unmounted folder.
 func (s *Store) get(ctx context.Context, name string, pos, size int64) (io.ReadCloser, error) {
 	if s.Bucket == nil {
 		return nil, ErrNoBucket
 	}
+
 	body, err := s.Bucket.Get(ctx, name, pos, size)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return nil, cmp.Or(s.CheckMarker(ctx, s.view().Tiering().ID), fmt.Errorf("%w: %w", storage.ErrCorrupt, err))
@@ -137,12 +145,14 @@ func (s *Store) get(ctx context.Context, name string, pos, size int64) (io.ReadC
 	return body, err
 }
 
-// readPart fills b. Unlike io.ReadFull, it tells an object that is too short from a connection that has broken.
+// readPart fills b and checks its hash. Unlike io.ReadFull, it distinguishes an object that is too short, which is
+// damage, from a broken connection.
 func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
 	for rest := b; len(rest) > 0; {
 		n, err := body.Read(rest)
 		s.downloaded.Add(uint64(n))
-		if rest = rest[n:]; len(rest) > 0 && err == io.EOF {
+		rest = rest[n:]
+		if len(rest) > 0 && err == io.EOF {
 			return errTooShort
 		} else if len(rest) > 0 && err != nil {
 			return err
@@ -159,6 +169,7 @@ func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
 func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierKey,
 	p state.TierPart) (content []byte, err error) {
 	for content, err = range s.parts(ctx, id, key, []entry{{part: p}}, nil) {
+		// The only iteration sets the results.
 	}
 	return content, err
 }

@@ -26,53 +26,55 @@ import (
 )
 
 const (
-	blockBytes  = 256 << 10 // or one larger batch
+	blockBytes  = 256 << 10 // the target size of a block; a single batch may be larger
 	objectBytes = 256 << 20
 )
 
-// Source appends stored batches from the one that has an offset on: about most bytes, and at least one batch.
-type Source func(from topic.Offset, most int, dst []byte) ([]byte, error)
+// Source appends stored batches to dst, starting with the one that contains the offset from. It appends about maxBytes,
+// and at least one batch.
+type Source func(from topic.Offset, maxBytes int, dst []byte) ([]byte, error)
 
-// Writer writes objects for changes of one state. It deletes nothing, also after an error, because a change whose
-// outcome is unknown may be committed. Many goroutines may use it.
+// Writer uploads objects, and returns the changes that add them to the state in View. It never deletes an object, not
+// even after an error, because a change whose outcome is unknown may be committed. Many goroutines may use it.
 type Writer struct {
 	Store *Store
 	View  *state.View
 	NowMs int64 // log time
 
-	objectBytes int // tests lower it; 0 = the constant
+	objectBytes int // overrides the constant objectBytes in tests
 }
 
-// Append uploads the records of a partition from its first local one to end-1, and returns the change that makes them
-// a part of its tier. A batch ends at end. If only some of the records can be read or stored, the change has those, so
-// that no attempt uploads them again.
+// Append uploads the records of a partition from its first local one to end-1, and returns the change that adds them to
+// its tier. end must be the end of a batch. If only the first records can be read or stored, Append returns a change
+// with these and no error, so that the next attempt does not upload them again.
 func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offset, src Source) (*state.TierChange,
 	error) {
 	var links []state.TierLink
 	if p.Tier != nil {
-		links = slices.Clip(p.Tier.Links)
+		links = slices.Clip(p.Tier.Links) // so that append does not write into the state's array
 	}
 
-	c := ChangeOf(p)
-	blocks := &blocker{src: src, from: p.Local(), end: end, expiredMs: w.expiryOf(p.ID)}
-	for blocks.from < end && blocks.err == nil && len(c.Objects) < state.TierObjectsMax {
-		link, err := w.putRecords(ctx, c, links, blocks, int64(cmp.Or(w.objectBytes, objectBytes)))
-		if err != nil && len(c.Objects) == 0 {
+	change := ChangeOf(p)
+	blocks := &blockBuilder{src: src, from: p.Local(), end: end, expiredMs: w.expiryOf(p.ID)}
+	for blocks.from < end && blocks.err == nil && len(change.Objects) < state.TierObjectsMax {
+		link, err := w.putRecords(ctx, change, links, blocks, int64(cmp.Or(w.objectBytes, objectBytes)))
+		if err != nil && len(change.Objects) == 0 {
 			return nil, err
 		} else if err != nil {
 			break
 		}
 
 		links = append(links, link)
-		c.Objects = append(c.Objects, link)
-		c.Bytes += link.Bytes
+		change.Objects = append(change.Objects, link)
+		change.Bytes += link.Bytes
 	}
 
-	c.FirstMs = cmp.Or(c.FirstMs, blocks.firstMs)
-	return c, nil
+	change.FirstMs = cmp.Or(change.FirstMs, blocks.firstMs)
+	return change, nil
 }
 
-// ChangeOf returns the change that leaves the tier of a partition as it is. Without one, it has only a new key.
+// ChangeOf returns a change that leaves the tier of a partition as it is. If the partition has no tier yet, the change
+// has a new random key.
 func ChangeOf(p *state.Partition) *state.TierChange {
 	if t := p.Tier; t != nil {
 		return &state.TierChange{Partition: p.ID, Key: t.Key, Before: t.End, Low: p.Low, Bytes: t.Bytes,
@@ -84,20 +86,21 @@ func ChangeOf(p *state.Partition) *state.TierChange {
 	return c
 }
 
-// Erase replaces the first object of a partition that has a tier, if that has deleted records. Otherwise it returns
-// nil. It calls yield often.
+// Erase uploads a copy of the first object of a partition's tier without its deleted records, and returns the change
+// that replaces the original. It returns nil if that object has no deleted records. It calls yield before each block.
 func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*state.TierChange, error) {
-	x := w.Store.uncachedIndex(p)
-	first, err := x.objectAt(ctx, p.Low)
+	idx := w.Store.uncachedIndex(p)
+	first, err := idx.objectAt(ctx, p.Low)
 	if err != nil || first.Base >= p.Low {
 		return nil, err
 	}
 
-	old, err := x.blocks(ctx, first, p.Low)
+	old, err := idx.blocks(ctx, first, p.Low)
 	if err != nil {
 		return nil, err
 	}
 
+	// The blocks are needed in order, so the source ignores its offset, and streams them from one download.
 	next, stop := iter.Pull2(w.Store.contents(ctx, p, old))
 	defer stop()
 	source := func(_ topic.Offset, _ int, dst []byte) ([]byte, error) {
@@ -106,23 +109,26 @@ func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*
 		return append(dst, block...), err
 	}
 
-	// Nothing comes before the first object, so it needs no links.
-	c := ChangeOf(p)
-	blocks := &blocker{src: source, from: p.Low, end: first.Next, expiredMs: w.expiryOf(p.ID)}
-	fresh, err := w.putRecords(ctx, c, nil, blocks, math.MaxInt64)
+	// Nothing comes before the first object, so it needs no links. Unlike in Append, a partial copy is of no use: it has
+	// no size limit, and any error fails it.
+	change := ChangeOf(p)
+	blocks := &blockBuilder{src: source, from: p.Low, end: first.Next, expiredMs: w.expiryOf(p.ID)}
+	copied, err := w.putRecords(ctx, change, nil, blocks, math.MaxInt64)
 	if err := cmp.Or(err, blocks.err); err != nil {
 		return nil, err
 	}
 
-	fresh.Number = first.Number
-	fresh.TotalBytes = first.TotalBytes
-	fresh.LastMs = first.LastMs
-	c.Objects = []state.TierLink{fresh}
-	c.Replaced = []state.TierLink{*first}
-	c.Bytes = fresh.Bytes + p.Tier.BytesAfter(first)
-	c.Counted = p.Low
-	c.FirstMs = blocks.firstMs
-	return c, nil
+	// The copy takes the original's place in the numbering and the running total, which the later objects continue.
+	copied.Number = first.Number
+	copied.TotalBytes = first.TotalBytes
+	copied.LastMs = first.LastMs
+
+	change.Objects = []state.TierLink{copied}
+	change.Replaced = []state.TierLink{*first}
+	change.Bytes = copied.Bytes + p.Tier.BytesAfter(first)
+	change.Counted = p.Low
+	change.FirstMs = blocks.firstMs
+	return change, nil
 }
 
 // contents yields the batches of adjacent blocks. A block that was given up is not read, and has no records.
@@ -148,9 +154,9 @@ func (s *Store) contents(ctx context.Context, p *state.Partition, blocks []entry
 	}
 }
 
-// putRecords uploads an object with the next blocks, which follows those of some links. The object ends after about
-// bytesMax, or before a block that cannot be read.
-func (w *Writer) putRecords(ctx context.Context, c *state.TierChange, links []state.TierLink, blocks *blocker,
+// putRecords uploads one object with the next blocks, and returns the link to it. links lead to the earlier objects,
+// and are stored in its table. The object ends after about bytesMax, or before a block that cannot be read.
+func (w *Writer) putRecords(ctx context.Context, change *state.TierChange, links []state.TierLink, blocks *blockBuilder,
 	bytesMax int64) (state.TierLink, error) {
 	link := state.TierLink{Base: blocks.from}
 	if len(links) > 0 {
@@ -159,10 +165,11 @@ func (w *Writer) putRecords(ctx context.Context, c *state.TierChange, links []st
 	}
 
 	t := table{links: links}
-	err := w.put(ctx, "tier.data", c.Partition, &c.Key, func(o *object) error {
+	err := w.put(ctx, "tier.data", change.Partition, &change.Key, func(o *object) error {
 		for blocks.from < blocks.end && o.size < bytesMax && o.err == nil {
 			e, block, err := blocks.next()
 			if err != nil {
+				// The blocks so far still make a valid object. The caller finds the error in blocks.err.
 				blocks.err = err
 				break
 			}
@@ -170,6 +177,7 @@ func (w *Writer) putRecords(ctx context.Context, c *state.TierChange, links []st
 			e.part = o.add(block)
 			t.blocks = append(t.blocks, e)
 		}
+
 		if len(t.blocks) == 0 {
 			return blocks.err
 		}
@@ -189,42 +197,52 @@ func (w *Writer) putRecords(ctx context.Context, c *state.TierChange, links []st
 	return link, err
 }
 
-// blocker cuts the batches of a source into blocks.
-type blocker struct {
+// blockBuilder groups the batches of a source into blocks.
+type blockBuilder struct {
 	src       Source
-	from, end topic.Offset
+	from, end topic.Offset             // the offsets that are not in a block yet
 	expiredMs func(*batch.Batch) int64 // see Writer.expiryOf
-	firstMs   int64
-	err       error // why the next block cannot be read
+	firstMs   int64                    // the append time of the first batch
+	err       error                    // why the next block cannot be read
 
 	read, block []byte
 	compressor  batch.Compressor
 }
 
 // next returns the next block, which is valid until the next call. It checks that no offset is missing.
-func (k *blocker) next() (e entry, block []byte, err error) {
-	e = entry{base: k.from, next: k.from}
-	block = k.block[:0]
+func (bb *blockBuilder) next() (e entry, block []byte, err error) {
+	e = entry{base: bb.from, next: bb.from}
+	block = bb.block[:0]
 	var b batch.Batch
-	for e.next < k.end && len(block) < blockBytes*3/4 {
-		if k.read, err = k.src(e.next, blockBytes-len(block), k.read[:0]); err != nil {
+
+	// One read may not fill a block: it stops at the end of a segment, and expired records are dropped. Batches are never
+	// split, so a block counts as full at three quarters.
+	for e.next < bb.end && len(block) < blockBytes*3/4 {
+		bb.read, err = bb.src(e.next, blockBytes-len(block), bb.read[:0])
+		if err != nil {
 			return e, nil, err
 		}
 
 		start, before := len(block), e.next
-		if block, err = k.appendRead(block, e.next); err != nil {
+		block, err = bb.appendRead(block, e.next)
+		if err != nil {
 			return e, nil, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 		}
 
+		// The object becomes the only copy, so verify each batch as it will be stored.
 		rest := block[start:]
-		for len(rest) > 0 && e.next < k.end {
-			if rest, err = batch.Parse(rest, &b); err != nil || b.BaseOffset != e.next {
+		for len(rest) > 0 && e.next < bb.end {
+			rest, err = batch.Parse(rest, &b)
+			if err != nil || b.BaseOffset != e.next {
 				return e, nil, fmt.Errorf("%w: no intact batch begins at offset %d", storage.ErrCorrupt, e.next)
 			}
-			e.next, e.lastMs, e.maxMs = b.End(), max(e.lastMs, b.TimeMs), max(e.maxMs, b.MaxTimestamp())
-			k.firstMs = cmp.Or(k.firstMs, b.TimeMs)
+			e.next = b.End()
+			e.lastMs = max(e.lastMs, b.TimeMs)
+			e.maxMs = max(e.maxMs, b.MaxTimestamp())
+			bb.firstMs = cmp.Or(bb.firstMs, b.TimeMs)
 		}
 
+		// Drop the batches that the source has returned beyond the end.
 		block = block[:len(block)-len(rest)]
 		if e.next == before {
 			return e, nil, fmt.Errorf("record %d is not readable yet", e.next)
@@ -232,24 +250,24 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 	}
 
 	e.bytes = uint64(len(block))
-	k.from = e.next
-	k.block = block
+	bb.from = e.next
+	bb.block = block
 	return e, block, nil
 }
 
 // appendRead appends the batches of the last read from an offset on, without the expired records that nobody needs.
-func (k *blocker) appendRead(block []byte, from topic.Offset) (_ []byte, err error) {
-	remover := batch.Remover{From: from, Compressor: &k.compressor,
+func (bb *blockBuilder) appendRead(block []byte, from topic.Offset) (_ []byte, err error) {
+	remover := batch.Remover{From: from, Compressor: &bb.compressor,
 		NextRemoved: func(topic.Offset) topic.Offset { return math.MaxInt64 }}
 
 	var b batch.Batch
-	for rest := k.read; len(rest) > 0; {
+	for rest := bb.read; len(rest) > 0; {
 		rest, err = batch.Parse(rest, &b)
 		if err != nil {
 			return nil, err
 		}
 
-		remover.ExpiredMs = k.expiredMs(&b)
+		remover.ExpiredMs = bb.expiredMs(&b)
 		block, err = remover.Append(block, b.Raw)
 		if err != nil {
 			return nil, err
@@ -259,7 +277,7 @@ func (k *blocker) appendRead(block []byte, from topic.Offset) (_ []byte, err err
 	return remover.Flush(block), nil
 }
 
-// object is an object while it is written. After an error it writes nothing more.
+// object is an object that is being uploaded. After an error it writes nothing more.
 type object struct {
 	name    state.TierObject
 	version uint8
@@ -271,6 +289,7 @@ type object struct {
 	err  error
 }
 
+// add encrypts and writes one part, and returns its location.
 func (o *object) add(content []byte) state.TierPart {
 	o.buf = o.aead.Seal(o.buf[:0], nil, content, nil)
 	part := state.TierPart{TierObject: o.name, Pos: o.size, Size: int64(len(o.buf)), Sum: sha256.Sum256(o.buf)}
@@ -283,7 +302,8 @@ func (o *object) add(content []byte) state.TierPart {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// put uploads an object while fill writes its parts. It reads the object back, because that may become the only copy.
+// put uploads an object while fill writes its parts. It then reads the object back, because it may become the only copy
+// of its records. point names the failpoint.
 func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, key *state.TierKey,
 	fill func(*object) error) (err error) {
 	in, out := io.Pipe()
@@ -297,16 +317,20 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 		return err
 	}
 
+	// The object is streamed through a pipe, so it is never in memory as a whole. Closing the pipe below ends fill if the
+	// upload has stopped reading.
 	filled := make(chan error, 1)
-	go func() { // it ends when in is closed
+	go func() {
 		err := cmp.Or(fill(o), o.err)
 		out.CloseWithError(err)
 		filled <- err
 	}()
 
 	err = failpoint.Step(point, func() error { return w.Store.Bucket.Put(ctx, name, in) })
-	_ = in.Close()                        // a pipe returns no error
-	if errors.Is(err, bucket.ErrExists) { // the name is random, so the first answer was lost
+	_ = in.Close() // a pipe returns no error
+
+	// The name is random. So if the object exists, it is from a retry whose first answer was lost.
+	if errors.Is(err, bucket.ErrExists) {
 		err = nil
 	}
 	if err := cmp.Or(err, <-filled); err != nil {
@@ -314,6 +338,8 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	}
 
 	w.Store.uploaded.Add(uint64(o.size))
+
+	// Ask for one more byte, to notice an object that is too long.
 	body, err := w.Store.Bucket.Get(ctx, name, 0, o.size+1)
 	if err != nil {
 		return err
@@ -328,7 +354,8 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	return err
 }
 
-// Probe uploads a small object that nothing needs, and returns its name. A sweep deletes it.
+// Probe uploads a small object, with which the nodes can test that they share a bucket, and returns its name. A sweep
+// deletes it later.
 func (w *Writer) Probe(ctx context.Context) (name string, _ error) {
 	err := w.put(ctx, "tier.probe", 0, new(state.TierKey), func(o *object) error {
 		name = Name(0, o.add(nil).TierObject)
@@ -338,7 +365,7 @@ func (w *Writer) Probe(ctx context.Context) (name string, _ error) {
 	return name, err
 }
 
-// partitionFields visits what a mark has of a partition.
+// partitionFields visits the fields that a GC snapshot stores for a partition.
 func partitionFields(p *state.Partition, f *codec.Fields) {
 	if f.Reading() {
 		p.Tier = new(state.Tier)
@@ -348,8 +375,8 @@ func partitionFields(p *state.Partition, f *codec.Fields) {
 	p.Tier.Fields(f)
 }
 
-// Mark uploads a copy of all tiers.
-func (w *Writer) Mark(ctx context.Context) (state.TierMark, error) {
+// WriteGCSnapshot uploads a copy of the state.Tier of all partitions.
+func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.TierMark, error) {
 	var all []state.Partition
 	for p := range w.View.Partitions() {
 		if p.Tier != nil {
@@ -357,20 +384,20 @@ func (w *Writer) Mark(ctx context.Context) (state.TierMark, error) {
 		}
 	}
 
-	m := state.TierMark{Index: w.View.Applied(), TimeMs: w.NowMs}
-	rand.Read(m.Key[:])
-	err := w.put(ctx, "tier.mark", 0, &m.Key, func(o *object) error {
-		m.Part = o.add(codec.AppendFields(format.Tier.AppendHeader(nil, o.version), func(f *codec.Fields) {
+	snapshot := state.TierMark{Index: w.View.Applied(), TimeMs: w.NowMs}
+	rand.Read(snapshot.Key[:])
+	err := w.put(ctx, "tier.mark", 0, &snapshot.Key, func(o *object) error {
+		snapshot.Part = o.add(codec.AppendFields(format.Tier.AppendHeader(nil, o.version), func(f *codec.Fields) {
 			codec.Packed(f, &all, math.MaxInt32, partitionFields)
 		}))
 		return nil
 	})
-	return m, err
+	return snapshot, err
 }
 
-// ReadMark returns the partitions that had a tier at a mark, by ID. They have only ID, Low and Tier.
-func (s *Store) ReadMark(ctx context.Context, m *state.TierMark) (all []state.Partition, _ error) {
-	content, err := s.part(ctx, 0, &m.Key, m.Part)
+// ReadGCSnapshot returns the partitions in a GC snapshot, ordered by ID. Only their fields ID, Low and Tier are set.
+func (s *Store) ReadMark(ctx context.Context, snapshot *state.TierMark) (all []state.Partition, _ error) {
+	content, err := s.part(ctx, 0, &snapshot.Key, snapshot.Part)
 	if err != nil {
 		return nil, err
 	}

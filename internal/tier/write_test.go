@@ -147,9 +147,9 @@ func (m *writerModel) publish(size int) {
 
 var modelCompressor batch.Compressor
 
-func (m *writerModel) source(from topic.Offset, most int, dst []byte) ([]byte, error) {
+func (m *writerModel) source(from topic.Offset, maxBytes int, dst []byte) ([]byte, error) {
 	first := sort.Search(len(m.ends), func(i int) bool { return m.ends[i] > from })
-	for i := first; i < len(m.ends) && (i == first || len(dst)+len(m.batches[i]) <= most); i++ {
+	for i := first; i < len(m.ends) && (i == first || len(dst)+len(m.batches[i]) <= maxBytes); i++ {
 		dst = append(dst, m.batches[i]...)
 	}
 	return dst, nil

@@ -33,15 +33,15 @@ const (
 // Settings say where the archive is, and who can read it. All fields must be set, except the intervals.
 type Settings struct {
 	Bucket     bucket.Bucket
-	URL        string // of Bucket, without parameters
+	URL        string // the URL of Bucket, without parameters
 	Recipients archive.Recipients
 	Keep       time.Duration // how far back a restore can go, in log time; at least KeepMin
 
-	UploadEvery time.Duration // between two log objects that are not full; default: 1 s
-	CheckEvery  time.Duration // in which the newest base and its segments are read once; default: 7 days
+	UploadEvery time.Duration // the time between two log objects that are not full; default: 1 s
+	CheckEvery  time.Duration // how often the newest base and its segments are verified; default: 7 days
 
 	Identity *identity.Source // signs objects, and checks those of earlier leaders
-	Program  string           // its version
+	Program  string           // the version of this program
 }
 
 // Options of an Archiver.
@@ -51,13 +51,13 @@ type Options struct {
 	Control *control.Client // nil on a single node
 	Log     *storage.Log
 	RaftLog *raftlog.Log
-	Skipped func(*raft.Log) bool // skip.json lists the entry
+	Skipped func(*raft.Log) bool // reports whether skip.json lists an entry
 	Logger  *slog.Logger
 
 	View         func() *state.View
 	NowMs        func() int64 // log time
 	Applied      func() uint64
-	AppliedBytes func() uint64 // of all entries so far
+	AppliedBytes func() uint64 // the total size of the entries applied so far
 	WaitApplied  func(ctx context.Context, index uint64) error
 
 	Rotate      func(context.Context) error
@@ -76,7 +76,7 @@ type Options struct {
 // Archiver is the part of a replica that writes the archive. Its methods may be used by many goroutines.
 type Archiver struct {
 	Options
-	calls chan struct{} // has an element for each call of detach that runs
+	calls chan struct{} // a semaphore for the calls of detach
 
 	mu       sync.Mutex
 	progress progress    // Guarded by mu.
@@ -116,7 +116,8 @@ func (a *Archiver) Run(ctx context.Context) {
 	a.Node.Leader().Lead(ctx, a.lead)
 }
 
-// lead archives for one term. It begins anew whenever the bucket is not as expected.
+// lead archives for one term. It surveys the bucket to learn where to continue, and then uploads. Whenever the bucket
+// turns out not to be as expected, it surveys again.
 func (a *Archiver) lead(ctx context.Context) {
 	defer func() {
 		a.mu.Lock()
@@ -129,18 +130,19 @@ func (a *Archiver) lead(ctx context.Context) {
 		defer tick.Start(ctx, a.compareLoop)()
 	}
 
-	// These steps fail only when ctx ends.
+	// The names of all objects carry the writer ID, so that comes first. These steps fail only when ctx ends.
 	_ = a.retry(ctx, surveying, retryMax, func() error { return a.beginWriter(ctx) })
 	_ = a.retry(ctx, surveying, retryMax, func() error { return a.read(ctx, a.Prepare) })
 	defer a.startDetached(ctx, a.Guard.Lead)()
 
-	var why error
+	var why error // the reason for the next survey
 	for ctx.Err() == nil {
 		err := a.retry(ctx, surveying, retryMax, func() error { return a.survey(ctx, errors.Is(why, errSegmentLost)) })
 		why = err
 		if err == nil {
 			why = a.upload(ctx)
 		}
+
 		a.update(func(p *progress) { // the loops have ended, and their problems with them
 			p.surveyed, p.idle = false, false
 			clear(a.problems[uploadingLog:comparing])
@@ -150,10 +152,11 @@ func (a *Archiver) lead(ctx context.Context) {
 	}
 }
 
-// upload runs the loops of a leader. It returns why they must begin anew.
+// upload runs the loops of a leader until ctx ends or one of them needs a new survey. It returns the reason.
 func (a *Archiver) upload(ctx context.Context) error {
 	ctx, restart := context.WithCancelCause(ctx)
 	defer restart(nil)
+
 	defer tick.Start(ctx, func(ctx context.Context) { restart(a.logLoop(ctx)) })()
 	defer tick.Start(ctx, func(ctx context.Context) { restart(a.scrubLoop(ctx)) })()
 	defer tick.Start(ctx, a.baseLoop)()

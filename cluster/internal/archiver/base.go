@@ -19,17 +19,18 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// A base is due when the log after the last one is a part of the stored bytes, or after an interval with changes.
+// A base is due when the log since the last base has reached 1/baseBytesDivisor of the stored bytes, or after an
+// interval in which something has changed. So a restore has little to replay.
 const (
-	baseBytesPart = 8
-	baseEveryMax  = time.Hour
-	baseKeepPart  = 4 // the interval is at most this part of Keep
+	baseBytesDivisor = 8
+	baseEveryMax     = time.Hour
+	baseKeepDivisor  = 4 // the interval is at most a quarter of Keep
 
 	basePoll     = time.Second
 	baseRetryMax = time.Minute // an attempt may upload a whole segment
 
 	pinPoll   = 100 * time.Millisecond
-	pinMargin = 4 // a short disk must have this many times the deleted bytes of a pin above its guard
+	pinMargin = 4 // on a short disk, a pin needs this many times its deleted bytes free above the guard
 )
 
 var (
@@ -37,7 +38,7 @@ var (
 	errPinned     = errors.New("an upload was given up: it kept deleted segments on the disk for too long")
 )
 
-func (a *Archiver) baseEvery() time.Duration { return min(baseEveryMax, a.Keep/baseKeepPart) }
+func (a *Archiver) baseEvery() time.Duration { return min(baseEveryMax, a.Keep/baseKeepDivisor) }
 
 // baseLoop writes bases until ctx ends.
 func (a *Archiver) baseLoop(ctx context.Context) {
@@ -46,14 +47,17 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 			continue
 		}
 
+		// The upload yields to publishers, unless new entries cannot be restored without it, or it takes too long.
 		began := time.Now()
-		u := &baseUpload{Archiver: a, stored: map[plan.ID]archive.Segment{}, task: a.Log.Scheduler().Task(func() bool {
-			return a.current().broken || time.Since(began) > a.baseEvery()/4
-		})}
+		isBehind := func() bool { return a.current().broken || time.Since(began) > a.baseEvery()/4 }
+		u := &baseUpload{Archiver: a, stored: map[plan.ID]archive.Segment{}, task: a.Log.Scheduler().Task(isBehind)}
+
 		last := a.current().base
 		u.roots = a.rootsAfter(&last)
 		if a.keysDiffer(&last, u.roots) {
-			last.Segments, u.least = nil, a.Applied() // a restore from the new base needs no earlier object
+			// Share nothing with the last base, so that a restore from the new one needs no old key.
+			last.Segments = nil
+			u.indexMin = a.Applied()
 		}
 
 		for _, s := range last.Segments {
@@ -63,6 +67,7 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 	}
 }
 
+// baseDue reports whether a new base should be written now.
 func (a *Archiver) baseDue() bool {
 	p := a.current()
 	head, _ := a.Log.Head()
@@ -71,9 +76,10 @@ func (a *Archiver) baseDue() bool {
 	case p.broken, a.keysDiffer(&p.base, a.rootsAfter(&p.base)):
 		return true
 	case a.NowMs()-p.base.TimeMs >= a.baseEvery().Milliseconds():
-		return sealed || !a.ActiveEmpty() || a.storedBytes() < p.baseBytes // or the bucket keeps what merges have deleted
+		// Shrinking counts as a change, too. Otherwise an idle cluster's archive would keep deleted records for ever.
+		return sealed || !a.ActiveEmpty() || a.storedBytes() < p.baseBytes
 	}
-	return sealed && uint64(p.logBytes) >= a.storedBytes()/baseBytesPart
+	return sealed && uint64(p.logBytes) >= a.storedBytes()/baseBytesDivisor
 }
 
 func (a *Archiver) storedBytes() (n uint64) {
@@ -87,16 +93,18 @@ func (a *Archiver) storedBytes() (n uint64) {
 // baseUpload is the work for one base. It shares objects only with the base before it: the sweep relies on that.
 type baseUpload struct {
 	*Archiver
-	stored map[plan.ID]archive.Segment
-	task   *background.Task
-	roots  []archive.Root
-	bytes  uint64 // of the segments
-	least  uint64 // the lowest index that the base may have
+	stored   map[plan.ID]archive.Segment // the segments that the bucket already has
+	task     *background.Task
+	roots    []archive.Root
+	bytes    uint64 // the size of the segments
+	indexMin uint64 // the lowest index that the base may have
 }
 
-// run uploads what is missing, and then the base. After an error it can be called again.
+// run uploads the missing segments, and then the base. After an error it can be called again.
 func (u *baseUpload) run(ctx context.Context) error {
-	// A pin keeps all segments on the disk. So most of them are uploaded beforehand, each with a pin of its own.
+	// A pin keeps all segments on the disk, even deleted ones. To keep the final pin short, most segments are uploaded
+	// beforehand, each under a pin of its own. New ones appear meanwhile, so repeat while the number of missing ones
+	// falls.
 	for before := math.MaxInt; ; {
 		segments, _ := u.Log.Sealed()
 		segments = slices.DeleteFunc(segments, func(s storage.Sealed) bool { return u.stored[s.ID].Name != "" })
@@ -118,8 +126,9 @@ func (u *baseUpload) run(ctx context.Context) error {
 		}
 	}
 
+	// A base ends with a sealed segment, which must be after the last base and after any gap in the log.
 	p := u.current()
-	if err := u.seal(ctx, max(p.base.Index+1, p.resume, u.least)); err != nil {
+	if err := u.seal(ctx, max(p.base.Index+1, p.resume, u.indexMin)); err != nil {
 		return err
 	}
 
@@ -127,9 +136,10 @@ func (u *baseUpload) run(ctx context.Context) error {
 	return u.withPin(ctx, u.putBase)
 }
 
-// seal returns when a sealed segment ends at index or later.
+// seal waits until a sealed segment ends at index or later. It rotates the active segment if necessary.
 func (u *baseUpload) seal(ctx context.Context, index uint64) error {
 	for ctx.Err() == nil {
+		// A segment that is still being sealed may be enough.
 		if ended := u.View().Segment() - 1; ended > 0 {
 			if err := u.Log.WaitSealed(ctx, ended); err != nil {
 				return err
@@ -164,7 +174,9 @@ func (u *baseUpload) withPin(ctx context.Context, use func(context.Context, *sto
 	defer tick.Start(ctx, func(ctx context.Context) {
 		for range tick.Every(ctx, pinPoll) {
 			bytes, keeps := pin.KeepsDeleted()
-			if s := u.Log.Space(); keeps && (s.Short() && s.Free < s.Guard+pinMargin*bytes || u.ErasureLate()) {
+			s := u.Log.Space()
+			needsSpace := s.Short() && s.Free < s.Guard+pinMargin*bytes
+			if keeps && (needsSpace || u.ErasureLate()) {
 				cancel(errPinned)
 			}
 		}
@@ -190,12 +202,15 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 	}
 	defer export.Close()
 
-	at := u.View().Applied() // The writer must not be older than the entry in the name.
+	// Read the index before the writer ID. With a writer that is older than the index, the name would look foreign.
+	at := u.View().Applied()
 	object, err := u.writer().Segment(id, at, export)
 	if err != nil {
 		return err
 	}
-	if err := u.put(ctx, object, u.task); err != nil && !errors.Is(err, bucket.ErrExists) { // its name is unique
+
+	// The name is unique, so an existing object is from an attempt whose answer was lost.
+	if err := u.put(ctx, object, u.task); err != nil && !errors.Is(err, bucket.ErrExists) {
 		return err
 	}
 
@@ -203,9 +218,12 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 	return nil
 }
 
-// putBase uploads the pinned segments, waits for the log, and then uploads the base.
+// putBase uploads the pinned segments, waits until the archived log has caught up with them, and then uploads the base.
+// The base comes last, so that every base in the bucket can be restored.
 func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
-	view := u.View() // after the pin, so it has every merge that the segments have
+	// Merges after the checkpoint may have removed records from the segments. So a restore must replay the log at least up
+	// to b.From. The view is taken after the pin, so it includes all these merges.
+	view := u.View()
 	b := archive.Base{From: view.Applied(), TimeMs: view.TimeMs(), Recipients: u.Recipients.Sum(), Roots: u.roots}
 	for _, id := range ids {
 		if err := u.putSegment(ctx, pin, id); err != nil {
@@ -214,6 +232,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		b.Segments = append(b.Segments, u.stored[id])
 	}
 
+	// Ask logLoop to upload up to there at once, and wait for it.
 	u.update(func(p *progress) { p.wanted = b.From })
 	p := u.current()
 	for ; p.uploaded < b.From; p = u.current() {
@@ -222,7 +241,10 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		}
 	}
 
-	b.From, b.TimeMs, b.Mark = p.uploaded, max(b.TimeMs, p.uploadedMs), archive.MarkOf(p.uploaded, p.chain)
+	// The chain is known only at the end of the uploaded log, so move From there.
+	b.From = p.uploaded
+	b.TimeMs = max(b.TimeMs, p.uploadedMs)
+	b.Mark = archive.MarkOf(p.uploaded, p.chain)
 	if len(b.Roots) > 0 {
 		b.Roots[0].Until = b.From
 	}
@@ -237,6 +259,8 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	if b.Index < p.resume {
 		return errors.New("a base was given up: the log after it has a gap")
 	}
+
+	// Each base carries the last gap, because the bucket is the only record that the next leader has.
 	if p.gapFromMs > 0 {
 		b.GapFromMs = p.gapFromMs
 		b.GapToMs = cmp.Or(p.gapToMs, b.TimeMs)
@@ -247,8 +271,11 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	if err == nil {
 		err = u.put(ctx, object, u.task)
 	}
-	if errors.Is(err, bucket.ErrExists) { // from an attempt whose answer was lost; it may name other segments
-		u.least = b.Index + 1 // in case it cannot be used
+
+	// An earlier attempt has stored this base, but its answer was lost. That base may name other segments, so continue
+	// with the stored one. If it is unusable, the next attempt needs a higher index, and thus another name.
+	if errors.Is(err, bucket.ErrExists) {
+		u.indexMin = b.Index + 1
 		err = u.read(ctx, func(ctx context.Context) (err error) { b, err = u.readBase(ctx, b); return err })
 	}
 	if err != nil {
@@ -261,6 +288,8 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		p.base = b
 		p.baseBytes = u.bytes
 		p.logBytes = 0
+
+		// The base ends the gap, unless another one has opened during the upload.
 		if p.broken && b.Index >= p.resume {
 			p.broken = false
 			p.gapFromMs = b.GapFromMs

@@ -15,15 +15,15 @@ import (
 // Requests to S3 end with their context, and fail by themselves if they make no progress. A system call on a mount that
 // hangs does neither.
 const (
-	stuckAfter = 2 * time.Minute // without progress
-	leaveAfter = 2 * time.Second // since its context ended, a call is left behind
-	callsMax   = 16              // including those: each may hold a thread
+	stuckAfter   = 2 * time.Minute // a call fails after this long without progress
+	abandonAfter = 2 * time.Second // a call is abandoned this long after its context has ended
+	callsMax     = 16              // concurrent calls, including abandoned ones: each may hold a thread
 )
 
 var errStuck = fmt.Errorf("the bucket has not answered for %v", stuckAfter)
 
-// detach runs work that uses the bucket, and returns soon after ctx ends even if that does not. Work must therefore
-// change nothing once ctx has ended, and the caller may use its results only if there is no error.
+// detach runs work that uses the bucket, and returns soon after ctx ends, even if work hangs. So work must change
+// nothing once ctx has ended, and the caller may use its results only if there is no error.
 func (a *Archiver) detach(ctx context.Context, work func() error) error {
 	select {
 	case a.calls <- struct{}{}:
@@ -32,7 +32,7 @@ func (a *Archiver) detach(ctx context.Context, work func() error) error {
 	}
 
 	done := make(chan error, 1)
-	go func() { // leaks only while the kernel holds it
+	go func() { // leaks only while it hangs in a system call
 		defer func() { <-a.calls }()
 		done <- work()
 	}()
@@ -43,10 +43,11 @@ func (a *Archiver) detach(ctx context.Context, work func() error) error {
 	case <-ctx.Done():
 	}
 
+	// Give work a moment to notice the cancellation, so that normally no goroutine is left behind.
 	select {
 	case err := <-done:
 		return cmp.Or(context.Cause(ctx), err)
-	case <-time.After(leaveAfter):
+	case <-time.After(abandonAfter):
 		return context.Cause(ctx)
 	}
 }
@@ -58,14 +59,14 @@ func (a *Archiver) startDetached(ctx context.Context, loop func(context.Context)
 	})
 }
 
-// read is detach for a few requests, which must be answered within stuckAfter.
+// read is like detach, for a few short requests. Together they must finish within stuckAfter.
 func (a *Archiver) read(ctx context.Context, work func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, stuckAfter, errStuck)
 	defer cancel()
 	return a.detach(ctx, func() error { return work(ctx) })
 }
 
-// put stores an object, and gives up when the bucket stops reading it. task paces that, and may be nil.
+// put stores an object. It gives up if the bucket takes no bytes for stuckAfter. task paces the upload, and may be nil.
 func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *background.Task) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -73,11 +74,13 @@ func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *backgr
 	stuck := time.AfterFunc(stuckAfter, func() { cancel(errStuck) })
 	defer stuck.Stop()
 
-	var held atomic.Pointer[archive.Sealed] // a call that is left behind must not keep the object's memory
+	// The upload reaches the object only through this pointer, so that an abandoned call does not keep it in memory.
+	var held atomic.Pointer[archive.Sealed]
 	held.Store(object)
 	defer held.Store(nil)
 
-	name, body := object.Name, readFunc(func(b []byte) (int, error) {
+	name := object.Name
+	body := readFunc(func(b []byte) (int, error) {
 		object := held.Load()
 		if object == nil || ctx.Err() != nil {
 			return 0, cmp.Or(context.Cause(ctx), context.Canceled)

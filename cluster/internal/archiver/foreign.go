@@ -18,10 +18,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// An object under the cluster's ID is foreign if the cluster's history does not explain its name. Signatures cannot
-// tell that: a copy of the cluster may have the same certificates, and the cluster's own may have been replaced.
+// An object under the cluster's ID is foreign if the raft index and the writer ID in its name do not fit the cluster's
+// history. Signatures cannot show that: a copy of the cluster may have the same certificates, and the cluster may have
+// replaced its own.
 
-// beginWriter commits the ID for the objects of this term, if the cluster version has such IDs.
+// beginWriter commits a random writer ID for the objects of this term, if the cluster version has such IDs.
 func (a *Archiver) beginWriter(ctx context.Context) error {
 	cmd := state.Encode(&state.BeginWriter{ID: 1 + rand.N[state.WriterID](math.MaxUint32)})
 	if a.View().NeedsUpgrade(cmd) {
@@ -40,16 +41,16 @@ func (a *Archiver) beginWriter(ctx context.Context) error {
 type origin int
 
 const (
-	ownHistory   origin = iota
-	otherHistory        // it has the name of an object of the archive
-	notArchive
+	ownHistory   origin = iota // written by this cluster
+	otherHistory               // named like an object of the archive, but not written by this cluster
+	notArchive                 // any other name
 )
 
-// originOf judges a name. A leader has applied all that earlier ones have uploaded.
+// originOf classifies an object by its name.
 func (a *Archiver) originOf(name string) origin {
 	var index uint64
 	if l, ok := archive.ParseLog(name); ok {
-		if a.hasOtherStamp(l) {
+		if a.hasOtherTime(l) {
 			return otherHistory
 		}
 		index = l.Last
@@ -61,6 +62,7 @@ func (a *Archiver) originOf(name string) origin {
 		return notArchive
 	}
 
+	// A leader has applied every entry that earlier leaders have uploaded, so a higher index is from another history.
 	_, writer := archive.CutWriter(name)
 	if index > a.Applied() || !a.View().Writers().Explains(writer, index) {
 		return otherHistory
@@ -69,9 +71,9 @@ func (a *Archiver) originOf(name string) origin {
 	return ownHistory
 }
 
-// hasOtherStamp compares the time of an object's last entry with the raft log, if that still has the entry. This finds
+// hasOtherTime compares the time of an object's last entry with the raft log, if that still has the entry. This finds
 // a copy that has the same writer ID: in cluster version 1, or if the memory of a node was copied, too.
-func (a *Archiver) hasOtherStamp(object archive.Log) bool {
+func (a *Archiver) hasOtherTime(object archive.Log) bool {
 	var l raft.Log
 	if a.RaftLog.GetLog(object.Last, &l) != nil || l.Type != raft.LogCommand {
 		return false
@@ -99,14 +101,16 @@ func (a *Archiver) listOwn(ctx context.Context, prefix, after string) iter.Seq2[
 	}
 }
 
-// watchLoop looks behind the end of the log until ctx ends. A copy of a quiet cluster writes there first.
+// watchLoop looks for foreign objects after the end of the archived log, until ctx ends. That is where a copy of an
+// idle cluster writes first.
 func (a *Archiver) watchLoop(ctx context.Context) {
 	for range tick.Every(ctx, a.Guard.Interval()) {
 		_ = a.inspectEnd(ctx) // The sweep reports a bucket that fails.
 	}
 }
 
-// inspectEnd judges the first objects behind the log. An abandoned copy may have left many more.
+// inspectEnd reports the foreign ones among the first objects after the end of the log. It does not list all, because
+// an abandoned copy may have left very many.
 func (a *Archiver) inspectEnd(ctx context.Context) error {
 	end := archive.Log{First: a.current().uploaded}.Name(a.cluster())
 	left := 100
@@ -136,10 +140,11 @@ func (a *Archiver) Inspect(ctx context.Context) error {
 	return err
 }
 
-// inspectFolder judges the objects after a name. Of the folders that may be long, it judges only the first object.
+// inspectFolder reports the foreign objects in the cluster's folder, from a name on. To save requests, it checks only
+// the first object in each of the subfolders that may be large.
 func (a *Archiver) inspectFolder(ctx context.Context, after string) error {
 	cluster := a.cluster()
-	long := []string{doubt.Prefix(cluster), archive.LogPrefix(cluster), archive.SegmentPrefix(cluster)}
+	large := []string{doubt.Prefix(cluster), archive.LogPrefix(cluster), archive.SegmentPrefix(cluster)}
 
 	for o, err := range a.Bucket.List(ctx, cluster+"/", after) {
 		if err == nil && a.originOf(o.Name) != ownHistory {
@@ -149,7 +154,8 @@ func (a *Archiver) inspectFolder(ctx context.Context, after string) error {
 			return err
 		}
 
-		for _, prefix := range long {
+		// Skip the rest of a large subfolder: 0x7f sorts after every printable character.
+		for _, prefix := range large {
 			if end := prefix + "\x7f"; strings.HasPrefix(o.Name, prefix) && o.Name < end {
 				return a.inspectFolder(ctx, end)
 			}
@@ -159,8 +165,8 @@ func (a *Archiver) inspectFolder(ctx context.Context, after string) error {
 	return nil
 }
 
-// deleteAbandoned deletes the archive of a copy that an administrator has declared gone. The notices go last, because
-// they say that there is something to do.
+// deleteAbandoned deletes the archive of a copy that an administrator has declared gone. The notices go last, so that
+// they trigger the next attempt if this one is interrupted.
 func (a *Archiver) deleteAbandoned(ctx context.Context) error {
 	cluster := a.cluster()
 	notices, err := a.listAbandoned(ctx, doubt.Prefix(cluster), notArchive)
@@ -175,7 +181,8 @@ func (a *Archiver) deleteAbandoned(ctx context.Context) error {
 			return err
 		}
 
-		// If the end of the other history outlasted its beginning, a restore would take it for this one's future.
+		// Delete the newest first. If the end of the other history outlasted its beginning, a restore would take it for the
+		// continuation of this one.
 		slices.Reverse(names)
 		if err := a.deleteAll(ctx, names); err != nil {
 			return unlessLocked(err)
@@ -185,6 +192,7 @@ func (a *Archiver) deleteAbandoned(ctx context.Context) error {
 	return unlessLocked(a.deleteAll(ctx, notices))
 }
 
+// listAbandoned returns the objects with a prefix and an origin that the guard considers abandoned.
 func (a *Archiver) listAbandoned(ctx context.Context, prefix string, from origin) (names []string, _ error) {
 	if a.View().Writers().Resumed.Index == 0 {
 		return nil, nil

@@ -15,26 +15,28 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
-// rootsMax is how many roots a base remembers. Bases under older ones are deleted only with a later base.
+// rootsMax is how many CA roots a base remembers. A base that was signed under a forgotten root cannot be verified, and
+// is deleted only when a later base makes it obsolete.
 const rootsMax = 64
 
-// rootsAfter returns the roots of the base that follows b. The node's own is the first, and lacks Until.
+// rootsAfter returns the CA roots for the base that follows b. The node's current root comes first, without Until.
 func (a *Archiver) rootsAfter(b *archive.Base) []archive.Root {
 	roots := slices.Clone(b.Roots)
-	if own := a.Identity.Root(); own != nil { // or its certificate has expired, and nothing changes
+	if own := a.Identity.Root(); own != nil { // nil if the node's certificate has expired
 		roots = slices.DeleteFunc(roots, func(r archive.Root) bool { return bytes.Equal(r.DER, own.Raw) })
 		roots = slices.Insert(roots, 0, archive.Root{DER: own.Raw})
 	}
 	return roots[:min(len(roots), rootsMax)]
 }
 
-// keysDiffer reports whether a restore from b needs another private key or root than what this node writes.
+// keysDiffer reports whether a restore from b needs another private key or CA root than this node's new objects do.
 func (a *Archiver) keysDiffer(b *archive.Base, roots []archive.Root) bool {
 	return b.Recipients != a.Recipients.Sum() ||
 		len(roots) > 0 && (len(b.Roots) == 0 || !bytes.Equal(b.Roots[0].DER, roots[0].DER))
 }
 
-// trustFor returns who may have signed a base. A former root counts only for its own time, because it may be stolen.
+// trustFor returns the trust with which to verify the signer of a base. A former root counts only for the bases of its
+// own time, because its key may have been stolen since.
 func (a *Archiver) trustFor(b *archive.Base) identity.SignerTrust {
 	trust := a.Identity.SignerTrust()
 	for _, r := range a.current().base.Roots {
@@ -50,14 +52,15 @@ var (
 	errBaseRevoked   = fmt.Errorf("%w, for which all segments are uploaded again", errSignerRevoked)
 )
 
-// checkSigners returns errSignerRevoked if a restore of the newest entry would refuse an object for its signer: the
-// base, or a log object after it. It reads one head for each certificate.
+// checkSigners returns errSignerRevoked if a restore of the newest entry would refuse the base, or a log object after
+// it, because its signer is revoked.
 func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.View) error {
 	revoked := view.Revocations()
 	if len(revoked) == 0 {
 		return nil
 	}
 
+	// A new base would not help if this node's own certificate is revoked, so that is a different error.
 	trust := archive.Refusing(a.trustFor(&p.base), revoked...)
 	own := trust.Check(a.Identity.Signer(), a.Node.ID(), time.Now())
 	if refused, ok := errors.AsType[*identity.RefusedError](own); ok && refused.Reason == identity.ReasonRevoked {
@@ -69,7 +72,7 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 		if errors.Is(err, archive.ErrRevoked) {
 			return fmt.Errorf("%w: %w", err, result)
 		} else if isUnusable(err) || errors.Is(err, bucket.ErrNotFound) {
-			return nil // that is not about revocations
+			return nil // the sweep and the scrub deal with damaged and missing objects
 		}
 		return err
 	}
@@ -80,15 +83,18 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 		after = p.resume
 	}
 
-	if !p.broken || len(p.base.Segments) > 0 { // the next base would take its word for the segments
+	// Even after a gap the base matters if the next one will share its segments, for which only its signature vouches.
+	if !p.broken || len(p.base.Segments) > 0 {
 		if err := check(p.base.Name(a.cluster()), errBaseRevoked); err != nil {
 			return err
 		}
 	}
 
+	// The names say who signed, so it is enough to read one header for each certificate.
 	for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), after)) {
 		if l, ok := archive.ParseLog(o.Name); ok && l.Last > after && !seen[l.Signer] && a.originOf(o.Name) == ownHistory {
-			seen[l.Signer], err = true, check(o.Name, errSignerRevoked)
+			seen[l.Signer] = true
+			err = check(o.Name, errSignerRevoked)
 		}
 		if err != nil {
 			return err

@@ -15,24 +15,33 @@ import (
 )
 
 const (
-	logBytes = 8 << 20 // with which a log object is full
+	logBytes = 8 << 20 // the size at which a log object is full
 	logPoll  = 50 * time.Millisecond
 )
 
 // logLoop uploads applied entries until ctx ends or the bucket needs a survey. It uploads one object at a time, so that
-// the log has no hole.
+// the archived log has no gap.
 func (a *Archiver) logLoop(ctx context.Context) error {
-	var began time.Time // the last upload
-	for bytes, more := a.AppliedBytes(), false; ; {
+	var began time.Time       // when the last upload began
+	bytes := a.AppliedBytes() // at that time
+	more := false             // the last object had no room for all entries
+
+	for {
 		if next := a.current().uploaded + 1; a.Applied() < next {
 			a.update(func(p *progress) { p.idle = true })
 			if err := a.WaitApplied(ctx, next); err != nil {
 				return err
 			}
+
+			// The archive was complete until now, so the idle time does not count towards its age.
 			now := a.NowMs()
-			a.update(func(p *progress) { p.idle = false; p.advance(now) })
+			a.update(func(p *progress) {
+				p.idle = false
+				p.advance(now)
+			})
 		}
 
+		// Collect entries to save requests, until the interval is over, an object is full, or something waits for them.
 		for !more && time.Since(began) < a.UploadEvery && a.AppliedBytes()-bytes < logBytes && !a.logAwaited() {
 			if !tick.Pause(ctx, logPoll) {
 				return context.Cause(ctx)
@@ -59,8 +68,11 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	p := a.current()
 	now := a.NowMs()
 	applied := a.Applied()
-	view := a.View()                               // it has every revocation up to applied
-	if view.RevocationVersion() != p.revocations { // the status must be right before a restore can find the revocation
+	view := a.View() // read after applied, so it has every revocation up to there
+
+	// Once a revocation is uploaded, a restore refuses the objects of that signer. Check them first, so that the status
+	// never promises a restore that would fail.
+	if view.RevocationVersion() != p.revocations {
 		if err := a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, &p, view) }); err != nil {
 			return false, err
 		}
@@ -76,6 +88,7 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 
+	// Raft's own entries have no time.
 	if timeMs == 0 {
 		timeMs = p.uploadedMs
 	}
@@ -84,14 +97,19 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	if err == nil {
 		err = a.put(ctx, object, nil)
 	}
-	if errors.Is(err, bucket.ErrExists) { // if a node has signed it, the name says what it holds
+
+	// An earlier attempt has stored the object, or somebody has forged its name. If a node has signed it, the name
+	// guarantees its content.
+	if errors.Is(err, bucket.ErrExists) {
 		err = a.read(ctx, func(ctx context.Context) error { return a.checkHead(ctx, object.Name) })
 	}
 	if err != nil {
 		return false, err
 	}
 
-	if more = l.Last < applied; more {
+	// If entries are left, the archive is complete only up to the time of the last uploaded one.
+	more = l.Last < applied
+	if more {
 		now = timeMs
 	}
 
@@ -113,6 +131,7 @@ func (a *Archiver) logGap(from, to uint64) {
 	a.Logger.Error("the archive gets a gap: the raft log no longer has the entries that it lacks", "from", from, "to", to)
 }
 
+// extend adds entries to a chain.
 func extend(chain state.Chain, entries []archive.Entry) state.Chain {
 	for i := range entries {
 		chain = entries[i].Extend(chain)
@@ -120,7 +139,8 @@ func extend(chain state.Chain, entries []archive.Entry) state.Chain {
 	return chain
 }
 
-// chainAt returns the chain of a state as it was at an earlier entry. It needs the raft log in between.
+// chainAt returns the chain of a state as it was at an earlier entry. The chain is a sum, so it subtracts the entries
+// since then, which the raft log must still have.
 func (a *Archiver) chainAt(ctx context.Context, view *state.View, index uint64) (state.Chain, error) {
 	chain := view.Chain()
 	for index < view.Applied() {
@@ -134,7 +154,8 @@ func (a *Archiver) chainAt(ctx context.Context, view *state.View, index uint64) 
 	return chain, nil
 }
 
-// readLog reads as many of the entries first to last as fit into an object. timeMs is the last stamp in them, or 0.
+// readLog reads as many of the entries first to last as fit into an object. timeMs is the time of the last command
+// among them, or 0.
 func (a *Archiver) readLog(first, last uint64) (entries []archive.Entry, timeMs, size int64, _ error) {
 	for index := first; index <= last && size < logBytes && len(entries) < archive.LogEntriesMax; index++ {
 		var l raft.Log
@@ -150,7 +171,8 @@ func (a *Archiver) readLog(first, last uint64) (entries []archive.Entry, timeMs,
 		size += int64(len(l.Data))
 	}
 
-	// In place of the deleted entry at the sealed point, GetLog returns an empty one.
+	// GetLog returns an empty entry instead of an error for the deleted entry at the sealed point. That must not be
+	// archived, so check that the log really has the first entry.
 	oldest, _, err := a.RaftLog.Bounds()
 	if err == nil && oldest > first {
 		err = raft.ErrLogNotFound

@@ -150,8 +150,8 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 		child := exec.Command(os.Args[0], "-test.run=^TestTierChild$", "-test.timeout=10m")
 		child.Env = append(os.Environ(), fmt.Sprintf("%s=%s=%s@%d", failpoint.EnvVar, point, action, n),
 			"TMPDIR="+t.TempDir(), childEnv+"="+strings.Join([]string{s.data, s.folder, caDir}, string(os.PathListSeparator)))
-		if out, err := child.CombinedOutput(); child.ProcessState == nil ||
-			child.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		out, err := child.CombinedOutput()
+		if child.ProcessState == nil || child.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 			t.Fatalf("the child was not killed: %v\n%s", err, out)
 		}
 

@@ -96,7 +96,8 @@ func (r *rivals) failOver() {
 // work adds and deletes records.
 func (r *rivals) work(s tiered) {
 	s.write("a", 1+r.IntN(8), 500)
-	if p := s.partition("a"); r.IntN(2) == 0 {
+	p := s.partition("a")
+	if r.IntN(2) == 0 {
 		s.purge("a", p.Low+topic.Offset(r.IntN(int(p.Next-p.Low))))
 	}
 

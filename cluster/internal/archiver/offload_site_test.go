@@ -50,14 +50,14 @@ func startTiered(t *testing.T, nodes int) tiered {
 
 func (t tiered) view() *state.View { return t.AwaitLeader().Replica.View() }
 
-func (s tiered) partition(name string) state.Partition {
-	s.t.Helper()
-	view := s.view()
-	t, ok := view.Topic(topic.Name(name))
+func (t tiered) partition(name string) state.Partition {
+	t.t.Helper()
+	view := t.view()
+	found, ok := view.Topic(topic.Name(name))
 	if !ok {
-		s.t.Fatalf("topic %s is lost", name)
+		t.t.Fatalf("topic %s is lost", name)
 	}
-	p, _ := view.Partition(t.Partitions[0])
+	p, _ := view.Partition(found.Partitions[0])
 	return p
 }
 

@@ -19,7 +19,7 @@ import (
 // time to time, and their locks are extended.
 const (
 	scrubBytesPerSecond = 8 << 20
-	scrubObjectMax      = time.Hour // for one object
+	scrubObjectMax      = time.Hour // the timeout for reading one object
 	scrubRetryMax       = 15 * time.Minute
 
 	lockEvery = 6 * time.Hour
@@ -28,10 +28,12 @@ const (
 var errDamaged = errors.New("it is uploaded again")
 
 // scrubLoop checks the newest base and its segments, until ctx ends or one of them is damaged. The order is random, so
-// that leaders need not know how far the last one came.
+// that a new leader need not know how far the last one came.
 func (a *Archiver) scrubLoop(ctx context.Context) error {
 	for pause := min(a.baseEvery(), a.CheckEvery); tick.Pause(ctx, pause); {
 		segments := a.current().base.Segments
+
+		// Spread the checks evenly over CheckEvery. The index after the last segment stands for the base itself.
 		pause = a.CheckEvery / time.Duration(len(segments)+1)
 		for n, i := range rand.Perm(len(segments) + 1) {
 			if n > 0 && !tick.Pause(ctx, pause) {
@@ -39,6 +41,7 @@ func (a *Archiver) scrubLoop(ctx context.Context) error {
 			}
 
 			err := a.retry(ctx, scrubbing, scrubRetryMax, func() error {
+				// A pass takes days, so skip segments that the newest base no longer names.
 				switch p := a.current(); {
 				case i == len(segments) && !p.broken:
 					name := p.base.Name(a.cluster())
@@ -74,6 +77,7 @@ func (a *Archiver) scrub(ctx context.Context, name string, check func(io.Reader)
 		return err
 	}
 
+	// The error triggers a survey, which keeps the next base from sharing this object.
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -81,7 +85,7 @@ func (a *Archiver) scrub(ctx context.Context, name string, check func(io.Reader)
 	return fmt.Errorf("%w; %w", err, errDamaged)
 }
 
-// lockLoop keeps what the newest entry needs under object lock, until ctx ends.
+// lockLoop keeps the objects that a restore of the newest entry needs under object lock, until ctx ends.
 func (a *Archiver) lockLoop(ctx context.Context) {
 	locker, ok := a.Bucket.(bucket.Locker)
 	if !ok {
@@ -94,6 +98,8 @@ func (a *Archiver) lockLoop(ctx context.Context) {
 	}
 }
 
+// extendLocks extends the locks of the newest base, its segments and the log after it. It skips recent log objects,
+// which the bucket has locked when they were written.
 func (a *Archiver) extendLocks(ctx context.Context, locker bucket.Locker) error {
 	base := a.current().base
 	var names []string

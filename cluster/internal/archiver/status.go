@@ -20,7 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// A follower asks the leader how far the archive is: often while that may let it trim its raft log, and seldom else.
+// A follower asks the leader for the progress of the archive: often while the answer may let it trim its raft log, and
+// seldom otherwise.
 const (
 	askOften  = 2 * time.Second
 	askSeldom = 30 * time.Second
@@ -31,39 +32,45 @@ type progress struct {
 	surveyed bool // this node leads, and has read the bucket; otherwise the rest may be outdated
 	idle     bool // every applied entry is uploaded
 
-	uploaded   uint64 // the archive needs no entry up to this one any more
+	uploaded   uint64 // the entries up to this one are uploaded, or were skipped in a gap
 	uploadedMs int64
-	chain      state.Chain // of this node, at uploaded
-	logBytes   int64       // uploaded since base
+	chain      state.Chain // this node's chain at the entry uploaded
+	logBytes   int64       // the size of the log that was uploaded since base
 	wanted     uint64      // a base waits for this entry
 
 	lastObject string // the base or log object that this leader has uploaded last
 
-	revocations uint64 // the version of the list with which the signers were checked
+	revocations uint64 // the version of the revocation list at the last check of the signers
 
-	base   archive.Base // the newest, with the segments that the next one may share; Index 0 = there is none
-	broken bool         // the log does not continue base; only a base at resume or later can be restored from
-	resume uint64
+	base   archive.Base // the newest base, with only the segments that the next may share; Index 0 if none
+	broken bool         // the archived log does not continue base, so new entries cannot be restored
+	resume uint64       // while broken: the lowest index of a base that ends the gap
 
-	baseBytes uint64 // of the segments of base, or more
+	baseBytes uint64 // upper bound of the size of the segments of base
 
 	restorable   uint64 // the newest entry that can be restored; 0 = none
 	restorableMs int64
 	completeMs   int64 // when the archive last lacked nothing
 
-	gapFromMs, gapToMs int64 // the last gap; without an end it is open
+	gapFromMs, gapToMs int64 // the last gap; gapToMs is 0 while it is open
 }
 
-// skipTo gives up the entries up to a state. Nothing more can be restored until there is a base from there on.
+// skipTo opens a gap: the entries up to a state are not uploaded. Later ones cannot be restored until there is a base
+// at or after that state.
 func (p *progress) skipTo(view *state.View) {
 	if !p.broken && p.restorable > 0 {
 		p.gapFromMs = p.restorableMs
 		p.gapToMs = 0
 	}
-	p.broken, p.resume, p.uploaded, p.chain = true, view.Applied(), view.Applied(), view.Chain()
+
+	p.broken = true
+	p.resume = view.Applied()
+	p.uploaded = view.Applied()
+	p.chain = view.Chain()
 }
 
-// advance notes that the uploaded entries can be restored, if they can. They were all that existed at completeMs.
+// advance marks the uploaded entries as restorable, provided that they continue a base. completeMs is a time at which
+// no later entry existed.
 func (p *progress) advance(completeMs int64) {
 	if !p.broken && p.uploaded >= p.base.From {
 		p.restorable = p.uploaded
@@ -111,7 +118,10 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	problem := problems[following]
 	if leads {
 		problem = cmp.Or(problems[:following]...)
-		if stopped := a.Guard.Problem(); problem == nil {
+
+		// Stopped deletions need an administrator, so another error must not hide them.
+		stopped := a.Guard.Problem()
+		if problem == nil {
 			problem = stopped
 		} else if stopped != nil {
 			problem = fmt.Errorf("%w; and %w", problem, stopped)
@@ -122,9 +132,13 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 
 	s := &protocol.ArchiveStatus{Restorable: p.restorable, RestorableTime: codec.TimeOf(p.restorableMs),
 		Uploaded: p.uploaded, Base: p.base.Index}
+
+	// An idle archive lacks nothing, however old its last upload is.
 	if p.completeMs > 0 && (!p.idle || p.broken) {
 		s.AgeMs = max(now-p.completeMs, 0)
 	}
+
+	// A gap is shown until it is older than Keep, after which no restore could reach it anyway.
 	if p.gapFromMs > 0 && (p.gapToMs == 0 || p.gapToMs > now-a.Keep.Milliseconds()) {
 		s.GapFrom, s.GapTo = codec.TimeOf(p.gapFromMs), codec.TimeOf(p.gapToMs)
 	}
@@ -134,13 +148,15 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	return s
 }
 
-// followLoop learns the progress from the leader, until ctx ends.
+// followLoop asks the leader for the progress of the archive, until ctx ends. A follower needs that to keep the entries
+// in its raft log that it would have to upload as the next leader.
 func (a *Archiver) followLoop(ctx context.Context) {
 	var asked time.Time
 	for range tick.Every(ctx, askOften) {
 		leader := a.Node.Leader().Get().Remote()
 		head, _ := a.Log.Head()
-		if leader.ID == "" || head.Point.Index <= a.FirstNeeded() && time.Since(asked) < askSeldom {
+		mayTrim := head.Point.Index <= a.FirstNeeded() // the archive does not hold back the raft log
+		if leader.ID == "" || mayTrim && time.Since(asked) < askSeldom {
 			continue
 		}
 
@@ -163,7 +179,7 @@ func (a *Archiver) followLoop(ctx context.Context) {
 				return // this node was elected meanwhile
 			}
 			*p = progress{uploaded: cmp.Or(s.Uploaded, p.uploaded), completeMs: now - s.AgeMs}
-			if answer.Figures.ArchiveSettings == a.SettingsID() { // or the leader may speak of another bucket
+			if answer.Figures.ArchiveSettings == a.SettingsID() { // otherwise the leader may use another bucket
 				p.restorable, p.restorableMs = s.Restorable, msOf(s.RestorableTime)
 				p.gapFromMs, p.gapToMs = msOf(s.GapFrom), msOf(s.GapTo)
 			}
@@ -179,7 +195,7 @@ func (a *Archiver) SettingsID() string {
 	return fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, a.URL, a.Recipients.Sum(), a.Keep)))
 }
 
-// compareLoop reports a node that would not archive as this one does if it led, or took over, until ctx ends.
+// compareLoop checks, until ctx ends, that every other node would continue the same archive if it became the leader.
 func (a *Archiver) compareLoop(ctx context.Context) {
 	for range tick.Every(ctx, askSeldom) {
 		var problem error
@@ -220,5 +236,6 @@ func (a *Archiver) compareBucket(ctx context.Context, voter raft.Server) error {
 // msOf is the inverse of codec.TimeOf.
 func msOf(t time.Time) int64 { return max(t.UnixMilli(), 0) }
 
-// Halted reports whether this node leads, but has not been able to take up the archive. It is false for a nil archiver.
+// Halted reports whether this node leads, but has not completed a survey of the bucket, and so uploads nothing. It is
+// false for a nil archiver.
 func (a *Archiver) Halted() bool { return a != nil && a.Node.IsLeader() && !a.current().surveyed }

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
-// The search for the newest base looks this many entries back, and then lookFurther times as far, again and again.
+// The search for the newest base first looks lookBack entries back. Each further step is lookFurther times as long.
 const (
 	lookBack    = 1 << 16
 	lookFurther = 16
@@ -25,14 +25,16 @@ const (
 // triesMax is how many of the newest bases, or log objects, are read to find one that a node has signed.
 const triesMax = 16
 
-// survey reads from the bucket where to go on: the newest base, and the end of the log that continues it. With lost,
-// segments of that base are missing. Anybody can make a name, so both count only if a node has signed them.
+// survey reads from the bucket where to continue, and sets the progress. It finds the newest base, and the end of the
+// log after it. Anybody with access to the bucket can forge a name, so both count only if a node has signed them. lost
+// says that a sweep has found segments of that base missing.
 func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	var base archive.Base
 	var end logEnd
 	var inDoubt bool
 	err := a.read(ctx, func(ctx context.Context) (err error) {
-		if base, err = a.newestBase(ctx); err == nil && base.Index > 0 {
+		base, err = a.newestBase(ctx)
+		if err == nil && base.Index > 0 {
 			end, err = a.signedEnd(ctx, base)
 		}
 		if err == nil && base.Index > 0 {
@@ -43,8 +45,14 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	if err != nil {
 		return err
 	}
+
+	// Assume at first that the archive is intact. p is a copy, which takes effect only at the end.
 	p, view := a.current(), a.View()
-	p.surveyed, p.broken, p.base, p.baseBytes, p.logBytes = true, false, base, a.storedBytes(), end.bytes
+	p.surveyed = true
+	p.broken = false
+	p.base = base
+	p.baseBytes = a.storedBytes()
+	p.logBytes = end.bytes
 	p.revocations = view.RevocationVersion()
 	if base.Index > 0 {
 		p.uploaded = end.Last
@@ -55,6 +63,9 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 		p.restorableMs = end.TimeMs
 		p.completeMs = end.TimeMs
 	}
+
+	// A base can be restored only with the log up to its From. This node can continue that log only if it has the same
+	// entries. Otherwise it skips to the present.
 	usable := base.Index > 0 && end.Last >= base.From
 	if !usable {
 		p.skipTo(view)
@@ -64,7 +75,9 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	} else if err != nil {
 		return err
 	}
-	lost = lost || inDoubt // The segments of another cluster have the same IDs, but other records.
+
+	// The segments of another cluster have the same IDs, but other records, so the next base must not share them.
+	lost = lost || inDoubt
 
 	err = a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, new(p), view) })
 	if errors.Is(err, errSignerRevoked) {
@@ -72,18 +85,27 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	} else if err != nil {
 		return err
 	}
-	if whole := a.dropUnshared(&p, view, lost || errors.Is(err, errBaseRevoked)); !usable || !whole || err != nil {
+
+	// If the newest base cannot be restored, the gap reaches back to that base, and baseLoop writes a new one.
+	signerRevoked := err != nil
+	whole := a.dropUnshared(&p, view, lost || errors.Is(err, errBaseRevoked))
+	if !usable || !whole || signerRevoked {
 		if base.Index > 0 {
 			p.gapFromMs = base.TimeMs
 			p.gapToMs = 0
 		}
-		p.broken, p.resume, p.restorable, p.restorableMs = true, max(view.Applied(), p.uploaded), 0, 0
+		p.broken = true
+		p.resume = max(view.Applied(), p.uploaded)
+		p.restorable = 0
+		p.restorableMs = 0
 	}
+
 	a.update(func(own *progress) { *own = p })
 	return nil
 }
 
-// mayBeForeign reports whether a base may be that of another cluster, although its name does not show it.
+// mayBeForeign reports whether a base may belong to a copy of this cluster. That is so if its name has no writer ID, as
+// in cluster version 1, while the guard suspects a copy.
 func (a *Archiver) mayBeForeign(ctx context.Context, b archive.Base) (bool, error) {
 	if b.Writer != 0 {
 		return false, nil
@@ -99,7 +121,8 @@ func (a *Archiver) mayBeForeign(ctx context.Context, b archive.Base) (bool, erro
 
 var errOtherEntries = errors.New("the log in the bucket has other entries than this cluster")
 
-// continueLog finds this node's chain at the end of the log in the bucket, and checks that the log has the same.
+// continueLog computes this node's chain at the end of the archived log, and returns errOtherEntries if the archive has
+// another one. If the raft log no longer reaches back that far, it opens a gap.
 func (a *Archiver) continueLog(ctx context.Context, p *progress, view *state.View, end logEnd) (err error) {
 	p.chain, err = a.chainAt(ctx, view, end.Last)
 	switch {
@@ -130,8 +153,8 @@ func (a *Archiver) suspect(ctx context.Context, name string) error {
 	})
 }
 
-// dropUnshared leaves the segments in p.base that the next base may name, or none with all. It reports whether the
-// base is whole, as far as this node knows.
+// dropUnshared removes the segments from p.base that the next base must not share: damaged and outdated ones or, if all
+// is set, every one. It reports whether the base is intact, as far as this node knows.
 func (a *Archiver) dropUnshared(p *progress, view *state.View, all bool) (whole bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -144,13 +167,16 @@ func (a *Archiver) dropUnshared(p *progress, view *state.View, all bool) (whole 
 		// A base of the last leader may still arrive, and lack the segments that were merged away.
 		return all || damaged || !slices.Contains(view.Layout().Segments, s.ID)
 	})
+
+	// The base has more than the node stores now. This makes baseDue write a new one even if the cluster is idle.
 	if len(p.base.Segments) < named {
 		p.baseBytes = math.MaxUint64
 	}
 	return whole
 }
 
-// newestBase returns the newest base that can be used; Index 0 = there is none. It lists few of the others.
+// newestBase returns the newest usable base, or one with Index 0 if there is none. A bucket lists only forwards, so the
+// search starts shortly before the applied index and goes back in growing steps, instead of listing all bases.
 func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) {
 	prefix := archive.BasePrefix(a.cluster())
 	from := a.Applied()
@@ -159,7 +185,7 @@ func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) 
 		var newest []archive.Base
 		for o, err := range a.listOwn(ctx, prefix, archive.Base{Index: from}.Name(a.cluster())) {
 			if b, ok := archive.ParseBase(o.Name); ok {
-				newest = append(newest[max(len(newest)+1-triesMax, 0):], b)
+				newest = append(newest[max(len(newest)+1-triesMax, 0):], b) // keeps the last triesMax
 			}
 			if err != nil {
 				return none, err
@@ -176,7 +202,7 @@ func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) 
 	return none, nil
 }
 
-// readBase completes a base of which only the name is known.
+// readBase reads and verifies the header of a base. b needs only the fields that are in its name.
 func (a *Archiver) readBase(ctx context.Context, b archive.Base) (archive.Base, error) {
 	name := b.Name(a.cluster())
 	body, err := a.Bucket.Get(ctx, name, 0, -1)
@@ -187,20 +213,23 @@ func (a *Archiver) readBase(ctx context.Context, b archive.Base) (archive.Base, 
 	return archive.ReadBase(name, body, a.trustFor(&b))
 }
 
-// logEnd is an object up to which the log in the bucket continues a base. Without First it is the base itself.
+// logEnd is a log object up to which the archived log continues a base without a gap. If First is 0, it stands for the
+// base itself.
 type logEnd struct {
 	archive.Log
-	bytes int64 // since the base
+	bytes int64 // the size of the log since the base
 }
 
-// logAfter returns the furthest ends of the log after a base, as the names have them. The last one is the furthest.
+// logAfter follows the log after a base, by the names of its objects alone. It returns the base itself and then the
+// furthest ends, in ascending order. There are several, because the last ones may be forged.
 func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, error) {
 	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs, After: b.Mark}}}
 	for o, err := range a.listOwn(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), b.Index)) {
 		end := ends[len(ends)-1]
 		if l, ok := archive.ParseLog(o.Name); ok && l.First <= end.Last+1 && l.Last > b.Index {
-			if ends = append(ends, logEnd{l, end.bytes + o.Size}); len(ends) > triesMax {
-				ends = slices.Delete(ends, 1, 2)
+			ends = append(ends, logEnd{l, end.bytes + o.Size})
+			if len(ends) > triesMax {
+				ends = slices.Delete(ends, 1, 2) // the base stays
 			}
 			slices.SortFunc(ends, func(a, b logEnd) int { return cmp.Compare(a.Last, b.Last) })
 		}
@@ -213,7 +242,8 @@ func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, erro
 	return ends, nil
 }
 
-// signedEnd returns the furthest end that a node has signed. That node has checked its own beginning in the same way.
+// signedEnd returns the furthest end of the log that a node has signed. The objects before it are not read, because
+// that node has checked in the same way where it continued.
 func (a *Archiver) signedEnd(ctx context.Context, b archive.Base) (logEnd, error) {
 	ends, err := a.logAfter(ctx, b)
 	if err != nil {
@@ -243,7 +273,7 @@ func (a *Archiver) get(ctx context.Context, name string, read func(io.Reader) er
 	return read(body)
 }
 
-// ignores is isUnusable, and logs that.
+// ignores reports whether an object is unusable, and logs a warning if so.
 func (a *Archiver) ignores(err error) bool {
 	if isUnusable(err) {
 		a.Logger.Warn("an object in the archive is damaged or not from a node, and is ignored", "error", err)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	sweepsPerBase = 4    // in the longest time between two bases
-	sweepSegments = 1000 // that one sweep lists: one request
+	sweepsPerBase = 4    // sweeps in the longest interval between two bases
+	sweepSegments = 1000 // how many segment objects one sweep lists, which takes one request
 )
 
 var errSlowSweep = errors.New("the bucket deletes old objects too slowly, or does not answer")
@@ -37,7 +37,7 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 			return err
 		}
 		if errors.Is(err, doubt.ErrStopped) {
-			err = nil // The status asks the guard, which knows at once when that ends.
+			err = nil // Status gets this problem from the guard, which knows at once when it ends.
 		}
 		a.report(ctx, sweeping, err)
 	}
@@ -45,12 +45,13 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// sweeper keeps the position in the list of segment objects from one sweep to the next.
 type sweeper struct {
 	*Archiver
 	after string // the segment object at which the last sweep has stopped; "" = it reached the end
 }
 
-// sweep deletes bases first, so that each remaining one has all that it needs.
+// sweep checks the newest base, and then deletes the objects that no restore within Keep needs.
 func (s *sweeper) sweep(ctx context.Context) error {
 	if err := s.inspectFolder(ctx, ""); err != nil {
 		return err
@@ -60,6 +61,8 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	if p.broken && len(p.base.Segments) == 0 {
 		return nil // no base is known to be good
 	}
+
+	// Nothing old is deleted unless the newest base and its log are in place.
 	if err := s.checkNewest(ctx, &p); err != nil {
 		return err
 	}
@@ -68,6 +71,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 		return err
 	}
 
+	// Ask the guard only now, because the listings above report foreign objects to it.
 	if err := s.Guard.MaySweep(ctx); err != nil {
 		return err
 	}
@@ -75,6 +79,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 		return err
 	}
 
+	// Bases go first, so that each remaining base has all its objects even if the sweep is interrupted.
 	oldest, err := s.deleteBases(ctx)
 	if err != nil || len(oldest) == 0 {
 		return err
@@ -101,7 +106,8 @@ func (s *sweeper) checkNewest(ctx context.Context, p *progress) error {
 	return err
 }
 
-// listSegments returns the next segment objects that the newest base does not name, and checks that its own are there.
+// listSegments lists the next page of segment objects, and returns those that the newest base does not name. It returns
+// errSegmentLost if the page lacks a segment of that base.
 func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others []string, _ error) {
 	missing := map[string]bool{}
 	for _, segment := range newest.Segments {
@@ -125,12 +131,14 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 		}
 	}
 
+	// Only names within the range of this page can be judged.
 	for name := range missing {
 		if name > s.after && (last == "" || name < last) {
 			return nil, fmt.Errorf("%s: %w", name, errSegmentLost)
 		}
 	}
 
+	// A call that detach has abandoned must not move the position.
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -139,11 +147,12 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 	return others, nil
 }
 
-// deleteBases deletes all before each base that is older than Keep, until one is locked. It returns the oldest two that
-// remain, or none if even the oldest is within Keep. Only bases that a node has signed count.
+// deleteBases deletes the bases before the newest one that is older than Keep. That one stays, because a restore to the
+// start of Keep begins with it. A locked base ends the deletion early. deleteBases returns the oldest two bases that
+// remain, or none if even the oldest is within Keep.
 func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ error) {
 	beforeMs := s.NowMs() - s.Keep.Milliseconds()
-	var earlier []string
+	var earlier []string // the bases to delete once a later one is found that is older than Keep
 	for o, err := range s.listOwn(ctx, archive.BasePrefix(s.cluster()), "") {
 		b, ok := archive.ParseBase(o.Name)
 		if ok {
@@ -152,6 +161,7 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 
 		switch {
 		case isUnusable(err):
+			// A damaged or forged base can be deleted, but must not make others obsolete.
 			earlier = append(earlier, o.Name)
 			continue
 		case err != nil:
@@ -165,9 +175,14 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 		}
 
 		for _, name := range slices.Backward(earlier) { // oldest[0] is the last to go
-			if err := s.delete(ctx, name); !errors.Is(err, bucket.ErrLocked) && err != nil {
+			err := s.delete(ctx, name)
+			locked := errors.Is(err, bucket.ErrLocked)
+			if err != nil && !locked {
 				return nil, err
-			} else if err != nil && len(oldest) > 0 && name == earlier[0] {
+			}
+
+			// If the last valid base is locked, it stays the oldest, and keeps its segments and log.
+			if locked && len(oldest) > 0 && name == earlier[0] {
 				return append(oldest, b), nil
 			}
 		}
@@ -179,7 +194,8 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 	return oldest, nil
 }
 
-// deleteLog deletes the log objects that end at index or before, until one is locked: the next ones are younger.
+// deleteLog deletes the log objects that end at index or before. It stops at a locked one, because the later ones are
+// younger, and so are locked as well.
 func (s *sweeper) deleteLog(ctx context.Context, index uint64) error {
 	for o, err := range s.listOwn(ctx, archive.LogPrefix(s.cluster()), "") {
 		l, ok := archive.ParseLog(o.Name)

@@ -15,37 +15,37 @@ import (
 )
 
 const (
-	intervalMax      = 30 * time.Second // between two looks for another cluster, and between two notices
-	intervalsPerKeep = 16               // at least
+	intervalMax      = 30 * time.Second // the longest time between two checks for another cluster, or two notices
+	intervalsPerKeep = 16               // shortens the interval if Keep is short
 	objectionRounds  = 3                // intervals in which another cluster can object to a resumption
-	arrivalWait      = 2 * intervalMax  // in which another cluster finds the first upload of a node
+	firstUploadWait  = 2 * intervalMax  // the time that another cluster gets to find the first upload of a node
 )
 
 // ErrStopped is wrapped by every error that says that nothing may be deleted now.
 var ErrStopped = errors.New("nothing is deleted in the bucket")
 
-// ErrNotStopped refuses a resumption.
+// ErrNotStopped means that there is no doubt for a resumption to end.
 var ErrNotStopped = errors.New("deletions are not stopped, so there is nothing to resume")
 
 var errResuming = fmt.Errorf("%w for two minutes after deletions were resumed", ErrStopped)
 
-var errArriving = fmt.Errorf("%w in the first minute in which a node leads", ErrStopped)
+var errJustStarted = fmt.Errorf("%w in the first minute in which a node leads", ErrStopped)
 
 // Guard decides whether a cluster may delete objects. Many goroutines may use it.
 type Guard struct {
 	Bucket bucket.Bucket
-	Keep   time.Duration // of the archive
+	Keep   time.Duration // how far back the archive can restore
 	View   func() *state.View
 	NowMs  func() int64 // log time
 	Logger *slog.Logger
 
 	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 
-	arrived atomic.Pointer[time.Time] // when this process first uploaded entries
+	firstUpload atomic.Pointer[time.Time] // when this process first uploaded entries
 
 	mu        sync.Mutex
-	evidence  bucket.Object // Guarded by mu. Why this leader is in doubt; without a name, it is not.
-	announced time.Time     // Guarded by mu. When the bucket had a notice; zero = not yet.
+	evidence  bucket.Object // Guarded by mu. The object that caused the doubt; its name is empty if there is none.
+	announced time.Time     // Guarded by mu. When the bucket was last known to have a notice; zero if not yet.
 }
 
 // Interval is how often a leader must look for another cluster.
@@ -66,8 +66,8 @@ func (g *Guard) Lead(ctx context.Context) {
 	}
 }
 
-// learn takes note of an open notice, or that a listing which began at a time had none. It returns the name of the
-// evidence, or "".
+// learn updates the doubt from a listing of the notices that began at the time listed. open is the first notice that no
+// resumption covers, or the zero value. learn returns the name of the evidence, or "" if there is no doubt.
 func (g *Guard) learn(open bucket.Object, listed time.Time) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -76,7 +76,8 @@ func (g *Guard) learn(open bucket.Object, listed time.Time) string {
 	case open.Name != "" && g.evidenceLocked() == "":
 		g.doubtLocked(open)
 		g.announced = listed
-	case open.Name == "" && !g.announced.IsZero() && g.announced.Before(listed): // Somebody has deleted the notices.
+	case open.Name == "" && !g.announced.IsZero() && g.announced.Before(listed):
+		// There was a notice before the listing began, so somebody has deleted the notices.
 		g.evidence = bucket.Object{}
 	}
 
@@ -89,19 +90,22 @@ func (g *Guard) doubtLocked(evidence bucket.Object) {
 	g.Logger.Error("deletions in the bucket are stopped", "error", stoppedBy(evidence.Name))
 }
 
+// evidenceLocked returns the name of the evidence, or "" if there is none or a resumption covers it.
 func (g *Guard) evidenceLocked() string {
-	if g.isSettled(g.evidence) {
+	if g.isResolved(g.evidence) {
 		return ""
 	}
 
 	return g.evidence.Name
 }
 
-// announce writes a notice. Until that has succeeded, only this node's memory has the doubt.
+// announce writes a notice. Until that has succeeded, the doubt exists only in this node's memory.
 func (g *Guard) announce(ctx context.Context, evidence string) {
+	// Take the view before the check. If a resumption comes after the check, the notice has an earlier index, and so does
+	// not stop the deletions again.
 	view := g.View()
 	if g.Problem() == nil {
-		return // A resumption has just come. With a view from before it, the notice is harmless.
+		return
 	}
 
 	if _, err := g.putNotice(ctx, view, "It has found "+evidence); err != nil {
@@ -113,15 +117,16 @@ func (g *Guard) announce(ctx context.Context, evidence string) {
 	g.announced = time.Now()
 }
 
-// Suspect is told of an object under the cluster's ID that its history does not explain. Unless it returns an error,
-// MayDelete knows of the object from then on.
+// Suspect reports an object under the cluster's ID that the cluster has not written. Unless Suspect returns an error,
+// MayDelete takes the object into account from then on.
 func (g *Guard) Suspect(ctx context.Context, o bucket.Object) error {
-	if g.isSettled(o) || g.Problem() != nil {
+	if g.isResolved(o) || g.Problem() != nil {
 		return nil
 	}
 
-	// A deposed leader cannot explain the objects of its successor either, but it cannot commit this empty command. The
-	// command also parts the two histories, so that a restore does not take the other one for this one's future.
+	// To a deposed leader, the objects of its successor look foreign, too. But it cannot commit this empty command. The
+	// command also makes the two histories differ, so that a restore does not take the other for a continuation of this
+	// one.
 	if _, _, err := g.Propose(ctx, state.Encode(&state.Trim{})); err != nil {
 		return err
 	}
@@ -149,6 +154,7 @@ func (g *Guard) MayDelete(ctx context.Context) error {
 		return stoppedBy(open.Name)
 	}
 
+	// If the other cluster still runs, it writes a new notice at each of its intervals. Give it time for that.
 	if longest > 0 && g.sinceResumption() < objectionRounds*longest {
 		return errResuming
 	}
@@ -157,13 +163,13 @@ func (g *Guard) MayDelete(ctx context.Context) error {
 }
 
 // Uploaded tells the guard that this node has put entries into the archive.
-func (g *Guard) Uploaded() { g.arrived.CompareAndSwap(nil, new(time.Now())) }
+func (g *Guard) Uploaded() { g.firstUpload.CompareAndSwap(nil, new(time.Now())) }
 
-// MaySweep is MayDelete for the leader. A copy of a cluster that writes nothing finds nothing amiss, so a node that has
-// just started first gives the original the time to find it.
+// MaySweep is like MayDelete, for the leader's sweeps. If the original cluster is idle, a copy of it finds no foreign
+// objects. So after its first upload, a node waits until the original has had time to find that upload.
 func (g *Guard) MaySweep(ctx context.Context) error {
-	if arrived := g.arrived.Load(); arrived == nil || time.Since(*arrived) < arrivalWait {
-		return errArriving
+	if arrived := g.firstUpload.Load(); arrived == nil || time.Since(*arrived) < firstUploadWait {
+		return errJustStarted
 	}
 
 	return g.MayDelete(ctx)
@@ -173,10 +179,10 @@ func (g *Guard) sinceResumption() time.Duration {
 	return time.Duration(g.NowMs()-g.View().Writers().Resumed.TimeMs) * time.Millisecond
 }
 
-// IsAbandoned reports whether an object of another writer may be deleted, as far as MayDelete allows. Like everything
-// in the archive it stays for Keep, because it may have the only copy of entries that this cluster has lost.
+// IsAbandoned reports whether a foreign object may be deleted, provided that MayDelete allows deletions. It stays for
+// Keep after the resumption, because it may have the only copy of entries that this cluster has lost.
 func (g *Guard) IsAbandoned(o bucket.Object) bool {
-	return g.isSettled(o) && g.sinceResumption() > g.Keep
+	return g.isResolved(o) && g.sinceResumption() > g.Keep
 }
 
 // Problem returns why this node is in doubt, or nil. It does not ask the bucket.
@@ -207,7 +213,7 @@ func (g *Guard) Resumption(ctx context.Context, by string) (*state.ResumeDeletio
 		return nil, ErrNotStopped
 	}
 
-	// Only a new object tells the time of the bucket's clock.
+	// The resumption covers all objects up to now, by the bucket's clock. Only a new object tells that time.
 	name, err := g.putNotice(ctx, g.View(), "An administrator is about to resume its deletions")
 	if err != nil {
 		return nil, err

@@ -2,13 +2,13 @@
 // objects that nothing needs any more. It works on the leader. Package tier has the formats, and docs/decisions/0850
 // the reasons.
 //
-//   - Disks drop records only through a command, which follows the upload, a read of the whole object, and the word
-//     of a majority that it finds the object.
+//   - Disks drop records only through a command. The leader proposes it after it has uploaded the object, has read it
+//     back, and a majority of the voters has found it.
 //   - Nothing is uploaded or deleted in a bucket without the marker.
 //   - Nothing is deleted after another cluster has taken over, while package doubt forbids it, or in a partition with
 //     an open loss.
-//   - A sweep deletes an object only if a committed mark did not lead to it, the current state does not, and the
-//     archive has no base from before that mark. Otherwise only an administrator deletes, through RemoveCluster.
+//   - A sweep deletes an object only if neither a committed GC snapshot nor the current state leads to it, and the
+//     archive has no base from before that snapshot. Otherwise only an administrator deletes, through RemoveCluster.
 //
 // Its tests need an archive, so they are the files offload*_test.go of package archiver.
 package offloader

@@ -18,15 +18,15 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 )
 
-// A cluster knows its ancestors, but not who was restored from it. So each restored cluster names its ancestors in the
-// bucket, one on each line, before it writes anything else.
+// A cluster knows its ancestors, but not the clusters that were restored from it. So each restored cluster lists its
+// ancestors in an object, one on each line, before it writes anything else to the bucket.
 
 const lineageBytesMax = 8 << 10
 
-// lineage is what a restored cluster says about itself.
+// lineage is the content of a restored cluster's object under tier.LineagePrefix.
 type lineage struct {
-	ancestors []string      // the oldest first
-	markEvery time.Duration // the longest time for which it may write nothing while it runs
+	ancestors   []string      // the oldest first
+	writesEvery time.Duration // the longest time for which it may write nothing while it runs
 }
 
 func lineagePrefix(cluster string) string { return tier.LineagePrefix + cluster + "/" }
@@ -43,7 +43,8 @@ func (o *Offloader) ancestors() (ids []string) {
 	return ids
 }
 
-// WriteLineage names this cluster's ancestors in the bucket, if it has any, unless its tier is in another bucket.
+// WriteLineage lists this cluster's ancestors in the bucket. It does nothing if there are none, if the cluster version
+// has no tiering yet, or if the tier is in another bucket.
 func (o *Offloader) WriteLineage(ctx context.Context) error {
 	view := o.View()
 	ancestors := o.ancestors()
@@ -58,7 +59,7 @@ func (o *Offloader) WriteLineage(ctx context.Context) error {
 		return err
 	}
 
-	name := lineagePrefix(view.ClusterID()) + strconv.FormatInt(o.markEvery().Milliseconds(), 10)
+	name := lineagePrefix(view.ClusterID()) + strconv.FormatInt(o.gcSnapshotEvery().Milliseconds(), 10)
 	if _, err := bucket.Stat(ctx, o.Log.Store.Bucket, name); !errors.Is(err, bucket.ErrNotFound) {
 		return err
 	}
@@ -66,13 +67,13 @@ func (o *Offloader) WriteLineage(ctx context.Context) error {
 	return o.putClaim(ctx, name, strings.Join(ancestors, "\n")+"\n")
 }
 
-// heartbeatLoop shows, until ctx ends, that a restored cluster runs even if it writes no marks. An empty command
-// becomes an object of the archive.
+// heartbeatLoop makes a restored cluster write to the bucket regularly, even if it writes no GC snapshots, so that
+// RemoveCluster does not take it for stopped. It proposes an empty command, which the archiver uploads.
 func (o *Offloader) heartbeatLoop(ctx context.Context) {
-	for range tick.Every(ctx, o.markEvery()) {
+	for range tick.Every(ctx, o.gcSnapshotEvery()) {
 		view := o.View()
-		writesMarks := view.Tiering().ID != "" && view.Fencing().ReplacedBy == ""
-		if !writesMarks && len(o.ancestors()) > 0 {
+		writesSnapshots := view.Tiering().ID != "" && view.Fencing().ReplacedBy == ""
+		if !writesSnapshots && len(o.ancestors()) > 0 {
 			_, _, _ = o.Propose(ctx, state.Encode(&state.Trim{})) // If it fails, the next leader uploads something.
 		}
 	}
@@ -98,8 +99,9 @@ func (o *Offloader) lineages(ctx context.Context) (map[string]lineage, error) {
 			return nil, err
 		}
 
+		// A cluster has several of these objects if its interval has changed. The longest interval is the safe one.
 		all[cluster] = lineage{ancestors: strings.Fields(text),
-			markEvery: max(all[cluster].markEvery, time.Duration(ms)*time.Millisecond)}
+			writesEvery: max(all[cluster].writesEvery, time.Duration(ms)*time.Millisecond)}
 	}
 
 	return all, nil
@@ -114,8 +116,8 @@ func isClusterID(id string) bool {
 }
 
 // readText returns the beginning of an object.
-func (o *Offloader) readText(ctx context.Context, name string, most int64) (string, error) {
-	body, err := o.Log.Store.Bucket.Get(ctx, name, 0, most)
+func (o *Offloader) readText(ctx context.Context, name string, maxBytes int64) (string, error) {
+	body, err := o.Log.Store.Bucket.Get(ctx, name, 0, maxBytes)
 	if err != nil {
 		return "", err
 	}
@@ -127,7 +129,7 @@ func (o *Offloader) readText(ctx context.Context, name string, most int64) (stri
 
 // branchPoint returns the last ancestor of another cluster that is this cluster or one of its ancestors, or "".
 func (o *Offloader) branchPoint(other lineage) string {
-	line := o.line()
+	line := o.ancestorsAndSelf()
 	for _, id := range slices.Backward(other.ancestors) {
 		if slices.Contains(line, id) {
 			return id
@@ -137,10 +139,11 @@ func (o *Offloader) branchPoint(other lineage) string {
 	return ""
 }
 
-// line returns this cluster's ancestors, and then the cluster itself.
-func (o *Offloader) line() []string { return append(o.ancestors(), o.View().ClusterID()) }
+// ancestorsAndSelf returns this cluster's ancestors, and then the cluster itself.
+func (o *Offloader) ancestorsAndSelf() []string { return append(o.ancestors(), o.View().ClusterID()) }
 
-// advise finds the clusters whose objects nothing sweeps. It leaves errors to the archiver and the next sweep.
+// advise updates the status lines about clusters whose objects no sweep deletes. It ignores errors, which the archiver
+// and the next sweep report.
 func (o *Offloader) advise(ctx context.Context) {
 	restored, err := o.lineages(ctx)
 	if err != nil {
@@ -167,7 +170,7 @@ func (o *Offloader) advise(ctx context.Context) {
 func (o *Offloader) adviseOnBranches(all map[string]lineage, own ownership) (advice []string) {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		from := o.branchPoint(all[id])
-		if slices.Contains(own.claimed, from) && !slices.Contains(o.line(), id) {
+		if slices.Contains(own.claimed, from) && !slices.Contains(o.ancestorsAndSelf(), id) {
 			advice = append(advice, fmt.Sprintf("the objects of cluster %s, in tier/%[1]s/ and %[1]s/, are not swept: it "+
 				"was restored from cluster %s; if it is gone for good, run: waxwing tier rm %[1]s --with-archive", id, from))
 		}

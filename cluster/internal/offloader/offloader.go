@@ -26,32 +26,37 @@ import (
 const UploadsDefault = 16
 
 const (
-	pollEvery = 250 * time.Millisecond
-	planPart  = 20 // looking for work takes at most this part of the time
-	retryMin  = time.Second
-	retryMax  = 10 * time.Second
+	pollEvery       = 250 * time.Millisecond
+	planTimeDivisor = 20 // while there is nothing to do, planning takes at most a twentieth of the time
+	retryMin        = time.Second
+	retryMax        = 10 * time.Second
 
-	longStep       = 500 * time.Millisecond // less than background.Lease, so a limit outlasts the change of steps
-	roomSeconds    = 10                     // an identity takes at least so long to fill the room on the disk
-	publishRateMin = 256 << 10              // bytes per second
+	// A step that takes longer than longStep slows down publishers. It is less than background.Lease, so that a limit
+	// lasts until the next step renews it.
+	longStep = 500 * time.Millisecond
+
+	// A slowed identity needs at least roomSeconds to fill the remaining room on the disk.
+	roomSeconds    = 10
+	publishRateMin = 256 << 10 // bytes per second
 )
 
 // Options of an Offloader.
 type Options struct {
-	Log     *tier.Log // with a bucket
+	Log     *tier.Log // must have a bucket
 	View    func() *state.View
 	NowMs   func() int64 // log time
 	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 	Logger  *slog.Logger
 
-	Keep        time.Duration // of the archive
-	RetainEvery time.Duration // between two checks of the limits of topics
-	Uploads     int           // at a time; each holds 12 MiB
+	Keep        time.Duration // how far back the archive can restore
+	RetainEvery time.Duration // how often the retention limits of topics are checked
+	Uploads     int           // the number of concurrent uploads; each holds 12 MiB
 
-	OtherDiskShort func() bool
+	OtherDiskShort func() bool // reports whether another node is short of disk space
 
 	Guard *doubt.Guard
-	// InspectArchive tells the guard of the foreign objects that the archive has.
+
+	// InspectArchive reports the foreign objects in the archive to the guard.
 	InspectArchive func(context.Context) error
 	// FoundByMajority returns nil if this node and a majority of the voters find objects, each in its own bucket.
 	FoundByMajority func(ctx context.Context, names []string) error
@@ -60,9 +65,9 @@ type Options struct {
 // Offloader is the part of a leader that writes the tier. Its methods may be used by many goroutines.
 type Offloader struct {
 	Options
-	backlog   atomic.Uint64
+	backlog   atomic.Uint64 // bytes that are due to move to the bucket
 	urgent    atomic.Bool   // a disk needs the space that the current round frees
-	stuck     atomic.Bool   // the last round has moved nothing, and not just because of damage
+	stuck     atomic.Bool   // the last round failed without moving anything, and not just because of damage
 	freesFrom atomic.Uint64 // the active segment from which a short disk may make records move; 0 = none ever does
 
 	mu       sync.Mutex
@@ -75,7 +80,7 @@ type job int
 const (
 	offloading job = iota
 	retaining
-	marking
+	snapshotting
 	sweeping
 	jobs
 )
@@ -86,20 +91,21 @@ func New(o Options) *Offloader {
 	return &Offloader{Options: o}
 }
 
-// term is the work of one leader.
+// term holds the state of the offloader for one term of leadership.
 type term struct {
 	*Offloader
-	shared   bool                // a majority has found the last objects of this leader
-	retained time.Time           // when the limits of topics were last applied
-	looked   time.Time           // when it last looked for overdue records
-	erasing  []topic.PartitionID // that are still to be looked at before the next mark; nil = none is begun
+	bucketShared     bool                // a majority has found this leader's last objects, so no probe is needed
+	retainedAt       time.Time           // when retention was last applied
+	overdueCheckedAt time.Time           // when addOverdue last ran
+	erasing          []topic.PartitionID // partitions to visit before the next GC snapshot; nil if none is begun
 
 	limitedAt time.Time // when publishers were last slowed down
-	wanted    float64   // the most bytes per second that they have published since that began
+	peakRate  float64   // their highest rate since the slowing began, in bytes per second
 }
 
-// Lead works until ctx ends, which it must when this node no longer leads.
+// Lead offloads and sweeps until ctx ends. ctx must end when this node no longer leads.
 func (o *Offloader) Lead(ctx context.Context) {
+	// A follower must not report the problems and the backlog of its last term as leader.
 	defer func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -113,9 +119,11 @@ func (o *Offloader) Lead(ctx context.Context) {
 	defer tick.Start(ctx, o.heartbeatLoop)()
 
 	t := &term{Offloader: o}
-	for pause, retry := pollEvery, retryMin; tick.Pause(ctx, pause); {
+	pause, retry := pollEvery, retryMin
+	for tick.Pause(ctx, pause) {
 		var failed bool
-		if pause, failed = t.step(ctx); failed {
+		pause, failed = t.step(ctx)
+		if failed {
 			pause = retry
 			retry = min(2*retry, retryMax)
 			o.freesFrom.Store(0)
@@ -125,49 +133,56 @@ func (o *Offloader) Lead(ctx context.Context) {
 	}
 }
 
-// step does all that changes tiers, one job after the other, so that the changes do not overtake each other. It returns
-// the pause before the next step.
+// step runs the jobs that change tiers: retention, offloading and GC snapshots. They run one after the other, because
+// the state machine refuses a change that was made for an outdated tier. step returns the pause before the next step.
 func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
+	// A fenced cluster was replaced by another one, and no longer changes the tier.
 	if t.View().Fencing().ReplacedBy != "" {
 		t.freesFrom.Store(0)
 		return retryMax, false
 	}
 	defer tick.Start(ctx, t.slowPublishers)()
 
-	if time.Since(t.retained) >= t.RetainEvery {
-		t.report(ctx, retaining, t.aside(ctx, t.retain))
-		t.retained = time.Now()
+	if time.Since(t.retainedAt) >= t.RetainEvery {
+		t.report(ctx, retaining, t.runMaintenance(ctx, t.retain))
+		t.retainedAt = time.Now()
 	}
 
 	began := time.Now()
 	r, planErr := t.plan()
-	pause = max(pollEvery, planPart*time.Since(began))
+	pause = max(pollEvery, planTimeDivisor*time.Since(began))
+
 	moved, err := t.offload(ctx, r)
 	t.stuck.Store(err != nil && moved == 0 && !errors.Is(err, storage.ErrCorrupt))
 	t.report(ctx, offloading, cmp.Or(err, planErr))
 	if err != nil {
-		t.looked = time.Time{} // or the next round would lack the overdue records, and seem to succeed
+		// Look for overdue records again at once. Otherwise the next round would lack them, and seem to succeed.
+		t.overdueCheckedAt = time.Time{}
 	}
 
-	if t.markDue() {
-		failed := t.aside(ctx, t.mark)
-		t.report(ctx, marking, failed)
-		err = cmp.Or(err, failed)
+	if t.gcSnapshotDue() {
+		snapshotErr := t.runMaintenance(ctx, t.gcSnapshotStep)
+		t.report(ctx, snapshotting, snapshotErr)
+		err = cmp.Or(err, snapshotErr)
 	}
 
+	// Continue without a pause while there is progress, even if some partitions have failed.
 	if moved > 0 || len(t.erasing) > 0 && err == nil {
 		return 0, false
 	}
 	return pause, err != nil
 }
 
-// aside runs a job that frees no disk space. If it takes long, nobody waits for the next round.
-func (t *term) aside(ctx context.Context, job func(context.Context) error) error {
-	defer time.AfterFunc(pollEvery, func() { t.freesFrom.Store(0) }).Stop()
+// runMaintenance runs a job that frees no disk space. If the job takes long, Freeing turns false, so that nobody waits
+// for space from the next round.
+func (t *term) runMaintenance(ctx context.Context, job func(context.Context) error) error {
+	slow := time.AfterFunc(pollEvery, func() { t.freesFrom.Store(0) })
+	defer slow.Stop()
 	return job(ctx)
 }
 
-// offload uploads the records of a round, and lets the disks drop them. It returns in how many partitions it has.
+// offload uploads the records of a round, and lets the disks drop them. It returns the number of partitions whose
+// records have moved.
 func (t *term) offload(ctx context.Context, r round) (int, error) {
 	if len(r.ends) == 0 {
 		return 0, nil
@@ -181,6 +196,7 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 	}
 
 	return t.change(ctx, r.partitions(), func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+		// The records may have been trimmed since the round was planned.
 		if r.ends[p.ID] <= p.Local() {
 			return nil, nil
 		}
@@ -198,7 +214,8 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 }
 
 // slowPublishers limits the publishes to tiered topics during a long step, until ctx ends. Publishers that are faster
-// than the bucket then wait, before the disk gets short. That would not help while the bucket fails.
+// than the bucket then wait, instead of filling the disk and being refused. It does nothing while the bucket fails,
+// because waiting would not help.
 func (t *term) slowPublishers(ctx context.Context) {
 	if t.stuck.Load() || !tick.Pause(ctx, longStep) {
 		return
@@ -206,13 +223,16 @@ func (t *term) slowPublishers(ctx context.Context) {
 
 	scheduler := t.Log.Scheduler()
 	for now := range tick.NowAndEvery(ctx, pollEvery) {
+		// The last limit has long expired, so forget the rate from that time.
 		if now.Sub(t.limitedAt) > 2*background.Lease {
-			t.wanted = 0
+			t.peakRate = 0
 		}
 
+		// A limit far above the publishers' demand is not needed. The demand is their peak rate, because the current rate may
+		// be low just because of the last limit.
 		rate := max(t.Log.Space().Room()/roomSeconds, publishRateMin)
-		t.wanted = max(t.wanted, scheduler.Rate())
-		if float64(rate) > 2*t.wanted {
+		t.peakRate = max(t.peakRate, scheduler.Rate())
+		if float64(rate) > 2*t.peakRate {
 			continue
 		}
 
@@ -237,33 +257,42 @@ func (o *Offloader) writer() *tier.Writer {
 	return &tier.Writer{Store: o.Log.Store, View: o.View(), NowMs: o.NowMs()}
 }
 
-// change makes the changes of partitions side by side, and commits those that succeed. They apply together, so that
-// whole segments die instead of being merged. It returns how many have applied.
+// change calls prepare for several partitions in parallel, which may upload objects, and commits the changes that
+// succeed. They are committed together, so that whole segments become empty at once and are deleted instead of merged.
+// It returns the number of changes that the state machine has applied.
 func (t *term) change(ctx context.Context, ids []topic.PartitionID,
-	of func(*tier.Writer, *state.Partition) (*state.TierChange, error)) (applied int, err error) {
+	prepare func(*tier.Writer, *state.Partition) (*state.TierChange, error)) (applied int, err error) {
 	w := t.writer()
 	var mu sync.Mutex
 	var changes []state.TierChange
-	failed := each(ctx, t.Uploads, slices.Values(ids), func(id topic.PartitionID) error {
+	prepareErr := forEachParallel(ctx, t.Uploads, slices.Values(ids), func(id topic.PartitionID) error {
 		p, exists := w.View.Partition(id)
 		if !exists {
 			return nil
 		}
 
-		c, err := of(w, &p)
-		if now, exists := t.View().Partition(id); err != nil && exists && now.Low <= p.Local() { // else a trim came first
-			return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
-		} else if err == nil && c != nil {
+		c, err := prepare(w, &p)
+		if err != nil {
+			// The error does not matter if the records were deleted meanwhile.
+			if now, exists := t.View().Partition(id); exists && now.Low <= p.Local() {
+				return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
+			}
+			return nil
+		}
+
+		if c != nil {
 			mu.Lock()
 			defer mu.Unlock()
 			changes = append(changes, *c)
 		}
 		return nil
 	})
-	if len(changes) > 0 { // a mount may have gone meanwhile
+
+	// After the commit, the bucket has the only copy. So check that it is still the right one, because a mount may have
+	// gone during the uploads, and that a majority finds the new objects.
+	if len(changes) > 0 {
 		err = t.Log.Store.CheckMarker(ctx, w.View.Tiering().ID)
 	}
-
 	if err == nil {
 		err = t.confirm(ctx, newObjects(changes))
 	}
@@ -277,7 +306,7 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 		}
 	}
 
-	return applied, cmp.Or(err, failed)
+	return applied, cmp.Or(err, prepareErr)
 }
 
 // newObjects returns the names of the objects that changes add.
@@ -291,6 +320,7 @@ func newObjects(changes []state.TierChange) (names []string) {
 	return names
 }
 
+// propose commits a command. A refusal by the state machine is an error, too.
 func (o *Offloader) propose(ctx context.Context, cmd []byte) (r state.Result, _ error) {
 	err := failpoint.Step("tier.propose", func() (err error) {
 		if err = context.Cause(ctx); err == nil {
@@ -331,8 +361,9 @@ func (o *Offloader) Freeing() bool {
 	return from > 0 && o.View().Segment() >= from
 }
 
-// Describe adds what the leader knows to a status, and returns it. Both may be nil. Without a status it makes one if it
-// has something to say: objects may wait for a sweep after the last tiered topic is gone.
+// Describe adds the leader's backlog, advice and error to a status, and returns it. Both o and s may be nil. If s is
+// nil, it makes a status when it has advice or an error: objects may wait for a sweep after the last tiered topic is
+// gone.
 func (o *Offloader) Describe(s *protocol.TierStatus) *protocol.TierStatus {
 	if o == nil {
 		return s

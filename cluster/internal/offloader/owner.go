@@ -21,12 +21,13 @@ import (
 
 // ownership says whose objects this cluster may delete.
 type ownership struct {
-	claimed  []string // this cluster, and the ancestors whose heir it is
-	clusters []string // those of them whose objects no other cluster or archive needs
-	advice   []string // why it may not delete those of each other ancestor
+	claimed   []string // this cluster, and the ancestors whose successor it is
+	deletable []string // the claimed clusters whose objects no other cluster or archive needs
+	advice    []string // for each other ancestor with objects, why these may not be deleted
 }
 
-// ownership claims what the fences allow, and returns what it owns.
+// ownership claims the objects of every ancestor that this cluster has fenced, and returns whose objects it may delete.
+// It returns an error if this cluster was itself replaced.
 func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	view := o.View()
 	self := view.ClusterID()
@@ -34,22 +35,27 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		return own, err
 	}
 
-	switch heir, epoch, err := o.heir(ctx, self); {
+	switch successor, epoch, err := o.successor(ctx, self); {
 	case err != nil:
 		return own, err
-	case heir != "" && epoch >= view.Epoch():
+	case successor != "" && epoch >= view.Epoch():
 		return own, fmt.Errorf("cluster %.64q has taken over the tier, so this one deletes nothing; if that one is gone "+
-			"for good, delete %s from the bucket", heir, tier.HeirPrefix(self))
+			"for good, delete %s from the bucket", successor, tier.HeirPrefix(self))
 	case view.Fencing().ReplacedBy != "":
 		return own, errors.New("this cluster is fenced, so it deletes nothing")
-	case heir != "" && heir != self: // undoing its fence has raised the epoch, by two or more
+	case successor != "" && successor != self:
+		// The claim is from an earlier epoch, so this cluster's fence was undone. A newer claim takes the objects back, and
+		// stops the sweeps of the other cluster. Undoing a fence raises the epoch by two or more, so this name is newer.
 		if err := o.putClaim(ctx, claimName(self, view.Epoch()-1), self); err != nil {
 			return own, err
 		}
 	}
 
 	own.claimed = []string{self}
-	own.clusters = []string{self}
+	own.deletable = []string{self}
+
+	// Go from the parent to the oldest ancestor. An archive that can still be restored needs the objects of its own
+	// cluster and of all older ones, so restorable stays set once such an archive is found.
 	restorable := ""
 	for _, a := range slices.Backward(view.Ancestors()) {
 		if slices.Contains(own.claimed, a.Cluster) {
@@ -63,9 +69,11 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 			own.claimed = append(own.claimed, a.Cluster)
 		}
 
-		if base, err := o.oldestBase(ctx, a.Cluster); err != nil {
+		base, err := o.oldestBase(ctx, a.Cluster)
+		if err != nil {
 			return own, err
-		} else if base > 0 && restorable == "" {
+		}
+		if base > 0 && restorable == "" {
 			restorable = a.Cluster
 		}
 
@@ -75,10 +83,16 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		}
 
 		if why == "" {
-			own.clusters = append(own.clusters, a.Cluster)
-		} else if name, err := o.first(ctx, tier.Prefix(a.Cluster)); err != nil {
+			own.deletable = append(own.deletable, a.Cluster)
+			continue
+		}
+
+		// Advice is only useful if the ancestor has objects.
+		name, err := o.firstName(ctx, tier.Prefix(a.Cluster))
+		if err != nil {
 			return own, err
-		} else if name != "" {
+		}
+		if name != "" {
 			own.advice = append(own.advice,
 				fmt.Sprintf("the objects of cluster %s, in tier/%[1]s/, are not swept: %s", a.Cluster, why))
 		}
@@ -98,7 +112,8 @@ func (o *Offloader) presumedOwnership() ownership {
 	return own
 }
 
-// claim makes one of the clusters that this one has claimed the heir of an ancestor. If it cannot, it says why.
+// claim tries to take over the objects of an ancestor. That needs a fence in which one of the already claimed clusters
+// replaces the ancestor. It returns "" on success, and otherwise the reason, as advice for the operator.
 func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancestor, claimed []string) (string, error) {
 	offers := view.Fencing().Offers
 	i := slices.IndexFunc(offers, func(f state.FenceOffer) bool {
@@ -109,19 +124,21 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 			"replaces it, run: waxwing cluster fence --old " + a.Cluster, nil
 	}
 
-	heir, epoch, err := o.heir(ctx, a.Cluster)
-	if err == nil && (heir == "" || epoch < a.Epoch) {
-		if err = o.putClaim(ctx, claimName(a.Cluster, a.Epoch), offers[i].New); err == nil {
-			heir, _, err = o.heir(ctx, a.Cluster)
+	successor, epoch, err := o.successor(ctx, a.Cluster)
+	if err == nil && (successor == "" || epoch < a.Epoch) {
+		// Another cluster may win the race for this name, so read back who has.
+		err = o.putClaim(ctx, claimName(a.Cluster, a.Epoch), offers[i].New)
+		if err == nil {
+			successor, _, err = o.successor(ctx, a.Cluster)
 		}
 	}
 
-	if err != nil || slices.Contains(claimed, heir) {
+	if err != nil || slices.Contains(claimed, successor) {
 		return "", err
 	}
 
-	return fmt.Sprintf("cluster %.64q has taken them over; if that one is gone for good, delete %s from the bucket", heir,
-		tier.HeirPrefix(a.Cluster)), nil
+	return fmt.Sprintf("cluster %.64q has taken them over; if that one is gone for good, delete %s from the bucket",
+		successor, tier.HeirPrefix(a.Cluster)), nil
 }
 
 func claimName(cluster string, epoch state.Epoch) string {
@@ -137,9 +154,12 @@ func (o *Offloader) putClaim(ctx context.Context, name, text string) error {
 	return err
 }
 
-// heir returns the cluster with the newest claim to the objects of another one, or "", and the epoch that it replaces.
-func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ state.Epoch, _ error) {
+// successor returns the cluster with the newest claim to a cluster's objects, or "" if there is no claim. It also
+// returns the epoch that the claim replaces.
+func (o *Offloader) successor(ctx context.Context, cluster string) (successor string, _ state.Epoch, _ error) {
 	prefix := tier.HeirPrefix(cluster)
+
+	// The names sort by epoch, so the last one is the newest.
 	name := ""
 	for object, err := range o.Log.Store.Bucket.List(ctx, prefix, "") {
 		name = object.Name
@@ -157,11 +177,11 @@ func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ st
 		return "", 0, fmt.Errorf("%.200q is no claim; delete it", name)
 	}
 
-	heir, err = o.readText(ctx, name, 256)
-	return heir, state.Epoch(epoch), err
+	successor, err = o.readText(ctx, name, 256)
+	return successor, state.Epoch(epoch), err
 }
 
-// oldestBase returns the entry of the oldest base in the archive of a cluster, or 0.
+// oldestBase returns the raft index of the oldest base in the archive of a cluster, or 0.
 func (o *Offloader) oldestBase(ctx context.Context, cluster string) (uint64, error) {
 	for object, err := range o.Log.Store.Bucket.List(ctx, archive.BasePrefix(cluster), "") {
 		if base, ok := archive.ParseBase(object.Name); ok || err != nil {
@@ -171,8 +191,8 @@ func (o *Offloader) oldestBase(ctx context.Context, cluster string) (uint64, err
 	return 0, nil
 }
 
-// first returns the first name with a prefix, or "".
-func (o *Offloader) first(ctx context.Context, prefix string) (string, error) {
+// firstName returns the name of the first object with a prefix, or "".
+func (o *Offloader) firstName(ctx context.Context, prefix string) (string, error) {
 	for object, err := range o.Log.Store.Bucket.List(ctx, prefix, "") {
 		return object.Name, err
 	}

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	quietMarks = 2               // a cluster that has missed so many marks counts as stopped
-	removeFor  = 5 * time.Second // in one call, so that its request is answered in time
+	quietIntervals = 2               // a cluster that has missed this many GC snapshots counts as stopped
+	removeFor      = 5 * time.Second // how long one call deletes, so that its request is answered in time
 )
 
-// ErrUnknownCluster refuses to remove the objects of a cluster of which the bucket has none.
+// ErrUnknownCluster means that the bucket has no objects of the cluster to remove.
 var ErrUnknownCluster = errors.New("the bucket has no objects of this cluster")
 
 // RemoveCluster deletes the objects of a stopped cluster that was restored from this one, or from one that this one has
@@ -31,7 +31,8 @@ func (o *Offloader) RemoveCluster(ctx context.Context, cluster string, withArchi
 		return 0, false, err
 	}
 
-	// Without its bases, nothing can be restored that needs the rest. The lineage lets a later call go on.
+	// The bases go first, so that no restore can begin that needs the rest. The lineage goes last, because the checks of
+	// the next call need it.
 	r.until = time.Now().Add(removeFor)
 	prefixes := []string{archive.BasePrefix(cluster), cluster + "/", tier.Prefix(cluster), tier.HeirPrefix(cluster),
 		lineagePrefix(cluster)}
@@ -50,22 +51,22 @@ func (o *Offloader) RemoveCluster(ctx context.Context, cluster string, withArchi
 type removal struct {
 	*Offloader
 	cluster string
-	quiet   time.Duration // for which the cluster must have written nothing
-	now     time.Time     // by the clock of the bucket
+	quiet   time.Duration // how long the cluster must have written nothing
+	now     time.Time     // the current time by the clock of the bucket
 	until   time.Time     // when the call ends
 	deleted atomic.Uint64
 }
 
-// check returns why the objects must stay.
+// check returns an error that says why the objects must stay, or nil if they may be deleted.
 func (r *removal) check(ctx context.Context, withArchive bool) error {
-	if err := r.checkKinship(ctx); err != nil {
+	if err := r.checkLineage(ctx); err != nil {
 		return err
 	}
 	if err := r.Guard.MayDelete(ctx); err != nil {
 		return err
 	}
 
-	archived, err := r.first(ctx, r.cluster+"/")
+	archived, err := r.firstName(ctx, r.cluster+"/")
 	if err != nil {
 		return err
 	}
@@ -76,8 +77,9 @@ func (r *removal) check(ctx context.Context, withArchive bool) error {
 	return r.checkStopped(ctx)
 }
 
-// checkKinship makes sure that no other cluster reads the objects, and that this one is in charge of them.
-func (r *removal) checkKinship(ctx context.Context) error {
+// checkLineage makes sure that no other cluster reads the objects, and that this one is in charge of them. That holds
+// only for a side branch without descendants. It also sets r.quiet.
+func (r *removal) checkLineage(ctx context.Context) error {
 	if r.cluster == r.View().ClusterID() {
 		return errors.New("it is this cluster")
 	}
@@ -110,13 +112,15 @@ func (r *removal) checkKinship(ctx context.Context) error {
 		return fmt.Errorf("it was restored from cluster %s, which this one has not replaced", from)
 	}
 
-	r.quiet = quietMarks * max(r.markEvery(), all[r.cluster].markEvery)
+	// Anybody with access to the bucket can write a lineage, so it can only lengthen the wait.
+	r.quiet = quietIntervals * max(r.gcSnapshotEvery(), all[r.cluster].writesEvery)
 	return nil
 }
 
+// whyUnrelated returns the error for a cluster that has no ancestor in common with this one.
 func (r *removal) whyUnrelated(ctx context.Context) error {
 	for _, prefix := range []string{tier.Prefix(r.cluster), r.cluster + "/"} {
-		name, err := r.first(ctx, prefix)
+		name, err := r.firstName(ctx, prefix)
 		if err != nil {
 			return err
 		}
@@ -128,8 +132,10 @@ func (r *removal) whyUnrelated(ctx context.Context) error {
 	return ErrUnknownCluster
 }
 
-// checkStopped looks at all that a running cluster writes at intervals, or when it starts.
+// checkStopped returns an error if the cluster has written something recently. It looks at the objects that a cluster
+// writes at its start or at intervals: its lineage, GC snapshots, bases, and the log after the newest base.
 func (r *removal) checkStopped(ctx context.Context) error {
+	// The times of objects come from the bucket's clock, which only a new object can tell.
 	name, err := r.probe(ctx)
 	if err != nil {
 		return err
@@ -158,7 +164,8 @@ func (r *removal) checkStopped(ctx context.Context) error {
 	return err
 }
 
-// checkFolder is checkAge for the objects after a name. It returns the last name.
+// checkFolder applies checkAge to the newest object with a prefix whose name sorts after after. It returns the last
+// name.
 func (r *removal) checkFolder(ctx context.Context, prefix, after string) (last string, _ error) {
 	var newest bucket.Object
 	for object, err := range r.Log.Store.Bucket.List(ctx, prefix, after) {
@@ -175,6 +182,7 @@ func (r *removal) checkFolder(ctx context.Context, prefix, after string) (last s
 	return last, r.checkAge(newest)
 }
 
+// checkAge returns an error if an object is so new that its cluster may still run.
 func (r *removal) checkAge(object bucket.Object) error {
 	if age := r.now.Sub(object.Modified); age < r.quiet {
 		return fmt.Errorf("it has written %s only %v ago, and may still run; stop it, and try again %v later", object.Name,
@@ -184,11 +192,13 @@ func (r *removal) checkAge(object bucket.Object) error {
 	return nil
 }
 
-// deleteFolder deletes the objects with a prefix, and reports whether the time was too short for all.
+// deleteFolder deletes the objects with a prefix. more reports that the call's time ran out before all were deleted.
 func (r *removal) deleteFolder(ctx context.Context, prefix string) (more bool, _ error) {
 	var stopped error
 	objects := func(yield func(string) bool) {
 		for object, err := range r.Log.Store.Bucket.List(ctx, prefix, "") {
+			// Stop at a recent object, in case the cluster runs after all. Stop for time only after the first deletion, so that
+			// each call makes progress.
 			stopped = cmp.Or(err, r.checkAge(object))
 			more = r.deleted.Load() > 0 && time.Now().After(r.until)
 			if stopped != nil || more || !yield(object.Name) {
@@ -197,7 +207,7 @@ func (r *removal) deleteFolder(ctx context.Context, prefix string) (more bool, _
 		}
 	}
 
-	err := each(ctx, r.Uploads, objects, func(name string) error {
+	err := forEachParallel(ctx, r.Uploads, objects, func(name string) error {
 		err := r.Log.Store.Bucket.Delete(ctx, name)
 		if err == nil {
 			r.deleted.Add(1)

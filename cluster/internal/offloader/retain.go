@@ -9,11 +9,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// slackPart is the part of a limit by which a tier may exceed it. Finding a cut costs requests.
-const slackPart = 100
+// A tier may exceed a retention limit by 1/slackDivisor, because finding the new low offset costs requests.
+const slackDivisor = 100
 
-// retain applies the limits of age and size where they end in the bucket. Other cuts need no bucket, and are left to
-// package retention. After those, it counts the bytes that are left.
+// retain applies the limits of age and size to records in the bucket. If a limit also deletes local records, package
+// retention applies it, which needs no bucket. retain also recounts the size of tiers that something else has trimmed.
 func (t *term) retain(ctx context.Context) error {
 	view, nowMs := t.View(), t.NowMs()
 	if view.Tiering().ID == "" {
@@ -28,36 +28,46 @@ func (t *term) retain(ctx context.Context) error {
 
 		spec := &view.TopicByIncarnation(p.Incarnation).Spec
 		local, tiered := t.Log.PartitionBytes(p.ID)
-		if spec.MaxAge > 0 && p.Tier.FirstMs < view.ExpiryMs(nowMs, spec.MaxAge)-spec.MaxAge.Milliseconds()/slackPart ||
-			spec.MaxBytes > 0 && local+tiered > spec.MaxBytes+spec.MaxBytes/slackPart ||
-			p.Tier.Counted != p.Tier.Gone(p.Low) {
+		slackMs := spec.MaxAge.Milliseconds() / slackDivisor
+		tooOld := spec.MaxAge > 0 && p.Tier.FirstMs < view.ExpiryMs(nowMs, spec.MaxAge)-slackMs
+		tooLarge := spec.MaxBytes > 0 && local+tiered > spec.MaxBytes+spec.MaxBytes/slackDivisor
+		sizeIsStale := p.Tier.Counted != p.Tier.Gone(p.Low) // only the bucket knows the sizes of blocks
+		if tooOld || tooLarge || sizeIsStale {
 			due = append(due, p.ID)
 		}
 	}
 
 	_, err := t.change(ctx, due, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+		// This is a newer view, in which the tier may be gone.
 		if p.Tier == nil {
 			return nil, nil
 		}
-		return t.cut(ctx, w, *p)
+		return t.applyRetention(ctx, w, *p)
 	})
 	return err
 }
 
-// cut returns the change that deletes what is beyond the limits, or nil.
-func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *state.TierChange, err error) {
+// applyRetention returns the change that deletes the tiered records beyond the topic's limits, and updates the size of
+// the tier. It returns nil if nothing would change.
+func (t *term) applyRetention(ctx context.Context, w *tier.Writer, p state.Partition) (c *state.TierChange, err error) {
 	spec := &w.View.TopicByIncarnation(p.Incarnation).Spec
 	keep := uint64(math.MaxUint64)
 	c = tier.ChangeOf(&p)
 	oldLow := p.Low
+
+	// p is a copy. Raising its Low makes the size limit below start from the records that the age limit keeps.
 	if spec.MaxAge > 0 {
-		if p.Low, c.FirstMs, err = t.Log.TimeInTier(ctx, "", &p, w.View.ExpiryMs(w.NowMs, spec.MaxAge)); err != nil {
+		p.Low, c.FirstMs, err = t.Log.TimeInTier(ctx, "", &p, w.View.ExpiryMs(w.NowMs, spec.MaxAge))
+		if err != nil {
 			return nil, err
 		}
 	}
+
+	// The tier may keep as much of the size limit as the local records leave. Their estimated size is too high if the
+	// offloaded records were larger, which would delete too much. So count them as well, and use the lower number.
 	if spec.MaxBytes > 0 {
 		local, _ := t.Log.PartitionBytes(p.ID)
-		counted, err := t.Log.CountBytes(p.ID) // the estimate is too high if the records that have moved were larger
+		counted, err := t.Log.CountBytes(p.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -66,7 +76,8 @@ func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *s
 
 	c.Low, c.Bytes, err = t.Log.Store.Keep(ctx, &p, keep)
 	c.Counted = p.Tier.Gone(c.Low)
-	if err != nil || c.Low == oldLow && c.Counted == p.Tier.Counted && c.FirstMs == p.Tier.FirstMs {
+	unchanged := c.Low == oldLow && c.Counted == p.Tier.Counted && c.FirstMs == p.Tier.FirstMs
+	if err != nil || unchanged {
 		return nil, err
 	}
 

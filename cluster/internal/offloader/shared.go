@@ -11,8 +11,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 )
 
-// A bucket that only the leader sees would turn three copies into one. Equal settings do not rule that out, and neither
-// does the marker, which a copy of the bucket has too. Only an object that was just written does.
+// Offloading to a bucket that only the leader sees would turn three copies of a record into one. Equal settings do not
+// prove that the nodes share a bucket. Nor does the marker, because a copy of the bucket has it, too. The only proof is
+// that the other nodes find an object that was just written.
 
 const markerText = "The folder tier has the only copy of records of a Waxwing cluster. Do not delete anything in it.\n"
 
@@ -26,7 +27,8 @@ func (o *Offloader) checkMarker(ctx context.Context) error {
 	return o.Log.Store.CheckMarker(ctx, id)
 }
 
-// prepareBucket makes sure that uploads are worth it: the bucket has the marker, and the other voters have it, too.
+// prepareBucket checks, before any large upload, that the bucket has the marker and that a majority of the voters
+// shares it. While no record is tiered, it begins a new tier in a bucket without the marker.
 func (t *term) prepareBucket(ctx context.Context) error {
 	err := tier.ErrNoMarker
 	if id := t.View().Tiering().ID; id != "" {
@@ -35,12 +37,12 @@ func (t *term) prepareBucket(ctx context.Context) error {
 	if _, partitions := t.View().TierBytes(); partitions == 0 && errors.Is(err, tier.ErrNoMarker) {
 		err = t.beginTiering(ctx)
 	}
-	if err != nil || t.shared {
+	if err != nil || t.bucketShared {
 		return err
 	}
 
 	_, err = t.probe(ctx)
-	t.shared = err == nil
+	t.bucketShared = err == nil
 	return err
 }
 
@@ -63,7 +65,7 @@ func (t *term) confirm(ctx context.Context, names []string) error {
 	}
 
 	err := t.FoundByMajority(ctx, names)
-	t.shared = err == nil
+	t.bucketShared = err == nil
 	return err
 }
 

@@ -24,29 +24,35 @@ import (
 )
 
 const (
-	sweepPoll  = time.Second
-	deleteEach = 256     // objects between two checks of the ownership
-	scrubBytes = 1 << 30 // about so much is read in each sweep, in objects that are chosen at random
+	sweepPoll       = time.Second
+	deletesPerCheck = 256     // how many objects are deleted between two checks of the ownership
+	scrubBytes      = 1 << 30 // about this much is verified each day, in objects that are chosen at random
 
 	adviseEveryMax = time.Minute
 	adviceMax      = 100 // lines in the status
 )
 
-// errOpenLoss has a sweep repeated, so that a new leader learns of the loss, too.
+// errOpenLoss keeps a sweep from counting as done. Losses are only in memory, so a new leader must sweep again to learn
+// of them.
 var errOpenLoss = errors.New("a partition has an open loss")
 
-// sweepLoop claims the objects of ancestors as soon as there is a fence, and sweeps after each mark, until ctx ends.
+// sweepLoop claims the objects of ancestors as soon as there is a fence, and sweeps after each GC snapshot, until ctx
+// ends.
 func (o *Offloader) sweepLoop(ctx context.Context) {
-	var offers []state.FenceOffer // of the last pass
+	var offers []state.FenceOffer // the fences that the last pass has seen
 	var retryAt, adviseAt time.Time
 	succeeded := false
 	pause := sweepPoll
 
 	for began := range tick.Every(ctx, sweepPoll) {
 		view := o.View()
-		s := view.Tiering()
+		tiering := view.Tiering()
 		fences := view.Fencing()
-		idle, due := s.ID == "" || fences.ReplacedBy != "", s.LastMark().Index > s.Swept
+		idle := tiering.ID == "" || fences.ReplacedBy != "" // there is no tier, or this cluster is fenced
+		due := tiering.LastMark().Index > tiering.Swept
+
+		// A new fence needs a pass at once, even if no sweep is due, because only the claim stops the sweeps of an ancestor
+		// that the fence does not reach.
 		newFence := !slices.EqualFunc(fences.Offers, offers, sameFence)
 		if idle || newFence {
 			offers = fences.Offers
@@ -57,8 +63,9 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 
 		if newFence || !began.Before(adviseAt) {
 			o.advise(ctx)
-			adviseAt = began.Add(min(adviseEveryMax, o.markEvery()/4))
+			adviseAt = began.Add(min(adviseEveryMax, o.gcSnapshotEvery()/4))
 		}
+
 		if idle {
 			o.report(ctx, sweeping, nil)
 		}
@@ -71,11 +78,13 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 		if succeeded {
 			pause = sweepPoll
 		} else {
-			pause = min(max(2*pause, 4*time.Since(began)), o.markEvery()/8)
+			// A sweep lists the whole tier, so back off for four times as long as it took, but retry several times before the
+			// next GC snapshot.
+			pause = min(max(2*pause, 4*time.Since(began)), o.gcSnapshotEvery()/8)
 			retryAt = time.Now().Add(pause)
 		}
 
-		// The status learns of these two elsewhere, and at once when they end.
+		// The status gets these two problems from tier.Losses and the guard, which know at once when they end.
 		if errors.Is(err, errOpenLoss) || errors.Is(err, doubt.ErrStopped) {
 			err = nil
 		}
@@ -88,7 +97,7 @@ func (o *Offloader) pass(ctx context.Context, due bool) error {
 	_, partitions := o.View().TierBytes()
 	unused := partitions == 0 && len(o.View().Tiering().Marks) == 0
 	own, err := o.ownership(ctx)
-	if unused && errors.Is(err, tier.ErrNoMarker) { // it is about to be written, or replaced
+	if unused && errors.Is(err, tier.ErrNoMarker) { // the marker is about to be written, or replaced
 		return nil
 	}
 
@@ -101,6 +110,7 @@ func (o *Offloader) pass(ctx context.Context, due bool) error {
 		return err
 	}
 
+	// Even after an error the sweep runs, without deleting, because the locks of the objects must be extended.
 	return cmp.Or(err, o.sweep(ctx, own, err))
 }
 
@@ -109,23 +119,25 @@ func sameFence(a, b state.FenceOffer) bool { return a.Old == b.Old && a.New == b
 // sweep is one pass over all objects.
 type sweep struct {
 	*Offloader
-	view   *state.View // from before the listing, so the bucket has all that it names
-	own    ownership
-	mark   *state.TierMark   // the newest one that no restore goes behind; nil = nothing is deleted
-	marked []state.Partition // at mark
-	chance float64           // that an object is read
+	view       *state.View // taken before the listing, so the listing must have every object that it names
+	own        ownership
+	snapshot   *state.TierMark   // the newest one that is older than any restorable state; if nil, nothing is deleted
+	atSnapshot []state.Partition // the partitions in snapshot
+	chance     float64           // the probability that an object is read and verified
 
-	abandoned map[state.TierObject]bool // objects of a copy of this cluster that is gone for long enough
+	abandoned map[state.TierObject]bool // objects of a copy of this cluster that has been gone for long enough
 	metLoss   atomic.Bool
 	metDoubt  atomic.Bool
 }
 
-// sweep checks that the objects of all readable records are there, extends their locks, and deletes the others once no
-// restore needs them. With a reason in stopped it deletes nothing, and does not count as done.
+// sweep checks that the objects of all readable records exist, and extends their locks. It deletes the other objects
+// once no restore needs them. If stopped is not nil, it deletes nothing, and returns that error.
 func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (err error) {
 	s := &sweep{Offloader: o, view: o.View(), own: own}
 	bytes, _ := s.view.TierBytes()
-	s.chance = scrubBytes * float64(o.markEvery()) / float64(markEveryMax) / float64(bytes)
+
+	// Sweeps that are more frequent than daily each read a smaller sample.
+	s.chance = scrubBytes * float64(o.gcSnapshotEvery()) / float64(gcSnapshotEveryMax) / float64(bytes)
 	done := &state.MarkTiers{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastMark().Index}
 
 	// Whatever keeps the sweep from deleting, it still checks and locks.
@@ -133,27 +145,29 @@ func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (er
 		stopped = s.inspect(ctx)
 	}
 	if stopped == nil {
-		done.Forget, stopped = s.findMark(ctx)
+		done.Forget, stopped = s.loadGCSnapshot(ctx)
 	}
 
 	var listErr error
-	err = each(ctx, o.Uploads, s.listing(ctx, &listErr), func(l listed) error { return s.partition(ctx, l) })
+	err = forEachParallel(ctx, o.Uploads, s.listing(ctx, &listErr), func(objects partitionObjects) error {
+		return s.partition(ctx, objects)
+	})
 	if err = cmp.Or(listErr, err, stopped); err != nil {
 		return err
 	}
 	if s.metLoss.Load() {
 		return errOpenLoss
 	}
-
 	if s.metDoubt.Load() {
 		return doubt.ErrStopped
 	}
 
+	// Only a complete sweep is recorded. After any other, sweepLoop tries again.
 	_, err = o.propose(ctx, state.Encode(done))
 	return err
 }
 
-// inspect tells the guard of all objects under this cluster's ID that its history does not explain. It returns nil if
+// inspect reports to the guard all objects under this cluster's ID that this cluster has not written. It returns nil if
 // the sweep may delete.
 func (s *sweep) inspect(ctx context.Context) error {
 	if err := s.InspectArchive(ctx); err != nil {
@@ -167,7 +181,7 @@ func (s *sweep) inspect(ctx context.Context) error {
 		}
 
 		_, object, ok := tier.ParseName(stored.Name)
-		if ok && s.explains(object) {
+		if ok && s.isOwn(object) {
 			continue
 		}
 
@@ -182,46 +196,49 @@ func (s *sweep) inspect(ctx context.Context) error {
 	return s.Guard.MaySweep(ctx)
 }
 
-// explains reports whether this cluster has written an object that lies under its ID.
-func (s *sweep) explains(o state.TierObject) bool {
-	view := s.View() // Offloads go on during the sweep.
+// isOwn reports whether this cluster, and not a copy of it, has written an object that lies under its ID.
+func (s *sweep) isOwn(o state.TierObject) bool {
+	view := s.View() // not s.view, because offloading continues during the sweep
 	return o.At <= view.Applied() && view.Writers().Explains(o.Writer, o.At)
 }
 
-// isTooNew reports whether an object must stay, even if neither the mark nor the state leads to it.
+// isTooNew reports whether an object must stay, even if neither the GC snapshot nor the state leads to it.
 func (s *sweep) isTooNew(o state.TierObject) bool {
 	switch {
 	case o.Cluster != s.view.ClusterID():
-		return false
-	case s.explains(o):
-		return o.At >= s.mark.Index
+		return false // this cluster never adds an object of an ancestor to its state
+	case s.isOwn(o):
+		return o.At >= s.snapshot.Index // a state after the snapshot may need it
 	}
 
 	return !s.abandoned[o]
 }
 
-// findMark reads the newest mark that is older than Keep and than every base, and returns it with all before it. The
-// age counts as well, because somebody else may have deleted bases.
-func (s *sweep) findMark(ctx context.Context) (spent []uint64, _ error) {
+// loadGCSnapshot loads the newest GC snapshot that is older than every base, so that no restore can go back before it.
+// The snapshot must also be older than Keep, because somebody else may have deleted bases. It returns the indexes of
+// all snapshots that are this old, which the state can forget after the sweep.
+func (s *sweep) loadGCSnapshot(ctx context.Context) (spent []uint64, _ error) {
 	oldest, err := s.oldestBase(ctx, s.view.ClusterID())
 	if err != nil {
 		return nil, err
 	}
 
 	beforeMs := s.view.ExpiryMs(s.NowMs(), s.Keep)
-	for _, m := range slices.Backward(s.view.Tiering().Marks) {
-		if m.Index > oldest || m.TimeMs > beforeMs {
+	for _, snapshot := range slices.Backward(s.view.Tiering().Marks) {
+		if snapshot.Index > oldest || snapshot.TimeMs > beforeMs {
 			continue
 		}
 
-		spent = append(spent, m.Index)
-		if s.mark != nil {
+		spent = append(spent, snapshot.Index)
+		if s.snapshot != nil {
 			continue
 		}
 
-		if s.marked, err = s.Log.Store.ReadMark(ctx, &m); err == nil {
-			s.mark = &m
-		} else if !errors.Is(err, storage.ErrCorrupt) { // else its objects wait for the next mark
+		// If a snapshot is damaged, use an older one. Its garbage then waits for the next snapshot.
+		s.atSnapshot, err = s.Log.Store.ReadMark(ctx, &snapshot)
+		if err == nil {
+			s.snapshot = &snapshot
+		} else if !errors.Is(err, storage.ErrCorrupt) {
 			return nil, err
 		}
 	}
@@ -229,15 +246,19 @@ func (s *sweep) findMark(ctx context.Context) (spent []uint64, _ error) {
 	return spent, nil
 }
 
-// listed has the sizes of a partition's objects in the bucket.
-type listed struct {
+// partitionObjects has the sizes of a partition's objects in the bucket.
+type partitionObjects struct {
 	id    topic.PartitionID
 	sizes map[state.TierObject]int64
 }
 
-// listing yields each partition that has a tier or an object, by ID. It ends early after it has set *failed.
-func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[listed] {
-	return func(yield func(listed) bool) {
+// listing yields the objects of each partition, ordered by ID. After an error it sets *failed and ends.
+//
+// The objects of a partition may be in the folders of this cluster and of all its ancestors. Names sort by partition,
+// so these listings are merged as they arrive, and are never in memory as a whole.
+func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[partitionObjects] {
+	return func(yield func(partitionObjects) bool) {
+		// A partition with a tier is yielded even without objects, so that the check notices their loss.
 		var tiered []topic.PartitionID
 		for p := range s.view.Partitions() {
 			if p.Tier != nil {
@@ -245,54 +266,56 @@ func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[listed] {
 			}
 		}
 
-		var folders []*folder
-		for _, cluster := range s.line() {
+		var folders []*folderCursor
+		for _, cluster := range s.ancestorsAndSelf() {
 			next, stop := iter.Pull2(s.Log.Store.Bucket.List(ctx, tier.Prefix(cluster), ""))
 			defer stop()
-			folders = append(folders, &folder{next: next})
+			folders = append(folders, &folderCursor{next: next})
 			*failed = cmp.Or(*failed, folders[len(folders)-1].advance())
 		}
 
 		for *failed == nil {
-			l := listed{noPartition, map[state.TierObject]int64{}}
+			// The next partition is the lowest ID in any of the sources.
+			objects := partitionObjects{noPartition, map[state.TierObject]int64{}}
 			if len(tiered) > 0 {
-				l.id = tiered[0]
+				objects.id = tiered[0]
 			}
-
 			for _, f := range folders {
-				l.id = min(l.id, f.id)
+				objects.id = min(objects.id, f.id)
 			}
 
-			if len(tiered) > 0 && tiered[0] == l.id {
+			// Advance each source beyond that partition.
+			if len(tiered) > 0 && tiered[0] == objects.id {
 				tiered = tiered[1:]
 			}
-
 			for _, f := range folders {
-				for f.id == l.id && l.id != noPartition {
-					l.sizes[f.object] = f.size
+				for f.id == objects.id && objects.id != noPartition {
+					objects.sizes[f.object] = f.size
 					*failed = cmp.Or(*failed, f.advance())
 				}
 			}
 
-			if *failed != nil || l.id == noPartition || !yield(l) {
+			if *failed != nil || objects.id == noPartition || !yield(objects) {
 				return
 			}
 		}
 	}
 }
 
+// noPartition sorts after every real partition.
 const noPartition = topic.PartitionID(math.MaxUint64)
 
-// folder is the listing of the objects that one cluster has written.
-type folder struct {
+// folderCursor iterates over the objects that one cluster has written.
+type folderCursor struct {
 	next func() (bucket.Object, error, bool)
 
-	id     topic.PartitionID // of the current object; noPartition at the end
+	id     topic.PartitionID // the partition of the current object; noPartition at the end
 	object state.TierObject
 	size   int64
 }
 
-func (f *folder) advance() error {
+// advance moves to the next object, and skips names that do not belong to the tier.
+func (f *folderCursor) advance() error {
 	for {
 		o, err, more := f.next()
 		f.id = noPartition
@@ -309,17 +332,20 @@ func (f *folder) advance() error {
 	}
 }
 
-// partition sweeps the objects of one partition. While that has an open loss, it deletes nothing.
-func (s *sweep) partition(ctx context.Context, l listed) error {
+// partition checks the objects of one partition, and deletes its garbage. It deletes nothing while the partition has an
+// open loss, because a missing object may have the only links to others, which would then look like garbage.
+func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 	needed := map[state.TierObject]bool{}
-	if l.id == 0 {
-		for _, m := range s.view.Tiering().Marks {
-			needed[m.Part.TierObject] = true
+
+	// The GC snapshots are stored under partition 0.
+	if objects.id == 0 {
+		for _, snapshot := range s.view.Tiering().Marks {
+			needed[snapshot.Part.TierObject] = true
 		}
 	}
 
-	if p, _ := s.view.Partition(l.id); p.Tier != nil {
-		hasLoss, err := s.check(ctx, &p, l, needed)
+	if p, _ := s.view.Partition(objects.id); p.Tier != nil {
+		hasLoss, err := s.check(ctx, &p, objects, needed)
 		if err != nil {
 			return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
 		}
@@ -329,27 +355,31 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 		}
 	}
 
-	if s.mark == nil {
+	if s.snapshot == nil {
 		return nil
 	}
 
-	maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool {
-		return needed[o] || s.isTooNew(o) || !slices.Contains(s.own.clusters, o.Cluster)
+	// Reduce the listing to garbage. First take out the objects that are in use, too new, or not this cluster's to delete.
+	maps.DeleteFunc(objects.sizes, func(o state.TierObject, _ int64) bool {
+		return needed[o] || s.isTooNew(o) || !slices.Contains(s.own.deletable, o.Cluster)
 	})
-	i, wasTiered := slices.BinarySearchFunc(s.marked, l.id, func(p state.Partition, id topic.PartitionID) int {
+
+	// Then take out the objects that were in use at the GC snapshot, because a restore may need them.
+	i, wasTiered := slices.BinarySearchFunc(s.atSnapshot, objects.id, func(p state.Partition, id topic.PartitionID) int {
 		return cmp.Compare(p.ID, id)
 	})
-	if wasTiered && len(l.sizes) > 0 {
-		if err := s.Log.Store.Objects(ctx, &s.marked[i], needed); errors.Is(err, storage.ErrCorrupt) {
-			return nil // a sweep that did not end has used a later mark; so will the next one
+	if wasTiered && len(objects.sizes) > 0 {
+		if err := s.Log.Store.Objects(ctx, &s.atSnapshot[i], needed); errors.Is(err, storage.ErrCorrupt) {
+			// An unfinished sweep with a later snapshot may have deleted some of these. The next one handles the rest.
+			return nil
 		} else if err != nil {
 			return err
 		}
-		maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool { return needed[o] })
+		maps.DeleteFunc(objects.sizes, func(o state.TierObject, _ int64) bool { return needed[o] })
 	}
 
-	for some := range slices.Chunk(slices.Collect(maps.Keys(l.sizes)), deleteEach) {
-		if err := s.delete(ctx, l.id, some); err != nil {
+	for some := range slices.Chunk(slices.Collect(maps.Keys(objects.sizes)), deletesPerCheck) {
+		if err := s.delete(ctx, objects.id, some); err != nil {
 			return err
 		}
 	}
@@ -358,11 +388,11 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 
 // check finds the objects that a partition needs. It compares them with the listing, extends their locks, and reads a
 // few of them.
-func (s *sweep) check(ctx context.Context, p *state.Partition, l listed,
+func (s *sweep) check(ctx context.Context, p *state.Partition, objects partitionObjects,
 	needed map[state.TierObject]bool) (hasLoss bool, _ error) {
 	task := s.Log.Scheduler().Task(nil)
-	hasLoss, err := s.Log.Losses.Check(ctx, p, tier.CheckOptions{Sizes: l.sizes, Listed: s.line(), Needed: needed,
-		Reads: s.sample, Done: func(state.OffsetRange, uint64, bool) { task.Yield() }})
+	hasLoss, err := s.Log.Losses.Check(ctx, p, tier.CheckOptions{Sizes: objects.sizes, Listed: s.ancestorsAndSelf(),
+		Needed: needed, Reads: s.sample, Done: func(state.OffsetRange, uint64, bool) { task.Yield() }})
 
 	locker, ok := s.Log.Store.Bucket.(bucket.Locker)
 	if !ok {
@@ -372,13 +402,14 @@ func (s *sweep) check(ctx context.Context, p *state.Partition, l listed,
 	// A missing object may hide others, whose locks must not run out while it is away.
 	all := hasLoss || err != nil
 	names := []string{tier.MarkerName(s.view.Tiering().ID)}
-	for o := range l.sizes {
+	for o := range objects.sizes {
 		if (all || needed[o]) && slices.Contains(s.own.claimed, o.Cluster) {
 			names = append(names, tier.Name(p.ID, o))
 		}
 	}
 
-	return hasLoss, cmp.Or(err, locker.ExtendLocks(ctx, names, 2*markEveryMax))
+	// A sweep runs at least daily, so the locks outlast one that is missed.
+	return hasLoss, cmp.Or(err, locker.ExtendLocks(ctx, names, 2*gcSnapshotEveryMax))
 }
 
 // sample is the tier.CheckOptions.Reads that selects whole objects at random.
@@ -399,7 +430,7 @@ func (s *sweep) delete(ctx context.Context, id topic.PartitionID, objects []stat
 
 	own, err := s.ownership(ctx)
 	for i := 0; i < len(objects) && err == nil; i++ {
-		if !slices.Contains(own.clusters, objects[i].Cluster) {
+		if !slices.Contains(own.deletable, objects[i].Cluster) {
 			continue
 		}
 		name := tier.Name(id, objects[i])

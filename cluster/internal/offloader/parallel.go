@@ -10,14 +10,17 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// each calls work for up to n items at a time, and returns the first error. Damage stops no other item. After n other
-// errors in a row the bucket is taken to be down, and the rest is left out.
-func each[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) error) (first error) {
+// forEachParallel calls work for up to n items at a time, and returns the first error. Damage affects only its own
+// item, so it never stops the others. After n other errors in a row, but at least 4, the bucket is assumed to be down,
+// and the remaining items are skipped.
+func forEachParallel[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) error) (first error) {
 	var running sync.WaitGroup
 	var mu sync.Mutex
 	slots := make(chan struct{}, n)
 	failures := 0
+
 	for item := range items {
+		// Wait for a slot first, so that the check sees the result of the call that has freed it.
 		slots <- struct{}{}
 		mu.Lock()
 		down := failures >= max(n, 4)
