@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -40,10 +41,10 @@ type Options struct {
 	Logger     *slog.Logger
 }
 
-// Log is a storage.Log whose readers also get the records in the bucket. LowOffset is still that of the disk: only
-// the state's Low tells what is deleted. Many goroutines may use it.
+// Log reads a partition wherever its records are: on this node's disk, or in the bucket. Only the state's Low says
+// which records are deleted. Many goroutines may use a Log.
 type Log struct {
-	*storage.Log
+	Local  *storage.Log // knows only the disk: its low offsets and sizes leave out the tier
 	Store  *Store
 	Losses *Losses
 
@@ -63,13 +64,28 @@ type Log struct {
 // NewLog returns a log. It downloads until Run returns.
 func NewLog(o Options) *Log {
 	bytes := cmp.Or(o.CacheBytes, CacheBytesDefault)
-	l := &Log{Log: o.Local, Store: NewStore(o.Bucket, o.View, bytes/tablesDivisor), view: o.View,
+	l := &Log{Local: o.Local, Store: NewStore(o.Bucket, o.View, bytes/tablesDivisor), view: o.View,
 		logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}
 	l.Losses = &Losses{store: l.Store, byPartition: map[topic.PartitionID][]Damage{}}
 	l.lookups = make(chan struct{}, lookupsMax)
 	l.cache = newCache(l.Store, bytes-bytes/tablesDivisor, l.noteDownload)
 	return l
 }
+
+// NextOffset returns the offset of the next record of a partition. The end of a partition is always local.
+func (l *Log) NextOffset(id topic.PartitionID) topic.Offset { return l.Local.NextOffset(id) }
+
+// AddWaiter waits for new records; see storage.Log.AddWaiter.
+func (l *Log) AddWaiter(w *storage.Waiter) bool { return l.Local.AddWaiter(w) }
+
+// RemoveWaiter removes a waiter; see storage.Log.RemoveWaiter.
+func (l *Log) RemoveWaiter(w *storage.Waiter) { l.Local.RemoveWaiter(w) }
+
+// DrainAppended returns the bytes that were appended to a partition since the last call; see storage.Log.DrainAppended.
+func (l *Log) DrainAppended(id topic.PartitionID) uint64 { return l.Local.DrainAppended(id) }
+
+// Scheduler returns the scheduler that paces the node's background work, for both the disk and the bucket.
+func (l *Log) Scheduler() *background.Scheduler { return l.Local.Scheduler() }
 
 // Read is like storage.Log.Read, but also reads the records in the bucket. If view is not nil, it returns only the
 // records that are committed in that view; see state.View.Committed. A download is charged to identity's share of the
@@ -80,7 +96,7 @@ func NewLog(o Options) *Log {
 func (l *Log) Read(view *state.View, identity string, id topic.PartitionID, from topic.Offset, maxBytes int,
 	dst []byte) (out []byte, next topic.Offset, scanned int, err error) {
 	if view == nil {
-		out, next, _, err = l.Log.Read(id, from, maxBytes, dst)
+		out, next, _, err = l.Local.Read(id, from, maxBytes, dst)
 		scanned = len(out) - len(dst)
 	} else {
 		out, next, scanned, err = l.ReadLocal(view, id, from, maxBytes, dst)
@@ -151,7 +167,7 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 
 	// The state forgets aborted transactions once a merge that removes their records is committed. Until this node has
 	// carried out that merge, its segments still have these records, and the view cannot filter them. So the reader waits.
-	if from < p.ForgottenBelow && !l.HasMerged(p.ForgottenMerges) {
+	if from < p.ForgottenBelow && !l.Local.HasMerged(p.ForgottenMerges) {
 		if p.ForgottenMerges == state.MergesUndone {
 			return dst, from, 0, fmt.Errorf("%w: a repair has brought back aborted records below offset %d, which cannot be "+
 				"told from committed ones", storage.ErrCorrupt, p.ForgottenBelow)
@@ -160,7 +176,7 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 		return dst, from, 0, pendingFor(catchUpPause, nil)
 	}
 
-	out, next, _, err = l.Log.Read(id, from, maxBytes, dst)
+	out, next, _, err = l.Local.Read(id, from, maxBytes, dst)
 	if err != nil {
 		return dst, from, 0, err
 	}
@@ -175,22 +191,22 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 
 // PaceRead is storage.Log.PaceRead. Reads from the bucket wait, too.
 func (l *Log) PaceRead(id topic.PartitionID, from topic.Offset, bytes int) time.Duration {
-	if bytes > 0 && l.view().Tiering().ID != "" && from < l.LowOffset(id) {
+	if bytes > 0 && l.view().Tiering().ID != "" && from < l.Local.LowOffset(id) {
 		return l.Scheduler().RemoteRead(bytes)
 	}
-	return l.Log.PaceRead(id, from, bytes)
+	return l.Local.PaceRead(id, from, bytes)
 }
 
 // PartitionBytes returns the size of a partition's readable batches on this disk, and in the bucket.
 func (l *Log) PartitionBytes(id topic.PartitionID) (local, tiered uint64) {
 	p, _ := l.view().Partition(id)
 	if p.Tier == nil {
-		return l.Log.PartitionBytes(id), 0
+		return l.Local.PartitionBytes(id), 0
 	}
 
 	// For a moment after an offload, the disk still counts the records that have moved.
-	stale := l.LowOffset(id) < p.Tier.End
-	local = l.Log.PartitionBytes(id)
+	stale := l.Local.LowOffset(id) < p.Tier.End
+	local = l.Local.PartitionBytes(id)
 	if stale {
 		local -= min(local, p.Tier.Bytes)
 	}
@@ -207,11 +223,11 @@ func (l *Log) OffsetAt(ctx context.Context, identity string, id topic.PartitionI
 			return err
 		}
 
-		at, err = l.Log.OffsetAt(id, timeMs)
+		at, err = l.Local.OffsetAt(id, timeMs)
 
 		// If the disk was trimmed after p was read, the answer may be among the records that have just moved. Try again.
-		diskIsAhead := exists && l.LowOffset(id) > p.Local()
-		if diskIsAhead && (err != nil || at <= l.LowOffset(id)) {
+		diskIsAhead := exists && l.Local.LowOffset(id) > p.Local()
+		if diskIsAhead && (err != nil || at <= l.Local.LowOffset(id)) {
 			return pendingFor(catchUpPause, nil)
 		}
 		return err
@@ -271,8 +287,8 @@ func (l *Log) findBlock(ctx context.Context, p *state.Partition, from topic.Offs
 
 // TimeSpans is storage.Log.TimeSpans, with one span before them for all records that are not on the disk.
 func (l *Log) TimeSpans(id topic.PartitionID) []storage.TimeSpan {
-	spans := l.Log.TimeSpans(id)
-	local := l.LowOffset(id)
+	spans := l.Local.TimeSpans(id)
+	local := l.Local.LowOffset(id)
 	if len(spans) > 0 {
 		local = spans[0].Base
 	}
@@ -298,11 +314,11 @@ func (l *Log) SearchFrom(ctx context.Context, id topic.PartitionID, s storage.Ti
 	switch {
 	case from >= p.Low && from < p.Local():
 		return l.findBlock(ctx, &p, from, func(e *entry) bool { return e.maxMs >= timeMs })
-	case from > s.Base || from < l.LowOffset(id):
+	case from > s.Base || from < l.Local.LowOffset(id):
 		// On the disk, a search can skip records only at the start of a span.
 		return from, nil
 	}
-	return l.Log.SearchFrom(id, s, timeMs)
+	return l.Local.SearchFrom(id, s, timeMs)
 }
 
 // Run checks the marker of the tier, and whether lost objects are back, until ctx ends. It then ends all downloads.

@@ -15,7 +15,7 @@ const extentEntriesMax = 5_000
 
 // StorageStatus lists the segments of this node, one page at a time.
 func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Message, *apierror.Error) {
-	log, replica := c.Node.Store, c.Node.Replica.Status()
+	log, replica := c.Node.Store.Local, c.Node.Replica.Status()
 	space := log.Space()
 	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
 		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard,
@@ -48,7 +48,7 @@ func pageOf(asked uint32, limit int) int {
 
 // SegmentExtents lists which records of each partition a segment contains, one page at a time.
 func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Message, *apierror.Error) {
-	st, err := c.Node.Store.Segment(m.Segment)
+	st, err := c.Node.Store.Local.Segment(m.Segment)
 	if err != nil {
 		return nil, storageError(c, err)
 	}
@@ -79,7 +79,7 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 			storage.ScrubBytesPerSecondMin)
 	}
 
-	st, err := c.Node.Store.VerifySegment(c.Context(), m.Segment, perSecond)
+	st, err := c.Node.Store.Local.VerifySegment(c.Context(), m.Segment, perSecond)
 	if err != nil {
 		return nil, storageError(c, err)
 	}
@@ -89,10 +89,10 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 // Scrub returns the progress of the scrub, and can start a new pass.
 func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *apierror.Error) {
 	if m.Start {
-		c.Node.Store.Scrub()
+		c.Node.Store.Local.Scrub()
 		c.Node.Logger.Info("scrub of all sealed segments requested", "by", c.Peer.Principal)
 	}
-	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.ScrubStatus())}, nil
+	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.Local.ScrubStatus())}, nil
 }
 
 // Erase begins to take deleted records off the disks of all nodes.

@@ -149,7 +149,7 @@ func (a *Access) DiskBytes() (total, free int64, ok bool) {
 	if !a.Subject().Has(policy.Observe).Allow {
 		return 0, 0, false
 	}
-	space := a.caller.Node.Store.Space()
+	space := a.caller.Node.Store.Local.Space()
 	return int64(space.Total), int64(space.Free), true
 }
 

@@ -230,7 +230,7 @@ func (t *term) slowPublishers(ctx context.Context) {
 
 		// A limit far above the publishers' demand is not needed. The demand is their peak rate, because the current rate may
 		// be low just because of the last limit.
-		rate := max(t.Log.Space().Room()/roomSeconds, publishRateMin)
+		rate := max(t.Log.Local.Space().Room()/roomSeconds, publishRateMin)
 		t.peakRate = max(t.peakRate, scheduler.Rate())
 		if float64(rate) > 2*t.peakRate {
 			continue
@@ -248,7 +248,7 @@ func (t *term) slowPublishers(ctx context.Context) {
 
 // isBehind reports whether uploads must run at full speed.
 func (o *Offloader) isBehind() bool {
-	s := o.Log.Space()
+	s := o.Log.Local.Space()
 	return o.urgent.Load() || s.Free < s.Total/4
 }
 

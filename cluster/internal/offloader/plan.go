@@ -58,7 +58,7 @@ func (t *term) plan() (round, error) {
 		for i := 0; i < len(topic.Partitions) && topic.Spec.Tiered; i++ {
 			p, _ := view.Partition(topic.Partitions[i])
 			candidates[p.ID] = &candidate{local: p.Local(), limit: view.Stable(p.ID), age: topic.Spec.LocalAge}
-			sealedBytes += t.Log.SealedBytes(p.ID)
+			sealedBytes += t.Log.Local.SealedBytes(p.ID)
 		}
 		return true
 	})
@@ -68,10 +68,10 @@ func (t *term) plan() (round, error) {
 		return round{}, nil
 	}
 
-	segments, _ := t.Log.Sealed()
+	segments, _ := t.Log.Local.Sealed()
 	need := t.pressure(view, segments)
 	ids := slices.Sorted(maps.Keys(candidates))
-	roundBytes := roundSegments * uint64(t.Log.SegmentBytes())
+	roundBytes := roundSegments * uint64(t.Log.Local.SegmentBytes())
 
 	// Find the due records. All of them count as backlog, but only the oldest fit into this round.
 	var inRound, backlog uint64
@@ -154,9 +154,9 @@ func (t *term) addOverdue(r round, candidates map[topic.PartitionID]*candidate, 
 		}
 
 		dueMs := nowMs - c.age.Milliseconds()
-		end, err := t.Log.LowOffsetByAge(id, dueMs-c.age.Milliseconds())
+		end, err := t.Log.Local.LowOffsetByAge(id, dueMs-c.age.Milliseconds())
 		if end > c.local {
-			r.ends[id], err = t.Log.LowOffsetByAge(id, dueMs)
+			r.ends[id], err = t.Log.Local.LowOffsetByAge(id, dueMs)
 		}
 		first = cmp.Or(first, err)
 	}
@@ -165,7 +165,7 @@ func (t *term) addOverdue(r round, candidates map[topic.PartitionID]*candidate, 
 
 // pressure returns how urgently the disks need space.
 func (t *term) pressure(view *state.View, segments []storage.Sealed) pressure {
-	s := t.Log.Space()
+	s := t.Log.Local.Space()
 	if s.Short() || t.OtherDiskShort() {
 		return short
 	} else if s.Free >= s.Total/2 {
@@ -180,7 +180,7 @@ func (t *term) pressure(view *state.View, segments []storage.Sealed) pressure {
 	}
 
 	for p := range view.Partitions() {
-		live += t.Log.SealedBytes(p.ID)
+		live += t.Log.Local.SealedBytes(p.ID)
 	}
 
 	switch free := s.Free + all - min(live, all); {

@@ -67,7 +67,7 @@ func (t *term) applyRetention(ctx context.Context, w *tier.Writer, p state.Parti
 	// offloaded records were larger, which would delete too much. So count them as well, and use the lower number.
 	if spec.MaxBytes > 0 {
 		local, _ := t.Log.PartitionBytes(p.ID)
-		counted, err := t.Log.CountBytes(p.ID)
+		counted, err := t.Log.Local.CountBytes(p.ID)
 		if err != nil {
 			return nil, err
 		}
