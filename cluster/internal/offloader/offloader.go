@@ -65,10 +65,14 @@ type Options struct {
 // Offloader is the part of a leader that writes the tier. Its methods may be used by many goroutines.
 type Offloader struct {
 	Options
-	backlog   atomic.Uint64 // bytes that are due to move to the bucket
-	urgent    atomic.Bool   // a disk needs the space that the current round frees
-	stuck     atomic.Bool   // the last round failed without moving anything, and not just because of damage
-	freesFrom atomic.Uint64 // the active segment from which a short disk may make records move; 0 = none ever does
+	backlog atomic.Uint64 // bytes that are due to move to the bucket
+	urgent  atomic.Bool   // a disk needs the space that the current round frees
+	stuck   atomic.Bool   // the last round failed without moving anything, and not just because of damage
+
+	// If mayFree is set, a disk that is short of space can make records move once the number of the active segment has
+	// reached freesFromSegment. See Freeing.
+	mayFree          atomic.Bool
+	freesFromSegment atomic.Uint64
 
 	mu       sync.Mutex
 	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
@@ -112,7 +116,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 		o.problems = [jobs]error{}
 		o.advice = nil
 		o.backlog.Store(0)
-		o.freesFrom.Store(0)
+		o.mayFree.Store(false)
 		o.stuck.Store(false)
 	}()
 	defer tick.Start(ctx, o.sweepLoop)()
@@ -126,7 +130,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 		if failed {
 			pause = retry
 			retry = min(2*retry, retryMax)
-			o.freesFrom.Store(0)
+			o.mayFree.Store(false)
 		} else {
 			retry = retryMin
 		}
@@ -138,7 +142,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	// A fenced cluster was replaced by another one, and no longer changes the tier.
 	if t.View().Fencing().ReplacedBy != "" {
-		t.freesFrom.Store(0)
+		t.mayFree.Store(false)
 		return retryMax, false
 	}
 	defer tick.Start(ctx, t.slowPublishers)()
@@ -176,7 +180,7 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 // runMaintenance runs a job that frees no disk space. If the job takes long, Freeing turns false, so that nobody waits
 // for space from the next round.
 func (t *term) runMaintenance(ctx context.Context, job func(context.Context) error) error {
-	slow := time.AfterFunc(pollEvery, func() { t.freesFrom.Store(0) })
+	slow := time.AfterFunc(pollEvery, func() { t.mayFree.Store(false) })
 	defer slow.Stop()
 	return job(ctx)
 }
@@ -354,11 +358,12 @@ func (o *Offloader) report(ctx context.Context, j job, err error) {
 
 // Freeing reports whether a disk that is short of space may soon get some. It is false for a nil offloader.
 func (o *Offloader) Freeing() bool {
-	if o == nil || o.stuck.Load() {
+	if o == nil || o.stuck.Load() || !o.mayFree.Load() {
 		return false
 	}
-	from := o.freesFrom.Load()
-	return from > 0 && o.View().Segment() >= from
+
+	from := o.freesFromSegment.Load() // before the view, which is then at least as new as that of the plan
+	return o.View().Segment() >= from
 }
 
 // Describe adds the leader's backlog, advice and error to a status, and returns it. Both o and s may be nil. If s is

@@ -64,7 +64,7 @@ func (t *term) plan() (round, error) {
 	})
 	if len(candidates) == 0 {
 		t.backlog.Store(0)
-		t.freesFrom.Store(0)
+		t.mayFree.Store(false)
 		return round{}, nil
 	}
 
@@ -137,11 +137,13 @@ func (t *term) plan() (round, error) {
 	t.backlog.Store(backlog)
 
 	// If nothing can move although a disk is short, only the next rotation can bring records that do.
+	freesFrom := view.Segment()
 	if need == short && len(r.ends) == 0 {
-		t.freesFrom.Store(view.Segment() + 1)
-	} else {
-		t.freesFrom.Store(1)
+		freesFrom++
 	}
+	t.freesFromSegment.Store(freesFrom) // before mayFree, which Freeing reads first
+	t.mayFree.Store(true)
+
 	return r, err
 }
 
