@@ -8,4 +8,6 @@
 //   - If that is not enough, a limit on publishers holds for as long as it is renewed.
 //
 // Nothing here waits for an event. Every pause has a known end, so the scheduler cannot cause a deadlock.
+//
+// Problems tracks which background jobs are failing.
 package background

@@ -167,8 +167,8 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 
 func TestABucketThatIsDownIsNeverAGap(t *testing.T) {
 	logtest.Expect(t, "old records cannot be read from the bucket")
-	logtest.Expect(t, "tiering fails")
-	logtest.Expect(t, "archiving fails")
+	logtest.Expect(t, "tiering failed")
+	logtest.Expect(t, "archiving failed")
 	withSite(t, brokertest.Options{Nodes: 3}, 0, func(s *site) {
 		ctx := s.t.Context()
 		s.create("events.old", client.TopicSpec{})

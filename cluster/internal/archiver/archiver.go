@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -76,34 +77,35 @@ type Options struct {
 // Archiver is the part of a replica that writes the archive. Its methods may be used by many goroutines.
 type Archiver struct {
 	Options
-	calls chan struct{} // a semaphore for the calls of detach
+	problems *background.Problems
+	calls    chan struct{} // a semaphore for the calls of detach
 
 	mu       sync.Mutex
-	progress progress    // Guarded by mu.
-	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
-	damaged  []string    // Guarded by mu. Objects that have failed their check since the last base.
+	progress progress // Guarded by mu.
+	damaged  []string // Guarded by mu. Objects that have failed their check since the last base.
 }
 
-// job is one of the things that an archiver does side by side.
-type job int
-
+// The jobs that an archiver does side by side.
 const (
-	surveying job = iota
-	uploadingLog
-	uploadingBase
-	sweeping
-	scrubbing
-	locking
-	comparing
-	following
-	jobs
+	surveying     background.Job = "survey"
+	uploadingLog  background.Job = "upload-log"
+	uploadingBase background.Job = "upload-base"
+	sweeping      background.Job = "sweep"
+	scrubbing     background.Job = "scrub"
+	locking       background.Job = "extend-locks"
+	comparing     background.Job = "compare-nodes"
+	following     background.Job = "follow-leader"
 )
+
+// leaderJobs are the jobs of a leader, in the order in which the status prefers their errors.
+var leaderJobs = []background.Job{surveying, uploadingLog, uploadingBase, sweeping, scrubbing, locking, comparing}
 
 // New makes an archiver.
 func New(o Options) *Archiver {
 	o.UploadEvery = cmp.Or(o.UploadEvery, time.Second)
 	o.CheckEvery = cmp.Or(o.CheckEvery, 7*24*time.Hour)
-	return &Archiver{Options: o, calls: make(chan struct{}, callsMax)}
+	problems := &background.Problems{Logger: o.Logger, Failed: "archiving failed", Recovered: "archiving recovered"}
+	return &Archiver{Options: o, problems: problems, calls: make(chan struct{}, callsMax)}
 }
 
 // Run works until ctx ends.
@@ -120,11 +122,9 @@ func (a *Archiver) Run(ctx context.Context) {
 // turns out not to be as expected, it surveys again.
 func (a *Archiver) lead(ctx context.Context) {
 	defer func() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.progress.surveyed = false
-		a.progress.idle = false
-		a.problems = [jobs]error{}
+		a.update(func(p *progress) { p.surveyed, p.idle = false, false })
+		a.problems.Clear(leaderJobs...)
+		a.problems.Clear(following)
 	}()
 	if a.Control != nil {
 		defer tick.Start(ctx, a.compareLoop)()
@@ -143,11 +143,10 @@ func (a *Archiver) lead(ctx context.Context) {
 			why = a.upload(ctx)
 		}
 
-		a.update(func(p *progress) { // the loops have ended, and their problems with them
-			p.surveyed, p.idle = false, false
-			clear(a.problems[uploadingLog:comparing])
-		})
-		a.report(ctx, surveying, why)
+		// The loops of upload have ended, and their problems with them.
+		a.update(func(p *progress) { p.surveyed, p.idle = false, false })
+		a.problems.Clear(uploadingLog, uploadingBase, sweeping, scrubbing, locking)
+		a.problems.Report(ctx, surveying, why)
 		tick.Pause(ctx, retryMin)
 	}
 }
@@ -172,31 +171,13 @@ func needsSurvey(err error) bool {
 }
 
 // retry repeats a step until it succeeds, the bucket needs a survey, or ctx ends.
-func (a *Archiver) retry(ctx context.Context, j job, pauseMax time.Duration, step func() error) error {
+func (a *Archiver) retry(ctx context.Context, job background.Job, pauseMax time.Duration, step func() error) error {
 	for pause := retryMin; ; pause = min(2*pause, pauseMax) {
 		err := step()
-		a.report(ctx, j, err)
+		a.problems.Report(ctx, job, err)
 		if err == nil || needsSurvey(err) || !tick.Pause(ctx, pause) {
 			return err
 		}
-	}
-}
-
-// report notes how a step has ended, and logs when a job begins or ceases to fail.
-func (a *Archiver) report(ctx context.Context, j job, err error) {
-	if ctx.Err() != nil {
-		return
-	}
-
-	a.mu.Lock()
-	before := a.problems[j]
-	a.problems[j] = err
-	a.mu.Unlock()
-
-	if err != nil && before == nil {
-		a.Logger.Warn("archiving fails", "error", err)
-	} else if err == nil && before != nil {
-		a.Logger.Info("archiving goes on", "after", before)
 	}
 }
 

@@ -110,14 +110,9 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	now := a.NowMs()
 	leads := a.Node.IsLeader()
 
-	a.mu.Lock()
-	p := a.progress
-	problems := a.problems
-	a.mu.Unlock()
-
-	problem := problems[following]
+	problem := a.problems.First(following)
 	if leads {
-		problem = cmp.Or(problems[:following]...)
+		problem = a.problems.First(leaderJobs...)
 
 		// Stopped deletions need an administrator, so another error must not hide them.
 		stopped := a.Guard.Problem()
@@ -130,6 +125,8 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 		return nil
 	}
 
+	// Read the progress after the problems, so that a job that has just recovered does not show its old progress.
+	p := a.current()
 	s := &protocol.ArchiveStatus{Restorable: p.restorable, RestorableTime: codec.TimeOf(p.restorableMs),
 		Uploaded: p.uploaded, Base: p.base.Index}
 
@@ -169,11 +166,12 @@ func (a *Archiver) followLoop(ctx context.Context) {
 		now := a.NowMs()
 		asked = time.Now()
 		if s == nil {
-			a.report(ctx, following, fmt.Errorf("the leader, %s, does not archive; set archive.url on every node", leader.ID))
+			problem := fmt.Errorf("the leader, %s, does not archive; set archive.url on every node", leader.ID)
+			a.problems.Report(ctx, following, problem)
 			continue
 		}
 
-		a.report(ctx, following, nil)
+		a.problems.Report(ctx, following, nil)
 		a.update(func(p *progress) {
 			if p.surveyed {
 				return // this node was elected meanwhile
@@ -210,7 +208,7 @@ func (a *Archiver) compareLoop(ctx context.Context) {
 			}
 		}
 
-		a.report(ctx, comparing, problem)
+		a.problems.Report(ctx, comparing, problem)
 	}
 }
 

@@ -39,7 +39,7 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 		if errors.Is(err, doubt.ErrStopped) {
 			err = nil // Status gets this problem from the guard, which knows at once when it ends.
 		}
-		a.report(ctx, sweeping, err)
+		a.problems.Report(ctx, sweeping, err)
 	}
 
 	return context.Cause(ctx)

@@ -65,34 +65,36 @@ type Options struct {
 // Offloader is the part of a leader that writes the tier. Its methods may be used by many goroutines.
 type Offloader struct {
 	Options
-	backlog atomic.Uint64 // bytes that are due to move to the bucket
-	urgent  atomic.Bool   // a disk needs the space that the current round frees
-	stuck   atomic.Bool   // the last round failed without moving anything, and not just because of damage
+	problems *background.Problems
+	backlog  atomic.Uint64 // bytes that are due to move to the bucket
+	urgent   atomic.Bool   // a disk needs the space that the current round frees
+	stuck    atomic.Bool   // the last round failed without moving anything, and not just because of damage
 
 	// If mayFree is set, a disk that is short of space can make records move once the number of the active segment has
 	// reached freesFromSegment. See Freeing.
 	mayFree          atomic.Bool
 	freesFromSegment atomic.Uint64
 
-	mu       sync.Mutex
-	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
-	advice   []string    // Guarded by mu.
+	mu     sync.Mutex
+	advice []string // Guarded by mu.
 }
 
-type job int
-
+// The jobs of an offloader.
 const (
-	offloading job = iota
-	retaining
-	snapshotting
-	sweeping
-	jobs
+	offloading   background.Job = "offload"
+	retaining    background.Job = "retention"
+	snapshotting background.Job = "gc-snapshot"
+	sweeping     background.Job = "sweep"
 )
+
+// allJobs is the order in which the status prefers their errors.
+var allJobs = []background.Job{offloading, retaining, snapshotting, sweeping}
 
 // New makes an offloader.
 func New(o Options) *Offloader {
 	o.Uploads = cmp.Or(o.Uploads, UploadsDefault)
-	return &Offloader{Options: o}
+	problems := &background.Problems{Logger: o.Logger, Failed: "tiering failed", Recovered: "tiering recovered"}
+	return &Offloader{Options: o, problems: problems}
 }
 
 // term holds the state of the offloader for one term of leadership.
@@ -111,9 +113,10 @@ type term struct {
 func (o *Offloader) Lead(ctx context.Context) {
 	// A follower must not report the problems and the backlog of its last term as leader.
 	defer func() {
+		o.problems.Clear(allJobs...)
+
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.problems = [jobs]error{}
 		o.advice = nil
 		o.backlog.Store(0)
 		o.mayFree.Store(false)
@@ -148,7 +151,7 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	defer tick.Start(ctx, t.slowPublishers)()
 
 	if time.Since(t.retainedAt) >= t.RetainEvery {
-		t.report(ctx, retaining, t.runMaintenance(ctx, t.retain))
+		t.problems.Report(ctx, retaining, t.runMaintenance(ctx, t.retain))
 		t.retainedAt = time.Now()
 	}
 
@@ -158,7 +161,7 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 
 	moved, err := t.offload(ctx, r)
 	t.stuck.Store(err != nil && moved == 0 && !errors.Is(err, storage.ErrCorrupt))
-	t.report(ctx, offloading, cmp.Or(err, planErr))
+	t.problems.Report(ctx, offloading, cmp.Or(err, planErr))
 	if err != nil {
 		// Look for overdue records again at once. Otherwise the next round would lack them, and seem to succeed.
 		t.overdueCheckedAt = time.Time{}
@@ -166,7 +169,7 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 
 	if t.gcSnapshotDue() {
 		snapshotErr := t.runMaintenance(ctx, t.gcSnapshotStep)
-		t.report(ctx, snapshotting, snapshotErr)
+		t.problems.Report(ctx, snapshotting, snapshotErr)
 		err = cmp.Or(err, snapshotErr)
 	}
 
@@ -338,24 +341,6 @@ func (o *Offloader) propose(ctx context.Context, cmd []byte) (r state.Result, _ 
 	return r, err
 }
 
-// report notes how a step has ended, and logs when a job begins or ceases to fail.
-func (o *Offloader) report(ctx context.Context, j job, err error) {
-	if ctx.Err() != nil {
-		return
-	}
-
-	o.mu.Lock()
-	before := o.problems[j]
-	o.problems[j] = err
-	o.mu.Unlock()
-
-	if err != nil && before == nil {
-		o.Logger.Warn("tiering fails", "error", err)
-	} else if err == nil && before != nil {
-		o.Logger.Info("tiering goes on", "after", before)
-	}
-}
-
 // Freeing reports whether a disk that is short of space may soon get some. It is false for a nil offloader.
 func (o *Offloader) Freeing() bool {
 	if o == nil || o.stuck.Load() || !o.mayFree.Load() {
@@ -374,10 +359,11 @@ func (o *Offloader) Describe(s *protocol.TierStatus) *protocol.TierStatus {
 		return s
 	}
 
+	err := o.problems.First(allJobs...)
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	err := cmp.Or(o.problems[:]...)
 	if s == nil && err == nil && len(o.advice) == 0 {
 		return nil
 	}

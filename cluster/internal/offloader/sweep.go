@@ -67,7 +67,7 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 		}
 
 		if idle {
-			o.report(ctx, sweeping, nil)
+			o.problems.Report(ctx, sweeping, nil)
 		}
 		if idle || succeeded && !due || time.Now().Before(retryAt) {
 			continue
@@ -88,7 +88,7 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 		if errors.Is(err, errOpenLoss) || errors.Is(err, doubt.ErrStopped) {
 			err = nil
 		}
-		o.report(ctx, sweeping, err)
+		o.problems.Report(ctx, sweeping, err)
 	}
 }
 
