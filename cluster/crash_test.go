@@ -219,7 +219,7 @@ const (
 	anInstall = "TestC03InstallFaults"
 	aSnapshot = "TestSaveFaults of cmd/waxwing"
 	aRestore  = "TestRestoreFaults"
-	aTier     = "TestTierFaultAtEachStep of cluster/internal/archiver"
+	aTier     = "TestTierFaultAtEachStep of cluster/internal/offloader"
 )
 
 // TestC05FaultAtEachStep: injects each fault into a real process at each persistent step. The next start succeeds and

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
@@ -22,15 +23,15 @@ import (
 // different bytes, but agree on their segments, and a restore can mix what they have uploaded.
 func TestReplicasMayHaveDifferentEncoders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := startSite(t, 3)
+		s := archivetest.StartSite(t, 3)
 		for id, option := range map[string]zstd.EOption{"n1": zstd.WithEncoderLevel(zstd.SpeedFastest),
 			"n2": zstd.WithEncoderCRC(false), "n3": zstd.WithEncoderPadding(1 << 20)} { // n3 gives up compressing
 			encoder, err := zstd.NewWriter(nil, option, zstd.WithEncoderConcurrency(1))
-			s.check(err)
+			s.Check(err)
 			compressor := brokertest.Field[batch.Compressor](s.Nodes[id].Log, "compressor")
 			*brokertest.Field[*zstd.Encoder](compressor, "encoder") = encoder
 		}
-		s.compactCompressedBatch()
+		compactCompressedBatch(s)
 
 		sizes := map[uint64]bool{}
 		first, _ := s.Nodes["n1"].Log.Listing()
@@ -49,32 +50,32 @@ func TestReplicasMayHaveDifferentEncoders(t *testing.T) {
 		if len(sizes) != 3 {
 			t.Fatalf("the segments have the sizes %v, want three different ones", sizes)
 		}
-		s.verifyMixedBase(s.Nodes["n2"], s.Nodes["n3"])
+		verifyMixedBase(s, s.Nodes["n2"], s.Nodes["n3"])
 	})
 }
 
 // compactCompressedBatch leaves a last segment with a batch that has lost half of its records.
-func (s *site) compactCompressedBatch() {
-	ctx, random := s.t.Context(), rand.New(rand.NewPCG(1, 1))
-	_, err := s.client.Topics().Create(ctx, "table", client.TopicSpec{Compact: true, MinAge: time.Second})
-	s.check(err)
+func compactCompressedBatch(s *archivetest.Site) {
+	ctx, random := s.T.Context(), rand.New(rand.NewPCG(1, 1))
+	_, err := s.Client.Topics().Create(ctx, "table", client.TopicSpec{Compact: true, MinAge: time.Second})
+	s.Check(err)
 	var records []client.AtomicRecord
 	for i := range 2000 {
 		records = append(records, client.AtomicRecord{Topic: "table", Record: client.Record{Key: fmt.Append(nil, i/2),
 			Body: fmt.Appendf(nil, "%-200d", random.Uint32())}})
 	}
 
-	_, err = s.client.PublishAtomic(ctx, records...)
-	s.check(err)
-	s.rotate()
+	_, err = s.Client.PublishAtomic(ctx, records...)
+	s.Check(err)
+	s.Rotate()
 	time.Sleep(10 * time.Second)
 	synctest.Wait()
 }
 
 // verifyMixedBase stores the segments of one node and the base of another, and reads them as a restore does.
-func (s *site) verifyMixedBase(one, another *brokertest.Node) {
-	ctx, catalog := s.t.Context(), s.catalog()
-	w := archive.Writer{Cluster: catalog.Cluster, Node: one.ID, Recipients: s.public, Signer: one.Identity.Signer()}
+func verifyMixedBase(s *archivetest.Site, one, another *brokertest.Node) {
+	ctx, catalog := s.T.Context(), s.Catalog()
+	w := archive.Writer{Cluster: catalog.Cluster, Node: one.ID, Recipients: s.Recipients, Signer: one.Identity.Signer()}
 	head := snapshot.Head{Cluster: catalog.Cluster, Node: one.ID}
 	segments, rest := one.Log.Pin(), another.Log.Pin()
 	defer segments.Release()
@@ -83,28 +84,28 @@ func (s *site) verifyMixedBase(one, another *brokertest.Node) {
 	ids, _ := segments.Segments()
 	for _, id := range ids {
 		export, err := segments.ExportSegment(id, head)
-		s.check(err)
+		s.Check(err)
 		defer export.Close()
 		object, err := w.Segment(id, 1, export)
-		s.check(err)
-		s.check(s.bucket.Put(ctx, object.Name, object))
+		s.Check(err)
+		s.Check(s.Bucket.Put(ctx, object.Name, object))
 		base.Segments = append(base.Segments, archive.Segment{ID: id, Name: object.Name, Sum: object.Sum()})
 	}
 	export, err := rest.ExportCheckpoint(head)
-	s.check(err)
+	s.Check(err)
 	defer export.Close()
 	base.Index, base.From = export.Head().Index, export.Head().Index
 	object, err := w.Base(base, export)
-	s.check(err)
-	s.check(s.bucket.Put(ctx, object.Name, object))
+	s.Check(err)
+	s.Check(s.Bucket.Put(ctx, object.Name, object))
 
 	stream, err := catalog.Open(ctx, base)
-	s.check(err)
+	s.Check(err)
 	defer stream.Close()
 	_, err = storage.VerifySnapshot(ctx, stream, func(chunks iter.Seq2[[]byte, error]) error {
 		for range chunks {
 		}
 		return nil
 	})
-	s.check(err)
+	s.Check(err)
 }

@@ -1,7 +1,6 @@
 package archiver_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
@@ -30,41 +29,41 @@ import (
 // The node and its copy do not see each other's objects, as if both were running.
 func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := startSite(t, 0)
+		s := archivetest.StartSite(t, 0)
 		s.Stop("n1")
 		data := t.TempDir()
 		bucket := t.TempDir()
 		both := t.TempDir()
-		s.check(errors.Join(os.CopyFS(data, os.DirFS(s.data)), os.CopyFS(bucket, os.DirFS(s.folder))))
+		s.Check(errors.Join(os.CopyFS(data, os.DirFS(s.DataDir)), os.CopyFS(bucket, os.DirFS(s.Folder))))
 		var digests []string
 
 		for _, records := range []int{6, 3} {
-			s.check(errors.Join(os.RemoveAll(s.data), os.RemoveAll(s.folder), os.CopyFS(s.data, os.DirFS(data)),
-				os.CopyFS(s.folder, os.DirFS(bucket))))
-			s.client = nil
+			s.Check(errors.Join(os.RemoveAll(s.DataDir), os.RemoveAll(s.Folder), os.CopyFS(s.DataDir, os.DirFS(data)),
+				os.CopyFS(s.Folder, os.DirFS(bucket))))
+			s.Client = nil
 			s.Start("n1")
 			for range records {
-				s.publish(1)
+				s.Publish(1)
 				time.Sleep(time.Second)
 			}
 
-			o := recovery.ArchiveOptions{Index: s.awaitComplete().Restorable, Catalog: s.catalog()}
+			o := recovery.ArchiveOptions{Index: s.AwaitComplete().Restorable, Catalog: s.Catalog()}
 			report, err := recovery.VerifyArchive(t.Context(), o)
-			s.check(err)
+			s.Check(err)
 			digests = append(digests, report.Digest)
 			if records == 6 {
 				s.Stop("n1")
-				s.check(os.CopyFS(both, os.DirFS(s.folder)))
+				s.Check(os.CopyFS(both, os.DirFS(s.Folder)))
 			}
 		}
 
 		files, err := filepath.Glob(filepath.Join(both, "*", "*", "*"))
-		s.check(err)
+		s.Check(err)
 		for _, file := range files {
-			s.check(os.Rename(file, s.folder+strings.TrimPrefix(file, both)))
+			s.Check(os.Rename(file, s.Folder+strings.TrimPrefix(file, both)))
 		}
 
-		c := s.catalog()
+		c := s.Catalog()
 		_, err = recovery.VerifyArchive(t.Context(), recovery.ArchiveOptions{Catalog: c, Index: c.Newest})
 		choices := regexp.MustCompile(`--history (\w+)`).FindAllStringSubmatch(fmt.Sprint(err), -1)
 		if !errors.Is(err, archive.ErrHistories) || len(choices) != 2 {
@@ -73,7 +72,7 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 
 		for i, choice := range choices {
 			chosen, err := c.Choose(t.Context(), choice[1])
-			s.check(err)
+			s.Check(err)
 			report, err := recovery.VerifyArchive(t.Context(), recovery.ArchiveOptions{Catalog: chosen, Index: chosen.Newest})
 			if err != nil || report.Digest != digests[i] {
 				t.Errorf("history %d: got %+v, %v; want the digest %s", i, report, err, digests[i])
@@ -82,48 +81,48 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 	})
 }
 
-func (s *site) revoke(r client.Revocation) {
-	s.t.Helper()
-	_, err := s.client.Revocations().Add(s.t.Context(), r, client.RevokeOptions{Force: true})
-	s.check(err)
+func revoke(s *archivetest.Site, r client.Revocation) {
+	s.T.Helper()
+	_, err := s.Client.Revocations().Add(s.T.Context(), r, client.RevokeOptions{Force: true})
+	s.Check(err)
 }
 
 // rekey gives n1 a new key, and returns the old one.
-func (s *site) rekey() string {
+func rekey(s *archivetest.Site) string {
 	old := s.Nodes["n1"].Identity.Signer().Key()
 	s.PKI.Save("n1", s.PKI.Broker("n1"))
-	s.check(s.Nodes["n1"].Identity.Reload())
+	s.Check(s.Nodes["n1"].Identity.Reload())
 	return old
 }
 
 func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
-	for what, revoked := range map[string]func(*site) string{
-		"of the base": (*site).rekey,
-		"of a log object, before a restart": func(s *site) string {
-			s.rekey()
-			s.publish(1)
-			s.awaitComplete()
-			old := s.rekey()
-			s.restart()
-			s.publish(1)
-			s.awaitComplete()
+	for what, revoked := range map[string]func(*archivetest.Site) string{
+		"of the base": rekey,
+		"of a log object, before a restart": func(s *archivetest.Site) string {
+			rekey(s)
+			s.Publish(1)
+			s.AwaitComplete()
+			old := rekey(s)
+			s.Restart()
+			s.Publish(1)
+			s.AwaitComplete()
 			return old
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := startSite(t, 0)
-				s.refuse("/base/")
-				s.revoke(client.Revocation{SPKI: revoked(s)})
-				s.verifyAlways(3 * time.Second)
-				if s.status().Restorable > 0 || !s.status().GapOpen() {
-					t.Errorf("without a new base the status is %+v", s.status())
+				s := archivetest.StartSite(t, 0)
+				s.Refuse("/base/")
+				revoke(s, client.Revocation{SPKI: revoked(s)})
+				s.VerifyAlways(3 * time.Second)
+				if s.Status().Restorable > 0 || !s.Status().GapOpen() {
+					t.Errorf("without a new base the status is %+v", s.Status())
 				}
 
-				s.restart()
-				s.verifyAlways(2 * time.Second)
-				s.bucket.set(nil)
-				s.awaitComplete()
+				s.Restart()
+				s.VerifyAlways(2 * time.Second)
+				s.Bucket.SetFault(nil)
+				s.AwaitComplete()
 			})
 		})
 	}
@@ -131,31 +130,31 @@ func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
 
 func TestTheStatusStaysTrueWhenAnIssuingCAIsRevoked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, dir := newSite(t, 0), filepath.Join(t.TempDir(), "pki")
+		s, dir := archivetest.NewSite(t, 0), filepath.Join(t.TempDir(), "pki")
 		old, err := ca.Init(dir, identitytest.TrustDomain)
-		s.check(errors.Join(err, os.WriteFile(filepath.Join(s.PKI.Dir, ca.RootsFile), old.RootsPEM(), 0o600)))
+		s.Check(errors.Join(err, os.WriteFile(filepath.Join(s.PKI.Dir, ca.RootsFile), old.RootsPEM(), 0o600)))
 		s.PKI.Authority = old
 		s.Start("n1")
-		s.publish(1)
-		s.awaitComplete()
+		s.Publish(1)
+		s.AwaitComplete()
 		s.PKI.Authority, err = ca.Rotate(dir, ca.Rotation{})
-		s.check(err)
-		s.rekey()
-		s.client = s.Native("orders")
-		s.refuse("/base/")
-		s.revoke(client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(old.Issuer()))})
-		s.verifyAlways(3 * time.Second)
-		s.bucket.set(nil)
-		s.awaitComplete()
+		s.Check(err)
+		rekey(s)
+		s.Client = s.Native("orders")
+		s.Refuse("/base/")
+		revoke(s, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(old.Issuer()))})
+		s.VerifyAlways(3 * time.Second)
+		s.Bucket.SetFault(nil)
+		s.AwaitComplete()
 	})
 }
 
 func TestARevokedClientCostsTheArchiveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := startSite(t, 0)
-		before := s.status().Base
-		s.revoke(client.Revocation{Identity: "spiffe://test.example/client/thief"})
-		if status := s.awaitComplete(); status.Base != before || !status.GapFrom.IsZero() {
+		s := archivetest.StartSite(t, 0)
+		before := s.Status().Base
+		revoke(s, client.Revocation{Identity: "spiffe://test.example/client/thief"})
+		if status := s.AwaitComplete(); status.Base != before || !status.GapFrom.IsZero() {
 			t.Errorf("the base was %d, and the status is %+v", before, status)
 		}
 	})
@@ -163,16 +162,16 @@ func TestARevokedClientCostsTheArchiveNothing(t *testing.T) {
 
 func TestARevocationThatWasTakenBackEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := startSite(t, 0)
+		s := archivetest.StartSite(t, 0)
 		next := s.PKI.Broker("n1")
 		entry := client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(next.Leaf))}
-		s.revoke(entry)
-		s.check(s.client.Revocations().Remove(t.Context(), entry))
-		s.awaitComplete()
+		revoke(s, entry)
+		s.Check(s.Client.Revocations().Remove(t.Context(), entry))
+		s.AwaitComplete()
 		s.PKI.Save("n1", next)
-		s.check(s.Nodes["n1"].Identity.Reload())
-		s.publish(1)
-		s.awaitComplete()
+		s.Check(s.Nodes["n1"].Identity.Reload())
+		s.Publish(1)
+		s.AwaitComplete()
 	})
 }
 
@@ -180,33 +179,33 @@ func TestDamagedObjectsAreFoundAndUploadedAgain(t *testing.T) {
 	for _, kind := range []string{"segment", "base"} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newSite(t, 0)
-				s.change = func(o *node.Options) { o.Replica.Archive.CheckEvery = keep / 4 }
+				s := archivetest.NewSite(t, 0)
+				s.Change = func(o *node.Options) { o.Replica.Archive.CheckEvery = archivetest.Keep / 4 }
 				s.Start("n1")
-				s.publish(1)
-				time.Sleep(keep / 2)
-				before := s.awaitComplete()
-				bases, segments := s.objects("base"), s.objects("segment")
+				s.Publish(1)
+				time.Sleep(archivetest.Keep / 2)
+				before := s.AwaitComplete()
+				bases, segments := s.Objects("base"), s.Objects("segment")
 				file := map[string]string{"base": bases[len(bases)-1], "segment": segments[len(segments)-1]}[kind]
 				content, err := os.ReadFile(file)
-				s.check(err)
+				s.Check(err)
 				content[len(content)-120] ^= 1 // behind the head
-				s.check(os.WriteFile(file, content, 0o600))
-				s.refuse("/base/")
-				s.await("the damage", func(status *protocol.ArchiveStatus) bool { return status.Restorable == 0 })
-				s.bucket.set(nil)
-				s.awaitComplete()
+				s.Check(os.WriteFile(file, content, 0o600))
+				s.Refuse("/base/")
+				s.Await("the damage", func(status *protocol.ArchiveStatus) bool { return status.Restorable == 0 })
+				s.Bucket.SetFault(nil)
+				s.AwaitComplete()
 				if kind == "base" {
 					return
 				}
 
-				if now := s.objects("segment"); len(now) != len(segments)+2 { // the copy, and one for the new base
+				if now := s.Objects("segment"); len(now) != len(segments)+2 { // the copy, and one for the new base
 					t.Errorf("the segments were %v, and are %v", segments, now)
 				}
 
-				s.forged = []string{strings.TrimPrefix(file, s.folder+"/")}
+				s.Forged = []string{strings.TrimPrefix(file, s.Folder+"/")}
 				report, err := recovery.VerifyArchive(t.Context(),
-					recovery.ArchiveOptions{Catalog: s.catalog(), Index: before.Restorable})
+					recovery.ArchiveOptions{Catalog: s.Catalog(), Index: before.Restorable})
 				if err != nil || len(report.Lost) > 0 {
 					t.Errorf("the old base with the copy: %+v, %v", report, err)
 				}
@@ -215,28 +214,15 @@ func TestDamagedObjectsAreFoundAndUploadedAgain(t *testing.T) {
 	}
 }
 
-// locking is a bucket that notes whose locks were extended.
-type locking struct {
-	*faulty
-	extended sync.Map
-}
-
-func (l *locking) ExtendLocks(_ context.Context, names []string, _ time.Duration) error {
-	for _, name := range names {
-		l.extended.Store(name, true)
-	}
-	return nil
-}
-
 func TestWhatTheNewestEntryNeedsStaysLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := startSite(t, 0)
-		l := &locking{faulty: s.bucket}
-		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = l }
-		s.restart()
-		s.awaitComplete()
-		for _, file := range append(s.objects("segment"), s.objects("base")...) {
-			if _, ok := l.extended.Load(strings.TrimPrefix(file, s.folder+"/")); !ok {
+		s := archivetest.StartSite(t, 0)
+		l := &archivetest.LockingBucket{FaultyBucket: s.Bucket}
+		s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = l }
+		s.Restart()
+		s.AwaitComplete()
+		for _, file := range append(s.Objects("segment"), s.Objects("base")...) {
+			if _, ok := l.Extended.Load(strings.TrimPrefix(file, s.Folder+"/")); !ok {
 				t.Errorf("the lock of %s was not extended", file)
 			}
 		}
@@ -245,19 +231,19 @@ func TestWhatTheNewestEntryNeedsStaysLocked(t *testing.T) {
 
 func TestTheIntervalOfUploadsDelaysNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, 0)
-		s.change = func(o *node.Options) { o.Replica.Archive.UploadEvery, o.Replica.Archive.Keep = time.Minute, time.Hour }
+		s := archivetest.NewSite(t, 0)
+		s.Change = func(o *node.Options) { o.Replica.Archive.UploadEvery, o.Replica.Archive.Keep = time.Minute, time.Hour }
 		s.Start("n1")
-		s.publish(1)
-		s.awaitComplete()
-		s.bucket.take()
-		s.work(2 * time.Minute)
-		if puts := s.bucket.take()["put"]; puts < 1 || puts > 3 {
+		s.Publish(1)
+		s.AwaitComplete()
+		s.Bucket.TakeCounts()
+		s.Work(2 * time.Minute)
+		if puts := s.Bucket.TakeCounts()["put"]; puts < 1 || puts > 3 {
 			t.Errorf("%d uploads in two minutes", puts)
 		}
 
-		s.erase()
-		if status := s.awaitComplete(); !status.GapFrom.IsZero() {
+		erase(s)
+		if status := s.AwaitComplete(); !status.GapFrom.IsZero() {
 			t.Errorf("erasure has left a gap: %+v", status)
 		}
 	})
@@ -265,16 +251,16 @@ func TestTheIntervalOfUploadsDelaysNothingElse(t *testing.T) {
 
 func TestDestructiveCommandsAreListedWithTheirAuthor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, ctx := startSite(t, 0), t.Context()
-		first := s.status().Restorable
-		_, purged := s.client.Topics().Purge(ctx, "orders")
-		_, created := s.client.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
-		_, paused := s.client.Groups().Pause(ctx, "g")
-		s.check(errors.Join(purged, created, paused, s.client.Groups().Delete(ctx, "g")))
-		s.erase()
-		last := s.awaitComplete().Restorable
-		changes, err := s.catalog().Changes(ctx, archive.Period{First: first, Last: last}, 0)
-		s.check(err)
+		s, ctx := archivetest.StartSite(t, 0), t.Context()
+		first := s.Status().Restorable
+		_, purged := s.Client.Topics().Purge(ctx, "orders")
+		_, created := s.Client.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+		_, paused := s.Client.Groups().Pause(ctx, "g")
+		s.Check(errors.Join(purged, created, paused, s.Client.Groups().Delete(ctx, "g")))
+		erase(s)
+		last := s.AwaitComplete().Restorable
+		changes, err := s.Catalog().Changes(ctx, archive.Period{First: first, Last: last}, 0)
+		s.Check(err)
 		var got []string
 		for _, c := range changes {
 			got = append(got, c.Action+" "+c.Target+" by "+filepath.Base(c.By))
@@ -292,18 +278,18 @@ func TestAStandbyWithoutTheArchiveIsReported(t *testing.T) {
 	lane.Slow(t)
 	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := startSite(t, 3)
+		s := archivetest.StartSite(t, 3)
 		id := s.Followers()[0].ID
 		_, _, err := s.Leader().Replica.ProposeAndWait(t.Context(), state.Encode(&state.SetStandby{Node: id, Peer: id}))
-		s.check(err)
-		s.await("the loss of its vote", func(*protocol.ArchiveStatus) bool {
+		s.Check(err)
+		s.Await("the loss of its vote", func(*protocol.ArchiveStatus) bool {
 			members := s.Leader().Replica.Members(t.Context()).Members
 			return slices.ContainsFunc(members, func(m protocol.MemberInfo) bool { return !m.Voter })
 		})
 
 		s.Stop(id)
-		s.without[id] = true
+		s.Without[id] = true
 		s.Start(id)
-		s.await("the standby", func(s *protocol.ArchiveStatus) bool { return strings.Contains(s.Error, "node "+id) })
+		s.Await("the standby", func(s *protocol.ArchiveStatus) bool { return strings.Contains(s.Error, "node "+id) })
 	})
 }

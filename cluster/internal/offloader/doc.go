@@ -9,6 +9,4 @@
 //     an open loss.
 //   - A sweep deletes an object only if neither a committed GC snapshot nor the current state leads to it, and the
 //     archive has no base from before that snapshot. Otherwise only an administrator deletes, through RemoveCluster.
-//
-// Its tests need an archive, so they are the files offload*_test.go of package archiver.
 package offloader

@@ -1,4 +1,4 @@
-package archiver_test
+package offloader_test
 
 import (
 	"context"
@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -33,39 +34,39 @@ const childEnv = "WAXWING_TEST_TIER_CHILD"
 const childLives = 5 * time.Minute
 
 // siteIn returns a single node in folders that several processes use, one after the other.
-func siteIn(t *testing.T, data, folder, caDir string) tiered {
-	s, pki := &site{t: t, data: data, folder: folder}, identitytest.New(t)
+func siteIn(t *testing.T, data, folder, caDir string) archivetest.TieredSite {
+	s, pki := &archivetest.Site{T: t, DataDir: data, Folder: folder}, identitytest.New(t)
 	var err error
 	pki.Authority, err = ca.Open(caDir)
-	s.check(err)
-	s.check(os.WriteFile(filepath.Join(pki.Dir, ca.RootsFile), pki.RootsPEM(), 0o600))
-	s.keys, err = archive.ReadKeys(filepath.Join(caDir, "archive.key"))
-	s.check(err)
+	s.Check(err)
+	s.Check(os.WriteFile(filepath.Join(pki.Dir, ca.RootsFile), pki.RootsPEM(), 0o600))
+	s.Keys, err = archive.ReadKeys(filepath.Join(caDir, "archive.key"))
+	s.Check(err)
 	public, err := os.ReadFile(filepath.Join(caDir, "archive.pub"))
-	s.check(err)
-	s.public, err = archive.ParseRecipients([]string{string(public)})
-	s.check(err)
-	return tiered{s.open(0, pki)}
+	s.Check(err)
+	s.Recipients, err = archive.ParseRecipients([]string{string(public)})
+	s.Check(err)
+	return archivetest.TieredSite{Site: s.Init(0, pki)}
 }
 
 // live takes the topics a and b through all steps of the tier. It goes on where an earlier process has ended.
-func (t tiered) live() {
+func live(s archivetest.TieredSite) {
 	var ancestors []string
-	for _, a := range t.view().Ancestors() {
-		t.fence()
+	for _, a := range s.View().Ancestors() {
+		s.Fence()
 		ancestors = append(ancestors, a.Cluster)
 	}
 
-	if _, exists := t.view().Topic("b"); exists {
-		t.alter("a", moveSoon)
-		t.alter("b", moveSoon)
-		t.awaitMoved("a", "b")
-		t.purge("a", 5)
-		t.remove("b")
+	if _, exists := s.View().Topic("b"); exists {
+		s.Alter("a", archivetest.MoveSoon)
+		s.Alter("b", archivetest.MoveSoon)
+		s.AwaitMoved("a", "b")
+		s.Purge("a", 5)
+		s.Remove("b")
 	}
 
-	t.until("the purged records to go", func() bool { return t.storedBytes("a") < 2000 })
-	t.awaitSwept(ancestors...)
+	s.Until("the purged records to go", func() bool { return s.StoredBytes("a") < 2000 })
+	s.AwaitSwept(ancestors...)
 }
 
 // TestTierChild is the process that TestTierFaultAtEachStep kills.
@@ -77,9 +78,9 @@ func TestTierChild(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(childLives)
 		s := siteIn(t, folders[0], folders[1], folders[2])
-		s.check(failpoint.ArmFromEnv())
+		s.Check(failpoint.ArmFromEnv())
 		s.Start("n1")
-		s.live()
+		live(s)
 	})
 }
 
@@ -127,19 +128,19 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 
 	s := siteIn(t, t.TempDir(), t.TempDir(), caDir)
 	s.Start("n1")
-	s.create("a", client.TopicSpec{})
-	s.create("b", client.TopicSpec{})
-	s.write("a", 6, 1000)
-	s.write("b", 5, 1000)
+	s.Create("a", client.TopicSpec{})
+	s.Create("b", client.TopicSpec{})
+	s.Write("a", 6, 1000)
+	s.Write("b", 5, 1000)
 	if point == "tier.claim" {
-		s.alter("a", moveSoon)
-		s.alter("b", moveSoon)
-		s.awaitMoved("a", "b")
-		s.awaitArchived()
-		old, id := s, s.view().ClusterID()
-		s = old.restore(false)
+		s.Alter("a", archivetest.MoveSoon)
+		s.Alter("b", archivetest.MoveSoon)
+		s.AwaitMoved("a", "b")
+		s.AwaitArchived()
+		old, id := s, s.View().ClusterID()
+		s = old.Restore(false)
 		old.Stop("n1")
-		s.check(os.RemoveAll(s.path(id)))
+		s.Check(os.RemoveAll(s.Path(id)))
 	}
 
 	if action == failpoint.Error || action == failpoint.ErrorDone {
@@ -149,7 +150,7 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 		s.Stop("n1")
 		child := exec.Command(os.Args[0], "-test.run=^TestTierChild$", "-test.timeout=10m")
 		child.Env = append(os.Environ(), fmt.Sprintf("%s=%s=%s@%d", failpoint.EnvVar, point, action, n),
-			"TMPDIR="+t.TempDir(), childEnv+"="+strings.Join([]string{s.data, s.folder, caDir}, string(os.PathListSeparator)))
+			"TMPDIR="+t.TempDir(), childEnv+"="+strings.Join([]string{s.DataDir, s.Folder, caDir}, string(os.PathListSeparator)))
 		out, err := child.CombinedOutput()
 		if child.ProcessState == nil || child.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 			t.Fatalf("the child was not killed: %v\n%s", err, out)
@@ -159,14 +160,14 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 		s.Start("n1")
 	}
 
-	s.guardRestores(nil)
-	s.live()
+	s.GuardRestores(nil)
+	live(s)
 	for range n {
-		s.check(failpoint.Step(point, func() error { return nil })) // it fails if the fault was never met
+		s.Check(failpoint.Step(point, func() error { return nil })) // it fails if the fault was never met
 	}
 
-	s.wantRecords("a", 5, 6)
-	if markers := buckettest.Names(t, s.bucket.Bucket, tier.MarkerName(""), ""); len(markers) != 1 {
+	s.WantRecords("a", 5, 6)
+	if markers := buckettest.Names(t, s.Bucket.Bucket, tier.MarkerName(""), ""); len(markers) != 1 {
 		t.Errorf("the bucket has the markers %q", markers)
 	}
 }
@@ -176,49 +177,49 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 	lane.Slow(t)
 	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := startTiered(t, 3)
-		id := s.view().ClusterID()
-		objects, marks := filepath.Dir(s.needed(s.view())[0]), fmt.Sprintf("%s%016x", tier.Prefix(id), 0)
-		s.remove("b")
+		s := archivetest.StartTiered(t, 3)
+		id := s.View().ClusterID()
+		objects, marks := filepath.Dir(s.Needed(s.View())[0]), fmt.Sprintf("%s%016x", tier.Prefix(id), 0)
+		s.Remove("b")
 		for _, step := range []struct {
 			verb, kind string
 			skip       int32
 		}{{"put", objects, 0}, {"get", objects, 0}, {"get", objects, 1}, {"put", marks, 0}, {"delete", "tier/", 0}} {
 			var seen atomic.Int32
 			arrive := make(chan struct{})
-			s.bucket.set(func(_ context.Context, r request) error {
-				if r.is(step.verb, step.kind) && seen.Add(1) == step.skip+1 {
+			s.Bucket.SetFault(func(_ context.Context, r archivetest.Request) error {
+				if r.Is(step.verb, step.kind) && seen.Add(1) == step.skip+1 {
 					<-arrive
-					if r.verb == "delete" {
-						return s.bucket.Bucket.Delete(context.Background(), r.name)
+					if r.Verb == "delete" {
+						return s.Bucket.Bucket.Delete(context.Background(), r.Name)
 					}
 				}
-				return r.do()
+				return r.Do()
 			})
 
-			s.write("a", 2, 1000)
-			s.until("the request", func() bool { return seen.Load() > step.skip })
+			s.Write("a", 2, 1000)
+			s.Until("the request", func() bool { return seen.Load() > step.skip })
 			old := s.AwaitLeader()
-			s.cut(old.ID, s.Peers.Hold)
+			cut(s, old.ID, s.Peers.Hold)
 			delete(s.Nodes, old.ID)
-			s.awaitMoved("a")
+			s.AwaitMoved("a")
 			close(arrive)
 			time.Sleep(2 * time.Second)
-			s.cut(old.ID, s.Peers.Release)
+			cut(s, old.ID, s.Peers.Release)
 			s.Nodes[old.ID] = old
 			time.Sleep(5 * time.Second)
 		}
 
-		s.awaitSwept()
-		s.wantRecords("a", 0, 30)
-		if got := buckettest.Names(t, s.bucket.Bucket, doubt.Prefix(id), ""); len(got) > 0 {
+		s.AwaitSwept()
+		s.WantRecords("a", 0, 30)
+		if got := buckettest.Names(t, s.Bucket.Bucket, doubt.Prefix(id), ""); len(got) > 0 {
 			t.Errorf("a leader took its successor for a copy: %q", got)
 		}
 	})
 }
 
-func (t tiered) cut(id string, set func(from, to string)) {
-	for _, other := range slices.DeleteFunc(slices.Clone(t.IDs), func(other string) bool { return other == id }) {
+func cut(s archivetest.TieredSite, id string, set func(from, to string)) {
+	for _, other := range slices.DeleteFunc(slices.Clone(s.IDs), func(other string) bool { return other == id }) {
 		set(id, other)
 		set(other, id)
 	}

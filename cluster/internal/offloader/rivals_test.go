@@ -1,4 +1,4 @@
-package archiver_test
+package offloader_test
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
@@ -21,8 +22,8 @@ import (
 // clone, a rehearsal or a former owner, and deletes all that it can.
 type rivals struct {
 	*rand.Rand
-	owner     tiered
-	rival     tiered
+	owner     archivetest.TieredSite
+	rival     archivetest.TieredSite
 	ofClones  []string // the endings of their objects' names
 	protected atomic.Pointer[cluster.Replica]
 }
@@ -35,7 +36,7 @@ func TestTheOwnerOfTheTierNeverLosesAnObject(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &rivals{Rand: rand.New(rand.NewPCG(seed, 0))}
-				r.setOwner(startTiered(t, 0))
+				r.setOwner(archivetest.StartTiered(t, 0))
 
 				episodes := []func(){r.startClone, r.startClone, r.startRehearsal, r.failOver}
 				for _, i := range r.Perm(len(episodes)) {
@@ -49,38 +50,38 @@ func TestTheOwnerOfTheTierNeverLosesAnObject(t *testing.T) {
 	}
 }
 
-func (r *rivals) setOwner(s tiered) {
+func (r *rivals) setOwner(s archivetest.TieredSite) {
 	r.owner = s
 	r.protected.Store(s.Leader().Replica)
 	r.watch(s)
 }
 
 // watch fails the test at the moment when a cluster deletes an object that the owner needs.
-func (r *rivals) watch(s tiered) {
-	s.bucket.set(func(_ context.Context, q request) error {
-		if q.is("delete", "tier/") && slices.Contains(s.needed(r.protected.Load().View()), q.name) {
-			s.t.Errorf("%s is deleted, but the owner needs it", q.name)
+func (r *rivals) watch(s archivetest.TieredSite) {
+	s.Bucket.SetFault(func(_ context.Context, q archivetest.Request) error {
+		if q.Is("delete", "tier/") && slices.Contains(s.Needed(r.protected.Load().View()), q.Name) {
+			s.T.Errorf("%s is deleted, but the owner needs it", q.Name)
 		}
-		return q.do()
+		return q.Do()
 	})
 }
 
 func (r *rivals) startClone() {
-	r.rival = r.owner.clone(r.IntN(2) == 0)
+	r.rival = r.owner.Clone(r.IntN(2) == 0)
 	r.watch(r.rival)
 	for range r.IntN(3) { // The copy gets old.
 		r.work(r.owner)
 	}
 
 	r.rival.Start("n1")
-	r.rival.awaitDoubt()
-	r.ofClones = append(r.ofClones, archive.WriterSuffix(r.rival.writer()))
+	r.rival.AwaitDoubt()
+	r.ofClones = append(r.ofClones, archive.WriterSuffix(r.rival.Writer()))
 }
 
 func (r *rivals) startRehearsal() {
-	r.owner.awaitArchived()
-	r.owner.forged = r.ofClones
-	r.rival = r.owner.restore(false)
+	r.owner.AwaitArchived()
+	r.owner.Forged = r.ofClones
+	r.rival = r.owner.Restore(false)
 	r.watch(r.rival)
 }
 
@@ -88,37 +89,37 @@ func (r *rivals) startRehearsal() {
 func (r *rivals) failOver() {
 	r.startRehearsal()
 	old := r.owner
-	r.rival.fence()
+	r.rival.Fence()
 	r.setOwner(r.rival)
 	r.rival = old
 }
 
 // work adds and deletes records.
-func (r *rivals) work(s tiered) {
-	s.write("a", 1+r.IntN(8), 500)
-	p := s.partition("a")
+func (r *rivals) work(s archivetest.TieredSite) {
+	s.Write("a", 1+r.IntN(8), 500)
+	p := s.Partition("a")
 	if r.IntN(2) == 0 {
-		s.purge("a", p.Low+topic.Offset(r.IntN(int(p.Next-p.Low))))
+		s.Purge("a", p.Low+topic.Offset(r.IntN(int(p.Next-p.Low))))
 	}
 
-	time.Sleep(time.Duration(r.Int64N(int64(keep / 3))))
+	time.Sleep(time.Duration(r.Int64N(int64(archivetest.Keep / 3))))
 }
 
 // compete lets both run for longer than a sweep takes, with a careless operator. Then the rival stops.
 func (r *rivals) compete() {
-	ctx, rivalID := r.owner.t.Context(), r.rival.id()
-	r.rival.remove("b")
+	ctx, rivalID := r.owner.T.Context(), r.rival.ClusterID()
+	r.rival.Remove("b")
 
-	for end := time.Now().Add(sweptWithin); time.Now().Before(end); time.Sleep(5 * time.Second) {
+	for end := time.Now().Add(archivetest.SweptWithin); time.Now().Before(end); time.Sleep(5 * time.Second) {
 		// Errors are right here, as long as nothing is lost.
 		switch r.IntN(7) {
 		case 0:
-			r.owner.restart()
+			r.owner.Restart()
 			r.setOwner(r.owner)
 		case 1:
-			_ = r.rival.native().Cluster().ResumeDeletions(ctx)
+			_ = r.rival.Connect().Cluster().ResumeDeletions(ctx)
 		case 2:
-			_, _ = r.rival.native().Cluster().RemoveObjectsOf(ctx, r.owner.id(), true)
+			_, _ = r.rival.Connect().Cluster().RemoveObjectsOf(ctx, r.owner.ClusterID(), true)
 		case 3, 4:
 			r.work(r.rival)
 		default:
@@ -127,22 +128,22 @@ func (r *rivals) compete() {
 	}
 
 	r.rival.Stop("n1")
-	if rivalID == r.owner.id() {
-		r.owner.resume()
+	if rivalID == r.owner.ClusterID() {
+		r.owner.Resume()
 	} else {
-		r.owner.check(os.RemoveAll(r.owner.path(rivalID)))
+		r.owner.Check(os.RemoveAll(r.owner.Path(rivalID)))
 	}
 	r.wantRecords()
 }
 
 func (r *rivals) wantRecords() {
-	a := r.owner.partition("a")
-	r.owner.wantRecords("a", a.Low, a.Next)
-	r.owner.wantRecords("b", 0, 20)
+	a := r.owner.Partition("a")
+	r.owner.WantRecords("a", a.Low, a.Next)
+	r.owner.WantRecords("b", 0, 20)
 }
 
 // wantGarbageSwept shows that the owner has not just stopped deleting for good.
 func (r *rivals) wantGarbageSwept() {
-	r.owner.awaitSwept(r.owner.view().Ancestors()[0].Cluster)
+	r.owner.AwaitSwept(r.owner.View().Ancestors()[0].Cluster)
 	r.wantRecords()
 }
