@@ -64,7 +64,7 @@ func (l *Log) compactLoop(ctx context.Context) error {
 		case isShortage(err):
 			// Log only the first failure of a series.
 			if again == nil {
-				l.options.Logger.Warn("segments are not merged for now; it is tried again", "error", err)
+				l.options.Logger.Warn("segments cannot be merged now; retrying", "error", err)
 			}
 			again = time.After(compactRetryEvery)
 			l.disk.merging.Store(new(fmt.Errorf("merging waits: %w", err)))

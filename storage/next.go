@@ -38,7 +38,7 @@ func (n *nextBuilder) loop(ctx context.Context) {
 		case <-n.wanted:
 			switch err := n.openAhead(); {
 			case isShortage(err):
-				n.log.Warn("the next segment was not opened ahead of time; it is tried again at the rotation", "error", err)
+				n.log.Warn("the next segment was not opened ahead of time; retrying at the rotation", "error", err)
 			case err != nil:
 				n.fail(err)
 				return

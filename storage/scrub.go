@@ -105,7 +105,7 @@ func (l *Log) scrubLoop(ctx context.Context) {
 
 		// check has reported any damage. After other errors the segment is still due, so pause before the next attempt.
 		if err != nil && !errors.Is(err, ErrCorrupt) && ctx.Err() == nil {
-			l.options.Logger.Warn("a segment was not checked; it is tried again", "segment", s.name(), "error", err)
+			l.options.Logger.Warn("a segment was not checked; retrying", "segment", s.name(), "error", err)
 			tick.Pause(ctx, scrubRetryAfter)
 		}
 	}
@@ -183,7 +183,7 @@ func (l *Log) markIntact(s *segment, began time.Time) {
 		*f = finding{checked: time.Now(), due: f.due && l.scrub.requested.After(began)}
 	})
 	if before.damage != "" {
-		l.options.Logger.Info("a segment that was damaged is whole again: the disk gave other bytes this time",
+		l.options.Logger.Info("a segment that was damaged has passed its check: the read error was temporary",
 			"segment", s.name())
 	}
 }

@@ -41,10 +41,11 @@ type Store struct {
 	downloaded, uploaded atomic.Uint64
 	tableReads           chan struct{} // a semaphore for the downloads of tables
 
+	// The cache of tables is limited by bytes, not by entries, because tables differ greatly in size.
 	mu         sync.Mutex
-	tables     map[[32]byte]*list.Element // Guarded by mu. Of recent, by sum.
-	recent     list.List                  // Guarded by mu. Of cachedTable, the one that was used longest ago first.
-	tableBytes int                        // Guarded by mu. What the cache may still take.
+	tables     map[[32]byte]*list.Element // Guarded by mu. The elements of recent, by the SHA-256 of their table.
+	recent     list.List                  // Guarded by mu. Values of cachedTable, least recently used first.
+	tableBytes int                        // Guarded by mu. The memory that is left for the cache.
 }
 
 type cachedTable struct {

@@ -349,7 +349,7 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	size, err := io.CopyBuffer(back, body, slices.Grow(o.buf[:0], blockBytes)[:blockBytes])
 	w.Store.downloaded.Add(uint64(size))
 	if err == nil && (size != o.size || back.Sum32() != sent.Sum32()) {
-		err = fmt.Errorf("the bucket returns other bytes for %s than it has got", name)
+		err = fmt.Errorf("the bucket returns other bytes for %s than were uploaded", name)
 	}
 	return err
 }

@@ -191,7 +191,7 @@ func TestAStrayClaimStopsNoLocks(t *testing.T) {
 		s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = locks }
 		s.Restart()
 
-		s.AwaitError("is no claim")
+		s.AwaitError("is not a valid claim")
 		s.Until("the lock", func() bool {
 			_, extended := locks.Extended.Load(s.NewestObject("a"))
 			return extended

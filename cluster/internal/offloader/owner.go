@@ -174,7 +174,7 @@ func (o *Offloader) successor(ctx context.Context, cluster string) (successor st
 
 	epoch, err := strconv.ParseUint(name[len(prefix):], 10, 32)
 	if err != nil {
-		return "", 0, fmt.Errorf("%.200q is no claim; delete it", name)
+		return "", 0, fmt.Errorf("%.200q is not a valid claim; delete it", name)
 	}
 
 	successor, err = o.readText(ctx, name, 256)
