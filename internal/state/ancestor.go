@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -86,7 +87,7 @@ func (m *Machine) addAncestor() {
 	old := m.View()
 	a := &Ancestor{Cluster: m.next.clusterID, Epoch: m.next.epoch, Index: old.applied, Chain: old.chain,
 		TimeMs: old.timeMs}
-	for member := range old.members.all() {
+	for member := range btree.All(&old.members) {
 		if !member.Removed && !member.Standby {
 			a.Members = append(a.Members,
 				Member{Node: member.Node, Disk: member.Disk, Peer: member.Peer, Client: member.Client, Software: member.Software})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -83,17 +84,17 @@ func (h *groupHistory) bytes() (n int) {
 
 // attachments is the part of a View that says which groups count for which queue.
 type attachments struct {
-	reviews   btree[topic.Name, *queueReview] // one for each queue
-	histories btree[topic.Name, *groupHistory]
-	byQueue   btree[string, *Attachment] // by namePair(queue, group)
-	byGroup   btree[string, *Attachment] // by namePair(group, queue)
+	reviews   btree.Tree[topic.Name, *queueReview] // one for each queue
+	histories btree.Tree[topic.Name, *groupHistory]
+	byQueue   btree.Tree[string, *Attachment] // by namePair(queue, group)
+	byGroup   btree.Tree[string, *Attachment] // by namePair(group, queue)
 }
 
 func (a *attachments) freeze() {
-	a.reviews.freeze()
-	a.histories.freeze()
-	a.byQueue.freeze()
-	a.byGroup.freeze()
+	btree.Freeze(&a.reviews)
+	btree.Freeze(&a.histories)
+	btree.Freeze(&a.byQueue)
+	btree.Freeze(&a.byGroup)
 }
 
 // namePair is a key that keeps the pairs with the same first name together. A name has at most 255 bytes.
@@ -102,9 +103,9 @@ func namePair(first, second topic.Name) string {
 }
 
 // withFirstName returns the attachments whose key is a namePair with that first name.
-func withFirstName(tree *btree[string, *Attachment], first topic.Name) (list []*Attachment) {
+func withFirstName(tree *btree.Tree[string, *Attachment], first topic.Name) (list []*Attachment) {
 	prefix := namePair(first, "")
-	for key, a := range tree.entries(prefix) {
+	for key, a := range btree.Entries(tree, prefix) {
 		if !strings.HasPrefix(key, prefix) {
 			break
 		}
@@ -118,13 +119,13 @@ func (a *attachments) ofQueue(name topic.Name) []*Attachment { return withFirstN
 func (a *attachments) ofGroup(name topic.Name) []*Attachment { return withFirstName(&a.byGroup, name) }
 
 func (a *attachments) put(attachment *Attachment) {
-	a.byQueue.set(namePair(attachment.Queue, attachment.Group), attachment)
-	a.byGroup.set(namePair(attachment.Group, attachment.Queue), attachment)
+	btree.Set(&a.byQueue, namePair(attachment.Queue, attachment.Group), attachment)
+	btree.Set(&a.byGroup, namePair(attachment.Group, attachment.Queue), attachment)
 }
 
 // history returns the history of a group. It is empty, not nil, if nothing is stored.
 func (a *attachments) history(group topic.Name) *groupHistory {
-	if h, ok := a.histories.get(group); ok {
+	if h, ok := btree.Get(&a.histories, group); ok {
 		return h
 	}
 
@@ -137,20 +138,20 @@ func (v *View) HasAttachments() bool { return v.clusterVersion >= attachmentsSin
 
 // Attachment returns the attachment of a group to a queue, or nil.
 func (v *View) Attachment(queue, group topic.Name) *Attachment {
-	a, _ := v.attachments.byQueue.get(namePair(queue, group))
+	a, _ := btree.Get(&v.attachments.byQueue, namePair(queue, group))
 	return a
 }
 
 // AwaitsReview reports whether a queue deletes nothing until a ReviewQueue is applied.
 func (v *View) AwaitsReview(queue topic.Name) bool {
-	review, ok := v.attachments.reviews.get(queue)
+	review, ok := btree.Get(&v.attachments.reviews, queue)
 	return ok && review.due != 0
 }
 
 // UnreviewedQueues yields the queues that await a review.
 func (v *View) UnreviewedQueues() iter.Seq[topic.Name] {
 	return func(yield func(topic.Name) bool) {
-		for review := range v.attachments.reviews.all() {
+		for review := range btree.All(&v.attachments.reviews) {
 			if review.due != 0 && !yield(review.queue) {
 				return
 			}
@@ -183,7 +184,7 @@ func (v *View) GroupUsers(name topic.Name) []string {
 // QueuesOf returns the queues that a group with these settings consumes, or that get its dead letters.
 func (v *View) QueuesOf(s *GroupSpec) (queues []*Topic) {
 	// Every queue has a review, so a cluster without queues can skip the walk over the topics.
-	if v.HasAttachments() && v.attachments.reviews.len == 0 {
+	if v.HasAttachments() && btree.Len(&v.attachments.reviews) == 0 {
 		return nil
 	}
 

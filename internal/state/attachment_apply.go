@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -110,9 +111,9 @@ func (a attacher) apply(plan *attachPlan) {
 	// The proposer could list no right for a queue that it had not seen yet, and that queue's review may have missed this
 	// group or this user. So the review is due again.
 	for _, queue := range view.QueuesOf(plan.spec) {
-		review, _ := view.attachments.reviews.get(queue.Name)
+		review, _ := btree.Get(&view.attachments.reviews, queue.Name)
 		if review.since > plan.seen {
-			view.attachments.reviews.set(queue.Name, &queueReview{queue.Name, review.since, view.applied})
+			btree.Set(&view.attachments.reviews, queue.Name, &queueReview{queue.Name, review.since, view.applied})
 		}
 	}
 
@@ -180,8 +181,8 @@ func (a attacher) dropOffsetsBeyondTheEnd(attachment *Attachment) {
 
 func (a attacher) remove(attachment *Attachment) {
 	a.charge(attachment.Group, -attachment.bytes())
-	a.m.next.attachments.byQueue.delete(namePair(attachment.Queue, attachment.Group))
-	a.m.next.attachments.byGroup.delete(namePair(attachment.Group, attachment.Queue))
+	btree.Delete(&a.m.next.attachments.byQueue, namePair(attachment.Queue, attachment.Group))
+	btree.Delete(&a.m.next.attachments.byGroup, namePair(attachment.Group, attachment.Queue))
 }
 
 // setHistory stores a history, or silently keeps the old one if the new one exceeds a limit. It must not fail the
@@ -195,9 +196,9 @@ func (a attacher) setHistory(h *groupHistory) {
 
 	a.charge(h.group, growth)
 	if h.bytes() == 0 {
-		state.histories.delete(h.group)
+		btree.Delete(&state.histories, h.group)
 	} else {
-		state.histories.set(h.group, h)
+		btree.Set(&state.histories, h.group, h)
 	}
 }
 
@@ -249,17 +250,17 @@ func (a attacher) forgetGroup(name topic.Name) {
 // called whenever a topic is created, altered or removed.
 func (a attacher) followTopic(name topic.Name, isQueue bool) {
 	view := &a.m.next
-	_, wasQueue := view.attachments.reviews.get(name)
+	_, wasQueue := btree.Get(&view.attachments.reviews, name)
 	if !view.HasAttachments() || a.m.dryRun || isQueue == wasQueue {
 		return
 	}
 
 	if isQueue {
-		view.attachments.reviews.set(name, &queueReview{queue: name, since: view.applied, due: view.applied})
+		btree.Set(&view.attachments.reviews, name, &queueReview{queue: name, since: view.applied, due: view.applied})
 		return
 	}
 
-	view.attachments.reviews.delete(name)
+	btree.Delete(&view.attachments.reviews, name)
 	for _, attachment := range view.attachments.ofQueue(name) {
 		a.remove(attachment)
 	}
@@ -271,7 +272,7 @@ func (a attacher) attachAllThatCount() {
 	view := &a.m.next
 
 	for _, q := range view.queuesWithMatchingGroups() {
-		view.attachments.reviews.set(q.Name, &queueReview{queue: q.Name, since: view.applied})
+		btree.Set(&view.attachments.reviews, q.Name, &queueReview{queue: q.Name, since: view.applied})
 		for _, g := range q.groups {
 			a.put(&Attachment{Queue: q.Name, Group: g.Name})
 		}
@@ -340,7 +341,7 @@ func (m *Machine) onDetachGroup(c *DetachGroup, _ *Effects) Result {
 // would exceed a limit. The review then stays due, so the queue keeps all its records.
 func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
 	// A review that was prepared too early may lack a group. It is ignored, and stays due.
-	review, ok := m.next.attachments.reviews.get(c.Queue)
+	review, ok := btree.Get(&m.next.attachments.reviews, c.Queue)
 	if !ok || review.due == 0 || c.Seen < review.due {
 		return Result{}
 	}
@@ -359,7 +360,7 @@ func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
 	}
 
 	if !c.More {
-		m.next.attachments.reviews.set(c.Queue, &queueReview{queue: c.Queue, since: review.since})
+		btree.Set(&m.next.attachments.reviews, c.Queue, &queueReview{queue: c.Queue, since: review.since})
 	}
 
 	return Result{}

@@ -94,7 +94,7 @@ func TestEveryTreeOfAViewIsFrozen(t *testing.T) {
 	var visit func(name string, value reflect.Value)
 	visit = func(name string, value reflect.Value) {
 		switch {
-		case strings.HasPrefix(value.Type().Name(), "btree["):
+		case strings.HasPrefix(value.Type().Name(), "Tree["):
 			trees++
 			if value.FieldByName("generation").IsZero() {
 				t.Errorf("View.freeze leaves out %s", name)

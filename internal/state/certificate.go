@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
@@ -130,7 +131,7 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 		return Result{}
 	}
 
-	known, _ := v.lineages.get(added.ID())
+	known, _ := btree.Get(&v.lineages, added.ID())
 	if !recorded && slices.ContainsFunc(known, func(k Issued) bool { return k.Serial == c.Previous.Serial }) {
 		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
 			"forged; follow docs/runbooks/stolen-issuing-key.md"}
@@ -151,7 +152,7 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 		used := *token
 		used.Used = true
 		m.putToken(used)
-		v.origins.set(added.ID(), Origin{added.ID(), token.Creator, token.CreatedMs})
+		btree.Set(&v.origins, added.ID(), Origin{added.ID(), token.Creator, token.CreatedMs})
 	}
 	return r
 }
@@ -170,7 +171,7 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 	}
 
 	// Expired lineages are normally dropped when a segment rotates. At the limit, that cannot wait.
-	full := func() bool { return known == nil && m.next.lineages.len >= m.limits.Lineages }
+	full := func() bool { return known == nil && btree.Len(&m.next.lineages) >= m.limits.Lineages }
 	if full() {
 		m.dropExpiredLineages()
 	}
@@ -186,7 +187,7 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.Lineages)}
 	}
 
-	m.next.lineages.set(l.ID(), l)
+	btree.Set(&m.next.lineages, l.ID(), l)
 	return Result{}
 }
 
@@ -195,19 +196,19 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 func (m *Machine) dropExpiredLineages() {
 	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
 	parents := map[string]bool{}
-	for o := range m.next.origins.all() {
+	for o := range btree.All(&m.next.origins) {
 		parents[lineage.ID(o.By.Serial)] = true
 	}
 
-	m.next.lineages.deleteFunc(func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
-	m.next.origins.deleteFunc(func(o Origin) bool {
-		_, exists := m.next.lineages.get(o.Lineage)
+	btree.DeleteFunc(&m.next.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
+	btree.DeleteFunc(&m.next.origins, func(o Origin) bool {
+		_, exists := btree.Get(&m.next.lineages, o.Lineage)
 		return !exists
 	})
 }
 
 // Lineages yields the lineages in the order of their IDs, beginning at from.
-func (v *View) Lineages(from string) iter.Seq[Lineage] { return v.lineages.from(from) }
+func (v *View) Lineages(from string) iter.Seq[Lineage] { return btree.From(&v.lineages, from) }
 
 // RevokedLineage is the error text for a certificate that View.Revoked reports.
 const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
@@ -224,7 +225,7 @@ func (v *View) IdentityRevoked(principal string) bool {
 }
 
 func (v *View) listed(r Revocation) bool {
-	_, ok := v.revocations.get(r.key())
+	_, ok := btree.Get(&v.revocations, r.key())
 	return ok
 }
 
@@ -232,7 +233,7 @@ func (v *View) listed(r Revocation) bool {
 // revocation list, because a lineage continues under the next CA.
 func (v *View) lineageRevoked(c *Certificate) bool {
 	first := func(from Revocation) (r Revocation) {
-		for r = range v.revocations.from(from.key()) {
+		for r = range btree.From(&v.revocations, from.key()) {
 			break
 		}
 		return r
@@ -241,7 +242,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
 		// All serial numbers of a lineage begin with its ID, so they are adjacent in the tree.
 		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
-		for key, found := range v.revocations.entries(prefix.key()) {
+		for key, found := range btree.Entries(&v.revocations, prefix.key()) {
 			if !strings.HasPrefix(key, prefix.key()) {
 				break
 			}
@@ -259,7 +260,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 
 // Recorded finds exactly this certificate among those that a node has issued or renewed.
 func (v *View) Recorded(c *Certificate) (Issued, bool) {
-	l, _ := v.lineages.get(lineage.ID(c.Serial))
+	l, _ := btree.Get(&v.lineages, lineage.ID(c.Serial))
 	for _, issued := range l {
 		if issued.Certificate == *c {
 			return issued, true

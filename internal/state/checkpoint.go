@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -174,8 +175,8 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		// The head announces the numbers of items, so that Restore notices missing ones.
 		w.begin(chunkHead)
 		v := c.view
-		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.len),
-			uint64(len(c.producers)), uint64(len(c.windows)), uint64(v.members.len)}))
+		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(btree.Len(&v.revocations)),
+			uint64(len(c.producers)), uint64(len(c.windows)), uint64(btree.Len(&v.members))}))
 
 		// Every checkpoint has these kinds, even if they are empty.
 		w.begin(chunkPolicy)
@@ -184,12 +185,12 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		v.allTopics(func(t *Topic) bool { return w.add(t.item) })
 		c.writePartitions(&w)
 		w.begin(chunkRevocations)
-		addAll(&w, chunkRevocations, v.revocations.all(), func(r Revocation) itemFields { return r.item })
+		addAll(&w, chunkRevocations, btree.All(&v.revocations), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
 
 		// The other kinds are written only if they have content. So a new feature changes no checkpoint until it is used.
 		c.writeAncestors(&w)
-		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item(m.Former != "") })
+		addAll(&w, chunkMembers, btree.All(&v.members), func(m Member) itemFields { return m.item(m.Former != "") })
 		addAll(&w, chunkStandbys, v.standbys, func(node string) itemFields { return standbyItem(&node) })
 		c.writeTickets(&w)
 		c.writeGroups(&w)
@@ -197,9 +198,9 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		addAll(&w, chunkSkipped, slices.Values(v.skipped), func(s Skipped) itemFields { return s.item })
 		c.writeAdvances(&w)
 
-		addAll(&w, chunkTokens, v.tokens.all(), func(t *Token) itemFields { return t.fields })
+		addAll(&w, chunkTokens, btree.All(&v.tokens), func(t *Token) itemFields { return t.fields })
 		addAll(&w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
-		addAll(&w, chunkOrigins, v.origins.all(), func(o Origin) itemFields { return o.fields })
+		addAll(&w, chunkOrigins, btree.All(&v.origins), func(o Origin) itemFields { return o.fields })
 		c.writeLayout(&w)
 		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
 		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })

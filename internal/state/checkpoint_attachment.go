@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -26,9 +27,9 @@ func (h *groupHistory) item(f *codec.Fields) {
 
 func (c *Checkpoint) writeAttachments(w *chunkWriter) {
 	s := &c.view.attachments
-	addAll(w, chunkQueues, s.reviews.all(), func(r *queueReview) itemFields { return r.item })
-	addAll(w, chunkAttachments, s.byQueue.all(), func(a *Attachment) itemFields { return a.item })
-	addAll(w, chunkHistories, s.histories.all(), func(h *groupHistory) itemFields { return h.item })
+	addAll(w, chunkQueues, btree.All(&s.reviews), func(r *queueReview) itemFields { return r.item })
+	addAll(w, chunkAttachments, btree.All(&s.byQueue), func(a *Attachment) itemFields { return a.item })
+	addAll(w, chunkHistories, btree.All(&s.histories), func(h *groupHistory) itemFields { return h.item })
 }
 
 func (r *restorer) readQueueReview(c *codec.Cursor) error {
@@ -39,7 +40,7 @@ func (r *restorer) readQueueReview(c *codec.Cursor) error {
 
 	view := &r.m.next
 	t, exists := view.Topic(review.queue)
-	inOrder := view.attachments.reviews.append(review.queue, review)
+	inOrder := btree.Append(&view.attachments.reviews, review.queue, review)
 	if !exists || !t.Spec.Queue || !inOrder {
 		return checkpointError("%q is no queue, or is out of order", review.queue)
 	}
@@ -54,7 +55,7 @@ func (r *restorer) readAttachment(c *codec.Cursor) error {
 	}
 
 	view := &r.m.next
-	_, hasQueue := view.attachments.reviews.get(a.Queue)
+	_, hasQueue := btree.Get(&view.attachments.reviews, a.Queue)
 	_, hasGroup := view.GroupCreator(a.Group)
 	if !hasQueue || !hasGroup || view.Attachment(a.Queue, a.Group) != nil {
 		return checkpointError("group %q is attached to %q twice, or one of them does not exist", a.Group, a.Queue)
@@ -72,7 +73,7 @@ func (r *restorer) readGroupHistory(c *codec.Cursor) error {
 
 	view := &r.m.next
 	_, exists := view.GroupCreator(h.group)
-	inOrder := view.attachments.histories.append(h.group, h)
+	inOrder := btree.Append(&view.attachments.histories, h.group, h)
 	if !exists || !inOrder {
 		return checkpointError("the history of group %q has no group, or is out of order", h.group)
 	}
@@ -85,7 +86,7 @@ func (r *restorer) readGroupHistory(c *codec.Cursor) error {
 func (r *restorer) checkQueues() (err error) {
 	view := &r.m.next
 	view.Topics("", func(t *Topic) bool {
-		_, listed := view.attachments.reviews.get(t.Name)
+		_, listed := btree.Get(&view.attachments.reviews, t.Name)
 		if t.Spec.Queue && listed != view.HasAttachments() {
 			err = checkpointError("the list of queues does not fit the queue %q", t.Name)
 		}

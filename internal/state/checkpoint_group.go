@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -36,11 +37,11 @@ func (c *Checkpoint) writeGroups(w *chunkWriter) {
 	}
 
 	w.begin(chunkGroups)
-	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.len)), new(uint64(v.cursors.len))))
+	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(btree.Len(&v.groups))), new(uint64(btree.Len(&v.cursors)))))
 
 	w.items = 0
 	addAll(w, chunkGroups, v.Groups(""), func(g *Group) itemFields { return g.item })
-	for key, cur := range v.cursors.entries("") {
+	for key, cur := range btree.Entries(&v.cursors, "") {
 		if w.ended {
 			return
 		}

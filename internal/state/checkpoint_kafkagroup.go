@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -61,7 +62,7 @@ func (s *stagedOffset) item(f *codec.Fields) {
 
 // writeKafkaGroups writes each Kafka group with its members and offsets. It writes no chunk if there are none.
 func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
-	if c.view.kafkaGroups.len > 0 {
+	if btree.Len(&c.view.kafkaGroups) > 0 {
 		w.begin(chunkKafkaGroups)
 	}
 
@@ -78,7 +79,7 @@ func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
 			w.add(o.item)
 		}
 
-		for s := range g.staged.all() {
+		for s := range btree.All(&g.staged) {
 			w.add(s.item)
 		}
 	}
@@ -114,7 +115,7 @@ func (r *restorer) readKafkaGroup(c *codec.Cursor) error {
 	}
 
 	r.lastKafka = g
-	r.m.next.kafkaGroups.set(g.Name, g)
+	btree.Set(&r.m.next.kafkaGroups, g.Name, g)
 	return nil
 }
 

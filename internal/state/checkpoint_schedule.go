@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
@@ -41,10 +42,10 @@ func (r *restorer) readScheduled(c *codec.Cursor) error {
 	}
 
 	// A requeued record keeps its id and moves to a higher offset, so an id is never ahead of its offset.
-	_, later := v.scheduled.first(s.ID)
+	_, later := btree.First(&v.scheduled, s.ID)
 	idFits := !later && !isFutureID(s.ID, v.scheduleID(s.At)+1)
 
-	_, taken := v.scheduledByOffset.get(s.At)
+	_, taken := btree.Get(&v.scheduledByOffset, s.At)
 	stored := r.schedulePart != nil && s.At >= r.schedulePart.low && s.At < r.schedulePart.next && !taken
 	if !idFits || !stored || s.By == "" || r.m.parts[s.Target] == nil {
 		return checkpointError("scheduled record %d is out of order, or is not stored in the schedule", s.ID)

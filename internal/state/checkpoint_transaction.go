@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -50,7 +51,7 @@ func (r *transactionRange) item(f *codec.Fields) {
 
 // writeTransactions writes the transactional ids and the aborted ranges. It writes no chunk that would be empty.
 func (c *Checkpoint) writeTransactions(w *chunkWriter) {
-	if c.view.transactions.len > 0 {
+	if btree.Len(&c.view.transactions) > 0 {
 		w.begin(chunkTransactions)
 	}
 
@@ -66,7 +67,7 @@ func (c *Checkpoint) writeTransactions(w *chunkWriter) {
 		}
 	}
 
-	addAll(w, chunkAborted, c.view.abortedRanges.all(), func(a *transactionRange) itemFields { return a.item })
+	addAll(w, chunkAborted, btree.All(&c.view.abortedRanges), func(a *transactionRange) itemFields { return a.item })
 }
 
 // readTransaction reads a transactional id, or a partition or a group of the id that was read last. Only an open
@@ -85,7 +86,7 @@ func (r *restorer) readTransaction(c *codec.Cursor) error {
 	case tag == transactionPartTag:
 		var at Position
 		if read(c, transactionPartItem(&at)) {
-			ok = t.Phase == TransactionOpen && at.Offset >= NoRecords && t.parts.append(at.Partition, at)
+			ok = t.Phase == TransactionOpen && at.Offset >= NoRecords && btree.Append(&t.parts, at.Partition, at)
 		}
 
 		// The open ranges are not stored, because they follow from the transactions.
@@ -95,7 +96,7 @@ func (r *restorer) readTransaction(c *codec.Cursor) error {
 	default:
 		var name topic.Name
 		if read(c, transactionGroupItem(&name)) {
-			ok = t.Phase == TransactionOpen && t.groups.append(name, name)
+			ok = t.Phase == TransactionOpen && btree.Append(&t.groups, name, name)
 		}
 	}
 
@@ -108,7 +109,7 @@ func (r *restorer) readTransaction(c *codec.Cursor) error {
 func (r *restorer) readAborted(c *codec.Cursor) error {
 	a := new(transactionRange)
 	if read(c, a.item) &&
-		(a.First >= a.End || !r.m.next.abortedRanges.append(abortedKey(a.Partition, a.Producer, a.End), a)) {
+		(a.First >= a.End || !btree.Append(&r.m.next.abortedRanges, abortedKey(a.Partition, a.Producer, a.End), a)) {
 		return checkpointError("an aborted transaction in partition %d is empty or out of order", a.Partition)
 	}
 	r.m.usage.transactionBytes.add(a.Principal, transactionPartBytes)

@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -26,26 +27,26 @@ func abortedKey(id topic.PartitionID, producer int64, end topic.Offset) string {
 // so that a producer that only aborts needs no more memory.
 func (m *Machine) addAborted(a *transactionRange) {
 	key := abortedKey(a.Partition, a.Producer, a.First)
-	if before, ok := m.next.abortedRanges.get(key); ok {
+	if before, ok := btree.Get(&m.next.abortedRanges, key); ok {
 		a.First = before.First
-		m.next.abortedRanges.delete(key)
+		btree.Delete(&m.next.abortedRanges, key)
 	} else {
 		m.usage.transactionBytes.add(a.Principal, transactionPartBytes)
 	}
-	m.next.abortedRanges.set(abortedKey(a.Partition, a.Producer, a.End), a)
+	btree.Set(&m.next.abortedRanges, abortedKey(a.Partition, a.Producer, a.End), a)
 }
 
 // forgetAborted drops the aborted ranges of a partition that end at or before an offset.
 func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
 	// Iterate over a frozen copy, because the loop deletes from the tree.
 	ranges := m.next.abortedRanges
-	m.next.abortedRanges.freeze()
-	for key, a := range ranges.entries(abortedKey(part.id, 0, 0)) {
+	btree.Freeze(&m.next.abortedRanges)
+	for key, a := range btree.Entries(&ranges, abortedKey(part.id, 0, 0)) {
 		if a.Partition != part.id {
 			break
 		}
 		if a.End <= end {
-			m.next.abortedRanges.delete(key)
+			btree.Delete(&m.next.abortedRanges, key)
 			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
 
 			// MergesUndone must stay until the disks no longer need the offsets that it protects.
@@ -60,17 +61,17 @@ func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
 }
 
 func (v *View) hasAborted(id topic.PartitionID) bool {
-	if v.abortedRanges.len == 0 {
+	if btree.Len(&v.abortedRanges) == 0 {
 		return false
 	}
-	a, ok := v.abortedRanges.first(abortedKey(id, 0, 0))
+	a, ok := btree.First(&v.abortedRanges, abortedKey(id, 0, 0))
 	return ok && a.Partition == id
 }
 
 // AbortedSpans returns for each partition the offsets between which its aborted records lie.
 func (v *View) AbortedSpans() map[topic.PartitionID]OffsetRange {
 	spans := map[topic.PartitionID]OffsetRange{}
-	for a := range v.abortedRanges.all() {
+	for a := range btree.All(&v.abortedRanges) {
 		s, ok := spans[a.Partition]
 		if !ok {
 			s.From = a.First
@@ -85,20 +86,20 @@ func (v *View) AbortedSpans() map[topic.PartitionID]OffsetRange {
 func (m *Machine) HasManyAborted() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.next.abortedRanges.len*transactionPartBytes > identityLimit(m.limits.TransactionBytes)/2
+	return btree.Len(&m.next.abortedRanges)*transactionPartBytes > identityLimit(m.limits.TransactionBytes)/2
 }
 
 // addOpen notes the first record of an open transaction in a partition.
 func (v *View) addOpen(t *Transaction, at Position) {
-	v.openRanges.set(pairKey(uint64(at.Partition), uint64(at.Offset)),
+	btree.Set(&v.openRanges, pairKey(uint64(at.Partition), uint64(at.Offset)),
 		&transactionRange{Partition: at.Partition, Producer: t.Producer, First: at.Offset})
 }
 
 // Stable returns the last stable offset of a partition: all records below it are committed or aborted. Without an open
 // transaction it is NextOffset. It rises only when the partition is appended to or trimmed.
 func (v *View) Stable(id topic.PartitionID) topic.Offset {
-	if v.openRanges.len > 0 {
-		if open, ok := v.openRanges.first(pairKey(uint64(id), 0)); ok && open.Partition == id {
+	if btree.Len(&v.openRanges) > 0 {
+		if open, ok := btree.First(&v.openRanges, pairKey(uint64(id), 0)); ok && open.Partition == id {
 			p, _ := v.Partition(id)
 			return min(max(open.First, p.Low), p.Next)
 		}
@@ -113,7 +114,7 @@ func (v *View) Aborted(b *batch.Meta) bool {
 		return false
 	}
 
-	a, ok := v.abortedRanges.first(abortedKey(b.Partition, id, b.BaseOffset+1))
+	a, ok := btree.First(&v.abortedRanges, abortedKey(b.Partition, id, b.BaseOffset+1))
 	if !ok {
 		return false
 	}

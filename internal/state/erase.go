@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -91,7 +92,7 @@ func (r *restorer) readErasure(c *codec.Cursor) error {
 
 // Local returns Partition.Local of a partition, or the highest possible offset if the partition does not exist.
 func (v *View) Local(id topic.PartitionID) topic.Offset {
-	if p, ok := v.parts.get(id); ok {
+	if p, ok := btree.Get(&v.parts, id); ok {
 		return p.Local()
 	}
 	return math.MaxInt64
@@ -99,14 +100,15 @@ func (v *View) Local(id topic.PartitionID) topic.Offset {
 
 // IsScheduledAt reports whether the record at an offset of the schedule waits to be published.
 func (v *View) IsScheduledAt(at topic.Offset) bool {
-	_, ok := v.scheduledByOffset.get(at)
+	_, ok := btree.Get(&v.scheduledByOffset, at)
 	return ok
 }
 
 // schedulesAnyOf reports whether a removal has a record that waits to be published.
 func (v *View) schedulesAnyOf(r *plan.Removal) bool {
 	offsets := r.Offsets.From(r.Base)
-	for s, ok := v.scheduledByOffset.first(r.Base); ok && s.At < r.End; s, ok = v.scheduledByOffset.first(s.At + 1) {
+	byOffset := &v.scheduledByOffset
+	for s, ok := btree.First(byOffset, r.Base); ok && s.At < r.End; s, ok = btree.First(byOffset, s.At+1) {
 		if offsets.Has(s.At) {
 			return true
 		}

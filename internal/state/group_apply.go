@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -27,11 +28,11 @@ func readCursorKey(key string) cursorKey {
 }
 
 // Group looks a group up by name.
-func (v *View) Group(name topic.Name) (*Group, bool) { return v.groups.get(name) }
+func (v *View) Group(name topic.Name) (*Group, bool) { return btree.Get(&v.groups, name) }
 
 // Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
 func (v *View) Groups(from string) iter.Seq[*Group] {
-	return v.groups.from(topic.Name(from + "\x00")) // the lowest key after from
+	return btree.From(&v.groups, topic.Name(from+"\x00")) // the lowest key after from
 }
 
 // Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
@@ -42,7 +43,7 @@ func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
 		return nil, false
 	}
 
-	if c, ok = v.cursors.get(cursorKey{id, g}.treeKey()); !ok {
+	if c, ok = btree.Get(&v.cursors, cursorKey{id, g}.treeKey()); !ok {
 		c = &Cursor{} // A group without a stored cursor starts at the first record.
 	}
 	return c.trimmed(part.Low), true
@@ -341,7 +342,7 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 	})
 
 	attacher{m}.forgetGroup(g.Name)
-	m.next.groups.delete(g.Name)
+	btree.Delete(&m.next.groups, g.Name)
 	m.usage.dropGroup(g)
 	e.Change |= ChangedGroups
 	return r
@@ -352,8 +353,8 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 func (m *Machine) dropCursors(g *Group, t *Topic) (had bool) {
 	for _, id := range t.Partitions {
 		key := cursorKey{id, g.ID}
-		if c, ok := m.next.cursors.get(key.treeKey()); ok {
-			m.next.cursors.delete(key.treeKey())
+		if c, ok := btree.Get(&m.next.cursors, key.treeKey()); ok {
+			btree.Delete(&m.next.cursors, key.treeKey())
 			m.usage.dropCursor(key, c)
 			had = true
 		}
@@ -379,7 +380,7 @@ func (m *Machine) findGroup(name topic.Name) (g *Group, r Result, ok bool) {
 }
 
 func (m *Machine) setGroup(g *Group, e *Effects) {
-	m.next.groups.set(g.Name, g)
+	btree.Set(&m.next.groups, g.Name, g)
 	e.Change |= ChangedGroups
 }
 
@@ -423,7 +424,7 @@ func (m *Machine) peekCursor(g *Group, part *partition) (c *Cursor, known bool) 
 		return c, true
 	}
 
-	if c, known = m.next.cursors.get(key.treeKey()); !known {
+	if c, known = btree.Get(&m.next.cursors, key.treeKey()); !known {
 		c = &Cursor{}
 	}
 	return c.trimmed(part.low), known
@@ -451,8 +452,8 @@ func (m *Machine) flushCursors() {
 
 	for key, c := range m.changedCursors {
 		at := key.treeKey()
-		old, _ := m.next.cursors.get(at)
-		m.next.cursors.set(at, c)
+		old, _ := btree.Get(&m.next.cursors, at)
+		btree.Set(&m.next.cursors, at, c)
 		m.usage.replaceCursor(key, old, c)
 	}
 	clear(m.changedCursors)

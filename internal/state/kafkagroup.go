@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -36,10 +37,10 @@ type KafkaGroup struct {
 	ChangedMs int64 // when the generation was stored
 	KafkaGeneration
 
-	offsets  btree[topic.PartitionID, *CommittedOffset]
-	staged   btree[string, *stagedOffset]  // the offsets in open transactions, by producer and partition
-	unstable btree[topic.PartitionID, int] // the number of staged offsets in each partition
-	bytes    int                           // the estimated memory of members and offsets
+	offsets  btree.Tree[topic.PartitionID, *CommittedOffset]
+	staged   btree.Tree[string, *stagedOffset]  // the offsets in open transactions, by producer and partition
+	unstable btree.Tree[topic.PartitionID, int] // the number of staged offsets in each partition
+	bytes    int                                // the estimated memory of members and offsets
 }
 
 // KafkaGeneration is the outcome of a rebalance.
@@ -150,20 +151,24 @@ func (o *CommittedOffset) bytes() int {
 }
 
 // Offset returns what the group has committed in a partition.
-func (g *KafkaGroup) Offset(id topic.PartitionID) (*CommittedOffset, bool) { return g.offsets.get(id) }
+func (g *KafkaGroup) Offset(id topic.PartitionID) (*CommittedOffset, bool) {
+	return btree.Get(&g.offsets, id)
+}
 
 // Offsets yields the committed offsets, by partition id.
-func (g *KafkaGroup) Offsets() iter.Seq[*CommittedOffset] { return g.offsets.all() }
+func (g *KafkaGroup) Offsets() iter.Seq[*CommittedOffset] { return btree.All(&g.offsets) }
 
 // KafkaGroup looks a Kafka group up by name.
-func (v *View) KafkaGroup(name topic.Name) (*KafkaGroup, bool) { return v.kafkaGroups.get(name) }
+func (v *View) KafkaGroup(name topic.Name) (*KafkaGroup, bool) {
+	return btree.Get(&v.kafkaGroups, name)
+}
 
 // KafkaGroupCount is the number of Kafka groups.
-func (v *View) KafkaGroupCount() int { return v.kafkaGroups.len }
+func (v *View) KafkaGroupCount() int { return btree.Len(&v.kafkaGroups) }
 
 // KafkaGroups yields the Kafka groups after the name from (exclusive; "" = all), in byte order of their names.
 func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
-	return v.kafkaGroups.from(topic.Name(from + "\x00")) // the lowest key after from
+	return btree.From(&v.kafkaGroups, topic.Name(from+"\x00")) // the lowest key after from
 }
 
 // Expired returns the offsets of a group that have expired at a log time, and whether the whole group has expired.
@@ -183,5 +188,5 @@ func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, 
 
 	unused := g.ChangedMs < v.ExpiryMs(nowMs, KafkaEmptyGroupTTL)
 	attached := len(v.attachments.ofGroup(g.Name)) > 0
-	return offsets, unused && !attached && len(offsets) == g.offsets.len && g.staged.len == 0
+	return offsets, unused && !attached && len(offsets) == btree.Len(&g.offsets) && btree.Len(&g.staged) == 0
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -135,7 +136,7 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 	}
 
 	attacher{m}.forgetGroup(g.Name)
-	m.next.kafkaGroups.delete(g.Name)
+	btree.Delete(&m.next.kafkaGroups, g.Name)
 	m.usage.countKafkaGroup(g, -1)
 	return Result{}
 }
@@ -162,7 +163,7 @@ func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
 	g = g.clone()
 	for _, asked := range c.Offsets {
 		if o, ok := g.Offset(asked.Partition); ok {
-			g.offsets.delete(o.Partition)
+			btree.Delete(&g.offsets, o.Partition)
 			g.bytes -= o.bytes()
 		}
 	}
@@ -187,7 +188,7 @@ func (m *Machine) dropCommittedOffsets(t *Topic) {
 	last := slices.Max(t.Partitions)
 	for g := range m.next.KafkaGroups("") {
 		var dropped []*CommittedOffset
-		g.offsets.from(first)(func(o *CommittedOffset) bool {
+		btree.From(&g.offsets, first)(func(o *CommittedOffset) bool {
 			if m.parts[o.Partition].name == t.Name {
 				dropped = append(dropped, o)
 			}
@@ -244,16 +245,16 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 		m.usage.countKafkaGroup(old, -1)
 	}
 
-	m.next.kafkaGroups.set(g.Name, g)
+	btree.Set(&m.next.kafkaGroups, g.Name, g)
 	return Result{Created: !exists}
 }
 
 // clone returns a copy of the group. Changes of the copy leave g as it is.
 func (g *KafkaGroup) clone() *KafkaGroup {
 	c := *g
-	c.offsets.freeze()
-	c.staged.freeze()
-	c.unstable.freeze()
+	btree.Freeze(&c.offsets)
+	btree.Freeze(&c.staged)
+	btree.Freeze(&c.unstable)
 	return &c
 }
 
@@ -261,7 +262,7 @@ func (g *KafkaGroup) clone() *KafkaGroup {
 func (g *KafkaGroup) without(offsets []*CommittedOffset) *KafkaGroup {
 	c := g.clone()
 	for _, o := range offsets {
-		c.offsets.delete(o.Partition)
+		btree.Delete(&c.offsets, o.Partition)
 		c.bytes -= o.bytes()
 	}
 	return c
@@ -271,6 +272,6 @@ func (g *KafkaGroup) setOffset(o *CommittedOffset) {
 	if old, ok := g.Offset(o.Partition); ok {
 		g.bytes -= old.bytes()
 	}
-	g.offsets.set(o.Partition, o)
+	btree.Set(&g.offsets, o.Partition, o)
 	g.bytes += o.bytes()
 }

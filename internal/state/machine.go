@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -155,7 +156,7 @@ func (m *Machine) flush() {
 	for _, part := range m.dirty {
 		part.dirty = false
 		if m.parts[part.id] == part { // The same entry may have deleted the partition.
-			m.next.parts.set(part.id, part.snapshot())
+			btree.Set(&m.next.parts, part.id, part.snapshot())
 		}
 	}
 	clear(m.dirty)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -86,7 +87,7 @@ const (
 
 func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	next := c.Member
-	old, exists := m.next.members.get(next.Node)
+	old, exists := btree.Get(&m.next.members, next.Node)
 	switch {
 	case next.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -95,7 +96,7 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	case exists && old.Disk != "" && old.Disk != next.Disk, old.Retired(next.Disk):
 		// On another disk, the node has lost the votes and entries that raft relies on. It needs a ReplaceMember.
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s is a member with another disk", next.Node)}
-	case !exists && m.next.members.len >= membersMax:
+	case !exists && btree.Len(&m.next.members) >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -115,13 +116,13 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 }
 
 func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
-	old, exists := m.next.members.get(c.Node)
+	old, exists := btree.Get(&m.next.members, c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
 	case exists && old.Removed:
 		return Result{Status: StatusOK}
-	case !exists && m.next.members.len >= membersMax:
+	case !exists && btree.Len(&m.next.members) >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -136,7 +137,7 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 }
 
 func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
-	old, exists := m.next.members.get(c.Node)
+	old, exists := btree.Get(&m.next.members, c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -144,7 +145,7 @@ func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("that disk of node %s was removed", c.Node)}
 	case c.Disk != "" && c.Disk == old.Disk:
 		return Result{Status: StatusOK}
-	case !exists && m.next.members.len >= membersMax:
+	case !exists && btree.Len(&m.next.members) >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -158,12 +159,12 @@ func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
 
 func (m *Machine) putMember(next Member, e *Effects) {
 	next.AtMs = m.next.timeMs
-	m.next.members.set(next.Node, next)
+	btree.Set(&m.next.members, next.Node, next)
 	e.Change |= ChangedMembers
 }
 
 // Member finds a node by id, also one that was removed.
-func (v *View) Member(node string) (Member, bool) { return v.members.get(node) }
+func (v *View) Member(node string) (Member, bool) { return btree.Get(&v.members, node) }
 
 // Members lists all nodes by id, removed ones included. The caller owns the slice.
-func (v *View) Members() []Member { return slices.Collect(v.members.all()) }
+func (v *View) Members() []Member { return slices.Collect(btree.All(&v.members)) }

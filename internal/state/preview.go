@@ -1,5 +1,7 @@
 package state
 
+import "github.com/waxwing-mq/waxwing/internal/btree"
+
 // PreviewRevocations returns v with only those commands of a later entry applied that decide access: revocations,
 // policy, members, tokens and issued certificates. A node without a quorum cannot apply the end of its log, but must
 // respect the revocations there.
@@ -27,21 +29,21 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 // the tokens that were used or removed by then. So a restore to an earlier point undoes neither.
 func (c *Checkpoint) WithRevocations(later *View) (_ *Checkpoint, added int) {
 	with, view := *c, *c.view
-	for r := range later.revocations.all() {
+	for r := range btree.All(&later.revocations) {
 		if !view.listed(r) {
-			view.revocations.set(r.key(), r)
+			btree.Set(&view.revocations, r.key(), r)
 			added++
 		}
 	}
 
 	view.revVersion = max(view.revVersion, later.revVersion)
-	for t := range c.view.tokens.all() {
-		now, ok := later.tokens.get(string(t.Hash[:]))
+	for t := range btree.All(&c.view.tokens) {
+		now, ok := btree.Get(&later.tokens, string(t.Hash[:]))
 		unusableLater := !ok || now.Used || now.Removed
 		if t.open(view.timeMs) && unusableLater {
 			removed := *t
 			removed.Removed = true
-			view.tokens.set(string(t.Hash[:]), &removed)
+			btree.Set(&view.tokens, string(t.Hash[:]), &removed)
 		}
 	}
 

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
@@ -23,7 +24,7 @@ func (o *Origin) fields(f *codec.Fields) {
 
 // Origin returns the origin of a lineage. It is zero if the owner of the CA issued the first certificate directly.
 func (v *View) Origin(l Lineage) Origin {
-	o, _ := v.origins.get(l.ID())
+	o, _ := btree.Get(&v.origins, l.ID())
 	return o
 }
 
@@ -33,7 +34,7 @@ func (v *View) Origin(l Lineage) Origin {
 func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, tokens []*Token) {
 	// A certificate also matches if r names another renewal in its lineage.
 	named := func(by *Certificate, atMs int64) bool {
-		renewals, _ := v.lineages.get(lineage.ID(by.Serial))
+		renewals, _ := btree.Get(&v.lineages, lineage.ID(by.Serial))
 		return atMs >= sinceMs &&
 			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
 	}
@@ -41,7 +42,7 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, to
 	// Collect the direct descendants, and index all other lineages by their parent.
 	var ids []string
 	children := map[string][]string{}
-	for o := range v.origins.all() {
+	for o := range btree.All(&v.origins) {
 		parent := lineage.ID(o.By.Serial)
 		if named(&o.By, o.AtMs) {
 			ids = append(ids, o.Lineage)
@@ -54,7 +55,7 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, to
 	// and the loop ends.
 	descends := map[string]bool{}
 	for i := 0; i < len(ids); i++ {
-		l, _ := v.lineages.get(ids[i])
+		l, _ := btree.Get(&v.lineages, ids[i])
 		lineages = append(lineages, l)
 		descends[ids[i]] = true
 		ids = append(ids, children[ids[i]]...)
@@ -124,7 +125,7 @@ func (m *Machine) onRevokeSince(c *RevokeSince, e *Effects) Result {
 		return Result{Status: StatusInvalid, RevocationVersion: v.revVersion, Text: reason}
 	}
 
-	v.revocations.deleteFunc(c.Undoes)
+	btree.DeleteFunc(&v.revocations, c.Undoes)
 	if !undoOnly {
 		_, tokens := v.Descendants(&c.Entry, c.SinceMs)
 		for _, t := range tokens {

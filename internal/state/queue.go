@@ -8,6 +8,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -27,7 +28,7 @@ func (v *View) Queues() (list []*Queue) {
 		list = v.queuesWithMatchingGroups()
 	}
 
-	for review := range v.attachments.reviews.all() {
+	for review := range btree.All(&v.attachments.reviews) {
 		if review.due == 0 {
 			t, _ := v.Topic(review.queue)
 			list = append(list, v.Queue(t))

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
@@ -45,7 +46,7 @@ func IsRecovery(b []byte) bool {
 
 // onRecover turns the state into that of a new cluster, as Recover describes.
 func (m *Machine) onRecover(c *Recover, e *Effects) Result {
-	own, exists := m.next.members.get(c.Node)
+	own, exists := btree.Get(&m.next.members, c.Node)
 	switch {
 	case c.Cluster == "" || c.Cluster == c.From:
 		return Result{Status: StatusInvalid, Text: "a recovery needs a new cluster id"}
@@ -56,7 +57,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	}
 
 	lost, unknown := m.lostMembers(c)
-	if m.next.members.len+unknown > membersMax {
+	if btree.Len(&m.next.members)+unknown > membersMax {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -86,7 +87,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	// A restore starts on new nodes, which may reuse the old node ids.
 	if c.Node == "" {
 		v := &m.next
-		v.members = btree[string, Member]{}
+		v.members = btree.Tree[string, Member]{}
 		v.ticketNumber = 0
 		v.kafkaAddresses = nil
 		v.memories = nil
@@ -147,7 +148,7 @@ func (m *Machine) lostMembers(c *Recover) (list []Member, unknown int) {
 	}
 
 	for _, node := range c.Lost {
-		_, known := m.next.members.get(node)
+		_, known := btree.Get(&m.next.members, node)
 		if known || node == "" || node == c.Node ||
 			slices.ContainsFunc(list, func(o Member) bool { return o.Node == node }) {
 			continue

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -277,7 +278,7 @@ func (r *restorer) readRevocation(c *codec.Cursor) error {
 	if !read(c, v.item) {
 		return nil
 	}
-	if reason := v.problem(); reason != "" || !r.m.next.revocations.append(v.key(), v) {
+	if reason := v.problem(); reason != "" || !btree.Append(&r.m.next.revocations, v.key(), v) {
 		return checkpointError("revocation of %q: %s; or it is out of order", v.Value, reason)
 	}
 	return nil
@@ -339,7 +340,7 @@ func (r *restorer) readMember(c *codec.Cursor) error {
 	var m Member
 	peek := *c
 	hasFormer := peek.Array(codec.FieldsMax) > memberItemFields
-	if read(c, m.item(hasFormer)) && (m.Node == "" || !r.m.next.members.append(m.Node, m)) {
+	if read(c, m.item(hasFormer)) && (m.Node == "" || !btree.Append(&r.m.next.members, m.Node, m)) {
 		return checkpointError("node %q is out of order", m.Node)
 	}
 	return nil
@@ -368,7 +369,7 @@ func (r *restorer) finish() error {
 	// Partitions enter the view only now, because a later chunk than their own adds their tiers.
 	v := &r.m.next
 	for id, part := range r.m.parts {
-		v.parts.set(id, part.snapshot())
+		btree.Set(&v.parts, id, part.snapshot())
 		v.nextOffsets.set(id, part.next)
 	}
 
@@ -387,15 +388,15 @@ func (r *restorer) checkCounts(v *View) error {
 		what      string
 		got, want uint64
 	}{
-		{"topics", uint64(v.topics.len), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
+		{"topics", uint64(btree.Len(&v.topics)), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
 		{"partitions of topics", uint64(len(r.listedParts)), r.want.parts},
-		{"revocations", uint64(v.revocations.len), r.want.revocations},
+		{"revocations", uint64(btree.Len(&v.revocations)), r.want.revocations},
 		{"producers", uint64(len(ps.byKey)), r.want.producers}, {"windows", uint64(ps.windows.all), r.want.windows},
-		{"nodes", uint64(v.members.len), r.want.members},
+		{"nodes", uint64(btree.Len(&v.members)), r.want.members},
 		{"keys of nodes", uint64(len(v.membersWithKeys())), r.wantOptional.nodeKeys},
 		{"ticket keys", uint64(len(v.tickets)), r.wantOptional.ticketKeys},
-		{"groups", uint64(v.groups.len), r.wantOptional.groups},
-		{"cursors", uint64(v.cursors.len), r.wantOptional.cursors},
+		{"groups", uint64(btree.Len(&v.groups)), r.wantOptional.groups},
+		{"cursors", uint64(btree.Len(&v.cursors)), r.wantOptional.cursors},
 		{"scheduled records", uint64(v.ScheduleCount()), r.wantOptional.scheduled},
 	} {
 		if count.got != count.want {

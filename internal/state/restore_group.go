@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -80,7 +81,7 @@ func (r *restorer) readGroup(c *codec.Cursor) error {
 
 	groups := r.groups
 	if !validID(g.ID, r.m.next.nextGroup) || groups.ids[g.ID] != nil || groups.cursor != nil ||
-		!r.m.next.groups.append(g.Name, g) {
+		!btree.Append(&r.m.next.groups, g.Name, g) {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
 
@@ -98,7 +99,7 @@ func (r *restorer) readCursor(c *codec.Cursor) error {
 	groups := r.groups
 	part := r.m.parts[key.partition]
 	g := groups.ids[key.group]
-	if part == nil || g == nil || cur.AckFloor > part.next || !r.m.next.cursors.append(key.treeKey(), cur) {
+	if part == nil || g == nil || cur.AckFloor > part.next || !btree.Append(&r.m.next.cursors, key.treeKey(), cur) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}

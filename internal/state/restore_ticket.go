@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
@@ -37,7 +38,7 @@ func (r *restorer) readNodeKey(c *codec.Cursor) error {
 
 	r.lastKeyNode = k.Node
 	m.EncryptionKey = k.Key
-	v.members.set(k.Node, m)
+	btree.Set(&v.members, k.Node, m)
 	return nil
 }
 

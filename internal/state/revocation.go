@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -54,14 +55,14 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	}
 
 	key := c.Entry.key()
-	_, exists := m.next.revocations.get(key)
+	_, exists := btree.Get(&m.next.revocations, key)
 	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
 	switch {
 	case exists == !c.Remove: // The list is already as the command wants it.
 		return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
 	case c.Remove:
-		m.next.revocations.delete(key)
-	case m.next.revocations.len+len(added) > m.limits.Revocations:
+		btree.Delete(&m.next.revocations, key)
+	case btree.Len(&m.next.revocations)+len(added) > m.limits.Revocations:
 		return Result{Status: StatusLimit, RevocationVersion: m.next.revVersion,
 			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
 	default:
@@ -79,7 +80,7 @@ func (m *Machine) addRevocations(list []Revocation, c *Revoke) {
 	for _, r := range list {
 		r.By = c.By
 		r.AtMs = cmp.Or(c.Entry.AtMs, m.next.timeMs)
-		m.next.revocations.set(r.key(), r)
+		btree.Set(&m.next.revocations, r.key(), r)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -154,24 +155,24 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 }
 
 // ScheduleCount is the number of scheduled records.
-func (v *View) ScheduleCount() int { return v.scheduled.len }
+func (v *View) ScheduleCount() int { return btree.Len(&v.scheduled) }
 
 // ScheduledRecord finds a scheduled record by id.
 func (v *View) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
-	return v.scheduled.get(id)
+	return btree.Get(&v.scheduled, id)
 }
 
 // Schedule yields the scheduled records from an id on.
 func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
-	return v.scheduled.from(from)
+	return btree.From(&v.scheduled, from)
 }
 
 // ScheduleByTime yields the scheduled records in the order of their NextMs.
-func (v *View) ScheduleByTime() iter.Seq[*Scheduled] { return v.due.all() }
+func (v *View) ScheduleByTime() iter.Seq[*Scheduled] { return btree.All(&v.due) }
 
 // Due returns at most limit records that are due at the log time nowMs, the earliest first.
 func (v *View) Due(nowMs int64, limit int) (list []*Scheduled) {
-	for s := range v.due.all() {
+	for s := range btree.All(&v.due) {
 		if s.NextMs > nowMs || len(list) == limit {
 			break
 		}
@@ -182,7 +183,7 @@ func (v *View) Due(nowMs int64, limit int) (list []*Scheduled) {
 
 // SchedulePartition is the partition that holds the scheduled records, or 0 if there never was one.
 func (v *View) SchedulePartition() topic.PartitionID {
-	if t, ok := v.topics.get(scheduleTopic); ok {
+	if t, ok := btree.Get(&v.topics, scheduleTopic); ok {
 		return t.Partitions[0]
 	}
 	return 0
@@ -193,36 +194,36 @@ func (s *Scheduled) dueKey() string { return pairKey(uint64(s.NextMs), uint64(s.
 
 // putScheduled adds or replaces a scheduled record.
 func (v *View) putScheduled(s *Scheduled) {
-	if old, exists := v.scheduled.get(s.ID); exists {
+	if old, exists := btree.Get(&v.scheduled, s.ID); exists {
 		v.removeScheduled(old)
 	}
-	v.scheduledByOffset.set(s.At, s)
-	v.scheduled.set(s.ID, s)
-	v.due.set(s.dueKey(), s)
-	v.scheduledFor.set(s.Target, v.ScheduledFor(s.Target)+1)
+	btree.Set(&v.scheduledByOffset, s.At, s)
+	btree.Set(&v.scheduled, s.ID, s)
+	btree.Set(&v.due, s.dueKey(), s)
+	btree.Set(&v.scheduledFor, s.Target, v.ScheduledFor(s.Target)+1)
 }
 
 // removeScheduled removes a scheduled record.
 func (v *View) removeScheduled(s *Scheduled) {
-	v.scheduled.delete(s.ID)
-	v.due.delete(s.dueKey())
-	v.scheduledByOffset.delete(s.At)
+	btree.Delete(&v.scheduled, s.ID)
+	btree.Delete(&v.due, s.dueKey())
+	btree.Delete(&v.scheduledByOffset, s.At)
 	if n := v.ScheduledFor(s.Target); n > 1 {
-		v.scheduledFor.set(s.Target, n-1)
+		btree.Set(&v.scheduledFor, s.Target, n-1)
 	} else {
-		v.scheduledFor.delete(s.Target)
+		btree.Delete(&v.scheduledFor, s.Target)
 	}
 }
 
 // ScheduledFor returns how many scheduled records will be appended to a partition.
 func (v *View) ScheduledFor(id topic.PartitionID) uint64 {
-	n, _ := v.scheduledFor.get(id)
+	n, _ := btree.Get(&v.scheduledFor, id)
 	return n
 }
 
 // oldestScheduled is the lowest offset of the schedule that must be kept.
 func (v *View) oldestScheduled() topic.Offset {
-	if s, ok := v.scheduledByOffset.first(0); ok {
+	if s, ok := btree.First(&v.scheduledByOffset, 0); ok {
 		return s.At
 	}
 	return math.MaxInt64
@@ -237,7 +238,7 @@ const scheduleSlack = 1_000
 func (v *View) StaleScheduled(limit int) (list []*Scheduled) {
 	schedulePart, _ := v.Partition(v.SchedulePartition())
 	stale := int64(schedulePart.Next-schedulePart.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
-	for s := range v.scheduledByOffset.all() {
+	for s := range btree.All(&v.scheduledByOffset) {
 		if int64(len(list)) >= min(stale, int64(limit)) {
 			break
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -162,7 +163,7 @@ func (m *Machine) unschedule(s *Scheduled, e *Effects) {
 // unscheduleOrphans removes the records of deleted topics from the schedule.
 func (m *Machine) unscheduleOrphans(e *Effects) {
 	var orphans []*Scheduled
-	for s := range m.next.scheduled.all() {
+	for s := range btree.All(&m.next.scheduled) {
 		if m.parts[s.Target] == nil {
 			orphans = append(orphans, s)
 		}

@@ -1,6 +1,9 @@
 package state
 
-import "github.com/waxwing-mq/waxwing/internal/codec"
+import (
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
 
 // SetStandby adds a node as a standby, even a node that was removed, or turns a member into a standby. It also sets the
 // peer address. A node stays a standby until it is removed, or a cluster is recovered from it. Repeating the command
@@ -44,7 +47,7 @@ func (v *View) IsStandby(node string) bool {
 
 // standbys yields the IDs of the standbys, in order.
 func (v *View) standbys(yield func(string) bool) {
-	for m := range v.members.all() {
+	for m := range btree.All(&v.members) {
 		if m.Standby && !yield(m.Node) {
 			return
 		}
@@ -68,6 +71,6 @@ func (r *restorer) readStandby(c *codec.Cursor) error {
 
 	r.lastStandby = node
 	m.Standby = true
-	r.m.next.members.set(node, m)
+	btree.Set(&r.m.next.members, node, m)
 	return nil
 }

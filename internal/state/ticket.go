@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
@@ -78,7 +79,7 @@ func (c *SetTicketKey) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
-	old, exists := m.next.members.get(c.Node)
+	old, exists := btree.Get(&m.next.members, c.Node)
 	switch {
 	case !exists:
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("node %q is not known", c.Node)}
@@ -113,7 +114,7 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	// A node may have been removed, or have changed its key, since the leader encrypted the copies.
 	for i := range c.Copies {
 		encrypted := &c.Copies[i]
-		member, _ := m.next.members.get(encrypted.Node)
+		member, _ := btree.Get(&m.next.members, encrypted.Node)
 		hasKey := !member.Removed && member.EncryptionKey != (EncryptionKey{})
 		if !hasKey || member.EncryptionKey != encrypted.To {
 			r.Status = StatusConflict

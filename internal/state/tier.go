@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -186,7 +187,7 @@ func (v *View) TierBytes() (bytes uint64, partitions int) {
 		return 0, 0
 	}
 
-	for p := range v.parts.all() {
+	for p := range btree.All(&v.parts) {
 		if p.Tier != nil {
 			bytes += p.Tier.Bytes
 			partitions++
@@ -414,7 +415,7 @@ func (c *Checkpoint) writeTiers(w *chunkWriter) {
 
 	w.begin(chunkTiers)
 	w.put(c.view.tiering.item)
-	for p := range c.view.parts.all() {
+	for p := range btree.All(&c.view.parts) {
 		if p.Tier != nil && !w.add(tierItem(&p.ID, p.Tier)) {
 			return
 		}

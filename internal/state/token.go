@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -63,7 +64,7 @@ type CreateToken struct{ Token Token }
 func (c *CreateToken) fields(f *codec.Fields) { c.Token.fields(f) }
 
 func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
-	if old, ok := m.next.tokens.get(string(c.Token.Hash[:])); ok {
+	if old, ok := btree.Get(&m.next.tokens, string(c.Token.Hash[:])); ok {
 		if old.Principal != c.Token.Principal {
 			return Result{Status: StatusExists, Text: "a token for another identity has the same secret"}
 		}
@@ -74,11 +75,11 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 	// enrolment for a day.
 	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		m.dropExpiredTokens()
-		m.next.tokens.deleteFunc(m.next.creatorRevoked)
+		btree.DeleteFunc(&m.next.tokens, m.next.creatorRevoked)
 	}
 	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		return Result{Status: StatusLimit, Limit: "tokens", Text: fmt.Sprintf("%d of at most %d tokens have not expired "+
-			"yet, and this identity has used its share; wait until some do", m.next.tokens.len, m.limits.Tokens)}
+			"yet, and this identity has used its share; wait until some do", btree.Len(&m.next.tokens), m.limits.Tokens)}
 	}
 
 	// The ID is a prefix of the hash, which the creator chooses. With a duplicate ID, a token could hide behind another.
@@ -93,12 +94,12 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 // hasRoomForToken reports whether an identity has fewer tokens than there are free places. So one identity can take at
 // most half of the places that the others leave.
 func (m *Machine) hasRoomForToken(creator string) bool {
-	free := m.limits.Tokens - m.next.tokens.len
-	if free > m.next.tokens.len { // No identity can have that many, so there is no need to count.
+	free := m.limits.Tokens - btree.Len(&m.next.tokens)
+	if free > btree.Len(&m.next.tokens) { // No identity can have that many, so there is no need to count.
 		return true
 	}
 
-	for t := range m.next.tokens.all() {
+	for t := range btree.All(&m.next.tokens) {
 		if t.Creator.Principal == creator {
 			free--
 		}
@@ -122,7 +123,7 @@ func (c *RemoveToken) fields(f *codec.Fields) {
 const UsedToken = "the token was used already; find its certificate with 'waxwing cert ls', and revoke that"
 
 func (m *Machine) onRemoveToken(c *RemoveToken, _ *Effects) Result {
-	t, ok := m.next.tokens.get(string(c.Hash[:]))
+	t, ok := btree.Get(&m.next.tokens, string(c.Hash[:]))
 	if !ok {
 		return Result{}
 	}
@@ -143,7 +144,7 @@ func (m *Machine) removeToken(t Token) {
 func (v *View) Token(id string) *Token {
 	// An ID is a prefix of the hash, so only the first token from there on can match. A malformed ID matches none.
 	prefix, _ := hex.DecodeString(id)
-	for t := range v.tokens.from(string(prefix)) {
+	for t := range btree.From(&v.tokens, string(prefix)) {
 		if strings.EqualFold(t.ID(), id) {
 			return t
 		}
@@ -156,7 +157,7 @@ func (v *View) Token(id string) *Token {
 func (v *View) Tokens(from string, nowMs int64) iter.Seq[*Token] {
 	prefix, _ := hex.DecodeString(from)
 	return func(yield func(*Token) bool) {
-		for t := range v.tokens.from(string(prefix)) {
+		for t := range btree.From(&v.tokens, string(prefix)) {
 			if t.open(nowMs) && !yield(t) {
 				return
 			}
@@ -164,10 +165,10 @@ func (v *View) Tokens(from string, nowMs int64) iter.Seq[*Token] {
 	}
 }
 
-func (m *Machine) putToken(t Token) { m.next.tokens.set(string(t.Hash[:]), &t) }
+func (m *Machine) putToken(t Token) { btree.Set(&m.next.tokens, string(t.Hash[:]), &t) }
 
 func (m *Machine) dropExpiredTokens() {
-	m.next.tokens.deleteFunc(func(t *Token) bool { return t.ExpiresMs <= m.next.timeMs })
+	btree.DeleteFunc(&m.next.tokens, func(t *Token) bool { return t.ExpiresMs <= m.next.timeMs })
 }
 
 // UnusableToken is the error text for every token that cannot be used, whatever the reason.
@@ -176,7 +177,7 @@ const UnusableToken = "the token is unknown, used, removed or expired, or its cr
 
 // UsableToken finds a token that is unused at the log time nowMs, and whose creator is not revoked.
 func (v *View) UsableToken(hash [32]byte, nowMs int64) (*Token, bool) {
-	t, ok := v.tokens.get(string(hash[:]))
+	t, ok := btree.Get(&v.tokens, string(hash[:]))
 	return t, ok && t.open(nowMs) && !v.creatorRevoked(t)
 }
 

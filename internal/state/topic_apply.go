@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -136,7 +137,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 
 	m.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
 	attacher{m}.followTopic(t.Name, false)
-	m.next.topics.delete(t.Name)
+	btree.Delete(&m.next.topics, t.Name)
 	m.next.incarnations.set(t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
@@ -145,21 +146,21 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	// iterates over a frozen copy, because it deletes from the tree.
 	m.flushCursors()
 	cursors := m.next.cursors
-	m.next.cursors.freeze()
+	btree.Freeze(&m.next.cursors)
 
 	for _, id := range t.Partitions {
 		m.producers.dropPartition(m.parts[id])
 		delete(m.parts, id)
-		m.next.parts.delete(id)
+		btree.Delete(&m.next.parts, id)
 		m.next.nextOffsets.set(id, 0)
 
 		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
-		for key, c := range cursors.entries(cursorKey{partition: id}.treeKey()) {
+		for key, c := range btree.Entries(&cursors, cursorKey{partition: id}.treeKey()) {
 			if readCursorKey(key).partition != id {
 				break
 			}
 			m.usage.dropCursor(readCursorKey(key), c)
-			m.next.cursors.delete(key)
+			btree.Delete(&m.next.cursors, key)
 		}
 	}
 
@@ -234,7 +235,7 @@ func (m *Machine) addPartitions(t *Topic) {
 
 		m.next.nextPartition++
 		m.parts[part.id] = part
-		m.next.parts.set(part.id, part.snapshot())
+		btree.Set(&m.next.parts, part.id, part.snapshot())
 		ids = append(ids, part.id)
 	}
 

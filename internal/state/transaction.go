@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -82,8 +83,8 @@ type Transaction struct {
 	// still uses it, and its retry must not be fenced.
 	previous ProducerEpoch
 
-	parts  btree[topic.PartitionID, Position]
-	groups btree[topic.Name, topic.Name]
+	parts  btree.Tree[topic.PartitionID, Position]
+	groups btree.Tree[topic.Name, topic.Name]
 }
 
 // NoRecords is the offset of a partition in which a transaction has no record yet.
@@ -91,13 +92,13 @@ const NoRecords topic.Offset = -1
 
 // Partitions yields the partitions of an open transaction by id, with the offset of its first record there or
 // NoRecords. Their topic may have been deleted.
-func (t *Transaction) Partitions() iter.Seq[Position] { return t.parts.all() }
+func (t *Transaction) Partitions() iter.Seq[Position] { return btree.All(&t.parts) }
 
 // PartitionCount is the number of Partitions.
-func (t *Transaction) PartitionCount() int { return t.parts.len }
+func (t *Transaction) PartitionCount() int { return btree.Len(&t.parts) }
 
 // Groups yields the Kafka groups in which an open transaction may commit offsets, by name.
-func (t *Transaction) Groups() iter.Seq[topic.Name] { return t.groups.all() }
+func (t *Transaction) Groups() iter.Seq[topic.Name] { return btree.All(&t.groups) }
 
 // Estimates of memory.
 const (
@@ -106,7 +107,7 @@ const (
 )
 
 func (t *Transaction) bytes() int {
-	return t.parts.len*transactionPartBytes + t.groups.len*transactionGroupBytes
+	return btree.Len(&t.parts)*transactionPartBytes + btree.Len(&t.groups)*transactionGroupBytes
 }
 
 // transactionKey sorts by id, then by principal. No principal contains the byte 0, so the last 0 separates the two.
@@ -116,7 +117,7 @@ func (t *Transaction) key() string { return transactionKey(t.ID, t.Owner.Princip
 
 // Transaction looks up a transactional id of an identity.
 func (v *View) Transaction(id topic.Name, principal string) (*Transaction, bool) {
-	if stored, ok := v.transactions.get(transactionKey(id, principal)); ok {
+	if stored, ok := btree.Get(&v.transactions, transactionKey(id, principal)); ok {
 		return v.expand(stored), true
 	}
 	return nil, false
@@ -126,7 +127,7 @@ func (v *View) Transaction(id topic.Name, principal string) (*Transaction, bool)
 func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 	return func(yield func(*Transaction) bool) {
 		prefix := transactionKey(id, "")
-		for key, stored := range v.transactions.entries(prefix) {
+		for key, stored := range btree.Entries(&v.transactions, prefix) {
 			if !strings.HasPrefix(key, prefix) {
 				return
 			}
@@ -143,7 +144,7 @@ func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 // Transactions yields the transactional ids of all identities, by id and principal.
 func (v *View) Transactions() iter.Seq[*Transaction] {
 	return func(yield func(*Transaction) bool) {
-		for id := range v.transactions.all() {
+		for id := range btree.All(&v.transactions) {
 			if !yield(v.expand(id)) {
 				return
 			}
@@ -153,12 +154,12 @@ func (v *View) Transactions() iter.Seq[*Transaction] {
 
 // TransactionCounts returns the numbers of transactional ids, of open transactions, and of aborted ranges.
 func (v *View) TransactionCounts() (ids, open, aborted int) {
-	return v.transactions.len, v.openTransactions.len, v.abortedRanges.len
+	return btree.Len(&v.transactions), btree.Len(&v.openTransactions), btree.Len(&v.abortedRanges)
 }
 
 // OpenTransactions yields the open transactions with their keys, starting at the key from.
 func (v *View) OpenTransactions(from string) iter.Seq2[string, *Transaction] {
-	return v.openTransactions.entries(from)
+	return btree.Entries(&v.openTransactions, from)
 }
 
 // TransactionRef identifies the sender of a transactional command: its id, its certificate and its producer epoch.
@@ -277,7 +278,7 @@ func (m *Machine) KafkaProducers(id topic.PartitionID) (list []ProducerState) {
 
 	// The map holds each offset plus 1, so that a missing key gives NoRecords below.
 	open := map[[16]byte]topic.Offset{}
-	for at := range m.next.openRanges.from(pairKey(uint64(id), 0)) {
+	for at := range btree.From(&m.next.openRanges, pairKey(uint64(id), 0)) {
 		if at.Partition != id {
 			break
 		}

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -83,8 +84,8 @@ func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) 
 // openCopy returns a copy of t in the phase TransactionOpen, for setTransaction.
 func (m *Machine) openCopy(t *Transaction, by *Certificate) *Transaction {
 	c := *t
-	c.parts.freeze()
-	c.groups.freeze()
+	btree.Freeze(&c.parts)
+	btree.Freeze(&c.groups)
 	c.Owner = *by
 	if c.Phase != TransactionOpen {
 		c.Phase = TransactionOpen
@@ -120,13 +121,13 @@ func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
 
 	t := m.openCopy(old, &c.By)
 	for _, id := range c.Partitions {
-		if _, added := t.parts.get(id); !added && m.parts[id] != nil {
-			t.parts.set(id, Position{id, NoRecords})
+		if _, added := btree.Get(&t.parts, id); !added && m.parts[id] != nil {
+			btree.Set(&t.parts, id, Position{id, NoRecords})
 		}
 	}
 
 	if c.Group != "" {
-		t.groups.set(c.Group, c.Group)
+		btree.Set(&t.groups, c.Group, c.Group)
 	}
 	if r, ok := m.checkTransactionLimits(old, t); !ok {
 		return r
@@ -145,14 +146,14 @@ func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transac
 
 	// If a topic was deleted and created again, its partitions have new ids, but the client believes that it has added
 	// them. So a transaction that has lost a partition may write to partitions that were not added.
-	at, added := old.parts.get(part.id)
+	at, added := btree.Get(&old.parts, part.id)
 	switch {
 	case !added && !c.Adds && !m.hasLostPartition(old):
 		return nil, noTransaction("partition %d of topic %s was not added to the open transaction of %q", part.index,
 			part.name, old.ID)
 	case !added || at.Offset == NoRecords:
 		changed = m.openCopy(old, &c.Transaction.By)
-		changed.parts.set(part.id, Position{part.id, part.next})
+		btree.Set(&changed.parts, part.id, Position{part.id, part.next})
 		r, _ = m.checkTransactionLimits(old, changed)
 	}
 
@@ -187,13 +188,13 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	}
 
 	name := c.Commit.Group
-	if _, added := old.groups.get(name); !added && !c.Adds {
+	if _, added := btree.Get(&old.groups, name); !added && !c.Adds {
 		return noTransaction("group %q was not added to the open transaction of %q", name, old.ID)
 	}
 
 	// Both t and g are copies. Neither is stored until all checks have passed.
 	t := m.openCopy(old, &c.By)
-	t.groups.set(name, name)
+	btree.Set(&t.groups, name, name)
 	if r, ok := m.checkTransactionLimits(old, t); !ok {
 		return r
 	}
@@ -285,7 +286,7 @@ func (m *Machine) onAbortTransaction(c *AbortTransaction, e *Effects) Result {
 func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e *Effects) *Transaction {
 	commit := phase == TransactionCommitted
 	for at := range old.Partitions() {
-		m.next.openRanges.delete(pairKey(uint64(at.Partition), uint64(at.Offset)))
+		btree.Delete(&m.next.openRanges, pairKey(uint64(at.Partition), uint64(at.Offset)))
 		part := m.parts[at.Partition]
 		if part == nil || at.Offset == NoRecords {
 			continue
@@ -313,7 +314,7 @@ func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e 
 // setTransaction adds or replaces a transactional id. Result.Count is 1 if that ends a transaction.
 func (m *Machine) setTransaction(t *Transaction) Result {
 	r := Result{Transaction: t}
-	if old, ok := m.next.transactions.get(t.key()); ok {
+	if old, ok := btree.Get(&m.next.transactions, t.key()); ok {
 		m.dropTransaction(old)
 		if old.phase == TransactionOpen && t.Phase != TransactionOpen {
 			r.Count = 1
@@ -332,11 +333,11 @@ func (m *Machine) setTransaction(t *Transaction) Result {
 func (m *Machine) dropTransaction(id *transactionalID) {
 	if id.phase == TransactionOpen {
 		m.usage.countTransaction(m.next.expand(id), -1)
-		m.next.openTransactions.delete(id.key)
+		btree.Delete(&m.next.openTransactions, id.key)
 	} else {
 		m.usage.idleIDs.remove(id)
 	}
-	m.next.transactions.delete(id.key)
+	btree.Delete(&m.next.transactions, id.key)
 }
 
 // dropOldTransactions forgets the idle ids that have expired or whose identity is revoked. It also forgets the aborted
@@ -350,7 +351,7 @@ func (m *Machine) dropOldTransactions() {
 		}
 	}
 
-	m.next.abortedRanges.deleteFunc(func(a *transactionRange) bool {
+	btree.DeleteFunc(&m.next.abortedRanges, func(a *transactionRange) bool {
 		part := m.parts[a.Partition]
 		gone := part == nil || a.End <= part.local()
 		if gone {
@@ -369,28 +370,28 @@ type stagedOffset struct {
 func (s *stagedOffset) key() string { return pairKey(uint64(s.producer), uint64(s.Partition)) }
 
 func (g *KafkaGroup) stage(s *stagedOffset) {
-	if old, ok := g.staged.get(s.key()); ok {
+	if old, ok := btree.Get(&g.staged, s.key()); ok {
 		g.unstage(old)
 	}
-	n, _ := g.unstable.get(s.Partition)
-	g.unstable.set(s.Partition, n+1)
-	g.staged.set(s.key(), s)
+	n, _ := btree.Get(&g.unstable, s.Partition)
+	btree.Set(&g.unstable, s.Partition, n+1)
+	btree.Set(&g.staged, s.key(), s)
 	g.bytes += s.bytes()
 }
 
 func (g *KafkaGroup) unstage(s *stagedOffset) {
-	if n, _ := g.unstable.get(s.Partition); n > 1 {
-		g.unstable.set(s.Partition, n-1)
+	if n, _ := btree.Get(&g.unstable, s.Partition); n > 1 {
+		btree.Set(&g.unstable, s.Partition, n-1)
 	} else {
-		g.unstable.delete(s.Partition)
+		btree.Delete(&g.unstable, s.Partition)
 	}
-	g.staged.delete(s.key())
+	btree.Delete(&g.staged, s.key())
 	g.bytes -= s.bytes()
 }
 
 // Unstable reports whether an open transaction has an offset of the group in a partition.
 func (g *KafkaGroup) Unstable(id topic.PartitionID) bool {
-	_, ok := g.unstable.get(id)
+	_, ok := btree.Get(&g.unstable, id)
 	return ok
 }
 
@@ -398,7 +399,7 @@ func (g *KafkaGroup) Unstable(id topic.PartitionID) bool {
 // Kafka, a staged offset does not replace one that was sent later.
 func (m *Machine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *KafkaGroup {
 	g := old.clone()
-	for s := range old.staged.from(pairKey(uint64(producer), 0)) {
+	for s := range btree.From(&old.staged, pairKey(uint64(producer), 0)) {
 		if s.producer != producer {
 			break
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -31,9 +32,9 @@ func (id *transactionalID) compareAge(o *transactionalID) int {
 func (v *View) putTransaction(t *Transaction) *transactionalID {
 	id := &transactionalID{t.key(), t.Producer, t.previous.Producer, t.ChangedMs, t.ChangedIndex, uint32(t.TimeoutMs),
 		int16(t.Epoch), int16(t.previous.Epoch), t.Phase, t.retired}
-	v.transactions.set(id.key, id)
+	btree.Set(&v.transactions, id.key, id)
 	if t.Phase == TransactionOpen {
-		v.openTransactions.set(id.key, t)
+		btree.Set(&v.openTransactions, id.key, t)
 	}
 	return id
 }
@@ -41,7 +42,7 @@ func (v *View) putTransaction(t *Transaction) *transactionalID {
 // expand returns the full Transaction for a compact one.
 func (v *View) expand(id *transactionalID) *Transaction {
 	if id.phase == TransactionOpen {
-		t, _ := v.openTransactions.get(id.key)
+		t, _ := btree.Get(&v.openTransactions, id.key)
 		return t
 	}
 

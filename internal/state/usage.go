@@ -1,6 +1,10 @@
 package state
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+)
 
 // usage counts, for each identity, the state that clients can make grow. Producers and idempotency keys have their own
 // counts. All counts can be derived from the state, so checkpoints do not store them.
@@ -102,18 +106,18 @@ func (u *usage) rebuild(v *View) {
 		u.countKafkaGroup(g, 1)
 	}
 
-	for a := range v.attachments.byQueue.all() {
+	for a := range btree.All(&v.attachments.byQueue) {
 		creator, _ := v.GroupCreator(a.Group)
 		u.groupBytes.add(creator, a.bytes())
 	}
 
-	for history := range v.attachments.histories.all() {
+	for history := range btree.All(&v.attachments.histories) {
 		creator, _ := v.GroupCreator(history.group)
 		u.groupBytes.add(creator, history.bytes())
 	}
 
 	// Cursors come after the groups, because they are charged to the group's entry in uses.
-	for key, c := range v.cursors.entries("") {
+	for key, c := range btree.Entries(&v.cursors, "") {
 		u.replaceCursor(readCursorKey(key), nil, c)
 	}
 
@@ -122,7 +126,7 @@ func (u *usage) rebuild(v *View) {
 	}
 
 	// In the order of age, each idle id is appended to its list, and none has to move.
-	for _, id := range slices.SortedFunc(v.transactions.all(), (*transactionalID).compareAge) {
+	for _, id := range slices.SortedFunc(btree.All(&v.transactions), (*transactionalID).compareAge) {
 		if id.phase == TransactionOpen {
 			u.countTransaction(v.expand(id), 1)
 		} else {

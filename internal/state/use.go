@@ -1,6 +1,10 @@
 package state
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+)
 
 // Use says how much is used of one limit of the whole cluster.
 type Use struct {
@@ -43,10 +47,10 @@ func (m *Machine) Uses(topics, partitions int) []Use {
 		of(LimitScheduledBytes, used.scheduledBytes, limits.ScheduledBytes, limits.PrincipalScheduledBytes),
 		halved(LimitTransactions, used.transactions, limits.Transactions),
 		halved(LimitTransactionBytes, used.transactionBytes, limits.TransactionBytes),
-		{"tokens", limits.Tokens, identityLimit(limits.Tokens), m.next.tokens.len,
-			mostOf(m.next.tokens.all(), func(t *Token) string { return t.Creator.Principal })},
-		{"certificates", limits.Lineages, limits.Lineages, m.next.lineages.len, 0},
-		{"revocations", limits.Revocations, limits.Revocations, m.next.revocations.len, 0},
+		{"tokens", limits.Tokens, identityLimit(limits.Tokens), btree.Len(&m.next.tokens),
+			mostOf(btree.All(&m.next.tokens), func(t *Token) string { return t.Creator.Principal })},
+		{"certificates", limits.Lineages, limits.Lineages, btree.Len(&m.next.lineages), 0},
+		{"revocations", limits.Revocations, limits.Revocations, btree.Len(&m.next.revocations), 0},
 	}
 }
 

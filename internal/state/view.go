@@ -1,9 +1,11 @@
 package state
 
 import (
+	"encoding/binary"
 	"iter"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -34,68 +36,68 @@ type View struct {
 
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
-	topics          btree[topic.Name, *Topic]
+	topics          btree.Tree[topic.Name, *Topic]
 	incarnations    idTable[topic.Incarnation, *Topic]
-	parts           btree[topic.PartitionID, *Partition]     // Next is not set here; see nextOffsets
-	nextOffsets     idTable[topic.PartitionID, topic.Offset] // separate from parts, because every publish changes them
+	parts           btree.Tree[topic.PartitionID, *Partition] // Next is not set here; see nextOffsets
+	nextOffsets     idTable[topic.PartitionID, topic.Offset]  // separate from parts, because every publish changes them
 
 	policy      PolicyDoc
-	revocations btree[string, Revocation]
+	revocations btree.Tree[string, Revocation]
 	revVersion  uint64
-	tokens      btree[string, *Token]  // by hash
-	lineages    btree[string, Lineage] // by ID
-	origins     btree[string, Origin]  // by ID of the lineage
+	tokens      btree.Tree[string, *Token]  // by hash
+	lineages    btree.Tree[string, Lineage] // by ID
+	origins     btree.Tree[string, Origin]  // by ID of the lineage
 
-	members        btree[string, Member]
+	members        btree.Tree[string, Member]
 	kafkaAddresses []SetKafkaAddress // by member number - 1; never changed in place
 	memories       []SetMemory       // never changed in place
 	largestBatch   int
 	ticketNumber   uint64
 
 	nextGroup   GroupID
-	kafkaGroups btree[topic.Name, *KafkaGroup]
-	groups      btree[topic.Name, *Group]
-	cursors     btree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
-	tickets     []TicketKey            // newest first; never changed in place
-	skipped     []Skipped              // by index; never changed in place
+	kafkaGroups btree.Tree[topic.Name, *KafkaGroup]
+	groups      btree.Tree[topic.Name, *Group]
+	cursors     btree.Tree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
+	tickets     []TicketKey                 // newest first; never changed in place
+	skipped     []Skipped                   // by index; never changed in place
 
 	attachments attachments
 
-	scheduled         btree[topic.Offset, *Scheduled]  // by id
-	due               btree[string, *Scheduled]        // by dueKey
-	scheduledByOffset btree[topic.Offset, *Scheduled]  // by At
-	scheduledFor      btree[topic.PartitionID, uint64] // the number of scheduled records for each Target
+	scheduled         btree.Tree[topic.Offset, *Scheduled]  // by id
+	due               btree.Tree[string, *Scheduled]        // by dueKey
+	scheduledByOffset btree.Tree[topic.Offset, *Scheduled]  // by At
+	scheduledFor      btree.Tree[topic.PartitionID, uint64] // the number of scheduled records for each Target
 
-	transactions     btree[string, *transactionalID]  // by transactionKey
-	openTransactions btree[string, *Transaction]      // the full form of the open transactions
-	openRanges       btree[string, *transactionRange] // by partition and first offset
-	abortedRanges    btree[string, *transactionRange] // by abortedKey
+	transactions     btree.Tree[string, *transactionalID]  // by transactionKey
+	openTransactions btree.Tree[string, *Transaction]      // the full form of the open transactions
+	openRanges       btree.Tree[string, *transactionRange] // by partition and first offset
+	abortedRanges    btree.Tree[string, *transactionRange] // by abortedKey
 }
 
 // freeze prepares v for being copied: later changes of v or of the copy do not affect the other. It must list every
 // tree of the view.
 func (v *View) freeze() {
-	v.topics.freeze()
+	btree.Freeze(&v.topics)
 	v.incarnations.freeze()
-	v.parts.freeze()
+	btree.Freeze(&v.parts)
 	v.nextOffsets.freeze()
-	v.revocations.freeze()
-	v.tokens.freeze()
-	v.lineages.freeze()
-	v.origins.freeze()
-	v.members.freeze()
-	v.kafkaGroups.freeze()
-	v.groups.freeze()
-	v.cursors.freeze()
+	btree.Freeze(&v.revocations)
+	btree.Freeze(&v.tokens)
+	btree.Freeze(&v.lineages)
+	btree.Freeze(&v.origins)
+	btree.Freeze(&v.members)
+	btree.Freeze(&v.kafkaGroups)
+	btree.Freeze(&v.groups)
+	btree.Freeze(&v.cursors)
 	v.attachments.freeze()
-	v.scheduled.freeze()
-	v.due.freeze()
-	v.scheduledByOffset.freeze()
-	v.scheduledFor.freeze()
-	v.transactions.freeze()
-	v.openTransactions.freeze()
-	v.openRanges.freeze()
-	v.abortedRanges.freeze()
+	btree.Freeze(&v.scheduled)
+	btree.Freeze(&v.due)
+	btree.Freeze(&v.scheduledByOffset)
+	btree.Freeze(&v.scheduledFor)
+	btree.Freeze(&v.transactions)
+	btree.Freeze(&v.openTransactions)
+	btree.Freeze(&v.openRanges)
+	btree.Freeze(&v.abortedRanges)
 }
 
 // Partition is one partition and its readable range [Low, Next).
@@ -126,39 +128,39 @@ func (v *View) Generation() uint64 { return v.generation }
 func (v *View) Segment() uint64 { return v.segment }
 
 // Topic finds a topic by name.
-func (v *View) Topic(name topic.Name) (*Topic, bool) { return v.topics.get(name) }
+func (v *View) Topic(name topic.Name) (*Topic, bool) { return btree.Get(&v.topics, name) }
 
 // TopicByIncarnation finds a topic by its incarnation, or returns nil. Among many topics it is faster than Topic.
 func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }
 
 // putTopic adds a topic, or replaces it.
 func (v *View) putTopic(t *Topic) {
-	v.topics.set(t.Name, t)
+	btree.Set(&v.topics, t.Name, t)
 	v.incarnations.set(t.Incarnation, t)
 }
 
 // TopicCount is the number of topics.
-func (v *View) TopicCount() int { return v.topics.len }
+func (v *View) TopicCount() int { return btree.Len(&v.topics) }
 
 // PartitionCount is the number of partitions of all topics.
-func (v *View) PartitionCount() int { return v.parts.len }
+func (v *View) PartitionCount() int { return btree.Len(&v.parts) }
 
 // Topics yields the topics after the name from (exclusive; "" = all), in byte order of their names, until yield returns
 // false.
 func (v *View) Topics(from string, yield func(*Topic) bool) {
-	v.topics.from(topic.Name(from))(func(t *Topic) bool {
+	btree.From(&v.topics, topic.Name(from))(func(t *Topic) bool {
 		return string(t.Name) == from || t.Name == scheduleTopic || yield(t)
 	})
 }
 
 // allTopics yields every topic, including the one that no client can see.
 func (v *View) allTopics(yield func(*Topic) bool) {
-	v.topics.all()(yield)
+	btree.All(&v.topics)(yield)
 }
 
 // Partition finds a partition by id.
 func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
-	p, ok := v.parts.get(id)
+	p, ok := btree.Get(&v.parts, id)
 	if !ok {
 		return Partition{}, false
 	}
@@ -176,7 +178,7 @@ func (v *View) withNext(p Partition) Partition {
 // Partitions yields every partition, by id.
 func (v *View) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
-		v.parts.all()(func(p *Partition) bool { return yield(new(v.withNext(*p))) })
+		btree.All(&v.parts)(func(p *Partition) bool { return yield(new(v.withNext(*p))) })
 	}
 }
 
@@ -188,5 +190,10 @@ func (v *View) RevocationVersion() uint64 { return v.revVersion }
 
 // Revocations lists the revocation list, sorted by kind, issuer and value. The caller owns the slice.
 func (v *View) Revocations() []Revocation {
-	return slices.AppendSeq(make([]Revocation, 0, v.revocations.len), v.revocations.all())
+	return slices.AppendSeq(make([]Revocation, 0, btree.Len(&v.revocations)), btree.All(&v.revocations))
+}
+
+// pairKey is a key that sorts by a, then by b.
+func pairKey(a, b uint64) string {
+	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), a), b))
 }

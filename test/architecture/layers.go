@@ -92,6 +92,7 @@ var components = []component{
 	{"test/harness/powercut/cmd", 10},
 	{"test/harness/report", 10},
 	{"internal/launch", 4},
+	{"internal/btree", -1},
 	{"internal/chart", -1},
 	{"internal/durable", -1},
 	{"internal/failpoint", -1},
