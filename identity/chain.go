@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// verified is the valid chains of a certificate, which is nearly always one.
-type verified []validChain
+// validChains holds every chain from a certificate to a trusted root. There is nearly always just one.
+type validChains []validChain
 
-// validChain is one chain, reduced to what is checked later.
+// validChain is a chain whose signatures were verified. It keeps only what the checks of expiry, revocation and issuers
+// need.
 type validChain struct {
 	notBefore, notAfter time.Time   // when the whole chain is valid
 	certs               []chainCert // the leaf first, the trusted root last
@@ -30,24 +31,24 @@ type chainCert struct {
 // recheck costs a hash instead of a signature check.
 type chainCache struct {
 	mu    sync.Mutex
-	known map[[32]byte]verified
+	known map[[32]byte]validChains
 }
 
 // chainCacheMax is the size at which the cache is emptied.
 const chainCacheMax = 10_000
 
-func (c *chainCache) get(key [32]byte) (verified, bool) {
+func (c *chainCache) get(key [32]byte) (validChains, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v, ok := c.known[key]
 	return v, ok
 }
 
-func (c *chainCache) put(key [32]byte, v verified) {
+func (c *chainCache) put(key [32]byte, v validChains) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.known == nil || len(c.known) >= chainCacheMax {
-		c.known = make(map[[32]byte]verified)
+		c.known = make(map[[32]byte]validChains)
 	}
 	c.known[key] = v
 }
@@ -62,8 +63,10 @@ func chainKey(presented []*x509.Certificate) (key [32]byte) {
 	return key
 }
 
-// verifyChain checks that presented (the leaf first) chains to the roots of t now, for one of the usages, by a chain
-// that refuse accepts (nil = any). It returns when the chain expires.
+// verifyChain checks that presented (the leaf first) has the usages, and has a currently valid chain to the roots of t
+// that refuse does not reject. refuse may be nil. It returns when the last such chain expires.
+//
+// Only the verification of signatures is cached. refuse runs on every call, so a revocation takes effect at once.
 func verifyChain(cache *chainCache, presented []*x509.Certificate, t *trust, usages []x509.ExtKeyUsage,
 	refuse func(*validChain) error) (time.Time, error) {
 	if len(presented) == 0 {
@@ -72,29 +75,31 @@ func verifyChain(cache *chainCache, presented []*x509.Certificate, t *trust, usa
 
 	key := chainKey(presented)
 	now := time.Now()
-	v, _ := cache.get(key)
-	if v = v.at(now); len(v) == 0 {
+	chains, _ := cache.get(key)
+	chains = chains.at(now)
+	if len(chains) == 0 {
 		var err error
-		if v, err = t.verify(presented, usages, now); err != nil {
+		if chains, err = t.verify(presented, usages, now); err != nil {
 			return time.Time{}, err
 		}
-		cache.put(key, v)
+		cache.put(key, chains)
 	}
-	return v.longest(refuse)
+	return chains.latestExpiry(refuse)
 }
 
 // at returns the chains that are valid at a time.
-func (v verified) at(now time.Time) (valid verified) {
-	for _, p := range v {
-		if !now.Before(p.notBefore) && !now.After(p.notAfter) {
-			valid = append(valid, p)
+func (v validChains) at(now time.Time) (valid validChains) {
+	for _, chain := range v {
+		if !now.Before(chain.notBefore) && !now.After(chain.notAfter) {
+			valid = append(valid, chain)
 		}
 	}
 	return valid
 }
 
-// longest returns the latest expiry of the chains that refuse accepts.
-func (v verified) longest(refuse func(*validChain) error) (end time.Time, err error) {
+// latestExpiry returns the latest expiry among the chains that refuse does not reject. If it rejects all of them, the
+// error is that of the last one.
+func (v validChains) latestExpiry(refuse func(*validChain) error) (end time.Time, err error) {
 	for i := range v {
 		if refuse != nil {
 			if why := refuse(&v[i]); why != nil {
@@ -108,7 +113,7 @@ func (v verified) longest(refuse func(*validChain) error) (end time.Time, err er
 	}
 
 	if !end.IsZero() {
-		err = nil
+		err = nil // one accepted chain is enough
 	}
 	return end, err
 }
@@ -116,19 +121,20 @@ func (v verified) longest(refuse func(*validChain) error) (end time.Time, err er
 // trust is what chains are verified against.
 type trust struct {
 	roots   *x509.CertPool
-	issuers []*x509.Certificate // who may have signed a root or a revocation list
+	issuers []*x509.Certificate // CAs that may have signed a trusted root or a revocation list
 	lists   []*revocationList
 	usages  usageRules
 }
 
 // usageRules are the settings that let a leaf have fewer extended key usages.
 type usageRules struct {
-	optionalForClients bool
-	nodesAreClients    bool // nodes show other certificates as servers
+	optionalForClients bool // a client may have no extended key usage, or "any"
+	nodesAreClients    bool // nodes need only clientAuth, because they show clients a separate server certificate
 }
 
-// verify does cheap checks first, so that a hostile certificate does not cost signature checks.
-func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage, now time.Time) (verified, error) {
+// verify returns the chains from presented to the roots that are valid at the time now. It does the cheap checks first,
+// so that a hostile certificate does not cost signature checks.
+func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage, now time.Time) (validChains, error) {
 	leaf := presented[0]
 	if err := t.usages.checkLeaf(leaf, usages); err != nil {
 		return nil, err
@@ -143,28 +149,31 @@ func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 		intermediates.AddCert(c)
 	}
 
+	// Package x509 accepts a chain with any one of the given usages, so it gets only the first. checkLeaf has required all
+	// of them from the leaf.
 	chains, err := leaf.Verify(x509.VerifyOptions{Roots: t.roots, Intermediates: intermediates, CurrentTime: now,
 		KeyUsages: usages[:1]})
 	if err != nil {
 		return nil, untrusted(presented, err)
 	}
 
-	v := make(verified, 0, len(chains))
+	v := make(validChains, 0, len(chains))
 	for _, chain := range chains {
-		v = append(v, t.pathOf(chain))
+		v = append(v, t.newValidChain(chain))
 	}
 	return v, nil
 }
 
-// pathOf reduces a chain to what is checked later.
-func (t *trust) pathOf(chain []*x509.Certificate) validChain {
-	p := validChain{notBefore: chain[0].NotBefore, notAfter: chain[0].NotAfter}
+// newValidChain reduces a verified chain to a validChain, and looks up each certificate in the revocation lists.
+func (t *trust) newValidChain(chain []*x509.Certificate) validChain {
+	valid := validChain{notBefore: chain[0].NotBefore, notAfter: chain[0].NotAfter}
 	for i, c := range chain {
-		if c.NotAfter.Before(p.notAfter) {
-			p.notAfter = c.NotAfter
+		// A chain is valid only while all of its certificates are.
+		if c.NotAfter.Before(valid.notAfter) {
+			valid.notAfter = c.NotAfter
 		}
-		if c.NotBefore.After(p.notBefore) {
-			p.notBefore = c.NotBefore
+		if c.NotBefore.After(valid.notBefore) {
+			valid.notBefore = c.NotBefore
 		}
 
 		var issuer *x509.Certificate
@@ -175,14 +184,15 @@ func (t *trust) pathOf(chain []*x509.Certificate) validChain {
 		}
 
 		listed, end := lookUp(t.lists, c, issuer)
-		p.certs = append(p.certs, chainCert{SerialKey{c.Issuer.String(), SerialText(c.SerialNumber)}, SPKIHash(c), listed})
-		p.listsEnd = earlier(p.listsEnd, end)
+		serial := SerialKey{c.Issuer.String(), SerialText(c.SerialNumber)}
+		valid.certs = append(valid.certs, chainCert{serial, SPKIHash(c), listed})
+		valid.listsEnd = earlier(valid.listsEnd, end)
 	}
 
-	return p
+	return valid
 }
 
-// earlier returns the first of two times; zero is none.
+// earlier returns the earlier of two times. The zero time means never.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -190,7 +200,8 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// issuerOf returns the signer of a root: a trusted root may itself have an issuer.
+// issuerOf returns the CA that has signed a trusted root, or nil. An operator may trust an intermediate CA as a root,
+// and its issuer can revoke it. Without revocation lists the issuer is not needed, so it is not looked up.
 func (t *trust) issuerOf(root *x509.Certificate) *x509.Certificate {
 	if len(t.lists) == 0 {
 		return nil
@@ -245,7 +256,7 @@ func (r usageRules) problem(leaf *x509.Certificate, usages []x509.ExtKeyUsage) s
 	return ""
 }
 
-// untrusted translates errors of x509.
+// untrusted turns an error of x509's chain verification into a *RefusedError.
 func untrusted(presented []*x509.Certificate, err error) error {
 	leaf := presented[0]
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {

@@ -17,12 +17,12 @@ type ClientOptions struct {
 	CertFile, KeyFile, CAFile string
 	CertPEM, KeyPEM, CAPEM    []byte
 	ServerName                string // host name that the broker's certificate must have; "" = the one dialed
-	TrustDomain               string // of the brokers; "" = the client's own
+	TrustDomain               string // trust domain of the brokers; "" = the client's own
 	AnyKeyMode                bool   // accept a key file that every user of the machine can read
 	Sessions                  bool   // keep TLS sessions, so that a reconnect is cheap
 
 	Provider Provider // in place of the files and texts
-	provided *provided
+	provided *providerState
 }
 
 // ClientSource holds a client's certificate, roots and TLS sessions. Any number of goroutines may use it.
@@ -43,8 +43,8 @@ type clientFiles struct {
 	trust       trust
 	trustDomain string
 	principal   Principal
-	hash        [32]byte
-	verified    chainCache // of brokers, under roots
+	hash        [32]byte   // covers certificate, key and roots, to detect a change
+	verified    chainCache // broker chains that were verified against these roots
 }
 
 // OpenClient loads and checks the files. An incomplete set is an error; the client never connects without a
@@ -92,7 +92,8 @@ func (s *ClientSource) Reload() error {
 	return nil
 }
 
-// load reads certificate, key and roots.
+// load reads and parses the certificate, the key and the roots. Each comes from the provider if there is one, or else
+// from its PEM text, or else from its file.
 func (o *ClientOptions) load() (*clientFiles, error) {
 	if o.KeyFile != "" && !o.AnyKeyMode {
 		if err := CheckKeyMode(o.KeyFile); err != nil {
@@ -115,7 +116,7 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 		return nil, err
 	}
 
-	cert, err := pair(o.provided.name(o.CertFile), certPEM, o.provided.name(o.KeyFile), keyPEM)
+	cert, err := parsePair(o.provided.name(o.CertFile), certPEM, o.provided.name(o.KeyFile), keyPEM)
 	if err != nil {
 		return nil, err
 	}
@@ -125,15 +126,16 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 		return nil, err
 	}
 
+	// The hash lets Reload keep the TLS sessions when nothing has changed.
 	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: CertPool(cas...)}, trustDomain: o.TrustDomain,
 		hash: sha256.Sum256(bytes.Join([][]byte{certPEM, keyPEM, caPEM}, []byte{0}))}
-	return f, f.whoAmI()
+	return f, f.readIdentity()
 }
 
 // ownPair returns the client's certificate and key.
 func (o *ClientOptions) ownPair(texts *Credentials) (certPEM, keyPEM []byte, err error) {
 	if len(texts.CertPEM)+len(texts.KeyPEM) == 0 && o.CertFile != "" && o.KeyFile != "" {
-		return readPair(o.CertFile, o.KeyFile)
+		return readPair(o.CertFile, o.KeyFile) // safe while a renewal replaces the two files
 	}
 	if certPEM, err = textOf("certificate", texts.CertPEM, o.CertFile); err != nil {
 		return nil, nil, err
@@ -142,8 +144,9 @@ func (o *ClientOptions) ownPair(texts *Credentials) (certPEM, keyPEM []byte, err
 	return certPEM, keyPEM, err
 }
 
-// whoAmI stores the client's own identity. Its trust domain, if it has one, is the default trust domain.
-func (f *clientFiles) whoAmI() error {
+// readIdentity takes the client's identity from its SPIFFE ID, if it has one. Unless the options name a trust domain,
+// brokers must be in the same one as the client.
+func (f *clientFiles) readIdentity() error {
 	uris, err := identityURIs(f.cert.Leaf)
 	if err != nil {
 		return err
@@ -157,7 +160,7 @@ func (f *clientFiles) whoAmI() error {
 	return nil
 }
 
-// textOf takes the PEM text or reads the file.
+// textOf returns text, or the content of file if text is empty. what names the content in the error.
 func textOf(what string, text []byte, file string) ([]byte, error) {
 	switch {
 	case len(text) > 0:
@@ -205,12 +208,16 @@ func (s *ClientSource) ConfigFor(serverName string, port Port) *tls.Config {
 		ServerName:       serverName,
 		NextProtos:       port.protocols(),
 		VerifyConnection: func(cs tls.ConnectionState) error { return f.verifyBroker(cs, serverName, port) },
-		// crypto/tls knows only host names. VerifyConnection repeats all of its checks.
+
+		// crypto/tls can match only host names, not common names. Turning its verification off is safe, because
+		// VerifyConnection repeats all of it.
 		InsecureSkipVerify: strings.HasPrefix(serverName, commonNamePrefix),
 		// With Certificates alone, Go sends none if the server does not name its issuer, and the server's
 		// "certificate required" would hide that the CA is the wrong one.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.cert, nil },
 	}
+
+	// No other port issues session tickets.
 	if port == ClientPort {
 		c.ClientSessionCache = s.sessions
 	}
@@ -251,6 +258,8 @@ func (f *clientFiles) checkBroker(leaf *x509.Certificate) error {
 	if err == nil && len(uris) == 0 {
 		return nil
 	}
+
+	// A client that knows no trust domain accepts the server's, and checks only the role.
 	if trustDomain == "" && len(leaf.URIs) == 1 {
 		trustDomain = leaf.URIs[0].Host
 	}
@@ -277,6 +286,7 @@ func (s *ClientSource) Run(ctx context.Context, onReload func(error)) error {
 		onReload = func(error) {}
 	}
 
+	// There are no files to watch: the credentials come from a provider or from PEM texts.
 	if len(dirsOf(files)) == 0 {
 		o.provided.follow(ctx, s.Reload, onReload)
 		<-ctx.Done()

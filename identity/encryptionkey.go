@@ -18,10 +18,12 @@ type EncryptionKey struct{ private hpke.PrivateKey }
 // hpkeKEM is the key encapsulation. Only points with an even y are used, so a public key is the 32 bytes of its x.
 var hpkeKEM = hpke.DHKEM(ecdh.P256())
 
+// hasEvenY tests the last bit of the uncompressed public point, which is 0x04, 32 bytes of x and 32 bytes of y.
 func hasEvenY(k hpke.PrivateKey) bool { return k.PublicKey().Bytes()[64]&1 == 0 }
 
 // NewEncryptionKey generates a key pair.
 func NewEncryptionKey() (*EncryptionKey, error) {
+	// Half of all keys have an even y.
 	for {
 		k, err := hpkeKEM.GenerateKey()
 		if err != nil {
@@ -53,10 +55,12 @@ func (k *EncryptionKey) Public() [32]byte { return [32]byte(k.private.PublicKey(
 
 // Encrypt encrypts a secret with a node's public key. Decrypt needs the same info.
 func Encrypt(to [32]byte, info []byte, secret TicketSecret) ([]byte, error) {
+	// HPKE needs the uncompressed point (prefix 4), so recover y from x. Prefix 2 selects the even y.
 	x, y := elliptic.UnmarshalCompressed(elliptic.P256(), append([]byte{2}, to[:]...))
 	if x == nil || x.Sign() == 0 {
-		return nil, errors.New("encrypt: the key is zero or no point of P-256")
+		return nil, errors.New("encrypt: the key is zero or not a point of P-256")
 	}
+
 	public, err := hpkeKEM.NewPublicKey(slices.Concat([]byte{4}, to[:], y.FillBytes(make([]byte, 32))))
 	if err != nil {
 		return nil, fmt.Errorf("encrypt: %w", err)

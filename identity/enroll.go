@@ -20,7 +20,8 @@ const (
 // RenewalGrace is how long an expired certificate can still be renewed. Nothing else accepts it.
 const RenewalGrace = 30 * 24 * time.Hour
 
-// Backdate is how long before their creation the certificates of package ca are valid, for clocks that are behind.
+// Backdate is how far package ca sets the start of a certificate into the past, so that machines whose clocks are
+// behind accept it.
 const Backdate = 5 * time.Minute
 
 // Lifetime returns for how long a certificate was issued, without Backdate.
@@ -42,18 +43,23 @@ func (s *snapshot) requestConfig(alpn string) *tls.Config {
 		c.ClientAuth = tls.RequireAnyClientCert // TLS proves possession of the key, and Renewable checks the rest
 		return c
 	}
-	for _, root := range s.roots { // while the root changes, a token may name either
+
+	// An enrolling client knows only the hash of a root, so the node sends the root itself. While the root is being
+	// replaced it sends both, because a token may name either.
+	for _, root := range s.roots {
 		c.Certificates[0].Certificate = append(slices.Clip(c.Certificates[0].Certificate), root.Raw)
 	}
 	return c
 }
 
-// root returns the trusted root of the node's own certificate, or nil if that has expired. Other roots of tls.ca may
-// be meant for clients only, so a client must not learn to trust them.
+// root returns the trusted root of the node's own certificate, or nil if the certificate has expired. Among several it
+// picks the one that expires last. Other roots in tls.ca may be meant only for verifying clients, so clients must not
+// learn to trust them.
 func (s *snapshot) root() (root *x509.Certificate) {
-	_, _ = verifyChain(s.brokers, s.files.chain, s.trust, peerUsages, func(p *validChain) error {
+	// The callback only visits the valid chains. After an error there are none, and root stays nil.
+	_, _ = verifyChain(s.brokers, s.files.chain, s.trust, peerUsages, func(chain *validChain) error {
 		for _, c := range s.roots {
-			if SPKIHash(c) == p.certs[len(p.certs)-1].spki && (root == nil || c.NotAfter.After(root.NotAfter)) {
+			if SPKIHash(c) == chain.certs[len(chain.certs)-1].spki && (root == nil || c.NotAfter.After(root.NotAfter)) {
 				root = c
 			}
 		}
@@ -77,10 +83,11 @@ func (s *Source) Leaf() *x509.Certificate { return s.current.Load().files.cert.L
 // TrustDomain is the trust domain of the node.
 func (s *Source) TrustDomain() string { return s.options.TrustDomain }
 
-// Renewable applies the rules of the client port to a client's chain, and those of the peer port to a node's. Unlike
-// them, it accepts a leaf that has expired within RenewalGrace. presented has at least the leaf.
+// Renewable returns the identity of a certificate that may be renewed. It applies the rules of the client port to a
+// client's chain, and those of the peer port to a node's, except that the leaf may have expired within RenewalGrace.
+// presented must not be empty.
 func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
-	n := s.current.Load()
+	snap := s.current.Load()
 	id, identityErr := identify(presented[0], s.options.TrustDomain, s.options.Rules)
 	port := ClientPort
 	usages := clientUsages
@@ -88,17 +95,18 @@ func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 		port, usages = PeerPort, peerUsages
 	}
 
-	err := n.trust.verifyRenewable(presented, usages, func(p *validChain) error { return n.refusePath(id, p) })
+	refuse := func(chain *validChain) error { return snap.refuseChain(id, chain) }
+	err := snap.trust.verifyRenewable(presented, usages, refuse)
 	if err != nil {
-		return ID{}, named(err, id)
+		return ID{}, withIdentity(err, id)
 	}
 	if identityErr != nil {
 		return ID{}, identityErr
 	}
-	return id, n.allowed(port, id)
+	return id, snap.checkIdentity(port, id)
 }
 
-// verifyRenewable is verifyChain at the last moment at which the leaf was valid.
+// verifyRenewable is like verifyChain, but verifies a recently expired leaf as of its last valid moment.
 func (t *trust) verifyRenewable(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 	refuse func(*validChain) error) error {
 	end := presented[0].NotAfter
@@ -110,7 +118,7 @@ func (t *trust) verifyRenewable(presented []*x509.Certificate, usages []x509.Ext
 
 	chains, err := t.verify(presented, usages, earlier(time.Now(), end))
 	if err == nil {
-		_, err = chains.longest(refuse)
+		_, err = chains.latestExpiry(refuse)
 	}
 	return err
 }
@@ -118,8 +126,10 @@ func (t *trust) verifyRenewable(presented []*x509.Certificate, usages []x509.Ext
 // RenewalConfig returns the config of a renewal of the client's certificate.
 func (s *ClientSource) RenewalConfig(serverName string) *tls.Config {
 	c := s.Config(serverName)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	f := s.loaded
 	c.NextProtos = []string{ALPNRenew}
 	c.ClientSessionCache = nil

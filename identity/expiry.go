@@ -5,14 +5,14 @@ import "time"
 // expirySteps are the times before a certificate's end at which a node warns, the shortest first.
 var expirySteps = []time.Duration{24 * time.Hour, 7 * 24 * time.Hour, 30 * 24 * time.Hour}
 
-// expiryShare is the part of a certificate's lifetime that must be left for no warning: short-lived certificates always
-// expire soon.
-const expiryShare = 3
+// expiryWarningDivisor limits warnings to the last third of a certificate's lifetime. Otherwise a short-lived
+// certificate would cause a warning as soon as it is issued.
+const expiryWarningDivisor = 3
 
 // expiryStep returns the step that a certificate has reached, or 0.
 func expiryStep(notBefore, notAfter, now time.Time) time.Duration {
 	left := notAfter.Sub(now)
-	if left > notAfter.Sub(notBefore)/expiryShare {
+	if left > notAfter.Sub(notBefore)/expiryWarningDivisor {
 		return 0
 	}
 	for _, step := range expirySteps {
@@ -25,13 +25,15 @@ func expiryStep(notBefore, notAfter, now time.Time) time.Duration {
 
 // warnExpiry logs once for each step that the node's certificate reaches.
 func (s *Source) warnExpiry(now time.Time) {
-	leaf, file := s.current.Load().files.firstToEnd(&s.options)
+	leaf, file := s.current.Load().files.firstToExpire(&s.options)
 	step := expiryStep(leaf.NotAfter.Add(-Lifetime(leaf)), leaf.NotAfter, now)
+
 	s.mu.Lock()
-	again := step == 0 || step == s.warned
+	nothingNew := step == 0 || step == s.warned
 	s.warned = step
 	s.mu.Unlock()
-	if !again {
+
+	if !nothingNew {
 		s.options.Logger.Warn("the node's certificate ends soon: renew it", "file", file, "ends",
 			leaf.NotAfter.UTC().Format(time.RFC3339), "left", leaf.NotAfter.Sub(now).Round(time.Minute).String())
 	}

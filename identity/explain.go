@@ -13,7 +13,7 @@ import (
 // TLSError explains a TLS error: what is wrong, with which certificate, and what to do.
 type TLSError struct {
 	What     string
-	Which    string // certificate or end
+	Which    string // the certificate, or the side of the connection, that the error is about
 	Expected string
 	Got      string
 	Next     string // what to do
@@ -48,6 +48,7 @@ func Explain(err error) *TLSError {
 		alert     tls.AlertError
 	)
 
+	// A RefusedError may wrap an error of x509, which gives a more precise explanation and so is matched first.
 	switch {
 	case err == nil:
 		return nil
@@ -77,7 +78,7 @@ func Explain(err error) *TLSError {
 	return explainText(err)
 }
 
-// explainText recognises alerts of the other end, for which Go has no type outside QUIC.
+// explainText recognises TLS errors by their text. Except with QUIC, Go exports no type for alerts from the other end.
 func explainText(err error) *TLSError {
 	text := err.Error()
 	if _, after, ok := strings.Cut(text, "remote error: tls: "); ok {

@@ -34,8 +34,10 @@ func readFile(name string) ([]byte, error) {
 // keys that way.
 func CheckKeyMode(name string) error {
 	info, err := os.Stat(name)
-	if first, missing := os.Stat(NewKeyFile(name)); err != nil && missing == nil { // an enrolment was interrupted
-		info, err = first, nil
+	pending, pendingErr := os.Stat(NewKeyFile(name))
+	if err != nil && pendingErr == nil {
+		// An enrolment was interrupted before it renamed its key, so readPair will use the pending file.
+		info, err = pending, nil
 	}
 	if err != nil {
 		return err
@@ -62,8 +64,10 @@ func pemBlocks(where string, text []byte, kind string) (ders [][]byte, err error
 		}
 	}
 
-	if lines := bytes.Count(text, []byte("-----BEGIN "+kind+"-----")) + bytes.Count(text,
-		[]byte("-----END "+kind+"-----")); lines != 2*len(ders) {
+	// Each decoded block accounts for one BEGIN line and one END line. Any other such line belongs to a skipped block.
+	begins := bytes.Count(text, []byte("-----BEGIN "+kind+"-----"))
+	ends := bytes.Count(text, []byte("-----END "+kind+"-----"))
+	if begins+ends != 2*len(ders) {
 		err = fmt.Errorf("%s: a block of type %s is damaged; copy the file again", where, kind)
 	}
 	return ders, err
@@ -79,7 +83,8 @@ func ParseCertificates(where string, text []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for i, der := range ders {
 		c, err := x509.ParseCertificate(der)
-		if err != nil && firstElement(der).Tag == asn1.TagOID { // as Windows CAs write a chain
+		if err != nil && firstElement(der).Tag == asn1.TagOID {
+			// Windows CAs write a chain as PKCS #7, but label it CERTIFICATE. Give the advice for PKCS #7.
 			return nil, notPEM(where, []byte("-----BEGIN PKCS7-----"), false)
 		} else if err != nil {
 			return nil, fmt.Errorf("%s: certificate %d: %w", where, i+1, err)
@@ -158,11 +163,11 @@ func loadPair(certFile, keyFile string, anyKeyMode bool) (*tls.Certificate, erro
 	if err != nil {
 		return nil, err
 	}
-	return pair(certFile, cert, keyFile, key)
+	return parsePair(certFile, cert, keyFile, key)
 }
 
-// pair combines a certificate and its key, and checks that they belong together.
-func pair(certName string, certPEM []byte, keyName string, keyPEM []byte) (*tls.Certificate, error) {
+// parsePair parses a certificate chain and its key, and checks that they belong together. The names are for errors.
+func parsePair(certName string, certPEM []byte, keyName string, keyPEM []byte) (*tls.Certificate, error) {
 	certs, err := ParseCertificates(certName, certPEM)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,7 @@ const HandshakeBytesMax = 64 << 10
 // GuardConn limits what can be read from a connection until Open is called.
 type GuardConn struct {
 	net.Conn
-	left atomic.Int64
+	left atomic.Int64 // bytes that may still be read; -1 = no limit
 }
 
 // Guard wraps a connection before its handshake.
@@ -37,8 +37,9 @@ func (g *GuardConn) Read(p []byte) (int, error) {
 	if left == 0 {
 		return 0, fmt.Errorf("handshake: the peer sent more than %d bytes", HandshakeBytesMax)
 	}
+
 	n, err := g.Conn.Read(p[:min(int64(len(p)), left)])
-	g.left.CompareAndSwap(left, left-int64(n))
+	g.left.CompareAndSwap(left, left-int64(n)) // must not undo a concurrent Open
 	return n, err
 }
 

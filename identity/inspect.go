@@ -30,8 +30,10 @@ type Report struct {
 }
 
 // Inspect reads the first certificate of a PEM text and applies the rules of a node with these options, except for the
-// replicated revocations. It verifies the chain if there are roots, and that KeyFile is its key if that is set. It
-// ignores Node and CertFile.
+// replicated revocations. It verifies the chain if the options have roots, and the private key if they have a KeyFile.
+// It ignores Node and CertFile. where names the text in errors.
+//
+// Broken rules are collected in Report.Errors. The error is for input that cannot be read.
 func Inspect(where string, text []byte, o Options) (Report, error) {
 	certs, err := ParseCertificates(where, text)
 	if err != nil {
@@ -43,18 +45,20 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 	r := Report{Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Serial: SerialText(leaf.SerialNumber),
 		SPKI: hex.EncodeToString(spki[:]),
 		Key:  leaf.PublicKeyAlgorithm.String(), NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter, DNS: leaf.DNSNames}
-	r.URIs, _ = rawURIs(leaf)
+	r.URIs, _ = rawURIs(leaf) // identify reports the error below
 	for _, ip := range leaf.IPAddresses {
 		r.IPs = append(r.IPs, ip.String())
 	}
-
 	for _, u := range leaf.ExtKeyUsage {
 		r.Usages = append(r.Usages, usageText(u))
 	}
 
 	id, err := identify(leaf, o.TrustDomain, o.Rules)
 	r.addError(err)
-	r.Identity, r.Role = string(id.Principal), id.Role.String()
+	r.Identity = string(id.Principal)
+	r.Role = id.Role.String()
+
+	// Clients check the host name in a node's certificate, unless the node shows them a separate one.
 	if id.Role == RoleBroker && o.ServerCertFile == "" && len(ServerNames(leaf)) == 0 {
 		r.addError(errors.New("clients refuse it, because it has no DNS name and no IP address"))
 	}
@@ -80,11 +84,12 @@ func (r *Report) checkKeyFile(where string, text []byte, o *Options) {
 	if !o.AnyKeyMode {
 		r.addError(CheckKeyMode(o.KeyFile))
 	}
-	_, err = pair(where, text, o.KeyFile, key)
+	_, err = parsePair(where, text, o.KeyFile, key)
 	r.addError(err)
 }
 
-// verify adds the errors of leaf and chain.
+// verify checks the leaf, and the chain if there are roots, and adds what is wrong to r.Errors. It returns an error
+// only if the roots or the revocation lists cannot be read.
 func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Options) error {
 	port := ClientPort
 	usages := clientUsages
@@ -102,15 +107,16 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 		return nil
 	}
 
-	n, err := o.trustFor(certs)
+	snap, err := o.trustFor(certs)
 	if err != nil {
 		return err
 	}
 
-	if missing := missingIntermediate(where, certs, o.provided.name(o.CAFile), n.files.cas); missing != nil {
+	if missing := missingIntermediate(where, certs, o.provided.name(o.CAFile), snap.files.cas); missing != nil {
 		r.addError(missing)
-	} else if len(r.Errors) == before { // or it would repeat the first of them
-		_, err = n.chain(port, id, certs)
+	} else if len(r.Errors) == before {
+		// With a faulty leaf, verifying the chain would only repeat an error from above.
+		_, err = snap.checkChain(port, id, certs)
 		r.addError(err)
 	}
 	return nil

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// missingIntermediate returns an error if a certificate comes alone, although none of the roots has issued it. It
-// cannot tell that from a certificate that an unknown root has issued directly, which is rare. The names are those of
-// the files.
+// missingIntermediate returns an error if a chain is only a leaf that is neither self-signed nor issued by one of the
+// roots. A leaf that an unknown root has issued directly looks the same, but is rare. certName and rootsName name the
+// files in the error.
 func missingIntermediate(certName string, chain []*x509.Certificate, rootsName string, roots []*x509.Certificate,
 ) *TLSError {
 	issued := func(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, chain[0].RawIssuer) }
@@ -35,11 +35,13 @@ func (s *ClientSource) Explain(err error) *TLSError {
 
 	var missing *TLSError
 	if failed, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		// The client has refused the broker's chain.
 		if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
 			missing = missingIntermediate("the broker's tls.cert", failed.UnverifiedCertificates, o.provided.name(o.CAFile),
 				f.cas)
 		}
 	} else if strings.Contains(err.Error(), "tls: unknown certificate authority") && len(f.cert.Certificate) == 1 {
+		// The broker has refused the client's chain.
 		missing = missingIntermediate(o.provided.name(o.CertFile), []*x509.Certificate{f.cert.Leaf},
 			o.provided.name(o.CAFile), f.cas)
 	}

@@ -50,6 +50,7 @@ func checkIdentityPattern(pattern, trustDomain string) error {
 		return principal.CheckPattern(pattern)
 	}
 
+	// With a plain segment in place of each wildcard, the pattern must be a valid SPIFFE ID.
 	for i, s := range segments {
 		if s == "*" || s == ">" && i == len(segments)-1 {
 			segments[i] = "x"
@@ -77,6 +78,7 @@ func (s *Source) SetIssuers(list []Issuer) error {
 		return err
 	}
 
+	// A concurrent Reload must not install a certificate that was checked only against the old entries.
 	s.loading.Lock()
 	defer s.loading.Unlock()
 
@@ -92,9 +94,9 @@ func (s *Source) SetIssuers(list []Issuer) error {
 	defer s.mu.Unlock()
 
 	s.issuers = next
-	n := *s.current.Load()
-	s.nextGenerationLocked(&n)
-	s.installLocked(&n)
+	snap := *s.current.Load()
+	s.nextGenerationLocked(&snap)
+	s.installLocked(&snap)
 	s.notifyLocked()
 	return nil
 }
@@ -109,7 +111,8 @@ func matchAny(patterns []string, id Principal) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return principal.Match(p, string(id), nil) })
 }
 
-// issuers maps keys to the entries of identity.issuers; if it is empty, every issuer may certify every identity.
+// issuers maps the key hash of each CA in identity.issuers to the patterns that it may certify. If the map is empty,
+// every issuer may certify every identity.
 type issuers map[[32]byte][]string
 
 func newIssuers(list []Issuer) issuers {
@@ -125,13 +128,14 @@ func newIssuers(list []Issuer) issuers {
 
 // check returns why a chain may not certify an identity. The chain must have an issuer with an entry, and every issuer
 // with an entry must allow the identity. So an issuer below a limited one is limited as well.
-func (all issuers) check(id ID, p *validChain) error {
+func (all issuers) check(id ID, chain *validChain) error {
+	// A certificate without an identity is refused elsewhere, with a more helpful reason.
 	if len(all) == 0 || id.Principal == "" {
 		return nil
 	}
 
 	known := false
-	for _, c := range p.certs[1:] {
+	for _, c := range chain.certs[1:] {
 		patterns, ok := all[c.spki]
 		known = known || ok
 		if ok && !matchAny(patterns, id.Principal) {

@@ -24,7 +24,9 @@ func ResolveLinks(name string) string {
 // readPair reads a certificate file and its key, also while package renew replaces them. If they do not match, it
 // returns them nevertheless.
 func readPair(certFile, keyFile string) (certPEM, keyPEM []byte, err error) {
-	for _, name := range []string{keyFile, NewKeyFile(keyFile), keyFile} { // the new key may be renamed meanwhile
+	// A renewal replaces the certificate first, and then renames the new key to keyFile. That rename can happen between
+	// the first two attempts, so keyFile is tried once more.
+	for _, name := range []string{keyFile, NewKeyFile(keyFile), keyFile} {
 		if certPEM, err = readFile(certFile); err != nil {
 			break
 		}
@@ -37,7 +39,7 @@ func readPair(certFile, keyFile string) (certPEM, keyPEM []byte, err error) {
 
 // IsPair reports whether keyPEM has the private key of the first certificate in chainPEM.
 func IsPair(chainPEM, keyPEM []byte) bool {
-	_, err := pair("", chainPEM, "", keyPEM)
+	_, err := parsePair("", chainPEM, "", keyPEM)
 	return err == nil
 }
 

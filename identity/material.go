@@ -15,41 +15,45 @@ import (
 type material struct {
 	cert   *tls.Certificate
 	chain  []*x509.Certificate // the node's own, leaf first
-	server *tls.Certificate    // that clients see; nil = cert
+	server *tls.Certificate    // the separate certificate that clients see; nil = they see cert
 	cas    []*x509.Certificate
 	lists  []*revocationList
 
-	mayBeExpired bool // the node starts, and will renew its certificate
+	mayBeExpired bool // accept an expired certificate, because the node is starting and will renew it
 }
 
-// read reads the files again. If one is invalid or does not match the others, it keeps the content in before; the error
-// names each. Without before it returns nil if any file is invalid.
-func (o *Options) read(before *material, checkIssuer func(ID, *validChain) error) (*material, error) {
-	m := &material{mayBeExpired: before == nil && o.Renews}
+// read reads the node's files. previous is the content in use, or nil when the node starts.
+//
+// At the start every file must be valid, or the result is nil. On a reload, a file that is invalid or does not match
+// the others keeps its previous content, so that one bad file does not block changes to the rest. The result is then
+// usable although there is an error, which names each bad file.
+func (o *Options) read(previous *material, checkIssuer func(ID, *validChain) error) (*material, error) {
+	m := &material{mayBeExpired: previous == nil && o.Renews}
 	certErr := m.readCert(o)
 	caErr := m.readCAs(o)
-	if before == nil && (certErr != nil || caErr != nil) {
+	if previous == nil && (certErr != nil || caErr != nil) {
 		return nil, errors.Join(certErr, caErr)
 	}
+
 	if certErr != nil {
-		m.cert = before.cert
-		m.chain = before.chain
+		m.cert = previous.cert
+		m.chain = previous.chain
 	}
-
 	if caErr != nil {
-		m.cas = before.cas
+		m.cas = previous.cas
 	}
 
-	fitErr := m.fit(o, before, checkIssuer)
-	if before == nil && fitErr != nil {
-		return nil, fitErr
+	selfErr := m.checkOrRevert(o, previous, checkIssuer)
+	if previous == nil && selfErr != nil {
+		return nil, selfErr
 	}
 
-	restErr := errors.Join(m.readLists(o, before), m.readServerCert(o, before))
-	if before == nil && restErr != nil {
+	// Revocation lists come last, because their signatures are checked against the CAs that were just chosen.
+	restErr := errors.Join(m.readLists(o, previous), m.readServerCert(o, previous))
+	if previous == nil && restErr != nil {
 		return nil, restErr
 	}
-	return m, errors.Join(certErr, caErr, fitErr, restErr)
+	return m, errors.Join(certErr, caErr, selfErr, restErr)
 }
 
 func (m *material) readCert(o *Options) (err error) {
@@ -76,20 +80,21 @@ func (m *material) readCAs(o *Options) error {
 	return err
 }
 
-// fit applies the rules of a peer to the node's own certificate. If it breaks one, the previous certificate or roots
-// stay in use.
-func (m *material) fit(o *Options, before *material, checkIssuer func(ID, *validChain) error) error {
-	if before != nil && m.hash() == before.hash() {
+// checkOrRevert checks that other nodes would accept the node's own certificate under its roots. If not, it returns the
+// reason, and reverts the certificate, the roots or both to their previous content.
+func (m *material) checkOrRevert(o *Options, previous *material, checkIssuer func(ID, *validChain) error) error {
+	if previous != nil && m.hash() == previous.hash() {
 		return nil // already in use; an expired certificate must not block reading revocation lists
 	}
 
 	err := m.checkSelf(o, checkIssuer)
-	if err == nil || before == nil {
+	if err == nil || previous == nil {
 		return err
 	}
 
-	newCert := material{cert: m.cert, chain: m.chain, cas: before.cas}
-	newCAs := material{cert: before.cert, chain: before.chain, cas: m.cas}
+	// The two files do not work together. Keep one of the changes if it works with the other file's previous content.
+	newCert := material{cert: m.cert, chain: m.chain, cas: previous.cas}
+	newCAs := material{cert: previous.cert, chain: previous.chain, cas: m.cas}
 	for _, part := range []material{newCert, newCAs} {
 		if part.checkSelf(o, checkIssuer) == nil {
 			*m = part
@@ -97,13 +102,13 @@ func (m *material) fit(o *Options, before *material, checkIssuer func(ID, *valid
 		}
 	}
 
-	m.cert = before.cert
-	m.chain = before.chain
-	m.cas = before.cas
+	m.cert = previous.cert
+	m.chain = previous.chain
+	m.cas = previous.cas
 	return err
 }
 
-// checkSelf returns why other nodes would refuse the node's own certificate.
+// checkSelf returns why other nodes would refuse the node's own certificate, or nil. It ignores revocations.
 func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error) error {
 	name := o.provided.name(o.CertFile)
 	id, err := identify(m.cert.Leaf, o.TrustDomain, o.Rules)
@@ -118,24 +123,24 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 		return fmt.Errorf("node.id is %q, but the certificate %s belongs to node %q", o.Node, name, id.Node)
 	}
 
+	// Verifying the chain would fail too, but this error tells the operator what to do.
 	if missing := missingIntermediate(name, m.chain, o.provided.name(o.CAFile), m.cas); missing != nil {
 		return missing
 	}
 
-	refuse := func(p *validChain) error { return checkIssuer(id, p) }
+	refuse := func(chain *validChain) error { return checkIssuer(id, chain) }
 	if m.mayBeExpired {
 		err = m.trust(o).verifyRenewable(m.chain, peerUsages, refuse)
 	} else {
 		_, err = verifyChain(&chainCache{}, m.chain, m.trust(o), peerUsages, refuse)
 	}
-
 	if err != nil {
-		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))
+		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), withIdentity(err, id))
 	}
 	return nil
 }
 
-// trust is what the files say about chains.
+// trust returns the roots, revocation lists and usage rules that chains are verified against.
 func (m *material) trust(o *Options) *trust {
 	return &trust{roots: CertPool(m.cas...), issuers: slices.Concat(m.chain[1:], m.cas), lists: m.lists,
 		usages: o.usageRules()}
@@ -145,8 +150,9 @@ func (o *Options) usageRules() usageRules {
 	return usageRules{optionalForClients: o.ClientUsageOptional, nodesAreClients: o.ServerCertFile != ""}
 }
 
-// readServerCert reads the certificate for clients. They have their own roots, so its chain is not checked.
-func (m *material) readServerCert(o *Options, before *material) error {
+// readServerCert reads the separate certificate that clients see. Clients have their own roots, so its chain is not
+// checked. If the file is invalid, the previous certificate stays in use.
+func (m *material) readServerCert(o *Options, previous *material) error {
 	if o.ServerCertFile == "" {
 		return nil
 	}
@@ -159,8 +165,8 @@ func (m *material) readServerCert(o *Options, before *material) error {
 	}
 
 	m.server = cert
-	if err != nil && before != nil {
-		m.server = before.server
+	if err != nil && previous != nil {
+		m.server = previous.server
 	}
 	return err
 }
@@ -173,23 +179,24 @@ func checkServerLeaf(leaf *x509.Certificate) error {
 	return usageRules{}.checkLeaf(leaf, serverUsages)
 }
 
-// firstToEnd returns the node's certificate that expires first, and its file.
-func (m *material) firstToEnd(o *Options) (*x509.Certificate, string) {
+// firstToExpire returns the node's certificate that expires first, and its file.
+func (m *material) firstToExpire(o *Options) (*x509.Certificate, string) {
 	if m.server != nil && m.server.Leaf.NotAfter.Before(m.cert.Leaf.NotAfter) {
 		return m.server.Leaf, o.ServerCertFile
 	}
 	return m.cert.Leaf, o.provided.name(o.CertFile)
 }
 
-// readLists reads the revocation lists. They may be signed by issuers in the files or by issuers of earlier chains.
-func (m *material) readLists(o *Options, before *material) error {
+// readLists reads the revocation lists. A list may be signed by a CA in the node's files, or by an intermediate CA that
+// a client has presented earlier. The previous lists remember those intermediates.
+func (m *material) readLists(o *Options, previous *material) error {
 	if o.CRLFile == "" {
 		return nil
 	}
 
 	issuers := m.trust(o).issuers
-	if before != nil {
-		for _, l := range before.lists {
+	if previous != nil {
+		for _, l := range previous.lists {
 			if c := l.knownSigner(); c != nil {
 				issuers = append(issuers, c)
 			}
@@ -200,8 +207,8 @@ func (m *material) readLists(o *Options, before *material) error {
 	if err == nil {
 		m.lists, err = parseLists(o.CRLFile, text, issuers)
 	}
-	if before != nil {
-		m.lists = keepLists(before.lists, m.lists, err != nil)
+	if previous != nil {
+		m.lists = keepLists(previous.lists, m.lists, err != nil)
 	}
 	return err
 }
@@ -236,6 +243,6 @@ func (m *material) expired(now time.Time) (old []*revocationList) {
 }
 
 // sameServerCert reports whether clients would see the same chain.
-func (m *material) sameServerCert(o *material) bool {
-	return m.server == nil || slices.EqualFunc(m.server.Certificate, o.server.Certificate, bytes.Equal)
+func (m *material) sameServerCert(other *material) bool {
+	return m.server == nil || slices.EqualFunc(m.server.Certificate, other.server.Certificate, bytes.Equal)
 }

@@ -6,8 +6,9 @@ import "time"
 type Metrics interface {
 	Refused(Port, Reason)
 	Reloaded(error)
-	// Expires gets the end and the Lifetime of the node's certificate, and the next updates of the revocation lists
-	// that have one.
+
+	// Expires gets the expiry and the Lifetime of the node's certificate, and the NextUpdate time of each revocation list
+	// that has one.
 	Expires(certificate time.Time, lifetime time.Duration, lists []time.Time)
 }
 

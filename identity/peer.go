@@ -18,7 +18,7 @@ type Peer struct {
 	SPKI      [32]byte  // SHA-256 of the SubjectPublicKeyInfo
 	Serial    string    // lower-case hex
 	Issuer    string    // RFC 2253
-	NotAfter  time.Time // earliest of the chain: the connection ends then
+	NotAfter  time.Time // the earliest expiry in the chain; the connection ends then
 	Leaf      *x509.Certificate
 
 	TLSVersion  string
@@ -40,11 +40,14 @@ func SPKIHash(c *x509.Certificate) [32]byte { return sha256.Sum256(c.RawSubjectP
 // SerialText formats a serial number: lower-case hex without leading zeros.
 func SerialText(n *big.Int) string { return fmt.Sprintf("%x", n) }
 
-// describe adds what the rules do not need: the names of the certificate, and what TLS negotiated.
+// describe fills in the fields that no rule needs: key hash, serial number, issuer, and what TLS has negotiated.
 func (p *Peer) describe(cs *tls.ConnectionState) {
 	if p.Leaf != nil {
-		p.SPKI, p.Serial, p.Issuer = SPKIHash(p.Leaf), SerialText(p.Leaf.SerialNumber), p.Leaf.Issuer.String()
+		p.SPKI = SPKIHash(p.Leaf)
+		p.Serial = SerialText(p.Leaf.SerialNumber)
+		p.Issuer = p.Leaf.Issuer.String()
 	}
+
 	p.TLSVersion = tls.VersionName(cs.Version)
 	p.Cipher = tls.CipherSuiteName(cs.CipherSuite)
 	p.Group = cs.CurveID.String()

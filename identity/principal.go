@@ -50,6 +50,7 @@ func ParseID(uri, trustDomain string) (ID, error) {
 		return ID{}, fmt.Errorf("it has %d bytes; at most %d are allowed", len(uri), topic.PrincipalBytesMax)
 	}
 
+	// Allow only printable ASCII, without spaces.
 	for i := range len(uri) {
 		if uri[i] <= ' ' || uri[i] >= 0x7f {
 			return ID{}, fmt.Errorf("the byte %#02x at position %d is not allowed", uri[i], i)
@@ -71,7 +72,7 @@ func ParseID(uri, trustDomain string) (ID, error) {
 	return roleOf(uri, strings.Split(id.Path()[1:], "/"))
 }
 
-// roleOf tells nodes from clients.
+// roleOf returns the ID for a SPIFFE ID with these path segments: a node's below /broker, and otherwise a client's.
 func roleOf(uri string, segments []string) (ID, error) {
 	if segments[0] != brokerPath {
 		return ID{Principal: Principal(uri), Role: RoleClient}, nil

@@ -26,14 +26,14 @@ type Provider interface {
 // providerTimeout limits the wait for the first credentials.
 const providerTimeout = 30 * time.Second
 
-// provided holds the latest credentials of a provider. nil = there is no provider.
-type provided struct {
+// providerState holds the latest credentials of a provider. It is nil if there is no provider.
+type providerState struct {
 	from   Provider
 	latest atomic.Pointer[Credentials]
 }
 
 // openProvider waits for the first credentials of a provider, if there is one.
-func openProvider(ctx context.Context, from Provider, hasFiles bool) (*provided, error) {
+func openProvider(ctx context.Context, from Provider, hasFiles bool) (*providerState, error) {
 	if from == nil {
 		return nil, nil
 	}
@@ -44,7 +44,9 @@ func openProvider(ctx context.Context, from Provider, hasFiles bool) (*provided,
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
 
-	p, err := &provided{from: from}, fmt.Errorf("%v: no certificate within %v; check its log", from, providerTimeout)
+	// The provider's first report, good or bad, ends the watch. Without one, the timeout error remains.
+	p := &providerState{from: from}
+	err := fmt.Errorf("%v: no certificate within %v; check its log", from, providerTimeout)
 	p.watch(ctx, func(first error) {
 		err = first
 		cancel()
@@ -53,10 +55,10 @@ func openProvider(ctx context.Context, from Provider, hasFiles bool) (*provided,
 }
 
 // watch calls changed after each update or failure, until ctx ends.
-func (p *provided) watch(ctx context.Context, changed func(error)) {
+func (p *providerState) watch(ctx context.Context, changed func(error)) {
 	p.from.Watch(ctx, func(c *Credentials, err error) {
 		switch {
-		case ctx.Err() != nil:
+		case ctx.Err() != nil: // the watch is over, so ignore the report
 		case err != nil:
 			changed(fmt.Errorf("%v: %w", p.from, err))
 		default:
@@ -66,8 +68,9 @@ func (p *provided) watch(ctx context.Context, changed func(error)) {
 	})
 }
 
-// follow calls reload after each update, and report with its result or with a failure of the provider, until ctx ends.
-func (p *provided) follow(ctx context.Context, reload func() error, report func(error)) {
+// follow calls reload after each update, until ctx ends. report gets the result of each reload, and each failure of the
+// provider. Without a provider, follow returns at once.
+func (p *providerState) follow(ctx context.Context, reload func() error, report func(error)) {
 	if p == nil {
 		return
 	}
@@ -79,8 +82,8 @@ func (p *provided) follow(ctx context.Context, reload func() error, report func(
 	})
 }
 
-// name says in errors where something comes from: the provider, a file, or a text.
-func (p *provided) name(file string) string {
+// name returns what errors call the origin of a certificate or key: the provider, the file, or "PEM text".
+func (p *providerState) name(file string) string {
 	if p != nil {
 		return p.from.String()
 	}
@@ -93,7 +96,7 @@ func (o *Options) pair() (*tls.Certificate, error) {
 		return loadPair(o.CertFile, o.KeyFile, o.AnyKeyMode)
 	}
 	c := o.provided.latest.Load()
-	return pair(o.Provider.String(), c.CertPEM, o.Provider.String(), c.KeyPEM)
+	return parsePair(o.Provider.String(), c.CertPEM, o.Provider.String(), c.KeyPEM)
 }
 
 // rootsPEM returns the roots that the node trusts.

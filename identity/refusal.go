@@ -11,7 +11,7 @@ import (
 // Errors of crypto/tls that end a handshake before our rules are applied.
 const (
 	ReasonNotTLS    Reason = "not_tls"   // plain text, another protocol, random bytes
-	ReasonVersion   Reason = "version"   // nothing but TLS older than 1.3
+	ReasonVersion   Reason = "version"   // the other end offers only versions below TLS 1.3
 	ReasonTimeout   Reason = "timeout"   // the handshake was not finished in time
 	ReasonAlert     Reason = "alert"     // the other end gave up: it refused us
 	ReasonHandshake Reason = "handshake" // anything else
@@ -35,11 +35,12 @@ func (s *Source) Refusal(port Port, err error) *RefusedError {
 	return refused
 }
 
+// explain finds the reason for a handshake that crypto/tls has ended before Waxwing's rules ran.
 func (s *Source) explain(err error) *RefusedError {
 	if chain, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && len(chain.UnverifiedCertificates) > 0 {
 		leaf := chain.UnverifiedCertificates[0]
 		id, _ := identify(leaf, s.options.TrustDomain, s.options.Rules)
-		refused, _ := errors.AsType[*RefusedError](named(untrusted(chain.UnverifiedCertificates, chain.Err), id))
+		refused, _ := errors.AsType[*RefusedError](withIdentity(untrusted(chain.UnverifiedCertificates, chain.Err), id))
 		return refused
 	}
 

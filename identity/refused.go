@@ -14,7 +14,7 @@ const (
 	ReasonRole        Reason = "role"         // a node on the client port, a client on the peer port
 	ReasonRevoked     Reason = "revoked"
 	ReasonIssuer      Reason = "issuer"      // its issuers may not certify the identity
-	ReasonOldCRL      Reason = "crl_expired" // a revocation list is past its next update, and clients are refused then
+	ReasonOldCRL      Reason = "crl_expired" // a revocation list is out of date, and Options.RefuseExpiredCRLs is set
 	ReasonExpired     Reason = "expired"     // or not yet valid
 	ReasonUntrusted   Reason = "untrusted"
 	ReasonUsage       Reason = "usage" // extended key usage, or a CA certificate
@@ -40,8 +40,9 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// ofChain reports whether the chain was refused, which ends the handshake on every port.
-func (e *RefusedError) ofChain() bool {
+// isChainError reports whether the chain was refused, as opposed to the identity or its rights. That ends the handshake
+// on every port.
+func (e *RefusedError) isChainError() bool {
 	switch e.Reason {
 	case ReasonExpired, ReasonUntrusted, ReasonUsage, ReasonWeakKey, ReasonALPN, ReasonNone:
 		return true

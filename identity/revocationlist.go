@@ -18,17 +18,18 @@ import (
 // is then used from the first verified chain that contains the issuer, and a forged list is never used.
 type revocationList struct {
 	*x509.RevocationList
-	serials map[string]struct{} // by lineage.ID
+	serials map[string]struct{} // the lineage.ID of each revoked serial number
 
 	mu        sync.Mutex
-	signer    *x509.Certificate     // Guarded by mu. nil = not seen yet.
-	otherKeys map[[32]byte]struct{} // Guarded by mu. Keys of the same name that did not sign it.
+	signer    *x509.Certificate     // Guarded by mu. The CA that signed the list; nil = not seen yet.
+	otherKeys map[[32]byte]struct{} // Guarded by mu. Keys of CAs that have the issuer's name, but did not sign it.
 }
 
-// unknownKeysMax is the size at which otherKeys is emptied.
-const unknownKeysMax = 100
+// otherKeysMax is the size at which otherKeys is emptied.
+const otherKeysMax = 100
 
-// signedBy reports whether c is the issuer of the list.
+// signedBy reports whether c is the issuer of the list. It remembers the answer for each key, because checking the
+// signature means hashing the whole list.
 func (l *revocationList) signedBy(c *x509.Certificate) bool {
 	if !bytes.Equal(l.RawIssuer, c.RawSubject) {
 		return false
@@ -49,10 +50,10 @@ func (l *revocationList) signedBy(c *x509.Certificate) bool {
 		l.signer = c
 		return true
 	}
-	if l.otherKeys == nil || len(l.otherKeys) >= unknownKeysMax {
+
+	if l.otherKeys == nil || len(l.otherKeys) >= otherKeysMax {
 		l.otherKeys = map[[32]byte]struct{}{}
 	}
-
 	l.otherKeys[key] = struct{}{}
 	return false
 }
@@ -88,7 +89,7 @@ func lookUp(lists []*revocationList, c, issuer *x509.Certificate) (listed bool, 
 func parseLists(where string, text []byte, issuers []*x509.Certificate) (lists []*revocationList, err error) {
 	ders, damage := pemBlocks(where, text, "X509 CRL")
 	if len(ders) == 0 && damage == nil {
-		ders = [][]byte{text}
+		ders = [][]byte{text} // no PEM, so take the file for one list in DER
 	}
 
 	errs := []error{damage}
@@ -107,6 +108,7 @@ func parseLists(where string, text []byte, issuers []*x509.Certificate) (lists [
 // oidDelta is the extension that marks a delta CRL, which only lists changes since another list.
 var oidDelta = asn1.ObjectIdentifier{2, 5, 29, 27}
 
+// parseList parses one list in DER, and indexes its serial numbers.
 func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error) {
 	parsed, err := x509.ParseRevocationList(der)
 	if err != nil {
@@ -117,6 +119,7 @@ func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error)
 			parsed.Issuer)
 	}
 
+	// Taking a delta CRL for a complete list would forget the earlier revocations.
 	for _, e := range parsed.Extensions {
 		if e.Id.Equal(oidDelta) {
 			return nil, fmt.Errorf("from %s: it is a delta CRL; provide the complete list",
@@ -130,7 +133,7 @@ func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error)
 		l.serials[lineage.ID(SerialText(e.SerialNumber))] = struct{}{}
 	}
 
-	l.RevokedCertificateEntries = nil // serials has them
+	l.RevokedCertificateEntries = nil // frees memory; only serials is used from here on
 	return l, l.checkSignature(issuers)
 }
 
@@ -140,24 +143,29 @@ func (l *revocationList) checkSignature(issuers []*x509.Certificate) error {
 	if slices.ContainsFunc(issuers, l.signedBy) {
 		return nil
 	}
+
+	// The name alone proves nothing, because another CA may have the same one.
 	for _, c := range issuers {
-		if bytes.Equal(c.RawSubject, l.RawIssuer) && len(c.SubjectKeyId) > 0 && bytes.Equal(c.SubjectKeyId,
-			l.AuthorityKeyId) {
+		sameName := bytes.Equal(c.RawSubject, l.RawIssuer)
+		sameKeyID := len(c.SubjectKeyId) > 0 && bytes.Equal(c.SubjectKeyId, l.AuthorityKeyId)
+		if sameName && sameKeyID {
 			return fmt.Errorf("from %s: its signature does not match the key that it names", l.Issuer)
 		}
 	}
 	return nil
 }
 
-// keepLists returns the lists to use after a file was reloaded. If the file has a damaged list, or one of an unknown
-// issuer, the previous list of each issuer stays in use until a newer one replaces it.
-func keepLists(before, now []*revocationList, damaged bool) []*revocationList {
-	if !damaged && !slices.ContainsFunc(now, func(l *revocationList) bool { return l.knownSigner() == nil }) {
-		return now
+// keepLists returns the lists to use after the file was reloaded. If the file has a damaged list, or one whose
+// signature cannot be checked yet, each previous list stays in use until one from the same issuer replaces it. So a bad
+// file cannot lift a revocation.
+func keepLists(before, loaded []*revocationList, damaged bool) []*revocationList {
+	if !damaged && !slices.ContainsFunc(loaded, func(l *revocationList) bool { return l.knownSigner() == nil }) {
+		return loaded
 	}
-	kept := slices.Clone(now)
+
+	kept := slices.Clone(loaded)
 	for _, old := range before {
-		if !slices.ContainsFunc(now, old.replacedBy) {
+		if !slices.ContainsFunc(loaded, old.replacedBy) {
 			kept = append(kept, old)
 		}
 	}

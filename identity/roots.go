@@ -36,11 +36,12 @@ func (s *snapshot) keyRevoked(key [32]byte) bool {
 // Chain is the node's own certificate with its intermediates. The result is read-only.
 func (s *Source) Chain() []*x509.Certificate { return s.current.Load().files.chain }
 
-// Root is the newest trusted root of the node's own certificate, or nil while that is expired.
+// Root returns the newest trusted root of the node's own certificate, or nil while that certificate is expired.
 func (s *Source) Root() *x509.Certificate { return s.current.Load().root() }
 
-// WithoutRetired returns a chain without the certificates that retired roots have given to the last CA of it. OpenSSL
-// tries only the first certificate of a CA, and would not find the root that it trusts.
+// WithoutRetired returns a chain without the cross-certificates from retired roots. After a change of the root, the
+// issuing CA appears in a chain once for each root, the newest last. OpenSSL tries only the first of these, and would
+// fail if its root is no longer trusted (docs/decisions/0490).
 func (s *Source) WithoutRetired(chain []*x509.Certificate) []*x509.Certificate {
 	return s.current.Load().withoutRetired(chain)
 }
@@ -48,8 +49,8 @@ func (s *Source) WithoutRetired(chain []*x509.Certificate) []*x509.Certificate {
 func (s *snapshot) withoutRetired(chain []*x509.Certificate) []*x509.Certificate {
 	last := chain[len(chain)-1]
 	return slices.DeleteFunc(slices.Clone(chain), func(c *x509.Certificate) bool {
-		return c != last && SPKIHash(c) == SPKIHash(last) && s.rootsOf([]*x509.Certificate{c}) == nil &&
-			s.rootsOf([]*x509.Certificate{last}) != nil
+		isCross := c != last && SPKIHash(c) == SPKIHash(last)
+		return isCross && s.rootsOf([]*x509.Certificate{c}) == nil && s.rootsOf([]*x509.Certificate{last}) != nil
 	})
 }
 

@@ -52,6 +52,7 @@ func (r Rule) Check() error {
 	return nil
 }
 
+// checkMatch validates the fields From and Match.
 func (r Rule) checkMatch() error {
 	switch r.From {
 	case "dns", "email", "cn":
@@ -69,6 +70,7 @@ func (r Rule) checkMatch() error {
 		return fmt.Errorf("match %q: in a dns name, '*' must be a whole label, as in *.example.com", r.Match)
 	}
 
+	// With a sample text in place of '*', the pattern must be a valid name.
 	star := "x"
 	if r.From == "email" && !strings.Contains(r.Match, "@") {
 		star = "x@x"
@@ -79,7 +81,7 @@ func (r Rule) checkMatch() error {
 	return nil
 }
 
-// matches compares bytes, and returns what '*' stands for.
+// matches reports whether a name matches the rule, byte for byte. star is the text that '*' stands for.
 func (r Rule) matches(name string) (star string, ok bool) {
 	suffix, pattern := strings.CutPrefix(r.Match, "*")
 	if !pattern {
@@ -97,6 +99,8 @@ func (r Rule) names(c *x509.Certificate) []string {
 	case "email":
 		return c.EmailAddresses
 	}
+
+	// A common name identifies a node only if the certificate has no other name: see onlyCommonName.
 	if r.Node != "" && onlyCommonName(c) == "" {
 		return nil
 	}
@@ -127,7 +131,7 @@ func identify(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, err
 
 	switch len(uris) {
 	case 0:
-		return mapped(leaf, trustDomain, rules)
+		return identifyByRules(leaf, trustDomain, rules)
 	case 1:
 		id, err := ParseID(uris[0], trustDomain)
 		if err != nil {
@@ -141,8 +145,9 @@ func identify(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, err
 		Detail: fmt.Sprintf("the certificate has %d URI SANs; it must have exactly one", len(uris))}
 }
 
-// mapped applies the rules in order. The first rule that matches decides, and it must match exactly one name.
-func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error) {
+// identifyByRules returns the identity of a certificate without a SPIFFE ID. The first rule that matches decides. It
+// must match exactly one name, or the identity would depend on the order of the names in the certificate.
+func identifyByRules(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error) {
 	for _, r := range rules {
 		var found []string
 		node := r.Node
@@ -159,26 +164,28 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 			continue
 		}
 
+		// This rule decides even if it refuses the certificate: later rules are not tried.
 		name := principal.Fold(r.From + ":" + found[0])
 		switch err := principal.CheckName(name); {
 		case len(found) > 1:
 			return ID{}, &RefusedError{Reason: ReasonAmbiguous, Identity: name,
 				Detail: fmt.Sprintf("rule %s %s matches %d names of the certificate; it must match exactly one", r.From,
 					r.Match, len(found))}
-		case err != nil: // so a wildcard certificate never has an identity
+		case err != nil: // this includes wildcard names, which must never be an identity
 			return ID{}, &RefusedError{Reason: ReasonBadIdentity, Identity: name,
 				Detail: fmt.Sprintf("rule %s %s matches a name that cannot be an identity: %v", r.From, r.Match, err)}
 		case node != "":
 			return mappedNode(trustDomain, node, name)
 		}
 
-		return mappedID(name)
+		return mappedClient(name)
 	}
 	return ID{}, &RefusedError{Reason: ReasonNoIdentity,
 		Detail: "the certificate has no SPIFFE ID (spiffe://TRUST-DOMAIN/client/NAME) and no identity rule maps it"}
 }
 
-// mappedNode returns the identity of a node whose certificate has no SPIFFE ID. It is the SPIFFE ID of the node's ID.
+// mappedNode returns the identity of a node that a rule has recognised. The node gets the usual SPIFFE ID, although its
+// certificate has none.
 func mappedNode(trustDomain, node, name string) (ID, error) {
 	id, err := ParseID(BrokerID(trustDomain, node), trustDomain)
 	if err != nil {
@@ -188,8 +195,8 @@ func mappedNode(trustDomain, node, name string) (ID, error) {
 	return id, nil
 }
 
-// mappedID returns the identity for a name that a rule matches.
-func mappedID(principal string) (ID, error) {
+// mappedClient returns the identity of a client whose name a rule matches.
+func mappedClient(principal string) (ID, error) {
 	if len(principal) > topic.PrincipalBytesMax {
 		return ID{}, &RefusedError{Reason: ReasonBadIdentity, Identity: principal[:topic.MaxBytes] + "...",
 			Detail: fmt.Sprintf("its identity has %d bytes; at most %d are allowed; get a certificate with a shorter name",
@@ -245,7 +252,8 @@ func rawURIs(c *x509.Certificate) ([]string, error) {
 	return names[tagURI], nil
 }
 
-// eachName calls found for each name of a SAN extension. An encoding that is not canonical is an error.
+// eachName calls found for each name of a subject alternative name (SAN) extension. An encoding that is not canonical
+// is an error, because the CA, package x509 and this package might read different names from it.
 func eachName(san []byte, found func(tag int, text []byte)) error {
 	var list asn1.RawValue
 	if rest, err := asn1.Unmarshal(san, &list); err != nil || len(rest) > 0 {
@@ -267,8 +275,8 @@ func eachName(san []byte, found func(tag int, text []byte)) error {
 			return fmt.Errorf("more than %d names", namesMax)
 		}
 
-		if name.Class != asn1.ClassContextSpecific || name.Tag >= len(constructedNames) ||
-			name.IsCompound != constructedNames[name.Tag] {
+		knownTag := name.Class == asn1.ClassContextSpecific && name.Tag < len(constructedNames)
+		if !knownTag || name.IsCompound != constructedNames[name.Tag] {
 			return fmt.Errorf("name %d does not have the canonical encoding (first byte %#02x)", count,
 				name.FullBytes[0])
 		}

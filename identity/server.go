@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Usages that a leaf must name, per role; the first is what the chain is verified for.
+// The extended key usages that a leaf must have, by role. The rest of the chain must allow only the first one.
 var (
 	clientUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	peerUsages   = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
@@ -29,42 +29,43 @@ func (s *Source) ServerConfig(port Port) *tls.Config {
 }
 
 // newConfig builds the config of a port for one snapshot.
-func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.Config {
+func (s *Source) newConfig(snap *snapshot, port Port, ticketKeys [][32]byte) *tls.Config {
 	c := &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		Certificates:           []tls.Certificate{n.certificate()},
+		Certificates:           []tls.Certificate{snap.certificate()},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
-		ClientCAs:              n.trust.roots,
+		ClientCAs:              snap.trust.roots,
 		NextProtos:             port.served(),
 		SessionTicketsDisabled: port != ClientPort,
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
-	if port != PeerPort && n.files.server != nil {
-		c.Certificates[0] = *n.files.server
+	if port != PeerPort && snap.files.server != nil {
+		c.Certificates[0] = *snap.files.server
 	}
 
 	if port == ClientPort {
-		tickets := newTicketCodec(ticketKeys, n.files.cas)
+		tickets := newTicketCodec(ticketKeys, snap.files.cas)
 		c.WrapSession = tickets.wrap
 		c.UnwrapSession = tickets.unwrap
 	}
 	return c
 }
 
-// verify is VerifyConnection of a port.
+// verify is the VerifyConnection callback of a port. On the client port it lets the handshake succeed if only the
+// identity is refused, because a TLS alert could not tell the client why.
 func (s *Source) verify(port Port, cs tls.ConnectionState) error {
-	err := s.refuse(port, cs)
+	err := s.checkConnection(port, cs)
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		s.options.Metrics.Refused(port, refused.Reason)
-		if port == ClientPort && !refused.ofChain() {
+		if port == ClientPort && !refused.isChainError() {
 			return nil // Peer returns the same error, and the broker sends it in a frame
 		}
 	}
 	return err
 }
 
-// refuse applies every rule of a port to a connection.
-func (s *Source) refuse(port Port, cs tls.ConnectionState) error {
+// checkConnection applies every rule of a port to a connection.
+func (s *Source) checkConnection(port Port, cs tls.ConnectionState) error {
 	if !port.speaks(cs.NegotiatedProtocol) {
 		return &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("the client did not offer a supported protocol (ALPN %q); this port speaks %v",
@@ -86,7 +87,7 @@ func (s *Source) Peer(cs tls.ConnectionState) (Peer, error) {
 	return s.PeerAt(port, cs)
 }
 
-// PeerAt is Peer for a port that the negotiated protocol does not tell.
+// PeerAt is like Peer, for a port that cannot be recognised by its ALPN protocol, such as Kafka's.
 func (s *Source) PeerAt(port Port, cs tls.ConnectionState) (Peer, error) {
 	p, err := s.examine(port, cs.PeerCertificates)
 	p.describe(&cs)
@@ -100,9 +101,10 @@ func (s *Source) Recheck(p *Peer) error {
 	return err
 }
 
-// examine applies the rules of chain, identity, role and revocation.
+// examine applies the rules of chain, identity, role and revocation. Even with an error, the Peer has what the
+// certificate claims.
 func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error) {
-	n := s.current.Load()
+	snap := s.current.Load()
 	if len(presented) == 0 {
 		return Peer{}, &RefusedError{Reason: ReasonNone, Detail: "no certificate was presented"}
 	}
@@ -113,31 +115,34 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 	p.Principal = id.Principal
 	p.Role = id.Role
 	p.Node = id.Node
-	until, err := n.chain(port, id, presented)
+
+	// An error of the chain takes precedence over identityErr, because only it ends the handshake on every port.
+	until, err := snap.checkChain(port, id, presented)
 	if err != nil {
-		return p, named(err, id)
+		return p, withIdentity(err, id)
 	}
 
 	p.NotAfter = until
 	if identityErr != nil {
 		return p, identityErr
 	}
-	return p, n.allowed(port, id)
+	return p, snap.checkIdentity(port, id)
 }
 
-// chain verifies the chain for the usages of the role and checks every certificate in it.
-func (s *snapshot) chain(port Port, id ID, presented []*x509.Certificate) (time.Time, error) {
-	refuse := func(p *validChain) error { return s.refusePath(id, p) }
+// checkChain verifies a chain for the usages of the role, applies refuseChain, and returns when the chain expires.
+func (s *snapshot) checkChain(port Port, id ID, presented []*x509.Certificate) (time.Time, error) {
+	refuse := func(chain *validChain) error { return s.refuseChain(id, chain) }
 	if port == PeerPort || id.Role == RoleBroker {
 		return verifyChain(s.brokers, presented, s.trust, peerUsages, refuse)
 	}
 	return verifyChain(s.clients, presented, s.trust, clientUsages, refuse)
 }
 
-// refusePath returns why a chain is refused, for everybody or for one identity; nil = it is accepted.
-func (s *snapshot) refusePath(id ID, p *validChain) error {
-	for i, c := range p.certs {
-		how := s.revoked.of(c)
+// refuseChain returns why a verified chain is refused for an identity: a revoked certificate, an outdated revocation
+// list, or an issuer that may not certify the identity. It returns nil if the chain is accepted.
+func (s *snapshot) refuseChain(id ID, chain *validChain) error {
+	for i, c := range chain.certs {
+		how := s.revoked.whyRevoked(c)
 		if how == "" {
 			continue
 		}
@@ -149,16 +154,16 @@ func (s *snapshot) refusePath(id ID, p *validChain) error {
 	}
 
 	// Nodes are not refused, because the cluster must work to get a new list. To refuse a node, remove it.
-	if s.refuseExpired && id.Role != RoleBroker && !p.listsEnd.IsZero() && time.Now().After(p.listsEnd) {
+	if s.refuseExpired && id.Role != RoleBroker && !chain.listsEnd.IsZero() && time.Now().After(chain.listsEnd) {
 		return &RefusedError{Reason: ReasonOldCRL,
 			Detail: "the revocation list of its issuer is out of date since " +
-				p.listsEnd.UTC().Format(time.RFC3339) + "; install a new list on the broker (tls.crl)"}
+				chain.listsEnd.UTC().Format(time.RFC3339) + "; install a new list on the broker (tls.crl)"}
 	}
-	return s.issuers.check(id, p)
+	return s.issuers.check(id, chain)
 }
 
-// allowed checks role and revocation of an identity.
-func (s *snapshot) allowed(port Port, id ID) error {
+// checkIdentity returns an error if an identity has the wrong role for a port, or is revoked.
+func (s *snapshot) checkIdentity(port Port, id ID) error {
 	if (port == ClientPort || port == KafkaPort) && id.Role != RoleClient {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
 			Detail: "the certificate of a node has no client rights; use a client certificate"}
@@ -174,8 +179,8 @@ func (s *snapshot) allowed(port Port, id ID) error {
 	return nil
 }
 
-// named adds the identity to a refusal of the chain, if it can be read.
-func named(err error, id ID) error {
+// withIdentity adds the identity to a *RefusedError that has none. It returns other errors unchanged.
+func withIdentity(err error, id ID) error {
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Identity == "" {
 		with := *refused
 		with.Identity = string(id.Principal)
@@ -188,19 +193,19 @@ func named(err error, id ID) error {
 // other end must be that node, by SPIFFE ID or by a rule (Options.Rules), and satisfy every rule of the peer port. Ask
 // for a new config for each link, so that it follows reloads.
 func (s *Source) DialConfig(node string) *tls.Config {
-	n := s.current.Load()
+	snap := s.current.Load()
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
 		NextProtos:           PeerPort.protocols(),
-		InsecureSkipVerify:   true, // of the host name; the chain and all else is verified below
+		InsecureSkipVerify:   true, // no host name is checked; verifyNode verifies the chain and the identity
 		VerifyConnection:     func(cs tls.ConnectionState) error { return s.verifyNode(cs, node) },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return n.files.cert, nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return snap.files.cert, nil },
 	}
 }
 
 // verifyNode is VerifyConnection of a link that this node dials.
 func (s *Source) verifyNode(cs tls.ConnectionState, node string) error {
-	if err := s.refuse(PeerPort, cs); err != nil {
+	if err := s.checkConnection(PeerPort, cs); err != nil {
 		return err
 	}
 
@@ -210,7 +215,7 @@ func (s *Source) verifyNode(cs tls.ConnectionState, node string) error {
 	}
 	if id.Node != node {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
-			Detail: fmt.Sprintf("node %q was dialed; look at its address", node)}
+			Detail: fmt.Sprintf("node %q was dialed; check its address", node)}
 	}
 	return nil
 }

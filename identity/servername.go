@@ -17,7 +17,10 @@ func checkServerName(leaf *x509.Certificate, name string) error {
 	if !byCommonName {
 		return leaf.VerifyHostname(name)
 	}
-	if _, ok := (Rule{From: "cn", Match: match}).matches(onlyCommonName(leaf)); !ok || strings.Trim(match, "*") == "" {
+
+	_, ok := Rule{From: "cn", Match: match}.matches(onlyCommonName(leaf))
+	tooBroad := strings.Trim(match, "*") == "" // a bare "*" would accept every common name
+	if !ok || tooBroad {
 		names := cmp.Or(strings.Join(ServerNames(leaf), ", "), "nothing")
 		return fmt.Errorf("it is for %s, but the server name is %s", names, name)
 	}

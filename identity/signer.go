@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// Signer is a certificate as the author of statements, such as the lines of a node's audit log. It never changes.
+// Signer is a certificate that signs statements, such as the lines of a node's audit log. It is immutable.
 type Signer struct {
 	chain []*x509.Certificate // the leaf first
-	key   crypto.Signer       // nil = it was parsed
+	key   crypto.Signer       // nil after ParseSigner
 }
 
 // Signer returns the node's current certificate, with its key.
 func (s *Source) Signer() *Signer {
 	files := s.current.Load().files
-	key, _ := files.cert.PrivateKey.(crypto.Signer) // as TLS requires
+	key, _ := files.cert.PrivateKey.(crypto.Signer) // crypto/tls requires every key to be one
 	return &Signer{files.chain, key}
 }
 
@@ -43,7 +43,7 @@ func (s *Source) SignedByClient(signer, statement, signature []byte) (Principal,
 	}
 	p, err := s.examine(ClientPort, by.chain)
 	if err == nil && !by.Signed(statement, signature) {
-		err = errors.New("the signature is not of this statement")
+		err = errors.New("the signature does not match this statement")
 	}
 	return p.Principal, err
 }
@@ -79,7 +79,8 @@ func (s *Signer) Key() string {
 	return hex.EncodeToString(key[:])
 }
 
-// statementPrefix keeps a signed statement from being a signature of TLS or a signing request, and the reverse.
+// statementPrefix separates these signatures from others of the same key. The signature of a statement cannot pass for
+// one in a TLS handshake or a signing request, nor the reverse.
 const statementPrefix = "waxwing statement 1\n"
 
 var statementAlgorithms = map[x509.PublicKeyAlgorithm]x509.SignatureAlgorithm{
@@ -89,7 +90,7 @@ var statementAlgorithms = map[x509.PublicKeyAlgorithm]x509.SignatureAlgorithm{
 func (s *Signer) Sign(statement []byte) ([]byte, error) {
 	hash := crypto.SHA256
 	if s.chain[0].PublicKeyAlgorithm == x509.Ed25519 {
-		hash = 0
+		hash = 0 // Ed25519 signs the message itself
 	}
 	return crypto.SignMessage(s.key, rand.Reader, append([]byte(statementPrefix), statement...), hash)
 }
@@ -114,7 +115,7 @@ func (s *Source) SignerTrust() SignerTrust {
 	return SignerTrust{Roots: s.current.Load().files.cas, TrustDomain: s.options.TrustDomain, Rules: s.options.Rules}
 }
 
-// WithRoot adds a root in DER, unless that is no certificate.
+// WithRoot returns a copy that also trusts a root, given in DER. A root that cannot be parsed is ignored.
 func (t SignerTrust) WithRoot(der []byte) SignerTrust {
 	if root, err := x509.ParseCertificate(der); err == nil {
 		t.Roots = append(slices.Clip(t.Roots), root)
@@ -122,33 +123,41 @@ func (t SignerTrust) WithRoot(der []byte) SignerTrust {
 	return t
 }
 
-// Check returns why a certificate could not sign for a node at a time. Statements outlive certificates, and a node may
-// start with an expired one, so its end does not count. For t.Revoked it returns a RefusedError with ReasonRevoked.
+// Check returns why a certificate could not sign for a node at a time, or nil. The leaf's expiry is ignored, because
+// statements outlive certificates and a node may start with an expired one. If t.Revoked lists the signer, the error is
+// a *RefusedError with ReasonRevoked.
 func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	leaf := s.chain[0]
 	if at.Before(leaf.NotBefore) || at.After(leaf.NotAfter) {
-		at = leaf.NotAfter
+		at = leaf.NotAfter // verify the chain as of the leaf's last valid moment
 	}
 
+	// The node may have had a separate server certificate, so only the usage clientAuth is required.
 	roots := trust{roots: CertPool(t.Roots...), usages: usageRules{nodesAreClients: true}}
 	chains, err := roots.verify(s.chain, peerUsages, at)
 	if err != nil {
 		return err
 	}
+
 	if uris, _ := identityURIs(leaf); t.TrustDomain == "" && len(uris) > 0 {
 		t.TrustDomain = leaf.URIs[0].Host
 	}
 
 	id, err := identify(leaf, t.TrustDomain, t.Rules)
-	if err == nil && (id.Role != RoleBroker || id.Node != node) {
-		err = fmt.Errorf("it is the certificate of %s, not of node %q", id.Principal, node)
+	if err != nil {
+		return err
+	}
+	if id.Role != RoleBroker || id.Node != node {
+		return fmt.Errorf("it is the certificate of %s, not of node %q", id.Principal, node)
 	}
 
-	_, revoked := t.Revoked.Identities[id.Principal]
-	if err == nil && (revoked || !slices.ContainsFunc(chains, func(p validChain) bool {
-		return !slices.ContainsFunc(p.certs, func(c chainCert) bool { return t.Revoked.of(c) != "" })
-	})) {
-		err = &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal)}
+	// As in a handshake, one chain without a revoked certificate is enough.
+	unrevoked := func(chain validChain) bool {
+		return !slices.ContainsFunc(chain.certs, func(c chainCert) bool { return t.Revoked.whyRevoked(c) != "" })
 	}
-	return err
+	_, identityRevoked := t.Revoked.Identities[id.Principal]
+	if identityRevoked || !slices.ContainsFunc(chains, unrevoked) {
+		return &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal)}
+	}
+	return nil
 }

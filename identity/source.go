@@ -67,9 +67,9 @@ func (p Port) String() string { return [...]string{"client", "peer", "https", "k
 
 // portOf finds the port of the negotiated protocol.
 func portOf(alpn string) (Port, bool) {
-	for _, s := range []Port{ClientPort, PeerPort, WebPort} {
-		if s.speaks(alpn) {
-			return s, true
+	for _, port := range []Port{ClientPort, PeerPort, WebPort} {
+		if port.speaks(alpn) {
+			return port, true
 		}
 	}
 	return 0, false
@@ -87,14 +87,14 @@ type Options struct {
 	Rules       []Rule   // for certificates without a SPIFFE ID, in order
 	Issuers     []Issuer // identities that each issuer may certify; empty = all
 
-	// ServerCertFile and ServerKeyFile are what clients see, from any CA; "" = CertFile. With them, the certificates of
-	// nodes need only the usage of a client.
+	// ServerCertFile and ServerKeyFile are a separate certificate that clients see, which may be from any CA. If they are
+	// empty, clients see CertFile. If they are set, node certificates need only the usage clientAuth.
 	ServerCertFile, ServerKeyFile string
 
 	ClientUsageOptional bool // accept clients without an extended key usage, or with "any"
 
 	Provider Provider // in place of CertFile, KeyFile and CAFile
-	provided *provided
+	provided *providerState
 
 	RefuseExpiredCRLs bool // refuse clients while a revocation list of their issuer is past its next update
 
@@ -115,14 +115,14 @@ type Source struct {
 
 	mu      sync.Mutex
 	revoked *Revocations // Guarded by mu.
-	issuers issuers      // Guarded by mu. Not changed once it is there.
+	issuers issuers      // Guarded by mu. The map is replaced, never modified.
 
-	status   Status                     // Guarded by mu.
-	expired  []*revocationList          // Guarded by mu. The lists in the last warning.
-	warned   time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
-	watchers map[chan struct{}]struct{} // Guarded by mu.
-	shared   []TicketSecret             // Guarded by mu. Of the cluster, newest first.
-	own      []TicketSecret             // Guarded by mu. Used while the cluster has none; newest first.
+	status         Status                     // Guarded by mu.
+	expired        []*revocationList          // Guarded by mu. The lists in the last warning.
+	warned         time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
+	watchers       map[chan struct{}]struct{} // Guarded by mu.
+	clusterSecrets []TicketSecret             // Guarded by mu. The cluster's secrets, newest first.
+	ownSecrets     []TicketSecret             // Guarded by mu. Used while the cluster has none; newest first.
 }
 
 // snapshot is one consistent set of files, revocations and ticket keys.
@@ -131,11 +131,12 @@ type snapshot struct {
 	self          ID
 	trust         *trust
 	trustHash     [32]byte
-	roots         []*x509.Certificate // of the node's own certificate
+	roots         []*x509.Certificate // the trusted roots of the node's own certificate
 	issuers       issuers
 	refuseExpired bool
 	revoked       *Revocations
 
+	// Clients and brokers are verified for different usages, so they cannot share a cache.
 	clients    *chainCache
 	brokers    *chainCache
 	generation uint64
@@ -144,10 +145,10 @@ type snapshot struct {
 
 // Status describes the state of a Source.
 type Status struct {
-	NotAfter   time.Time // of the node's certificate
+	NotAfter   time.Time // when the node's certificate expires
 	LoadedAt   time.Time
 	Generation uint64 // raised by every change that makes old tickets invalid
-	LastError  error  // of the last reload; nil = it worked
+	LastError  error  // the error of the last reload; nil if it succeeded
 }
 
 // Open loads and checks all files. The node's certificate must be that of a broker in the trust domain.
@@ -194,21 +195,29 @@ func (s *Source) Reload() error {
 		before = old.files
 	}
 
+	// The files are read without mu, so that a slow disk does not delay a revocation.
 	files, err := s.options.read(before, s.issuersNow().check)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.status.LastError = err
 	s.options.Metrics.Reloaded(err)
 	if files == nil {
-		return err
+		return err // only the first load has no previous content to fall back on
 	}
+
+	// A revocation list expires without any change to its file, so check that after every reload.
 	defer s.checkListsLocked()
 
+	// Most reloads find nothing new. Keeping the snapshot keeps its caches, and spares connections a recheck.
 	next := s.snapshotOf(files)
 	if old != nil && before.hash() == files.hash() && old.trustHash == next.trustHash && files.sameServerCert(before) {
 		return err
 	}
+
+	// Only new roots or revocation lists invalidate session tickets; a renewed certificate does not. The generation is
+	// loaded again because SetRevocations may have raised it while the files were read.
 	if old != nil {
 		next.generation = s.current.Load().generation
 	}
@@ -219,6 +228,7 @@ func (s *Source) Reload() error {
 	s.installLocked(next)
 	s.notifyLocked()
 	s.status.LoadedAt = time.Now()
+
 	for _, l := range files.lists {
 		if l.knownSigner() == nil {
 			s.options.Logger.Warn("the issuer of a revocation list is not known yet: the list counts once a client presents it",
@@ -235,12 +245,14 @@ func (s *Source) snapshotOf(files *material) *snapshot {
 		refuseExpired: s.options.RefuseExpiredCRLs, clients: &chainCache{}, brokers: &chainCache{}}
 }
 
-// checkListsLocked warns when another revocation list has expired, and triggers a recheck of live connections.
+// checkListsLocked warns about expired revocation lists and has live connections rechecked, whenever the set of expired
+// lists has changed.
 func (s *Source) checkListsLocked() {
 	old := s.current.Load().files.expired(time.Now())
 	if slices.Equal(old, s.expired) {
 		return
 	}
+
 	s.expired = old
 	for _, l := range old {
 		s.options.Logger.Warn("a revocation list is past its next update: get a new one from its issuer", "file",
@@ -255,6 +267,7 @@ func (s *Source) checkListsLocked() {
 func (s *Source) SetRevocations(r Revocations) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.revoked = &r
 	next := *s.current.Load()
 	s.nextGenerationLocked(&next)
@@ -262,33 +275,34 @@ func (s *Source) SetRevocations(r Revocations) {
 	s.notifyLocked()
 }
 
-// nextGenerationLocked starts a new generation, in which no earlier ticket is valid. The keys from the cluster's
-// secrets change with the generation; the node's own secrets are replaced.
-func (s *Source) nextGenerationLocked(n *snapshot) {
-	n.generation++
-	s.own = []TicketSecret{NewTicketSecret()}
+// nextGenerationLocked starts a new generation, in which no earlier ticket is valid. It replaces the node's own
+// secrets. The cluster's secrets can stay, because ticketKeys derives other keys from them after such a change.
+func (s *Source) nextGenerationLocked(snap *snapshot) {
+	snap.generation++
+	s.ownSecrets = []TicketSecret{NewTicketSecret()}
 }
 
-// installLocked makes a snapshot the current one.
-func (s *Source) installLocked(n *snapshot) {
-	n.revoked = s.revoked
-	n.issuers = s.issuers
-	n.roots = n.rootsOf(n.files.chain)
-	secrets := s.shared
+// installLocked completes a snapshot with the current revocations, issuers and TLS configs, and puts it into use.
+func (s *Source) installLocked(snap *snapshot) {
+	snap.revoked = s.revoked
+	snap.issuers = s.issuers
+	snap.roots = snap.rootsOf(snap.files.chain)
+
+	secrets := s.clusterSecrets
 	if len(secrets) == 0 {
-		secrets = s.own
+		secrets = s.ownSecrets
 	}
 
-	keys := n.ticketKeys(&s.options, secrets)
+	keys := snap.ticketKeys(&s.options, secrets)
 	for _, port := range []Port{ClientPort, PeerPort, WebPort, KafkaPort} {
-		n.configs[port] = s.newConfig(n, port, keys)
+		snap.configs[port] = s.newConfig(snap, port, keys)
 	}
 
-	s.current.Store(n)
-	leaf, _ := n.files.firstToEnd(&s.options)
+	s.current.Store(snap)
+	leaf, _ := snap.files.firstToExpire(&s.options)
 	s.status.NotAfter = leaf.NotAfter
-	s.status.Generation = n.generation
-	s.options.Metrics.Expires(leaf.NotAfter, Lifetime(leaf), n.files.nextUpdates())
+	s.status.Generation = snap.generation
+	s.options.Metrics.Expires(leaf.NotAfter, Lifetime(leaf), snap.files.nextUpdates())
 }
 
 // notifyLocked tells the watchers.
@@ -298,8 +312,8 @@ func (s *Source) notifyLocked() {
 	}
 }
 
-// Changed returns a channel that gets a signal when certificates, roots, revocation lists or revocations have changed:
-// recheck live connections then. cancel ends it.
+// Changed returns a channel that gets a signal when certificates, roots, revocation lists or revocations have changed.
+// The receiver should then recheck its live connections. cancel stops the signals.
 func (s *Source) Changed() (changed <-chan struct{}, cancel func()) {
 	w := make(chan struct{}, 1)
 	s.mu.Lock()

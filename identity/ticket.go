@@ -31,16 +31,16 @@ func (TicketSecret) MarshalText() ([]byte, error) { return []byte(hiddenSecret),
 // ticketPurpose separates ticket keys from other keys that may be derived from a secret in future.
 const ticketPurpose = "waxwing/1 compressed session tickets"
 
-// ticketKeys derives ticket keys from secrets and from everything that a snapshot verifies by. With another revocation
-// list, other roots or other identity rules the keys are different, so earlier tickets need a full handshake. Nodes
-// with the same secrets, list, files and rules resume each other's sessions.
+// ticketKeys derives one ticket key from each secret and from the settings by which clients are verified. A change of
+// the revocations, the roots or the identity rules changes the keys, so earlier tickets need a full handshake. Nodes
+// with the same secrets and settings resume each other's sessions.
 func (s *snapshot) ticketKeys(o *Options, secrets []TicketSecret) [][32]byte {
 	text := fmt.Appendf(nil, "%s\n%s\n%x\n%d\n", ticketPurpose, o.TrustDomain, s.trustHash, s.revoked.Version)
 	for _, r := range o.Rules {
 		text = fmt.Appendf(text, "%q %q %q\n", r.From, r.Match, r.Node)
 	}
-
 	text = fmt.Appendf(text, "%x %t\n", s.issuers, o.RefuseExpiredCRLs)
+
 	keys := make([][32]byte, len(secrets))
 	for i, secret := range secrets {
 		h := hmac.New(sha256.New, secret[:])
@@ -58,7 +58,7 @@ const ownSecretsMax = 2
 func (s *Source) SetTicketSecrets(secrets []TicketSecret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.shared = slices.Clone(secrets)
+	s.clusterSecrets = slices.Clone(secrets)
 	next := *s.current.Load()
 	s.installLocked(&next)
 }
@@ -67,7 +67,7 @@ func (s *Source) SetTicketSecrets(secrets []TicketSecret) {
 func (s *Source) rotateTickets() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own = append([]TicketSecret{NewTicketSecret()}, s.own[:min(len(s.own), ownSecretsMax-1)]...)
+	s.ownSecrets = append([]TicketSecret{NewTicketSecret()}, s.ownSecrets[:min(len(s.ownSecrets), ownSecretsMax-1)]...)
 	next := *s.current.Load()
 	s.installLocked(&next)
 }

@@ -22,11 +22,12 @@ import (
 // The head is the session up to its first certificate. It has the session's secret, which is never compressed.
 type ticketCodec struct {
 	keys    []cipher.AEAD // the first is for new tickets
-	roots   []byte        // nodes with the same keys have the same roots: see ticketKeys
-	writers sync.Pool     // of *flate.Writer, which takes a megabyte
+	roots   []byte        // the dictionary; nodes with the same keys have the same roots (see ticketKeys)
+	writers sync.Pool     // reuses each *flate.Writer, because one takes a megabyte
 
 	mu sync.Mutex
-	// Guarded by mu. Results by their input. They only save time.
+
+	// Guarded by mu. These cache the results of compressing and decompressing, keyed by the input.
 	deflated, inflated map[string]string
 	cachedBytes        int
 }
@@ -53,13 +54,14 @@ func newTicketCodec(keys [][32]byte, roots []*x509.Certificate) *ticketCodec {
 	return c
 }
 
-// wrap is WrapSession of the client port.
+// wrap turns a session into a ticket. It is the WrapSession callback of the client port.
 func (c *ticketCodec) wrap(cs tls.ConnectionState, session *tls.SessionState) ([]byte, error) {
 	state, err := session.Bytes()
 	if err != nil {
 		return nil, err
 	}
 
+	// The head stays uncompressed, so that the length of a ticket reveals nothing about the session's secret.
 	head, _, _ := bytes.Cut(state, cs.PeerCertificates[0].Raw)
 	certs := state[len(head):]
 	packed := c.cached(c.deflated, certs)
@@ -67,7 +69,7 @@ func (c *ticketCodec) wrap(cs tls.ConnectionState, session *tls.SessionState) ([
 		var out bytes.Buffer
 		w := c.writers.Get().(*flate.Writer)
 		w.Reset(&out)
-		w.Write(certs) // a buffer takes everything
+		w.Write(certs) // writing to a bytes.Buffer cannot fail
 		w.Close()
 		packed = out.String()
 		c.writers.Put(w)
@@ -78,7 +80,8 @@ func (c *ticketCodec) wrap(cs tls.ConnectionState, session *tls.SessionState) ([
 	return c.keys[0].Seal(nil, nil, plain, nil), nil
 }
 
-// unwrap is UnwrapSession of the client port. A ticket that it cannot open leads to a full handshake.
+// unwrap is the UnwrapSession callback of the client port. For a ticket that it cannot open it returns no session and
+// no error, which leads to a full handshake.
 func (c *ticketCodec) unwrap(ticket []byte, _ tls.ConnectionState) (*tls.SessionState, error) {
 	for _, key := range c.keys {
 		if plain, err := key.Open(nil, nil, ticket, nil); err == nil {
@@ -95,7 +98,7 @@ func (c *ticketCodec) parse(plain []byte) *tls.SessionState {
 	}
 
 	end := 2 + int(binary.BigEndian.Uint16(plain))
-	head := plain[2:end:end]
+	head := plain[2:end:end] // without spare capacity, so that the append below copies
 	packed := plain[end:]
 	certs := c.cached(c.inflated, packed)
 	if certs == "" {
@@ -108,7 +111,7 @@ func (c *ticketCodec) parse(plain []byte) *tls.SessionState {
 		c.remember(certs, string(packed))
 	}
 
-	session, _ := tls.ParseSessionState(append(head, certs...)) // nil if it is of an incompatible version of Go
+	session, _ := tls.ParseSessionState(append(head, certs...)) // nil if an incompatible version of Go wrote it
 	return session
 }
 
@@ -121,11 +124,14 @@ func (c *ticketCodec) cached(results map[string]string, input []byte) string {
 func (c *ticketCodec) remember(certs, packed string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.cachedBytes += len(certs) + len(packed)
 	if c.cachedBytes > ticketCacheBytesMax {
 		clear(c.deflated)
 		clear(c.inflated)
 		c.cachedBytes = len(certs) + len(packed)
 	}
-	c.deflated[certs], c.inflated[packed] = packed, certs
+
+	c.deflated[certs] = packed
+	c.inflated[packed] = certs
 }

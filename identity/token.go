@@ -32,7 +32,9 @@ func ParseToken(text string) (t Token, err error) {
 	if !ok || err != nil || len(b) != len(t.Secret)+len(t.Root) {
 		return t, errors.New("this is not a complete token; copy the whole line that 'waxwing token create' printed")
 	}
-	copy(t.Root[:], b[copy(t.Secret[:], b):])
+
+	copy(t.Secret[:], b)
+	copy(t.Root[:], b[len(t.Secret):])
 	return t, nil
 }
 

@@ -14,15 +14,15 @@ import (
 // How files are followed. Directories are watched, not files, because Kubernetes replaces a symbolic link next to them.
 // Polling finds changes that the file system does not report.
 const (
-	pollEvery    = time.Minute
-	settle       = 200 * time.Millisecond // a certificate and its key are two writes
-	ticketRotate = 24 * time.Hour
+	pollEvery         = time.Minute
+	debounceDelay     = 200 * time.Millisecond // wait after a change, because a certificate and its key are two writes
+	ticketRotateEvery = 24 * time.Hour
 )
 
 // Run follows the files and rotates ticket keys until ctx ends. An invalid file is logged and shown in Status; the
 // previous content stays in use.
 func (s *Source) Run(ctx context.Context) error {
-	rotate := time.NewTicker(ticketRotate)
+	rotate := time.NewTicker(ticketRotateEvery)
 	defer rotate.Stop()
 
 	o := &s.options
@@ -35,11 +35,12 @@ func (s *Source) Run(ctx context.Context) error {
 	files := []string{o.CertFile, o.KeyFile, o.CAFile, o.CRLFile, o.ServerCertFile, o.ServerKeyFile}
 	report := func(err error) {
 		if err != nil {
-			o.Logger.Error("reload of certificates failed; the ones from before stay in use", "error", err)
+			o.Logger.Error("reload of certificates failed; the previous ones stay in use", "error", err)
 		}
 		s.warnExpiry(time.Now())
 	}
 
+	// Files are followed even with a provider, which supplies neither revocation lists nor the server certificate.
 	var provider sync.WaitGroup
 	defer provider.Wait()
 
@@ -49,8 +50,10 @@ func (s *Source) Run(ctx context.Context) error {
 }
 
 // follow calls changed when one of the files may have changed, until ctx ends. If the system cannot watch files, for
-// example because other programs use all watches, it calls unwatched and relies on polling.
+// example because other programs use all watches, it calls unwatched and relies on polling. It also calls onTick for
+// each value from tick, which may be nil.
 func follow(ctx context.Context, files []string, unwatched func(error), tick <-chan time.Time, onTick, changed func()) {
+	// Without a watcher these channels stay nil, and never become ready.
 	var events <-chan fsnotify.Event
 	var lost <-chan error
 	if w, err := watch(files); err != nil {
@@ -63,18 +66,20 @@ func follow(ctx context.Context, files []string, unwatched func(error), tick <-c
 	poll := time.NewTicker(pollEvery)
 	defer poll.Stop()
 
-	settled := time.NewTimer(settle) // the files may have changed before the watch began
+	// Each event restarts this timer, so a burst of writes causes one reload. It also runs once now, because the files may
+	// have changed before the watch began.
+	debounce := time.NewTimer(debounceDelay)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-events:
-			settled.Reset(settle)
+			debounce.Reset(debounceDelay)
 		case err := <-lost:
 			if err != nil { // events were lost: check the files
-				settled.Reset(settle)
+				debounce.Reset(debounceDelay)
 			}
-		case <-settled.C:
+		case <-debounce.C:
 			changed()
 		case <-poll.C:
 			changed()

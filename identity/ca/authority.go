@@ -49,9 +49,9 @@ type Authority struct {
 	key     crypto.Signer // nil after OpenPublic
 	rootKey crypto.Signer // nil once opened from a folder
 
-	// Between Rotate and Retire.
+	// These are set between Rotate and Retire.
 	oldRoots []*x509.Certificate
-	cross    []*x509.Certificate // of the issuing CA, from oldRoots
+	cross    []*x509.Certificate // certificates for the issuing CA's key, signed by oldRoots
 	former   []Former
 
 	imported [32]byte // hash of the issuer file and its passphrase
@@ -70,36 +70,40 @@ func New(trustDomain string, hosts ...string) (*Authority, error) {
 	if err := cmp.Or(identity.CheckTrustDomain(trustDomain), Hosts(hosts).Check()); err != nil {
 		return nil, err
 	}
+
 	a := &Authority{TrustDomain: trustDomain}
 	template := a.caTemplate(Hosts(hosts).constraints(), time.Time{})
 	root, err := newRoot(template)
 	if err != nil {
 		return nil, err
 	}
+
 	a.root, a.rootKey = root.cert, root.key
 	return a, a.newIssuing(template, []signer{root})
 }
 
-// caTemplate returns what a root and its issuing CA have in common. They are valid for identities of the trust domain
-// only, and for the hosts for which like is. They begin later than after, which shows nodes which CA is the newer one.
-func (a *Authority) caTemplate(like *x509.Certificate, after time.Time) x509.Certificate {
+// caTemplate returns what a root and its issuing CA have in common. Name constraints limit both to the trust domain,
+// and to the same hosts as the certificate model. Their validity begins later than after, because nodes recognise
+// the newer CA by its start.
+func (a *Authority) caTemplate(model *x509.Certificate, after time.Time) x509.Certificate {
 	start := time.Now().Add(-identity.Backdate)
 	if next := after.Add(time.Second); start.Before(next) {
 		start = next
 	}
-	mark := strings.ToLower(rand.Text()[:8]) // two CAs of one name must not look alike
+
+	suffix := strings.ToLower(rand.Text()[:8]) // gives each CA of a trust domain a different name
 	return x509.Certificate{
-		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: mark}, // signCA completes it
+		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: suffix}, // signCA completes it
 		NotBefore:             start,
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 
 		PermittedURIDomains:         []string{a.TrustDomain},
-		PermittedDNSDomains:         like.PermittedDNSDomains,
-		PermittedIPRanges:           like.PermittedIPRanges,
-		ExcludedIPRanges:            like.ExcludedIPRanges,
-		PermittedDNSDomainsCritical: true, // of all name constraints
+		PermittedDNSDomains:         model.PermittedDNSDomains,
+		PermittedIPRanges:           model.PermittedIPRanges,
+		ExcludedIPRanges:            model.ExcludedIPRanges,
+		PermittedDNSDomainsCritical: true, // despite its name, this applies to all name constraints
 	}
 }
 
@@ -112,13 +116,16 @@ func newRoot(template x509.Certificate) (root signer, err error) {
 	return root, err
 }
 
-// signCA makes the certificate of a CA, signed by parent or by itself. It does not outlive its parent.
+// signCA makes the certificate of a CA from the template c. parent signs it; with a nil parent it is self-signed. It
+// does not outlive its parent.
 func signCA(c x509.Certificate, kind string, years, pathLen int, key crypto.Signer,
 	parent *signer) (*x509.Certificate, error) {
 	c.Subject.CommonName = c.PermittedURIDomains[0] + " " + kind + " " + c.Subject.CommonName
-	c.SerialNumber, c.NotAfter = lineage.NextSerial(nil), c.NotBefore.Add(identity.Backdate).AddDate(years, 0, 0)
+	c.SerialNumber = lineage.NextSerial(nil)
+	c.NotAfter = c.NotBefore.Add(identity.Backdate).AddDate(years, 0, 0)
 	c.MaxPathLen = pathLen
 	c.MaxPathLenZero = pathLen == 0
+
 	if parent == nil {
 		parent = &signer{&c, key}
 	}
@@ -160,13 +167,14 @@ func Init(dir, trustDomain string, hosts ...string) (*Authority, error) {
 // save writes every file.
 func (a *Authority) save() error {
 	rootKey, err := identity.KeyPEM(a.rootKey)
-	if err == nil {
-		err = WriteFile(a.path(RootKeyFile), rootKey, 0o600)
-	}
-	if err == nil {
-		err = WriteFile(a.path(RootsFile), a.RootsPEM(), 0o644)
-	}
 	if err != nil {
+		return err
+	}
+
+	if err := WriteFile(a.path(RootKeyFile), rootKey, 0o600); err != nil {
+		return err
+	}
+	if err := WriteFile(a.path(RootsFile), a.RootsPEM(), 0o644); err != nil {
 		return err
 	}
 	return a.saveIssuing()
@@ -177,20 +185,21 @@ func (a *Authority) save() error {
 func (a *Authority) saveIssuing() error {
 	key, err := identity.KeyPEM(a.key)
 	text, metaErr := json.Marshal(meta{metaVersion, a.TrustDomain})
-	pending := identity.NewKeyFile(a.path(KeyFile))
-	if err = cmp.Or(err, metaErr); err == nil {
-		err = WriteFile(pending, key, 0o600)
-	}
-	if err == nil {
-		err = WriteFile(a.path(CertFile), a.chainPEM(), 0o644)
-	}
-	if err == nil {
-		err = os.Rename(pending, identity.ResolveLinks(a.path(KeyFile)))
-	}
-
-	if err != nil {
+	if err := cmp.Or(err, metaErr); err != nil {
 		return err
 	}
+
+	pending := identity.NewKeyFile(a.path(KeyFile))
+	if err := WriteFile(pending, key, 0o600); err != nil {
+		return err
+	}
+	if err := WriteFile(a.path(CertFile), a.chainPEM(), 0o644); err != nil {
+		return err
+	}
+	if err := os.Rename(pending, identity.ResolveLinks(a.path(KeyFile))); err != nil {
+		return err
+	}
+
 	return WriteFile(a.path(MetaFile), append(text, '\n'), 0o644)
 }
 
@@ -242,13 +251,14 @@ func (a *Authority) load() error {
 func (a *Authority) loadChain() error {
 	roots, rootsErr := identity.ReadCertificates(a.path(RootsFile))
 	text, err := os.ReadFile(a.path(CertFile))
-	if err = cmp.Or(rootsErr, err); err == nil {
-		err = a.parseChain(a.path(CertFile), text)
+	if err := cmp.Or(rootsErr, err); err != nil {
+		return err
 	}
-	if err != nil {
+	if err := a.parseChain(a.path(CertFile), text); err != nil {
 		return err
 	}
 
+	// roots.crt may also have the roots of unrelated CAs. They must not count as old roots, which Retire removes.
 	for _, root := range roots {
 		signed := func(c *x509.Certificate) bool { return c.CheckSignatureFrom(root) == nil }
 		if signed(a.issuing) {
@@ -274,7 +284,7 @@ func (a *Authority) RootsPEM() []byte { return identity.CertificatesPEM(a.Roots(
 // Issuer is the issuing CA's certificate.
 func (a *Authority) Issuer() *x509.Certificate { return a.issuing }
 
-// WriteFile writes a file completely or not at all, with its mode from the beginning.
+// WriteFile replaces a file atomically. The file has its mode before it appears under its name.
 func WriteFile(name string, text []byte, mode os.FileMode) error {
 	f, err := os.CreateTemp(filepath.Dir(name), ".new-*")
 	if err != nil {

@@ -27,7 +27,7 @@ func (a *Authority) Revoke(numbers ...*big.Int) error {
 		return errors.New("revoke: this CA is only in memory; use RevocationList")
 	}
 
-	entries, last, err := a.readCRL()
+	entries, lastNumber, err := a.readCRL()
 	if err != nil {
 		return fmt.Errorf("revoke: %w", err)
 	}
@@ -38,21 +38,24 @@ func (a *Authority) Revoke(numbers ...*big.Int) error {
 		}
 	}
 
-	text, err := a.revocationList(entries, last+1)
+	text, err := a.revocationList(entries, lastNumber+1)
 	if err != nil {
 		return fmt.Errorf("revoke: %w", err)
 	}
 
-	old, _ := os.ReadFile(a.path(CRLFile)) // readCRL has read it
+	// Keep the lists of former CAs after the new one: a list applies only to certificates of the CA that signed it.
+	// readCRL has already reported any error of reading the file.
+	old, _ := os.ReadFile(a.path(CRLFile))
 	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
-		if list, err := x509.ParseRevocationList(block.Bytes); err == nil && a.byFormer(list) {
-			text = append(text, pem.EncodeToMemory(block)...) // only it can revoke the certificates of that CA
+		if list, err := x509.ParseRevocationList(block.Bytes); err == nil && a.signedByFormer(list) {
+			text = append(text, pem.EncodeToMemory(block)...)
 		}
 	}
 	return WriteFile(filepath.Join(a.dir, CRLFile), text, 0o644)
 }
 
-func (a *Authority) byFormer(list *x509.RevocationList) bool {
+// signedByFormer reports whether a former issuing CA has signed a list.
+func (a *Authority) signedByFormer(list *x509.RevocationList) bool {
 	return slices.ContainsFunc(a.former, func(f Former) bool { return list.CheckSignatureFrom(f.Certificate) == nil })
 }
 
@@ -86,7 +89,8 @@ func (a *Authority) checkRevoked(c *x509.Certificate) error {
 	return nil
 }
 
-// readCRL reads the folder's list; without a file the list is empty.
+// readCRL returns the entries and the sequence number of the first list in crl.pem, which is the newest. Without the
+// file there are no entries.
 func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 	text, err := os.ReadFile(filepath.Join(a.dir, CRLFile))
 	if errors.Is(err, os.ErrNotExist) {
@@ -98,14 +102,16 @@ func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, 0, fmt.Errorf("%s: no PEM in it", CRLFile)
+		return nil, 0, fmt.Errorf("%s: the file is not PEM", CRLFile)
 	}
 
 	list, err := x509.ParseRevocationList(block.Bytes)
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)
 	}
-	if err := list.CheckSignatureFrom(a.issuing); err != nil && !a.byFormer(list) {
+
+	// During a rotation, the newest list is still that of the former CA.
+	if err := list.CheckSignatureFrom(a.issuing); err != nil && !a.signedByFormer(list) {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)
 	}
 	return list.RevokedCertificateEntries, list.Number.Int64(), nil

@@ -66,7 +66,8 @@ func (a *Authority) additionalData() []byte {
 	return slices.Concat(a.issuing.Raw, identity.CertificatesPEM(a.cross...), formerPEM(a.former))
 }
 
-// Reimport is Import, but returns a itself if that came from the same arguments. Decrypting takes 64 MiB. a may be nil.
+// Reimport is like Import, but returns the receiver if that was imported from the same text and passphrase. This saves
+// the key derivation, which takes 64 MiB. The receiver may be nil.
 func (a *Authority) Reimport(text, passphrase []byte) (*Authority, error) {
 	if a != nil && a.imported == sha256.Sum256(slices.Concat(text, passphrase)) {
 		return a, nil
@@ -84,6 +85,7 @@ func Import(text, passphrase []byte) (*Authority, error) {
 		return nil, fmt.Errorf("the file has format version %d, but this program only reads %d", v, issuerVersion)
 	}
 
+	// The certificates are parsed first, because decrypting the key authenticates them as additional data.
 	a := &Authority{imported: sha256.Sum256(slices.Concat(text, passphrase))}
 	if err := a.parseChain("issuer file", rest); err != nil {
 		return nil, err
@@ -105,6 +107,7 @@ func Import(text, passphrase []byte) (*Authority, error) {
 		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created")
 	}
 
+	// The file has no ca.json, so the trust domain comes from the CA's name constraint.
 	a.TrustDomain = a.issuing.PermittedURIDomains[0]
 	a.key = signer
 	return a, nil
@@ -112,7 +115,14 @@ func Import(text, passphrase []byte) (*Authority, error) {
 
 // newCipher makes the cipher of a file that begins with head: the version and the salt.
 func newCipher(passphrase, head []byte) (_ cipher.AEAD, err error) {
-	const passes, memoryKiB, threads, iterations, keyBytes = 3, 64 << 10, 4, 600_000, 32
+	const (
+		passes     = 3        // Argon2id
+		memoryKiB  = 64 << 10 // Argon2id
+		threads    = 4        // Argon2id
+		iterations = 600_000  // PBKDF2
+		keyBytes   = 32
+	)
+
 	var key []byte
 	switch salt := head[1:]; {
 	case head[0]&issuerPBKDF2 != 0:
@@ -123,7 +133,6 @@ func newCipher(passphrase, head []byte) (_ cipher.AEAD, err error) {
 	default:
 		key = argon2.IDKey(passphrase, salt, passes, memoryKiB, threads, keyBytes)
 	}
-
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +147,8 @@ func newCipher(passphrase, head []byte) (_ cipher.AEAD, err error) {
 // ReadPassphrase reads a file without its final line break. A passphrase has at least 12 bytes.
 func ReadPassphrase(file string) ([]byte, error) {
 	text, err := os.ReadFile(file)
-	if text = bytes.TrimRight(text, "\r\n"); err == nil && len(text) < passphraseBytesMin {
+	text = bytes.TrimRight(text, "\r\n")
+	if err == nil && len(text) < passphraseBytesMin {
 		err = fmt.Errorf("%s: the passphrase must have at least %d characters", file, passphraseBytesMin)
 	}
 	return text, err
@@ -167,6 +177,7 @@ func (a *Authority) CheckTrusted(trustDomain, rootsFile string) error {
 	if a.TrustDomain != trustDomain {
 		return fmt.Errorf("it issues for the trust domain %s, not %s", a.TrustDomain, trustDomain)
 	}
+
 	roots, err := identity.ReadCertificates(rootsFile)
 	for _, root := range roots {
 		if root.Equal(a.issuing) || a.issuing.CheckSignatureFrom(root) == nil {

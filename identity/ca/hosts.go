@@ -36,6 +36,7 @@ func (h Hosts) Refused(hosts []string) (host string, found bool) {
 	return "", false
 }
 
+// allows reports whether one entry of Hosts covers a host. An IP address never matches a DNS entry, nor the reverse.
 func allows(entry, host string) bool {
 	if n, ip := network(entry), net.ParseIP(host); n != nil || ip != nil {
 		return n != nil && n.Contains(ip)
@@ -44,7 +45,7 @@ func allows(entry, host string) bool {
 	return entry == host || strings.HasPrefix(entry, "*.") && strings.HasSuffix(host, entry[1:])
 }
 
-// network returns nil unless entry is an IP address or a network.
+// network parses an entry as a network; an IP address is a network of one. It returns nil for any other entry.
 func network(entry string) *net.IPNet {
 	if ip, err := netip.ParseAddr(entry); err == nil {
 		entry = netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen()).String()
@@ -62,8 +63,8 @@ func HostsOf(dns []string, ips []net.IP) []string {
 	return hosts
 }
 
-// constraints returns a certificate that has only the name constraints for h. A kind of name without any constraint
-// would be unlimited. Constraints cannot tell a domain from the names below it.
+// constraints returns a certificate that has only the name constraints for h. X.509 constraints always permit a domain
+// together with the names below it, so "*." makes no difference.
 func (h Hosts) constraints() *x509.Certificate {
 	c := &x509.Certificate{}
 	for _, entry := range h {
@@ -74,6 +75,7 @@ func (h Hosts) constraints() *x509.Certificate {
 		}
 	}
 
+	// A kind of name without any constraint would be unlimited. So if h lists only one kind, forbid the other.
 	if len(h) > 0 && c.PermittedIPRanges == nil {
 		c.ExcludedIPRanges = []*net.IPNet{network("0.0.0.0/0"), network("::/0")}
 	}

@@ -31,7 +31,7 @@ type Request struct {
 	TTL  time.Duration // default TTLDefault
 
 	LastDay time.Time // neither the certificate nor a renewal is valid after it; zero = renewals never end
-	NoRenew bool      // the last day is the end of this certificate
+	NoRenew bool      // sets LastDay to the expiry of this certificate
 
 	renews *big.Int // serial number of the previous certificate of a lineage; nil = a new lineage
 }
@@ -96,6 +96,7 @@ func (a *Authority) Sign(r Request, key crypto.PublicKey) ([]*x509.Certificate, 
 	return append([]*x509.Certificate{leaf}, a.Chain()...), nil
 }
 
+// template checks a request, and returns the unsigned certificate for it.
 func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	id, role, err := a.identityOf(&r)
 	if err != nil {
@@ -113,23 +114,27 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 		return nil, err
 	}
 
-	if role == identity.RoleBroker && len(r.DNS) == 0 { // OpenSSL would take the common name for a host name
+	// Without a DNS name, OpenSSL would take a common name with dots for a host name.
+	if role == identity.RoleBroker && len(r.DNS) == 0 {
 		r.Name = strings.ReplaceAll(r.Name, ".", "_")
 	}
 
+	const commonNameBytesMax = 64 // RFC 5280, appendix A.1
+	subject := pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), commonNameBytesMax)]}
+
 	now := time.Now()
-	subject := pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]}
 	end := now.Add(cmp.Or(r.TTL, TTLDefault))
-	last := r.LastDay
-	if !last.IsZero() && last.Before(end) {
-		end = last
+	lastDay := r.LastDay
+	if !lastDay.IsZero() && lastDay.Before(end) {
+		end = lastDay
 	}
 	if r.NoRenew {
-		last = end
+		lastDay = end
 	}
 
-	if !last.IsZero() {
-		subject.OrganizationalUnit = []string{lastDayPrefix + last.UTC().Format(time.RFC3339)}
+	// The certificate carries its own last day, so whichever node renews it can enforce the limit.
+	if !lastDay.IsZero() {
+		subject.OrganizationalUnit = []string{lastDayPrefix + lastDay.UTC().Format(time.RFC3339)}
 	}
 
 	return &x509.Certificate{
@@ -162,7 +167,7 @@ func LastDay(c *x509.Certificate) (last time.Time) {
 	return last
 }
 
-// identityOf makes and checks the identity.
+// identityOf returns the SPIFFE ID and the role that a request asks for, if the ID is valid.
 func (a *Authority) identityOf(r *Request) (string, identity.Role, error) {
 	uri := r.ID
 	switch {
@@ -181,7 +186,7 @@ func (a *Authority) identityOf(r *Request) (string, identity.Role, error) {
 	return uri, id.Role, nil
 }
 
-// usages of a role: a node is server and client to its peers.
+// usages returns the extended key usages of a role. A node is both server and client to its peers.
 func usages(role identity.Role) []x509.ExtKeyUsage {
 	if role == identity.RoleBroker {
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -189,8 +194,9 @@ func usages(role identity.Role) []x509.ExtKeyUsage {
 	return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 }
 
-// Renew makes a new key and certificate with the identity, names and lifetime of an old one,
-// which this CA or a former one has issued; it may have expired. A revoked one is ErrRevoked.
+// Renew makes a new key and certificate with the identity and names of an old one, and with its lifetime if ttl is 0.
+// This CA or a former one must have issued the old certificate, which may have expired. If it is revoked, the error
+// wraps ErrRevoked.
 func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 	certs, err := identity.ParseCertificates("old certificate", oldPEM)
 	if err != nil {
@@ -202,8 +208,10 @@ func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 		return nil, err
 	}
 
-	// only the CA's owner can do this, so it begins a new lineage
 	r.TTL = cmp.Or(ttl, r.TTL)
+
+	// A lineage keeps a thief from escaping a revocation by renewing. Only the CA's owner can call Renew, so the new
+	// certificate begins its own lineage.
 	r.renews = nil
 	return a.Issue(r)
 }
@@ -213,14 +221,17 @@ func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
 	if err := a.checkRenewal(old); err != nil {
 		return Request{}, fmt.Errorf("renew certificate: %w", err)
 	}
-	last := LastDay(old)
-	final := !last.After(old.NotAfter) && bytes.Equal(old.RawIssuer, a.issuing.RawSubject) // it may move to a new CA
-	if !last.IsZero() && (final || !last.After(time.Now())) {
+
+	// A certificate that is already valid until its last day gains nothing from a renewal, except to move to a new CA.
+	lastDay := LastDay(old)
+	final := !lastDay.After(old.NotAfter) && bytes.Equal(old.RawIssuer, a.issuing.RawSubject)
+	if !lastDay.IsZero() && (final || !lastDay.After(time.Now())) {
 		return Request{}, fmt.Errorf("renew certificate: %w beyond %s; get a new one with 'waxwing cert enroll' or "+
-			"'waxwing cert issue'", ErrLastDay, last.Format(time.RFC3339))
+			"'waxwing cert issue'", ErrLastDay, lastDay.Format(time.RFC3339))
 	}
+
 	return Request{Name: old.Subject.CommonName, ID: old.URIs[0].String(), DNS: old.DNSNames, IPs: old.IPAddresses,
-		TTL: max(identity.Lifetime(old), time.Second), LastDay: last, renews: old.SerialNumber}, nil
+		TTL: max(identity.Lifetime(old), time.Second), LastDay: lastDay, renews: old.SerialNumber}, nil
 }
 
 func (a *Authority) checkRenewal(old *x509.Certificate) error {

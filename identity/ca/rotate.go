@@ -18,21 +18,22 @@ import (
 // Former is an issuing CA that Rotate has replaced, until Retire.
 type Former struct {
 	*x509.Certificate
-	Stolen time.Time // since when its key may be in other hands; unless zero, its signature entitles to no renewal
+	Stolen time.Time // when its key may have been stolen; if set, its signature is not enough for a renewal
 }
 
 // Types of the PEM blocks of former CAs. They are not CERTIFICATE, so that no tool takes them for a chain.
 const (
 	formerBlock = "WAXWING FORMER CA"
 	stolenBlock = "WAXWING STOLEN CA"
-	sinceHeader = "Since" // of a stolenBlock
+	sinceHeader = "Since" // the header of a stolenBlock that holds Former.Stolen
 )
 
 func formerPEM(list []Former) (text []byte) {
 	for _, f := range list {
 		block := &pem.Block{Type: formerBlock, Bytes: f.Raw}
 		if !f.Stolen.IsZero() {
-			block.Type, block.Headers = stolenBlock, map[string]string{sinceHeader: f.Stolen.UTC().Format(time.RFC3339Nano)}
+			block.Type = stolenBlock
+			block.Headers = map[string]string{sinceHeader: f.Stolen.UTC().Format(time.RFC3339Nano)}
 		}
 		text = append(text, pem.EncodeToMemory(block)...)
 	}
@@ -48,10 +49,12 @@ func (a *Authority) parseChain(where string, text []byte) error {
 
 	a.cross = chain[:len(chain)-1]
 	a.issuing = chain[len(chain)-1]
+
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == formerBlock || block.Type == stolenBlock {
 			var f Former
-			if f.Certificate, err = x509.ParseCertificate(block.Bytes); err == nil && block.Type == stolenBlock {
+			f.Certificate, err = x509.ParseCertificate(block.Bytes)
+			if err == nil && block.Type == stolenBlock {
 				f.Stolen, err = time.Parse(time.RFC3339Nano, block.Headers[sinceHeader])
 			}
 			if err != nil {
@@ -87,7 +90,7 @@ func (a *Authority) Stolen() (since time.Time) {
 	return since
 }
 
-// earlier takes the zero time for never.
+// earlier returns the earlier of two times. The zero time means never.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
@@ -108,7 +111,7 @@ func (a *Authority) Adopt(issuers ...*x509.Certificate) *Authority {
 	return &adopting
 }
 
-// checkOrigin returns an error unless the issuing CA has signed old, or a former one that is not stolen.
+// checkOrigin returns an error unless old was signed by the issuing CA, or by a former one whose key was not stolen.
 func (a *Authority) checkOrigin(old *x509.Certificate) error {
 	list := append([]Former{{Certificate: a.issuing}}, a.former...)
 	i := slices.IndexFunc(list, func(f Former) bool { return old.CheckSignatureFrom(f.Certificate) == nil })
@@ -127,7 +130,7 @@ type Rotation struct {
 	RootKeyFile string    // default: root.key in the folder
 	Root        bool      // also replace the root; its key is appended to RootKeyFile
 	Hosts       Hosts     // with Root: the new name constraints; default: the same as before
-	Stolen      time.Time // since when somebody else may have the keys of the issuing CAs so far; zero = no theft
+	Stolen      time.Time // when the keys of the issuing CAs so far may have been stolen; zero = no theft
 }
 
 // Rotate replaces the issuing CA of a folder. It needs only the root's key and roots.crt, and removes no root. After a
@@ -140,6 +143,7 @@ func Rotate(dir string, o Rotation) (*Authority, error) {
 	return Open(dir)
 }
 
+// rotate makes a new issuing CA, and a new root if o.Root is set, and saves them (docs/decisions/0490).
 func (a *Authority) rotate(o Rotation) error {
 	keyFile := identity.ResolveLinks(cmp.Or(o.RootKeyFile, a.path(RootKeyFile)))
 	roots, err := readSigners(a.path(RootsFile), keyFile)
@@ -150,11 +154,13 @@ func (a *Authority) rotate(o Rotation) error {
 	newest := roots[len(roots)-1].cert
 	a.TrustDomain = newest.PermittedURIDomains[0]
 	after := newest.NotBefore
+
+	// The current issuing CA becomes a former one.
 	switch err := a.loadChain(); {
 	case errors.Is(err, os.ErrNotExist) && !o.Stolen.IsZero():
 		return fmt.Errorf("--stolen needs the certificate of the stolen CA: copy it to %s from a node's certificate file, "+
 			"where it follows the node's own", a.path(CertFile))
-	case errors.Is(err, os.ErrNotExist):
+	case errors.Is(err, os.ErrNotExist): // the issuing CA is lost, and the root's key is enough to replace it
 	case err != nil:
 		return err
 	case newest.NotBefore.Before(a.root.NotBefore):
@@ -164,6 +170,7 @@ func (a *Authority) rotate(o Rotation) error {
 		after = a.issuing.NotBefore
 	}
 
+	// A theft applies to all former CAs. If one was reported stolen before, the earlier time counts.
 	for i := range a.former {
 		a.former[i].Stolen = earlier(a.former[i].Stolen, o.Stolen)
 	}
@@ -180,27 +187,31 @@ func (a *Authority) rotate(o Rotation) error {
 		}
 
 		key, err := identity.KeyPEM(root.key)
-		if err == nil {
-			err = appendFile(keyFile, key, 0o600)
-		}
-		if err == nil {
-			err = appendFile(a.path(RootsFile), identity.CertificatesPEM(root.cert), 0o644)
-		}
-
-		roots = append(roots, root)
 		if err != nil {
 			return err
 		}
+
+		// The key is saved first, so that an interrupted run leaves no trusted root without its key.
+		if err := appendFile(keyFile, key, 0o600); err != nil {
+			return err
+		}
+		if err := appendFile(a.path(RootsFile), identity.CertificatesPEM(root.cert), 0o644); err != nil {
+			return err
+		}
+		roots = append(roots, root)
 	}
 
+	// Every root signs the new issuing CA, so peers accept its certificates whichever root they trust.
 	if err := a.newIssuing(template, roots); err != nil {
 		return err
 	}
 	if err := a.saveIssuing(); err != nil {
 		return err
 	}
+
+	// The new CA signs the revocation list again, so that the entries also cover the renewals that it issues.
 	if _, err := os.Stat(a.path(CRLFile)); err == nil {
-		return a.Revoke() // its entries also cover renewals by the new CA
+		return a.Revoke()
 	}
 	return nil
 }
@@ -220,6 +231,7 @@ func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 	}
 
 	for block, rest := pem.Decode(keys); block != nil; block, rest = pem.Decode(rest) {
+		// A root of this package has exactly one URI constraint, which is its trust domain.
 		i := slices.IndexFunc(roots, func(c *x509.Certificate) bool {
 			return len(c.PermittedURIDomains) == 1 && identity.IsPair(identity.CertificatesPEM(c), pem.EncodeToMemory(block))
 		})
@@ -264,6 +276,7 @@ func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err e
 		return errors.New("the root has expired; replace it with --root")
 	}
 
+	// roots is sorted by age, so the last certificate is from the newest root.
 	a.cross = chain[:len(chain)-1]
 	a.issuing = chain[len(chain)-1]
 	return nil

@@ -122,7 +122,8 @@ func (p *PKI) Roots() *x509.CertPool {
 	return pool
 }
 
-// Odd is a certificate of any shape. Zero fields get what a good client certificate has.
+// Odd describes a certificate of any shape, valid or not. Fields that are zero get the values of a good client
+// certificate.
 type Odd struct {
 	URIs      []string
 	DNS       []string
@@ -134,7 +135,7 @@ type Odd struct {
 	NoUsages  bool
 	IsCA      bool
 	Key       crypto.Signer     // default: a new P-256 key
-	Parent    *x509.Certificate // with ParentKey: who signs; default: itself
+	Parent    *x509.Certificate // the CA that signs, with ParentKey; nil = self-signed
 	ParentKey crypto.Signer
 	Extra     []pkix.Extension
 	Change    func(*x509.Certificate) // last change to the template
@@ -151,7 +152,7 @@ func Mint(t testing.TB, o Odd) tls.Certificate {
 	return c
 }
 
-// TryMint is Mint for shapes that x509 may refuse to make or to read.
+// TryMint is like Mint, but returns the error if package x509 refuses to create or to parse the certificate.
 func TryMint(o Odd) (tls.Certificate, error) {
 	if o.Key == nil {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -169,7 +170,7 @@ func TryMint(o Odd) (tls.Certificate, error) {
 	parent := o.Parent
 	parentKey := o.ParentKey
 	if parent == nil {
-		parent, parentKey = template, o.Key
+		parent, parentKey = template, o.Key // self-signed
 	}
 
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, o.Key.Public(), parentKey)
@@ -189,6 +190,7 @@ func TryMint(o Odd) (tls.Certificate, error) {
 	return out, nil
 }
 
+// template returns the unsigned certificate, with defaults for the fields that are zero.
 func (o *Odd) template() (*x509.Certificate, error) {
 	now := time.Now()
 	c := &x509.Certificate{Subject: o.Subject, DNSNames: o.DNS, EmailAddresses: o.Emails,
@@ -216,6 +218,8 @@ func (o *Odd) template() (*x509.Certificate, error) {
 	if c.ExtKeyUsage == nil && !o.NoUsages {
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	}
+
+	// Change comes last, so that it can override the defaults, too.
 	if o.Change != nil {
 		o.Change(c)
 	}

@@ -34,7 +34,8 @@ type api string
 
 func (a api) String() string { return "the Workload API at " + string(a) }
 
-// retryPause is the time between two attempts where go-spiffe gives up: a process must outlive any answer of its agent.
+// retryPause is the pause before watching again after go-spiffe has given up. No answer of the agent may stop a process
+// from following its certificates for good.
 const retryPause = 5 * time.Second
 
 func (a api) Watch(ctx context.Context, update func(*identity.Credentials, error)) {
@@ -44,6 +45,7 @@ func (a api) Watch(ctx context.Context, update func(*identity.Credentials, error
 		return
 	}
 	defer c.Close()
+
 	for ctx.Err() == nil {
 		_ = c.WatchX509Context(ctx, watcher(update)) // the watcher got the error
 		tick.Pause(ctx, retryPause)
@@ -65,6 +67,7 @@ func credentials(c *workloadapi.X509Context) (*identity.Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cert, key, svidErr := svid.Marshal()
 	roots, bundleErr := bundle.Marshal()
 	return &identity.Credentials{CertPEM: cert, KeyPEM: key, CAPEM: roots}, errors.Join(svidErr, bundleErr)
