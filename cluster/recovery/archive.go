@@ -21,23 +21,24 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// A restore from the archive:
+// A restore from the archive has three steps:
 //
-//	1 segments   those of the base, as from a snapshot, but with the state of the old cluster
-//	2 log        the entries after the base are applied as a node would: they rotate and merge segments
-//	3 cluster    one more entry begins the new cluster and rotates; its checkpoint has the later revocations
+//	1 segments   restore the segments of a base, as from a snapshot; the state is still that of the old cluster
+//	2 log        apply the entries after the base as a node would, which includes rotating and merging segments
+//	3 cluster    apply one more entry, which begins the new cluster, and seal a checkpoint with the later revocations
 //
-// The marker file names the base and the entry. Another restore keeps the segments that are sealed, until step 3 has
-// sealed its own.
+// The marker file (datadir.RestoreFile) names the base and the target entry. If a restore is interrupted before step 3
+// has sealed its segment, the next one keeps the segments that are already sealed.
 
 // ArchiveOptions say which entry of an archive to restore or verify.
 type ArchiveOptions struct {
 	Catalog *archive.Catalog
 	Index   uint64
 
-	TrustRevoked []string // values of revocations that do not count for the signers of objects
+	// TrustRevoked lists revoked identities, keys or serial numbers whose signatures on objects are accepted anyway.
+	TrustRevoked []string
 
-	Tier TierCheck // of VerifyArchive; default: TierContents
+	Tier TierCheck // how much of the tier VerifyArchive checks; default: TierContents
 
 	// Progress is called often: with ArchiveSegments and bytes, then with ArchiveLog and entries, then with ArchiveTier
 	// and bytes. It may be nil.
@@ -62,15 +63,15 @@ type ArchiveReport struct {
 	Topics     int
 	Partitions int
 
-	LaterRevocations int  // were added after the entry, and are in the restored cluster
-	RevocationsGap   bool // later entries are missing, and may have had more of them
+	LaterRevocations int  // revocations that came after the entry, and that the restored cluster keeps
+	RevocationsGap   bool // some later entries are missing, so there may have been more revocations
 
-	PolicyChanges []archive.Change // came after the entry, so a restore takes them back
-	Lost          []Range          // were in segment objects that are ignored
+	PolicyChanges []archive.Change // changes that came after the entry, which a restore undoes
+	Lost          []Range          // records that were in ignored segment objects
 	Tier          *TierReport      // nil = the entry has no records in the tier
 
 	Cluster string // id of the new cluster; only after a restore
-	Resumed bool   // it has continued an earlier restore
+	Resumed bool   // the restore has continued an interrupted one
 
 	Descendant *Descendant // only after a restore
 }
@@ -80,22 +81,27 @@ type replayer struct {
 	ArchiveOptions
 	base    archive.Base
 	stream  *archive.Stream
-	later   *state.View // has the newest revocations; nil = the entry is the newest
+	later   *state.View // a state with the archive's newest revocations; nil if Index is the newest entry
 	machine *state.Machine
 	effects state.Effects
-	lost    []storage.PartitionRange // in the segments of base
+	lost    []storage.PartitionRange // records in the ignored segments of base
 	report  ArchiveReport
 }
 
-// open reads the base and the later revocations.
+// open prepares the replay. It narrows the catalog to signers that are not revoked, opens the base, and finds the
+// policy changes and revocations that came after the target entry.
 func (r *replayer) open(ctx context.Context) (err error) {
 	if r.Progress == nil {
 		r.Progress = func(ArchiveStep, uint64, uint64) {}
 	}
+
+	// This fails if the archive has several histories and the caller has not chosen one.
 	if r.Catalog, err = r.Catalog.Choose(ctx, ""); err != nil {
 		return err
 	}
 
+	// Policy changes are only reported, not applied. They are listed while the objects of revoked signers can still be
+	// read.
 	var allChanges bool
 	if r.report.PolicyChanges, allChanges, err = r.Catalog.PolicyChanges(ctx, r.Index); err != nil {
 		return fmt.Errorf("look for later changes of the policy: %w", err)
@@ -114,6 +120,8 @@ func (r *replayer) open(ctx context.Context) (err error) {
 
 	_, total := r.stream.Head().Totals()
 	r.stream.Progress = func(bytes uint64) { r.Progress(ArchiveSegments, min(bytes, total), total) }
+
+	// Going back in time must not make a revoked certificate valid again.
 	if r.Index < r.Catalog.Newest {
 		var complete bool
 		if r.later, complete, err = r.Catalog.Revocations(ctx); err != nil {
@@ -131,44 +139,47 @@ func (r *replayer) readState(chunks iter.Seq2[[]byte, error]) (err error) {
 }
 
 // replay applies the entries up to Index, and calls applied after each command. It returns the last entry's term, or 0.
-func (r *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (term uint64, err error) {
-	at := r.machine.View().Applied()
-	for e, err := range r.Catalog.Entries(ctx, at, r.Index) {
+func (r *replayer) replay(ctx context.Context, afterCommand func(*raft.Log) error) (term uint64, err error) {
+	lastApplied := r.machine.View().Applied()
+	for archived, err := range r.Catalog.Entries(ctx, lastApplied, r.Index) {
 		if err = cmp.Or(context.Cause(ctx), err); err != nil {
 			return 0, err
 		}
-		if e.Index != at+1 {
-			break
+		if archived.Index != lastApplied+1 {
+			break // the log has a gap, which is reported below
 		}
 
-		l := &raft.Log{Index: e.Index, Term: e.Term, Data: e.Data}
-		if e.Skipped {
-			err = r.machine.Skip(e.Index, e.Data)
-		} else if e.Applies() {
-			if err = r.apply(l); err == nil {
-				err = applied(l)
+		entry := &raft.Log{Index: archived.Index, Term: archived.Term, Data: archived.Data}
+		if archived.Skipped {
+			err = r.machine.Skip(archived.Index, archived.Data)
+		} else if archived.Applies() {
+			if err = r.apply(entry); err == nil {
+				err = afterCommand(entry)
 			}
 		}
 
-		if err == nil && r.machine.View().Chain() != e.Chain {
+		// The chain is a running hash of the applied entries. It must equal the one that the archiving node had.
+		if err == nil && r.machine.View().Chain() != archived.Chain {
 			err = fmt.Errorf("it does not continue the entries before it: %w", archive.ErrHistories)
 		}
 		if err != nil {
-			return 0, fmt.Errorf("entry %d: %w", e.Index, err)
+			return 0, fmt.Errorf("entry %d: %w", archived.Index, err)
 		}
 
-		at, term = e.Index, e.Term
-		r.Progress(ArchiveLog, at-r.base.Index, r.Index-r.base.Index)
+		lastApplied, term = archived.Index, archived.Term
+		r.Progress(ArchiveLog, lastApplied-r.base.Index, r.Index-r.base.Index)
 	}
 
-	if at != r.Index {
-		return 0, fmt.Errorf("entry %d %w: entry %d is missing", r.Index, archive.ErrNotRestorable, at+1)
+	if lastApplied != r.Index {
+		return 0, fmt.Errorf("entry %d %w: entry %d is missing", r.Index, archive.ErrNotRestorable, lastApplied+1)
 	}
 
 	view := r.machine.View()
 	r.report.Lost = lostRecords(view, r.lost)
 	r.report.Digest = fmt.Sprintf("%x", r.machine.Digest())
-	r.report.TimeMs, r.report.Topics, r.report.Partitions = view.TimeMs(), view.TopicCount(), view.PartitionCount()
+	r.report.TimeMs = view.TimeMs()
+	r.report.Topics = view.TopicCount()
+	r.report.Partitions = view.PartitionCount()
 	return term, nil
 }
 
@@ -177,7 +188,7 @@ func (r *replayer) apply(l *raft.Log) error {
 	return cluster.ApplyEntry(r.machine, &datadir.SkippedEntries{}, l, &r.effects, nil)
 }
 
-// checkpoint returns the state with the later revocations.
+// checkpoint returns the current state plus the later revocations, and counts those in the report.
 func (r *replayer) checkpoint() (c *state.Checkpoint) {
 	c = r.machine.Checkpoint()
 	if r.later != nil {
@@ -189,44 +200,51 @@ func (r *replayer) checkpoint() (c *state.Checkpoint) {
 // VerifyArchive reads and checks everything that RestoreArchive would, and applies the log in memory. It needs no disk.
 // It then checks the tier. With ErrTierDamaged it returns the report, too.
 func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err error) {
-	p := &replayer{ArchiveOptions: o}
-	if p.base, err = o.Catalog.BaseFor(o.Index); err == nil {
-		err = p.open(ctx)
+	r := &replayer{ArchiveOptions: o}
+	if r.base, err = o.Catalog.BaseFor(o.Index); err != nil {
+		return nil, err
 	}
+	if err := r.open(ctx); err != nil {
+		return nil, err
+	}
+	defer r.stream.Close()
+
+	contents, err := storage.VerifySnapshot(ctx, r.stream, r.readState)
 	if err != nil {
 		return nil, err
 	}
-	defer p.stream.Close()
 
-	contents, err := storage.VerifySnapshot(ctx, p.stream, p.readState)
-	if err != nil {
+	atBase := r.machine.View()
+	if _, err := r.replay(ctx, func(*raft.Log) error { return nil }); err != nil {
 		return nil, err
 	}
 
-	atBase := p.machine.View()
-	if _, err := p.replay(ctx, func(*raft.Log) error { return nil }); err != nil {
-		return nil, err
-	}
-
-	for old := range atBase.Partitions() { // the log has all other records
-		if now, ok := p.machine.View().Partition(old.ID); ok {
+	// The segments must hold every record from before the base that is still on disk at the target entry. Newer records
+	// come from the log.
+	for old := range atBase.Partitions() {
+		if now, ok := r.machine.View().Partition(old.ID); ok {
 			if err := contents.CheckCoverage(old.ID, min(now.Local(), old.Next), old.Next); err != nil {
 				return nil, fmt.Errorf("topic %s, %w", old.Topic, err)
 			}
 		}
 	}
 
-	p.checkpoint()
-	if err = p.checkTier(ctx, cmp.Or(o.Tier, TierContents)); err != nil && !errors.Is(err, ErrTierDamaged) {
+	r.checkpoint() // only to count the later revocations for the report
+
+	if err = r.checkTier(ctx, cmp.Or(o.Tier, TierContents)); err != nil && !errors.Is(err, ErrTierDamaged) {
 		return nil, err
 	}
-	return &p.report, err
+	return &r.report, err
 }
 
-// RestoreArchive is like Restore, for an entry of an archive; to.File is not used. Revocations of later entries are
-// kept. After an error or a crash no node starts on the folder, and another RestoreArchive to the same or a later entry
-// continues after the last sealed segment. Any other restore begins anew. Of the tier it checks only the marker, and
-// does not fail without it: the folder is right, and the nodes may get another bucket.
+// RestoreArchive is like Restore, but restores an entry of an archive; to.File is not used. Revocations that came after
+// the entry are kept.
+//
+// After an error or a crash no node starts on the folder. Another RestoreArchive to the same or a later entry continues
+// after the last sealed segment. Any other restore starts over.
+//
+// It checks only that the bucket has the tier's marker object. A missing marker is reported but is not an error: the
+// folder is correct, and the nodes may be given another bucket.
 func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_ *ArchiveReport, err error) {
 	if to.NodeID == "" {
 		return nil, errors.New("restore: no node id")
@@ -235,10 +253,13 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	to.Logger = cmp.Or(to.Logger, slog.New(slog.DiscardHandler))
 	r := &archiveRestorer{restorer{RestoreOptions: to, ctx: ctx}, replayer{ArchiveOptions: o}}
 	r.out.Cluster = rand.Text()
-	if _, err := r.target(); err != nil {
+
+	// Refuse an unsuitable folder before downloading anything.
+	if _, err := r.checkFolder(); err != nil {
 		return nil, err
 	}
 
+	// An interrupted restore continues from its own base, even if the archive has a newer one by now.
 	r.base, r.report.Resumed = r.interrupted()
 	if !r.report.Resumed {
 		if r.base, err = o.Catalog.BaseFor(o.Index); err != nil {
@@ -251,7 +272,9 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	}
 	defer r.stream.Close()
 
-	r.fill, r.resumes = r.store, func() bool { // asked again, now that the folder is locked
+	r.fillStore = r.store
+	r.canResume = func() bool {
+		// The folder was not locked above, so another restore may have changed it since.
 		base, ok := r.interrupted()
 		return ok && base.Name(o.Catalog.Cluster) == r.report.Base
 	}
@@ -271,49 +294,58 @@ type archiveRestorer struct {
 	replayer
 }
 
-const markFormat = "%s up to entry %d"
+const markerFormat = "%s up to entry %d"
 
-// mark describes a restore. It names the key, because segments with another one, or without any, must not be kept. The
-// same goes for those of another history, and for placeholders.
-func (r *archiveRestorer) mark(base string, index uint64) string {
-	return fmt.Sprintf(markFormat+" with key %s, history %q, without %q\n", base, index, r.Keys.Current(),
+// markerText returns the content of the marker file. Besides base and entry it names the encryption key, the history
+// and the ignored objects. If any of these differs, the segments of an interrupted restore must not be kept.
+func (r *archiveRestorer) markerText(base string, index uint64) string {
+	return fmt.Sprintf(markerFormat+" with key %s, history %q, without %q\n", base, index, r.Keys.Current(),
 		r.Catalog.History, r.Catalog.Ignore)
 }
 
 // interrupted returns the base of an earlier restore into the folder, if this one can continue it.
 func (r *archiveRestorer) interrupted() (archive.Base, bool) {
+	// A missing or malformed marker file fails the comparison below, so these errors need no handling.
 	text, _ := os.ReadFile(filepath.Join(r.Dir, datadir.RestoreFile))
 	var name string
 	var index uint64
-	_, _ = fmt.Sscanf(string(text), markFormat, &name, &index)
+	_, _ = fmt.Sscanf(string(text), markerFormat, &name, &index)
 	base, ok := archive.ParseBase(name)
+
 	head, _, err := storage.ReadHead(r.storeDir(), r.Keys)
-	return base, ok && err == nil && string(text) == r.mark(base.Name(r.Catalog.Cluster), index) &&
-		head.Point.Index <= index && index <= r.Index && r.Catalog.Restores(base, r.Index)
+	if !ok || err != nil {
+		return base, false
+	}
+
+	sameSettings := string(text) == r.markerText(base.Name(r.Catalog.Cluster), index)
+	stillOldCluster := head.Point.Index <= index // step 3 seals a segment at index+1
+	return base, sameSettings && stillOldCluster && index <= r.Index && r.Catalog.Restores(base, r.Index)
 }
 
-// store writes the message store.
+// store writes the message store, in the three steps at the top of this file.
 func (r *archiveRestorer) store() (storage.Head, error) {
-	mark := []byte(r.mark(r.report.Base, r.Index))
-	if err := durable.WriteFile(filepath.Join(r.Dir, datadir.RestoreFile), mark); err != nil {
+	marker := []byte(r.markerText(r.report.Base, r.Index))
+	if err := durable.WriteFile(filepath.Join(r.Dir, datadir.RestoreFile), marker); err != nil {
 		return storage.Head{}, err
 	}
 
+	// Step 1 is skipped if an interrupted restore has completed it.
 	head, _, err := storage.ReadHead(r.storeDir(), r.Keys)
 	if err == nil && head.Point.Index < r.base.Index {
 		_, err = storage.Restore(r.ctx, r.stream, storage.RestoreOptions{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger,
 			State: r.readState, Resume: r.stream.Skip,
 			Checkpoint: func() (iter.Seq[[]byte], []byte) { return r.machine.Checkpoint().Chunks(), nil }})
 	}
-
 	if err != nil {
 		return storage.Head{}, err
 	}
+
 	return r.withStore(r.extend)
 }
 
 // extend applies the entries after the sealed segments, and then seals the state of the new cluster.
 func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err error) {
+	// Start from the newest sealed segment, which may be past the base if this restore continues another.
 	head, _ := log.Head()
 	if r.machine, err = cluster.RestoreState(state.Limits{}, log.Checkpoint(), head.Point.Index, head.Number); err != nil {
 		return err
@@ -323,13 +355,15 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 	}
 
 	var batches []storage.Batch
-	term, err := r.replay(ctx, func(l *raft.Log) (err error) {
+	term, err := r.replay(ctx, func(entry *raft.Log) (err error) {
 		view := r.machine.View()
-		if batches, err = cluster.StoreEffects(log, view, &r.effects, batches); err == nil && r.effects.SegmentRotated {
-			err = rotate(log, r.machine.Checkpoint(), view, storage.LogPosition{Index: l.Index, Term: l.Term})
+		batches, err = cluster.StoreEffects(log, view, &r.effects, batches)
+		if err == nil && r.effects.SegmentRotated {
+			err = rotate(log, r.machine.Checkpoint(), view, storage.LogPosition{Index: entry.Index, Term: entry.Term})
 		}
 
-		if err == nil && r.effects.SegmentsMerged { // at once: the layout remembers only the last few merges
+		// Carry out each merge at once, because the segment layout remembers only the last few merges.
+		if err == nil && r.effects.SegmentsMerged {
 			if err = log.WaitSealed(ctx, view.Segment()-1); err == nil {
 				err = log.Compact(ctx)
 			}
@@ -340,6 +374,7 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 		return err
 	}
 
+	// Every record that the state expects on disk must be there.
 	view := r.machine.View()
 	for p := range view.Partitions() {
 		if err := log.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {
@@ -347,6 +382,7 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 		}
 	}
 
+	// term is 0 if there was no entry to replay.
 	last := storage.LogPosition{Index: r.Index, Term: max(term, head.Point.Term)}
 	return r.beginCluster(ctx, log, r.machine, last, r.checkpoint)
 }

@@ -15,24 +15,25 @@ import (
 
 // DataDirReport is the state of a stopped node's data folder, except for the segments.
 type DataDirReport struct {
-	Node      string // whose folder it is; "" = node.json is damaged or missing
+	Node      string // the node that owns the folder; "" if node.json is damaged or missing
 	NodeError string // what is wrong with node.json or the parts of the folder; "" = nothing
 
-	First, Last  uint64 // of the raft log; 0 = it is empty
+	First, Last  uint64 // first and last index of the raft log; 0 if the log is empty
 	ExpectedLast uint64 // the entry that the log must reach; 0 = unknown
-	Entries      uint64 // that were read
-	Bytes        uint64 // of their commands
+	Entries      uint64 // number of entries that were read
+	Bytes        uint64 // total size of their data
 	LogError     string // the first thing that is wrong with the log; "" = nothing
 }
 
 // CheckDataDir reads node.json and every entry of the raft log, and compares the log with the newest sealed segment as
-// a start would. An error means that ctx ended.
+// a starting node would. Damage goes into the report. An error means that the check could not finish: ctx ended, or the
+// machine is short of disk space, file descriptors or memory.
 func CheckDataDir(ctx context.Context, d *datadir.Dir, keys *keyring.Ring,
 	sealed func() (storage.Head, bool)) (DataDirReport, error) {
 	var r DataDirReport
 	err := d.Load()
 	if unfinished := d.CheckRestored(); unfinished != nil {
-		err = unfinished
+		err = unfinished // this also explains a missing node.json
 	}
 	if err != nil {
 		r.NodeError = fmt.Sprint(err)
@@ -51,7 +52,7 @@ func CheckDataDir(ctx context.Context, d *datadir.Dir, keys *keyring.Ring,
 	return r, nil
 }
 
-// checkLog reads the raft log.
+// checkLog reads every entry of the raft log, which verifies it, and fills in the bounds and totals of the report.
 func (r *DataDirReport) checkLog(ctx context.Context, dir string, keys *keyring.Ring,
 	sealed func() (storage.Head, bool)) error {
 	log, err := raftlog.OpenReadOnly(dir, keys, sealed)
@@ -68,6 +69,7 @@ func (r *DataDirReport) checkLog(ctx context.Context, dir string, keys *keyring.
 		return err
 	}
 
+	// Both bounds of an empty log are 0, which is not an entry.
 	for i := r.First; i <= r.Last && i > 0 && ctx.Err() == nil; i++ {
 		var l raft.Log
 		if err := log.GetLog(i, &l); err != nil {

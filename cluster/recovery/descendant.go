@@ -12,16 +12,20 @@ import (
 // epochZero is the time from which epochs count seconds. A plain count would repeat if a backup is restored twice.
 var epochZero = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// recoveryEntry returns the entry with which every way back begins a new cluster. It completes c, whose Epoch is the
-// operator's minimum.
+// recoveryEntry returns the entry that begins a new cluster after a restore or a recovery. It holds the command c,
+// followed by a segment rotation. The epoch comes from the clock; c.Epoch is the minimum that the operator has asked
+// for.
 func recoveryEntry(view *state.View, c state.Recover) []byte {
 	seconds := max(time.Since(epochZero)/time.Second, 0)
-	c.From, c.Epoch = view.ClusterID(), max(c.Epoch, state.Epoch(min(seconds, time.Duration(state.RecoverEpochMax))))
+	clockEpoch := state.Epoch(min(seconds, time.Duration(state.RecoverEpochMax)))
+	c.From = view.ClusterID()
+	c.Epoch = max(c.Epoch, clockEpoch)
+
 	entry := state.AppendCommand(state.AppendEntryHeader(nil, view.TimeMs()), state.Encode(&c))
 	return state.AppendCommand(entry, state.Encode(&state.RotateSegment{Segment: view.Segment()}))
 }
 
-// applyRecovery applies a recoveryEntry, all of which must succeed.
+// applyRecovery applies a recoveryEntry. It fails if the state machine rejects any of its commands.
 func applyRecovery(m *state.Machine, index uint64, entry []byte) (*state.Effects, error) {
 	var e state.Effects
 	if err := m.Apply(index, entry, &e); err != nil {
@@ -38,12 +42,12 @@ func applyRecovery(m *state.Machine, index uint64, entry []byte) (*state.Effects
 // Descendant says where a new cluster continues the old one.
 type Descendant struct {
 	Epoch   state.Epoch    `json:"epoch"`
-	Time    time.Time      `json:"time"`    // log time of the last entry of the old cluster that it has
-	Ends    []PartitionEnd `json:"ends"`    // by topic and partition
+	Time    time.Time      `json:"time"`    // log time of the last entry taken over from the old cluster
+	Ends    []PartitionEnd `json:"ends"`    // sorted by topic and partition
 	Aborted []string       `json:"aborted"` // transactional ids whose transaction was open
-	Retired int            `json:"retired"` // transactional ids, with these
+	Retired int            `json:"retired"` // number of retired transactional ids, including Aborted
 
-	Tiered *Tiered `json:"tier,omitempty"` // what it reads from the bucket of the old cluster
+	Tiered *Tiered `json:"tier,omitempty"` // records that are read from the bucket of the old cluster
 }
 
 // PartitionEnd is the first offset of a partition that may have another record in the old cluster than in the new one.
@@ -53,22 +57,26 @@ type PartitionEnd struct {
 	End       int64  `json:"end"`
 }
 
-// descendantOf reads the state right after a recoveryEntry.
+// descendantOf describes the new cluster. view must be the state right after a recoveryEntry.
 func descendantOf(view *state.View) *Descendant {
 	parent := view.Ancestors()[len(view.Ancestors())-1]
 	d := &Descendant{Epoch: view.Epoch(), Time: time.UnixMilli(parent.TimeMs).UTC(), Ends: []PartitionEnd{},
 		Aborted: []string{}, Tiered: tieredOf(view)}
+
 	for p := range view.Partitions() {
-		if end, _ := parent.End(p.ID); p.ID != view.SchedulePartition() {
+		if p.ID != view.SchedulePartition() {
+			end, _ := parent.End(p.ID)
 			d.Ends = append(d.Ends, PartitionEnd{string(p.Topic), p.Index, int64(end)})
 		}
 	}
-
 	slices.SortFunc(d.Ends, func(a, b PartitionEnd) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
+
 	for t := range view.Transactions() {
 		d.Retired++
+
+		// Only the recovery entry comes after parent.Index, so it has changed this transaction by aborting it.
 		if t.ChangedIndex > parent.Index {
 			d.Aborted = append(d.Aborted, string(t.ID))
 		}

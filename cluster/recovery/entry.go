@@ -43,6 +43,8 @@ func OpenStoppedEntry(path string, keys *keyring.Ring, index uint64) (*StoppedEn
 	return e, nil
 }
 
+// read fills in e from the raft log. It accepts only a command that the node would apply at its next start, because no
+// other entry can be skipped.
 func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	if err := e.dir.LoadNode(); err != nil {
 		return err
@@ -56,6 +58,7 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 		return err
 	}
 
+	// A node starts from the checkpoint of its newest sealed segment, and applies only the entries after it.
 	head, sealed, err := storage.ReadHead(e.dir.Store(), keys)
 	if err != nil {
 		return err
@@ -74,20 +77,23 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	case e.Index < first || e.Index > last || e.Index == 0:
 		return fmt.Errorf("the raft log of node %s has entries %d to %d, not %d", e.Node, first, last, e.Index)
 	case sealed && e.Index <= head.Point.Index:
-		return fmt.Errorf("entry %d was applied and sealed: a start begins behind entry %d", e.Index, head.Point.Index)
+		return fmt.Errorf("entry %d was applied and sealed: the node starts after entry %d", e.Index, head.Point.Index)
 	}
 
-	var l raft.Log
-	if err := log.GetLog(e.Index, &l); err != nil {
+	var entry raft.Log
+	if err := log.GetLog(e.Index, &entry); err != nil {
 		return err
 	}
-	if l.Type != raft.LogCommand {
-		return fmt.Errorf("entry %d is one of raft's own (%v), which always applies", e.Index, l.Type)
+	if entry.Type != raft.LogCommand {
+		return fmt.Errorf("entry %d is one of raft's own (%v), which always applies", e.Index, entry.Type)
 	}
 
-	sum := sha256.Sum256(l.Data)
-	e.Term, e.Bytes, e.SHA256, e.Contents, e.Skipped = l.Term, len(l.Data), hex.EncodeToString(sum[:]),
-		state.Describe(l.Data), e.skipped.Contains(&l)
+	sum := sha256.Sum256(entry.Data)
+	e.Term = entry.Term
+	e.Bytes = len(entry.Data)
+	e.SHA256 = hex.EncodeToString(sum[:])
+	e.Contents = state.Describe(entry.Data)
+	e.Skipped = e.skipped.Contains(&entry)
 	return nil
 }
 

@@ -22,9 +22,11 @@ func (r Range) compare(o Range) int {
 	return cmp.Or(cmp.Compare(r.Topic, o.Topic), cmp.Compare(r.Partition, o.Partition), cmp.Compare(r.First, o.First))
 }
 
-// replaceLost gives the stream placeholders for the segments that it lacks.
+// replaceLost gives the stream a placeholder for each segment that the operator ignores and that has no copy. A
+// placeholder covers the lost offsets with void batches. A missing range instead would make the node wait for a repair
+// (docs/decisions/0710).
 func (r *replayer) replaceLost() error {
-	if !r.stream.Lacks() {
+	if !r.stream.HasLostSegments() {
 		return nil
 	}
 
@@ -33,6 +35,7 @@ func (r *replayer) replaceLost() error {
 		return err
 	}
 
+	// The lost offsets are those that the state expects on disk and that no remaining segment describes.
 	var partitions []storage.PartitionRange
 	for part := range view.Partitions() {
 		partitions = append(partitions, storage.PartitionRange{Partition: part.ID, Low: part.Local(), Next: part.Next})

@@ -16,7 +16,7 @@ func ResetPolicy(path, node string, keys *keyring.Ring, document []byte) error {
 	if len(document) == 0 {
 		return errors.New("the policy is empty; write one that gives somebody the right admin")
 	}
-	return inStopped(path, node, func(dir *datadir.Dir) error {
+	return withStoppedNode(path, node, func(dir *datadir.Dir) error {
 		return dir.SetPolicyReset(&datadir.PolicyReset{Document: keys.NewCipher().SealFile(document)})
 	})
 }
@@ -26,11 +26,11 @@ func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
 	if _, err := state.RevocationOf(&r.Revoke); err != nil && r.Revoke != (protocol.Revocation{}) {
 		return err
 	}
-	return inStopped(path, node, func(dir *datadir.Dir) error { return dir.SetRevocationReset(r) })
+	return withStoppedNode(path, node, func(dir *datadir.Dir) error { return dir.SetRevocationReset(r) })
 }
 
-// inStopped calls write while it holds the lock of a stopped node's folder.
-func inStopped(path, node string, write func(*datadir.Dir) error) (err error) {
+// withStoppedNode locks the folder of a stopped node, checks that it belongs to that node, and calls write.
+func withStoppedNode(path, node string, write func(*datadir.Dir) error) (err error) {
 	dir, err := datadir.LockStopped(path)
 	if err != nil {
 		return err

@@ -14,12 +14,12 @@ import (
 var errSurvivorDamaged = errors.New("no other node is left to repair it. Recover on another survivor, or " +
 	"restore a backup")
 
-// verify reads every sealed segment, and makes sure that no record that the state knows of is missing. Of a
-// standby it reads only the summaries: clients wait, and there is no other survivor to choose.
+// verify reads every sealed segment, and makes sure that no record that the state knows of is missing. On a standby it
+// reads only the segment summaries, because clients are waiting and there is no other survivor to choose.
 func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus)) error {
 	spans := map[topic.PartitionID][]plan.Span{}
 	damaged := 0
-	var first string
+	var firstDamage string
 	read := storage.Verify
 	if s.Report.Standby {
 		read = storage.List
@@ -27,10 +27,12 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 
 	err := read(ctx, s.dir.Store(), s.keys, func(st storage.SegmentStatus) {
 		report(st)
+
+		// The manifest is reported like a segment, but holds no records.
 		if st.Error != "" && st.Name != storage.ManifestFile {
 			damaged++
 			if damaged == 1 {
-				first = st.Name + ": " + st.Error
+				firstDamage = st.Name + ": " + st.Error
 			}
 		}
 
@@ -43,9 +45,10 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 	case err != nil:
 		return err
 	case damaged > 0:
-		return fmt.Errorf("%d sealed segments are damaged, and %w; the first: %s", damaged, errSurvivorDamaged, first)
+		return fmt.Errorf("%d sealed segments are damaged, and %w; the first: %s", damaged, errSurvivorDamaged, firstDamage)
 	}
 
+	// The sealed segments, followed by the records that are only in the raft log, must cover each partition.
 	for p := range s.machine.View().Partitions() {
 		var tail plan.Span
 		if base, there := s.tails[p.ID]; there {

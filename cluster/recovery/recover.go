@@ -33,8 +33,8 @@ import (
 
 // RecoverOptions of Survivor.Recover. Zero values mean defaults.
 type RecoverOptions struct {
-	SegmentBytes int64  // as the node has it
-	GuardBytes   uint64 // the same
+	SegmentBytes int64  // the same value as in the node's configuration
+	GuardBytes   uint64 // the same value as in the node's configuration
 	MinEpoch     state.Epoch
 	Logger       *slog.Logger
 
@@ -43,9 +43,11 @@ type RecoverOptions struct {
 	OnFatal func(error)
 }
 
-// Recover makes a cluster of this node alone, with a new id, or completes an interrupted recovery. If the node is a
-// majority by itself and has all of its log, nothing changes. Everything in the node's log counts as committed from now
-// on. After an error of the disk, repeat it with a new Survivor: the decision may have been written or not.
+// Recover makes this node a single-node cluster with a new id, or completes an interrupted recovery. Everything in the
+// node's log counts as committed from now on. If the node is a majority by itself and has all of its log, nothing
+// changes.
+//
+// After a disk error, repeat the call on a new Survivor, because the decision may or may not have been written.
 func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	switch s.Report.State {
@@ -58,8 +60,10 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 		s.Report.State = RecoveryUnfinished
 	}
 
-	if s.Report.Missing != "" { // a crash came after the decision, and before the log had noted its new end
-		if err := s.write(o, func(log *raftlog.Log) error { return log.ExpectLast(s.Report.Last) }); err != nil {
+	// decide clears Missing. If it is still set, an earlier recovery crashed after its decision, but before the raft log
+	// had recorded its new expected end.
+	if s.Report.Missing != "" {
+		if err := s.changeLog(o, func(log *raftlog.Log) error { return log.ExpectLast(s.Report.Last) }); err != nil {
 			return fmt.Errorf("recover: accept the loss: %w", err)
 		}
 	}
@@ -71,42 +75,50 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 		return fmt.Errorf("recover: drop the log of the old cluster: %w; run it again", err)
 	}
 
-	s.Report.State, s.Report.Descendant = RecoveryNotNeeded, descendantOf(s.machine.View())
+	s.Report.State = RecoveryNotNeeded
+	s.Report.Descendant = descendantOf(s.machine.View())
 	return nil
 }
 
-// decide appends the two entries, if the state machine accepts the command.
+// decide performs steps 1 and 2: it raises the term, and appends the two entries that begin the new cluster.
 func (s *Survivor) decide(o RecoverOptions) error {
-	f := &s.Report
-	id, at := rand.Text(), f.Last+1
+	report := &s.Report
+	id := rand.Text()
+	configIndex := report.Last + 1
+
+	// Try the command in memory first. Once it is in the log, it cannot be taken back.
 	command := recoveryEntry(s.machine.View(),
-		state.Recover{Cluster: id, Node: f.Node, Lost: f.Removed, Epoch: o.MinEpoch})
-	if _, err := applyRecovery(s.machine, at+1, command); err != nil {
+		state.Recover{Cluster: id, Node: report.Node, Lost: report.Removed, Epoch: o.MinEpoch})
+	if _, err := applyRecovery(s.machine, configIndex+1, command); err != nil {
 		return err
 	}
 
-	term := max(s.term, f.LastTerm) + 1
-	own := raft.Configuration{Servers: s.own()}
-	err := s.write(o, func(log *raftlog.Log) error {
+	term := max(s.term, report.LastTerm) + 1
+	config := raft.Configuration{Servers: s.selfAsVoter()}
+	err := s.changeLog(o, func(log *raftlog.Log) error {
 		if err := log.SetUint64([]byte(raftnode.TermKey), term); err != nil {
 			return err
 		}
+
+		// One append is atomic, so the folder always belongs to exactly one cluster.
 		return log.StoreLogs([]*raft.Log{
-			{Index: at, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(own)},
-			{Index: at + 1, Term: term, Type: raft.LogCommand, Data: command},
+			{Index: configIndex, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(config)},
+			{Index: configIndex + 1, Term: term, Type: raft.LogCommand, Data: command},
 		})
 	})
-	if err == nil {
-		f.Cluster = id
-		f.Last = at + 1
-		f.LastTerm = term
-		s.members.Index = at
+	if err != nil {
+		return err
 	}
-	return err
+
+	report.Cluster = id
+	report.Last = configIndex + 1
+	report.LastTerm = term
+	s.members.Index = configIndex
+	return nil
 }
 
-// own is raft's entry of this node, with a vote.
-func (s *Survivor) own() (list []raft.Server) {
+// selfAsVoter returns raft's server list reduced to this node, as a voter even if it had no vote before.
+func (s *Survivor) selfAsVoter() (list []raft.Server) {
 	for _, server := range s.servers {
 		if string(server.ID) == s.Report.Node {
 			server.Suffrage = raft.Voter
@@ -116,8 +128,9 @@ func (s *Survivor) own() (list []raft.Server) {
 	return list
 }
 
-// write opens the raft log of the folder, as a start does, for one change.
-func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) error {
+// changeLog opens and checks the raft log as a starting node does, calls change, and closes the log. Unlike a starting
+// node, it accepts a log that has lost its last entries.
+func (s *Survivor) changeLog(o RecoverOptions, change func(*raftlog.Log) error) error {
 	dir := s.dir.Raft()
 	var failed error
 	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Keys: s.keys,
@@ -125,10 +138,10 @@ func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) erro
 	if err != nil {
 		return err
 	}
+
 	if s.Report.Missing != "" {
 		err = log.AcceptLoss()
 	}
-
 	if err == nil {
 		err = errors.Join(log.Check(), raftlog.SyncFiles(dir))
 	}
@@ -141,13 +154,15 @@ func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) erro
 	return errors.Join(err, log.Close(), failed)
 }
 
-// seal runs the replica alone until the recovered records are sealed.
+// seal performs step 3. It runs an ordinary replica, without any port, which commits and applies the whole log. It
+// returns once the segment that ends with the recovery entry is sealed.
 func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	var mu sync.Mutex
-	var failed error
+	var failed error // Guarded by mu.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
+	// Storage and replica report fatal errors from their own goroutines. Cancelling ctx ends the waits below.
 	fail := func(err error) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -170,16 +185,19 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 		return errors.Join(err, log.Close())
 	}
 
-	background, end := context.WithCancel(context.WithoutCancel(ctx))
+	// The two loops must outlive ctx, so that the replica can shut down in order after a cancellation, too.
+	background, stopLoops := context.WithCancel(context.WithoutCancel(ctx))
 	var work sync.WaitGroup
 	work.Go(func() { _ = replica.Run(background) })
 	work.Go(func() { _ = log.Run(background) })
+
 	if err = replica.WaitReady(ctx); err == nil {
+		// The recovery entry has rotated, so it ends the segment before the active one.
 		err = log.WaitSealed(ctx, replica.View().Segment()-1)
 	}
 
 	err = errors.Join(err, replica.Shutdown(context.Background()))
-	end()
+	stopLoops()
 	work.Wait()
 	err = errors.Join(err, log.Close())
 	s.head, _ = log.Head()
@@ -189,19 +207,22 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	return errors.Join(err, failed)
 }
 
-// trimLog deletes the log before the sealed point. The entry at that point, with the command, stays. Then nodes can
-// start on the folder.
+// trimLog performs step 4: it deletes the raft log before the last sealed entry, which is the recovery entry and stays.
+// After that, a node can start on the folder.
 func (s *Survivor) trimLog(o RecoverOptions) error {
 	if s.head.Point.Index <= s.members.Index {
-		return fmt.Errorf("%w: it is sealed up to entry %d, the recovery is behind", raftlog.ErrCorrupt,
+		return fmt.Errorf("%w: it is sealed only up to entry %d, which is before the recovery", raftlog.ErrCorrupt,
 			s.head.Point.Index)
 	}
+
+	// Even if the old cluster found this folder outdated or diverged, its data now defines the new cluster.
 	if err := s.dir.AcceptOutdated(); err != nil {
 		return err
 	}
 
-	return s.write(o, func(log *raftlog.Log) error {
-		if err := log.Set([]byte(transport.PromisesKey), nil); err != nil { // they were made to the old cluster
+	return s.changeLog(o, func(log *raftlog.Log) error {
+		// The promises say what the other nodes of the old cluster must still have, so they no longer apply.
+		if err := log.Set([]byte(transport.PromisesKey), nil); err != nil {
 			return err
 		}
 		return log.DeleteBefore(s.head.Point.Index)

@@ -32,15 +32,15 @@ import (
 // errNotEmpty prevents a restore that would mix the data of two nodes.
 var errNotEmpty = errors.New("the folder is not empty; a restore writes into an empty or a new one only")
 
-// logFileBytes is the size of a file of the raft log that is made offline: the smallest, so that it fits on any disk.
+// logFileBytes is the size of the raft log files that this package creates. It is the minimum, to fit on any disk.
 var logFileBytes = int(storage.LogFileBytes(0))
 
 // RestoreOptions say what to restore, and where.
 type RestoreOptions struct {
 	File   io.ReadSeeker // read twice: it is checked before anything is written
-	Dir    string        // the data folder: missing, with its parent there, or empty
-	NodeID string        // of the node that will run on it
-	Keys   *keyring.Ring // the folder is encrypted with the current one; nil = it is not
+	Dir    string        // the data folder; it must be empty, or missing from an existing parent
+	NodeID string        // the node that will run on the folder
+	Keys   *keyring.Ring // the current key encrypts the folder; nil = no encryption
 	Logger *slog.Logger
 
 	MinEpoch state.Epoch
@@ -53,12 +53,12 @@ type RestoreReport struct {
 	Descendant *Descendant
 }
 
-// Restore creates a data folder from a snapshot: that of a new cluster with this node alone, whose log continues after
-// the snapshot's index. Records, offsets, publishers, topics, policy, revocations and producers are those of that
-// index; state.Recover says what changes.
+// Restore creates the data folder of a new single-node cluster from a snapshot. Its log continues after the snapshot's
+// index. Records, offsets, publishers, topics, policy, revocations and producers are as they were at that index;
+// state.Recover says what changes.
 //
 // The whole snapshot and the folder are checked before anything is written. After a crash no node starts on the folder
-// until another Restore, which begins anew. Errors are those of VerifySnapshot, and of the disk.
+// until Restore has run again, from the beginning. Errors come from VerifySnapshot or from the disk.
 func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 	if o.NodeID == "" {
 		return nil, errors.New("restore: no node id")
@@ -76,9 +76,11 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 	}
 
 	r := restorer{RestoreOptions: o, ctx: ctx, out: RestoreReport{SnapshotReport: *report, Cluster: rand.Text()}}
-	r.fill = r.segments
-	r.resumes = func() bool { return false }
-	if _, err := r.target(); err != nil {
+	r.fillStore = r.storeFromSnapshot
+	r.canResume = func() bool { return false }
+
+	// run checks the folder again under its lock. Checking first keeps the lock file out of an unsuitable folder.
+	if _, err := r.checkFolder(); err != nil {
 		return nil, err
 	}
 	if err := r.run(); err != nil {
@@ -93,14 +95,15 @@ type restorer struct {
 	ctx context.Context
 	out RestoreReport
 
-	fill    func() (storage.Head, error) // writes the message store
-	resumes func() bool                  // fill can use what an unfinished restore has left
+	fillStore func() (storage.Head, error) // writes the message store
+	canResume func() bool                  // reports whether fillStore can continue an unfinished restore
 
-	version format.ClusterVersion // of the snapshot, once its segments are written
+	version format.ClusterVersion // the restored state's version; beginCluster sets it
 }
 
-// target checks the folder, and says whether an earlier restore into it did not finish.
-func (r *restorer) target() (again bool, err error) {
+// checkFolder returns an error unless the folder is missing, is empty, or holds only the files of an unfinished
+// restore. It reports whether there is such a restore.
+func (r *restorer) checkFolder() (unfinished bool, err error) {
 	entries, err := os.ReadDir(r.Dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
@@ -111,21 +114,22 @@ func (r *restorer) target() (again bool, err error) {
 
 	var names []string
 	for _, e := range entries {
-		if e.Name() != datadir.LockFile && e.Name() != "lost+found" { // a file system's own
+		// A freshly formatted volume has the folder lost+found.
+		if e.Name() != datadir.LockFile && e.Name() != "lost+found" {
 			names = append(names, e.Name())
 		}
 	}
 
-	again = slices.Contains(names, datadir.RestoreFile)
+	unfinished = slices.Contains(names, datadir.RestoreFile)
 	for _, name := range names {
-		if !again || !slices.Contains(restoredNames, name) {
-			return again, fmt.Errorf("%s: %w: it has %s", r.Dir, errNotEmpty, name)
+		if !unfinished || !slices.Contains(restoredNames, name) {
+			return unfinished, fmt.Errorf("%s: %w: it has %s", r.Dir, errNotEmpty, name)
 		}
 	}
-	return again, nil
+	return unfinished, nil
 }
 
-// restoredNames is what a restore writes.
+// restoredNames are the files and folders that a restore creates, and so may delete when it starts over.
 var restoredNames = []string{datadir.RestoreFile, datadir.StoreFolder, datadir.RaftFolder, datadir.NodeFile,
 	datadir.NodeFile + ".tmp"}
 
@@ -150,29 +154,33 @@ func (r *restorer) run() error {
 	return errors.Join(err, dir.Close())
 }
 
-// write writes the locked folder. It contains a marker file until everything is durable.
+// write fills the locked folder. The marker file is written first and removed last, so no node starts on the folder
+// until everything is durable.
 func (r *restorer) write(dir *datadir.Dir) error {
-	again, err := r.target()
+	unfinished, err := r.checkFolder()
 	if err != nil {
 		return err
 	}
 
-	mark := filepath.Join(r.Dir, datadir.RestoreFile)
+	marker := filepath.Join(r.Dir, datadir.RestoreFile)
 	var steps failpoint.Sequence
-	if !r.resumes() {
+	if !r.canResume() {
 		steps.Step("restore.mark", func() error {
-			return errors.Join(durable.WriteFile(mark, []byte(r.out.Digest+"\n")), durable.SyncDir(r.Dir))
+			return errors.Join(durable.WriteFile(marker, []byte(r.out.Digest+"\n")), durable.SyncDir(r.Dir))
 		})
-		if again && steps.Err == nil {
+		if unfinished && steps.Err == nil {
 			steps.Err = r.clean() // a crash here is harmless: the marker file remains
 		}
 	}
 
 	var head storage.Head
-	steps.Step("restore.segments", func() (err error) { head, err = r.fill(); return err })
-	steps.Step("restore.log", func() error { return r.log(head) })
+	steps.Step("restore.segments", func() (err error) {
+		head, err = r.fillStore()
+		return err
+	})
+	steps.Step("restore.log", func() error { return r.writeRaftLog(head) })
 	steps.Step("restore.node", func() error { return dir.CreateRestored(r.NodeID, r.version) })
-	steps.Step("restore.unmark", func() error { return os.Remove(mark) })
+	steps.Step("restore.unmark", func() error { return os.Remove(marker) })
 	steps.Step("restore.syncdir", func() error { return durable.SyncDir(r.Dir) })
 	return steps.Err
 }
@@ -190,8 +198,8 @@ func (r *restorer) clean() error {
 	return durable.SyncDir(r.Dir)
 }
 
-// segments writes the records, and the state of the new cluster.
-func (r *restorer) segments() (storage.Head, error) {
+// storeFromSnapshot writes the message store: the segments of the snapshot, and one more that begins the new cluster.
+func (r *restorer) storeFromSnapshot() (storage.Head, error) {
 	in, err := snapshot.NewReader(r.File)
 	if err != nil {
 		return storage.Head{}, err
@@ -206,10 +214,11 @@ func (r *restorer) segments() (storage.Head, error) {
 		},
 		Checkpoint: func() (iter.Seq[[]byte], []byte) { return machine.Checkpoint().Chunks(), nil },
 	})
+
+	// This was the second pass over the file. It must have read the bytes that the first pass verified.
 	if err == nil && in.Digest() != r.out.Digest {
 		err = fmt.Errorf("%w: the file changed while it was restored", snapshot.ErrCorrupt)
 	}
-
 	if err != nil {
 		return storage.Head{}, err
 	}
@@ -224,7 +233,7 @@ func (r *restorer) segments() (storage.Head, error) {
 
 func (r *restorer) storeDir() string { return filepath.Join(r.Dir, datadir.StoreFolder) }
 
-// withStore opens the restored segments, so that extend can add more.
+// withStore opens the restored segments, so that extend can add more. It returns the newest sealed segment.
 func (r *restorer) withStore(extend func(context.Context, *storage.Log) error) (storage.Head, error) {
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
@@ -234,9 +243,10 @@ func (r *restorer) withStore(extend func(context.Context, *storage.Log) error) (
 		return storage.Head{}, err
 	}
 
-	stop := tick.Start(context.WithoutCancel(ctx), func(ctx context.Context) { cancel(log.Run(ctx)) }) // Append needs it
+	// Appending needs the background loop of the store.
+	stop := tick.Start(context.WithoutCancel(ctx), func(ctx context.Context) { cancel(log.Run(ctx)) })
 	if err = extend(ctx, log); err != nil {
-		err = cmp.Or(context.Cause(ctx), err)
+		err = cmp.Or(context.Cause(ctx), err) // a failure of the store says more than the cancellation that it causes
 	}
 
 	stop()
@@ -244,19 +254,23 @@ func (r *restorer) withStore(extend func(context.Context, *storage.Log) error) (
 	return head, errors.Join(err, log.Close())
 }
 
-// beginCluster applies the first entry of the new cluster after the last one of the old, and seals its segment.
+// beginCluster applies the first entry of the new cluster, which follows last, and seals the segment that ends there.
+// checkpoint supplies the state for that segment; it is called after the entry was applied.
 func (r *restorer) beginCluster(ctx context.Context, log *storage.Log, m *state.Machine, last storage.LogPosition,
 	checkpoint func() *state.Checkpoint) error {
 	members := raftnode.Members{Index: last.Index + 1, Encoded: raft.EncodeConfiguration(r.members())}
 	at := storage.LogPosition{Index: members.Index, Term: last.Term, Meta: members.Append(nil)}
-	e, err := applyRecovery(m, at.Index, recoveryEntry(m.View(), state.Recover{Cluster: r.out.Cluster, Epoch: r.MinEpoch}))
+	entry := recoveryEntry(m.View(), state.Recover{Cluster: r.out.Cluster, Epoch: r.MinEpoch})
+	effects, err := applyRecovery(m, at.Index, entry)
 	if err != nil {
 		return err
 	}
 
 	view := m.View()
-	r.version, r.out.Descendant = view.ClusterVersion(), descendantOf(view)
-	if _, err := cluster.StoreEffects(log, view, e, nil); err != nil {
+	r.version = view.ClusterVersion()
+	r.out.Descendant = descendantOf(view)
+
+	if _, err := cluster.StoreEffects(log, view, effects, nil); err != nil {
 		return err
 	}
 	if err := rotate(log, checkpoint(), view, at); err != nil {
@@ -265,6 +279,7 @@ func (r *restorer) beginCluster(ctx context.Context, log *storage.Log, m *state.
 	return log.WaitSealed(ctx, view.Segment()-1)
 }
 
+// rotate ends the active segment at a log position. The state in c has already moved on to the next segment.
 func rotate(log *storage.Log, c *state.Checkpoint, view *state.View, at storage.LogPosition) error {
 	return failpoint.Step("segment.rotate", func() error {
 		return log.Rotate(storage.Rotation{Number: c.Segment() - 1, Point: at, Checkpoint: c.Chunks(),
@@ -272,15 +287,15 @@ func rotate(log *storage.Log, c *state.Checkpoint, view *state.View, at storage.
 	})
 }
 
-// members are those of the new cluster: this node.
+// members returns raft's configuration of the new cluster, which has only this node.
 func (r *restorer) members() raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{
 		{ID: raft.ServerID(r.NodeID), Address: raft.ServerAddress(r.NodeID)}}}
 }
 
-// log writes a raft log that begins with an entry at the last sealed index, of the same term, so that the log continues
-// from there. The entry holds the members of the new cluster, as the metadata of the segment says.
-func (r *restorer) log(head storage.Head) error {
+// writeRaftLog creates a raft log with a single entry, at the index and term of the last sealed entry, so that raft
+// continues from there. The entry holds the members of the new cluster, and so matches the metadata of that segment.
+func (r *restorer) writeRaftLog(head storage.Head) error {
 	dir := filepath.Join(r.Dir, datadir.RaftFolder)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -289,6 +304,7 @@ func (r *restorer) log(head storage.Head) error {
 		return err
 	}
 
+	// The log is still empty, so it is opened without comparing it with the sealed segments.
 	var failed error
 	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Keys: r.Keys, Logger: r.Logger,
 		Sealed: func() (storage.Head, bool) { return storage.Head{}, false }, OnFatal: func(err error) { failed = err }})

@@ -20,8 +20,8 @@ type SnapshotReport struct {
 	Topics      int
 	Partitions  int
 	Revocations int
-	Policy      uint64  // version
-	Tiered      *Tiered // what it lacks; nil = nothing
+	Policy      uint64  // version of the policy
+	Tiered      *Tiered // records that are only in the bucket, not in the snapshot; nil = none
 }
 
 // VerifySnapshot reads a snapshot to its end and checks all of it: the checksums of the file, every batch, every
@@ -46,6 +46,8 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 	report := &SnapshotReport{Head: *r.Head(), Digest: r.Digest(), Contents: contents.Contents,
 		Topics: view.TopicCount(), Revocations: len(view.Revocations()), Policy: view.Policy().Version,
 		Tiered: tieredOf(view)}
+
+	// The snapshot must hold every record that its state expects on disk. Those below Local are deleted or tiered.
 	for p := range view.Partitions() {
 		report.Partitions++
 		if err := contents.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {

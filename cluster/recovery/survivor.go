@@ -19,22 +19,23 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Survivor is the locked folder of a stopped node whose cluster has lost its majority for good. Everything in it was
-// checked: each batch of each sealed segment, each entry of the raft log, the state that they result in, and that no
-// record is missing. Only the batches of a standby are not read. Recover makes a cluster of that node alone
-// (docs/decisions/0104). It is for one goroutine.
+// Survivor is the locked folder of a stopped node whose cluster has lost its majority for good. Recover turns that node
+// into a single-node cluster (docs/decisions/0104).
+//
+// OpenSurvivor has checked every batch of every sealed segment (except on a standby), every entry of the raft log, the
+// resulting state, and that no record is missing. A Survivor is not safe for concurrent use.
 type Survivor struct {
 	Report SurvivorReport
 
 	dir     *datadir.Dir
 	keys    *keyring.Ring
-	head    storage.Head // zero: nothing is sealed
+	head    storage.Head // the newest sealed segment; zero if there is none
 	machine *state.Machine
 	skipped datadir.SkippedEntries
 	members raftnode.Members                   // raft's newest configuration
-	servers []raft.Server                      // in it
-	term    uint64                             // the highest that the node knows of
-	tails   map[topic.PartitionID]topic.Offset // first records that only the log has
+	servers []raft.Server                      // the servers of that configuration
+	term    uint64                             // the current term in raft's stable store
+	tails   map[topic.PartitionID]topic.Offset // per partition, the first offset that is only in the raft log
 }
 
 // RecoveryState says what a survivor needs.
@@ -45,7 +46,9 @@ const (
 	MajorityLost       RecoveryState = iota // the node needs other nodes for a majority
 	RecoveryUnfinished                      // an earlier recovery was interrupted; Recover completes it
 	RecoveryNotNeeded                       // this node is a majority by itself
-	// the same, but it does not start because it lost the end of its log; Recover makes a new cluster of it, too
+
+	// LogShortened means that the node is a majority by itself, but refuses to start because it has lost the end of its
+	// log. Recover makes a new cluster of it, too.
 	LogShortened
 )
 
@@ -54,13 +57,13 @@ type SurvivorReport struct {
 	State   RecoveryState
 	Node    string
 	Standby bool   // it is a standby, or was one until an unfinished recovery; its sealed batches were not read
-	Cluster string // its id; that of the new cluster if a recovery was decided
+	Cluster string // the cluster's id; the new one once a recovery was decided
 	Members []SurvivorMember
-	Removed []string // nodes that have a tombstone, or get one by a recovery; by id
+	Removed []string // sorted ids of the nodes that have a tombstone, or get one by a recovery
 
-	Missing     string // what is known to be lost of the log's end; "" = nothing
+	Missing     string // describes the entries lost from the end of the log; "" = none
 	First, Last uint64 // entries of the raft log; Last is the sealed point if there is none after it
-	LastTerm    uint64 // of entry Last. Of several survivors the one with the higher (LastTerm, Last) has more
+	LastTerm    uint64 // term of entry Last; the survivor with the highest (LastTerm, Last) is the most up to date
 	Segment     uint64 // newest sealed segment; 0 = none
 	Sealed      uint64 // last sealed entry
 	Partitions  []SurvivorPartition
@@ -75,12 +78,12 @@ type SurvivorMember struct {
 	Voter bool
 }
 
-// SurvivorPartition is a partition of which the node has records First to Next-1.
+// SurvivorPartition describes a partition in which the node has the records First to Next-1.
 type SurvivorPartition struct {
 	Topic       string
 	Partition   uint32
 	First, Next int64
-	Tiered      int64 // so many of the first ones are only in the bucket
+	Tiered      int64 // number of records, from First on, that are only in the bucket
 }
 
 // OpenSurvivor locks and checks the folder of a stopped node. Nothing in it is changed; report is called with each
@@ -113,7 +116,7 @@ func (s *Survivor) Close() error { return s.dir.Close() }
 // sealed returns the newest sealed segment, if there is one.
 func (s *Survivor) sealed() (storage.Head, bool) { return s.head, s.head.Number > 0 }
 
-// load finds out whose folder it is.
+// load reads the node's id and its skipped entries. It refuses a removed node and an unfinished restore.
 func (s *Survivor) load() error {
 	if err := errors.Join(s.dir.CheckRestored(), s.dir.CheckRemoved()); err != nil {
 		return err
@@ -126,9 +129,10 @@ func (s *Survivor) load() error {
 	return err
 }
 
-// check reads everything.
+// check rebuilds the state in memory, decides what the node needs, and verifies its records, which takes longest.
 func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)) (err error) {
-	if s.head, _, err = storage.ReadHead(s.dir.Store(), s.keys); err == nil {
+	s.head, _, err = storage.ReadHead(s.dir.Store(), s.keys)
+	if err == nil {
 		err = s.restore()
 	}
 	if err == nil {
@@ -147,7 +151,7 @@ func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)
 	return nil
 }
 
-// restore takes the state as of the newest sealed segment.
+// restore loads the state machine and raft's configuration from the newest sealed segment.
 func (s *Survivor) restore() (err error) {
 	h := &s.head
 	if _, has := s.sealed(); !has {
@@ -167,8 +171,8 @@ func (s *Survivor) restore() (err error) {
 	return err
 }
 
-// replay applies the log after the sealed point. All of it counts as committed, since the nodes that could tell are
-// lost.
+// replay applies the entries after the last sealed one to the state in memory. All of them count as committed, because
+// the nodes that could say otherwise are lost.
 func (s *Survivor) replay(ctx context.Context) error {
 	log, err := raftlog.OpenReadOnly(s.dir.Raft(), s.keys, s.sealed)
 	if err != nil {
@@ -176,15 +180,17 @@ func (s *Survivor) replay(ctx context.Context) error {
 	}
 	defer log.Close()
 
-	f := &s.Report
+	report := &s.Report
 	err = log.Check()
 	if errors.Is(err, raftlog.ErrIncomplete) {
-		f.Missing, err = err.Error(), nil
+		// The log has lost its last entries. That stops a start, but a recovery reports the loss and accepts it.
+		report.Missing = err.Error()
+		err = nil
 	}
 	if err != nil {
 		return err
 	}
-	if f.First, f.Last, err = log.Bounds(); err != nil {
+	if report.First, report.Last, err = log.Bounds(); err != nil {
 		return err
 	}
 
@@ -195,9 +201,10 @@ func (s *Survivor) replay(ctx context.Context) error {
 		return err
 	}
 
-	f.Last = max(f.Last, f.Sealed)
-	f.LastTerm = s.head.Point.Term
-	for i := f.Sealed + 1; i <= f.Last; i++ {
+	// If the log has no entry after the last sealed one, that one is the node's last entry.
+	report.Last = max(report.Last, report.Sealed)
+	report.LastTerm = s.head.Point.Term
+	for i := report.Sealed + 1; i <= report.Last; i++ {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -209,32 +216,34 @@ func (s *Survivor) replay(ctx context.Context) error {
 		if err := s.apply(&l); err != nil {
 			return fmt.Errorf("entry %d: %w", i, err)
 		}
-		f.LastTerm = l.Term
+		report.LastTerm = l.Term
 	}
 
 	pending, err := cluster.RecoveryPending(log)
 	if pending {
-		f.State = RecoveryUnfinished
+		report.State = RecoveryUnfinished
 	}
 	return err
 }
 
-// checkInstalled refuses a log that the next start would empty, because an install has replaced its entries.
+// checkInstalled refuses the folder if installing segments from another node was interrupted. The log then does not
+// continue the installed segments, and the next start would empty it.
 func (s *Survivor) checkInstalled(log *raftlog.Log) error {
 	if !s.head.Installed || s.Report.Last == 0 {
 		return nil
 	}
 
-	var at raft.Log
+	// If the log ends before the installed entry, the term stays 0 and does not match.
+	var entry raft.Log
 	if s.Report.Last >= s.head.Point.Index {
-		if err := log.GetLog(s.head.Point.Index, &at); err != nil {
+		if err := log.GetLog(s.head.Point.Index, &entry); err != nil {
 			return err
 		}
 	}
 
-	if at.Term != s.head.Point.Term {
-		return errors.New("an install from another node has not ended: start the node once, which ends it without the " +
-			"others, and stop it again")
+	if entry.Term != s.head.Point.Term {
+		return errors.New("an install from another node is unfinished: start the node once, which completes it without " +
+			"the other nodes, and stop it again")
 	}
 	return nil
 }
@@ -250,6 +259,7 @@ func (s *Survivor) apply(l *raft.Log) (err error) {
 	case raft.LogCommand:
 		var e state.Effects
 		if state.IsRecovery(l.Data) {
+			// Note whether the node was a standby before this entry makes it a voter.
 			s.Report.Standby = s.machine.View().IsStandby(s.Report.Node)
 		}
 
@@ -263,51 +273,62 @@ func (s *Survivor) apply(l *raft.Log) (err error) {
 	return err
 }
 
-// classify decides whether this is a node of a cluster, and whether it needs a recovery.
+// classify decides whether the node needs a recovery, and completes the report. It returns an error if the node cannot
+// be recovered, for example because it is not a member of a cluster.
 func (s *Survivor) classify() error {
-	f, view := &s.Report, s.machine.View()
-	f.Cluster = view.ClusterID()
-	own, others := -1, 0
+	report := &s.Report
+	view := s.machine.View()
+	report.Cluster = view.ClusterID()
+
+	ownIndex := -1
+	otherVoters := 0
 	for i, server := range s.servers {
+		// A node that runs alone has no peer address. It needs a recovery only if it has lost the end of its log, or to
+		// complete an earlier recovery.
 		node, address, err := raftnode.SplitAddress(server.Address)
-		if err != nil && f.Missing == "" && f.State != RecoveryUnfinished {
-			return fmt.Errorf("it is of node %s alone, which is no node of a cluster: there is nothing to recover",
-				f.Node)
+		if err != nil && report.Missing == "" && report.State != RecoveryUnfinished {
+			return fmt.Errorf("node %s runs alone and is not part of a cluster: there is nothing to recover",
+				report.Node)
 		}
 		if err != nil {
 			node = string(server.ID)
 		}
 
 		voter := server.Suffrage == raft.Voter
-		f.Members = append(f.Members, SurvivorMember{node, address, voter})
-		if disk := raftnode.Disk(server.Address); node == f.Node && (disk == "" || disk == s.dir.Disk()) {
-			own = i
+		report.Members = append(report.Members, SurvivorMember{node, address, voter})
+
+		// A member with this node's name but another disk is not this folder.
+		if disk := raftnode.Disk(server.Address); node == report.Node && (disk == "" || disk == s.dir.Disk()) {
+			ownIndex = i
 		} else if voter {
-			others++
+			otherVoters++
 		}
 	}
 
-	m, _ := view.Member(f.Node)
-	f.Standby = m.Standby || f.Standby && f.State == RecoveryUnfinished
+	member, _ := view.Member(report.Node)
+	wasStandby := report.Standby && report.State == RecoveryUnfinished // see apply
+	report.Standby = member.Standby || wasStandby
+
+	// State is MajorityLost, its zero value, unless replay has found an unfinished recovery.
 	switch {
-	case m.Removed:
+	case member.Removed:
 		return datadir.ErrRemoved
-	case own < 0 && len(s.servers) == 0:
-		return fmt.Errorf("node %s has no log: it never got anything from a cluster", f.Node)
-	case own < 0:
-		return fmt.Errorf("node %s is no member of the cluster by its own log, and has not all of it: recover on a "+
-			"node that is", f.Node)
-	case f.Cluster == "":
+	case ownIndex < 0 && len(s.servers) == 0:
+		return fmt.Errorf("node %s has no log: it never got anything from a cluster", report.Node)
+	case ownIndex < 0:
+		return fmt.Errorf("the log of node %s is incomplete and does not list it as a member of the cluster: recover "+
+			"on a member", report.Node)
+	case report.Cluster == "":
 		return fmt.Errorf("the cluster of node %s never got its id, so nothing was ever acknowledged: begin anew with "+
-			"empty folders", f.Node)
-	case f.State == MajorityLost && others == 0 && f.Missing != "":
-		f.State = LogShortened
-	case f.State == MajorityLost && others == 0:
-		f.State = RecoveryNotNeeded
+			"empty folders", report.Node)
+	case report.State == MajorityLost && otherVoters == 0 && report.Missing != "":
+		report.State = LogShortened
+	case report.State == MajorityLost && otherVoters == 0:
+		report.State = RecoveryNotNeeded
 	}
 
-	f.Removed = s.removed(view)
-	s.partitions(view)
+	report.Removed = s.removed(view)
+	s.reportPartitions(view)
 	return nil
 }
 
@@ -320,6 +341,7 @@ func (s *Survivor) removed(view *state.View) (list []string) {
 		}
 	}
 
+	// Raft's configuration may have nodes that the state machine does not know.
 	for _, m := range s.Report.Members {
 		if m.Node != s.Report.Node && undecided && !slices.Contains(list, m.Node) {
 			list = append(list, m.Node)
@@ -330,7 +352,7 @@ func (s *Survivor) removed(view *state.View) (list []string) {
 	return list
 }
 
-func (s *Survivor) partitions(view *state.View) {
+func (s *Survivor) reportPartitions(view *state.View) {
 	for p := range view.Partitions() {
 		s.Report.Partitions = append(s.Report.Partitions, SurvivorPartition{string(p.Topic), p.Index, int64(p.Low),
 			int64(p.Next), int64(p.Local() - p.Low)})

@@ -13,15 +13,15 @@ import (
 // ErrTierDamaged means that an entry can be restored, but not all of its tiered records can be read then.
 var ErrTierDamaged = errors.New("objects of the tier are missing or damaged")
 
-// Tiered describes the records of a state that only the bucket has. No restore copies them.
+// Tiered describes the records of a state that are only in the bucket. A restore does not copy them.
 type Tiered struct {
-	Marker  string  `json:"marker"`  // the name of an object in that bucket
-	Records uint64  `json:"records"` // counts offsets that were not given up
+	Marker  string  `json:"marker"`  // name of the marker object that identifies the bucket
+	Records uint64  `json:"records"` // number of offsets, without those given up as lost
 	Bytes   uint64  `json:"bytes"`
-	Ranges  []Range `json:"ranges"` // by topic and partition
+	Ranges  []Range `json:"ranges"` // sorted by topic and partition
 }
 
-// tieredOf returns nil if there are no such records.
+// tieredOf describes the tiered records of a state. It returns nil if there are none.
 func tieredOf(view *state.View) *Tiered {
 	t := &Tiered{Marker: tier.MarkerName(view.Tiering().ID)}
 	for p := range view.Partitions() {
@@ -45,9 +45,9 @@ type TierCheck string
 
 // The checks.
 const (
-	TierMarker   TierCheck = "marker"
-	TierSizes    TierCheck = "sizes" // of all objects that the records need
-	TierContents TierCheck = "contents"
+	TierMarker   TierCheck = "marker"   // the bucket has the marker object
+	TierSizes    TierCheck = "sizes"    // every needed object exists with the right size
+	TierContents TierCheck = "contents" // every needed object is read and verified
 )
 
 // TierReport is the result of a check.
@@ -58,14 +58,16 @@ type TierReport struct {
 	Damaged     []TierDamage `json:"damaged,omitempty"`      // by topic, partition and offset
 }
 
-// TierDamage are records that cannot be read because of one object.
+// TierDamage is a range of records that cannot be read because one object is missing or damaged.
 type TierDamage struct {
 	Range
 	Object  string `json:"object"`
 	Problem string `json:"problem"` // such as "is missing"
 }
 
-// checkTier adds the tier to the report, if the state has one. With TierMarker it never fails.
+// checkTier checks the tiered records of the state, if it has any, and adds the result to the report. It returns
+// ErrTierDamaged if objects are missing or damaged. With TierMarker it never fails, because a finished restore does not
+// depend on the bucket.
 func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	view := r.machine.View()
 	report := &TierReport{Tiered: tieredOf(view), Checked: check}
@@ -77,7 +79,8 @@ func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	store := tier.NewStore(r.Catalog.Bucket, r.machine.View, 0)
 	switch err := store.CheckMarker(ctx, view.Tiering().ID); {
 	case errors.Is(err, tier.ErrNoMarker):
-		report.MarkerError = report.Marker + " is missing, so nodes do not accept this bucket; they need all of the folder tier"
+		report.MarkerError = report.Marker +
+			" is missing, so nodes do not accept this bucket; they need all of the folder tier"
 	case err != nil && check == TierMarker:
 		report.MarkerError = err.Error()
 	case err != nil:

@@ -16,8 +16,8 @@ import (
 // the same records, though not the same bytes.
 type Segment struct {
 	ID   plan.ID
-	Name string   // Sealed.Name
-	Sum  [32]byte // Sealed.Sum
+	Name string   // Envelope.Name
+	Sum  [32]byte // Envelope.Sum
 }
 
 func (s *Segment) fields(f *codec.Fields) {
@@ -26,10 +26,11 @@ func (s *Segment) fields(f *codec.Fields) {
 	f.Fixed(s.Sum[:])
 }
 
-// Segment makes a segment object. Its name is new each time, so that two leaders never write the same one. at is
-// the entry that the node has applied; it tells an object that no base will ever name from one that is still new.
+// Segment makes a segment object. Its name has a random part, so that two leaders never write the same one. at is the
+// last entry that the node has applied. It goes into the name, to distinguish an abandoned object from one whose base
+// is still to come.
 func (w Writer) Segment(id plan.ID, at uint64, export io.Reader) (*Sealed, error) {
-	return w.seal(SegmentPrefix(w.Cluster)+segmentName(id, at)+rand.Text()+WriterSuffix(w.ID), nil, export)
+	return w.newEnvelope(SegmentPrefix(w.Cluster)+segmentName(id, at)+rand.Text()+WriterSuffix(w.ID), nil, export)
 }
 
 // Base describes the object at which a restore begins. Its content is the stream of storage.Pin.ExportCheckpoint, and
@@ -38,20 +39,23 @@ func (w Writer) Segment(id plan.ID, at uint64, export io.Reader) (*Sealed, error
 // The segments may have been merged after the checkpoint, and then lack records that were deleted in between. So a base
 // restores only the entries from From on, and needs the log after Index for that.
 type Base struct {
-	Index    uint64    // of the checkpoint
-	From     uint64    // no merge after this entry has changed the segments; at least Index
-	TimeMs   int64     // log time at From, unix ms
-	Mark     Mark      // at From, which is the end of a log object, or the entry before one
+	Index  uint64 // the last entry that the checkpoint includes
+	From   uint64 // no merge after this entry has changed the segments; at least Index
+	TimeMs int64  // log time at From, unix ms
+
+	// Fingerprint is that of the entry From, at which a log object ends or after which one begins.
+	Mark Mark
+
 	Segments []Segment // oldest first
 	Writer   state.WriterID
 
 	GapFromMs, GapToMs int64 // the last period that cannot be restored, for the next leader; 0 = there is none
 
 	Recipients [32]byte // Recipients.Sum of the base and its segments
-	Roots      []Root   // first that of its segments, then those of earlier bases
+	Roots      []Root   // the root that its segments were signed under, then those of earlier bases
 }
 
-// Root is a CA under which bases were signed. A node must still read those when it no longer trusts the CA.
+// Root is a CA under which bases were signed. A node must still read those bases when it no longer trusts the CA.
 type Root struct {
 	DER   []byte
 	Until uint64 // From of the last of those bases
@@ -74,9 +78,9 @@ func (b *Base) fields(f *codec.Fields) {
 func (w Writer) Base(b Base, checkpoint io.Reader) (*Sealed, error) {
 	name := b.Name(w.Cluster)
 	if _, ok := ParseBase(name); !ok || len(b.Segments) == 0 {
-		return nil, fmt.Errorf("%s with %d segments is no valid base", name, len(b.Segments))
+		return nil, fmt.Errorf("%s with %d segments is not a valid base", name, len(b.Segments))
 	}
-	return w.seal(name, codec.AppendStruct(nil, b.fields), checkpoint)
+	return w.newEnvelope(name, codec.AppendStruct(nil, b.fields), checkpoint)
 }
 
 // ReadBase reads and verifies the head of a base. It needs no private key, and does not read to the end.
@@ -91,19 +95,19 @@ func ReadBase(name string, in io.Reader, trust identity.SignerTrust) (Base, erro
 // CheckHead verifies that a node has written an object under this name. It is like ReadBase, for every kind of object.
 func CheckHead(name string, in io.Reader, trust identity.SignerTrust) error {
 	_, err := openNamed(name, in, &trust)
-	return about(name, err)
+	return objectError(name, err)
 }
 
-// CheckObject is CheckHead that reads the whole object, and verifies its last signature.
+// CheckObject is like CheckHead, but reads the whole object and verifies its last signature, too.
 func CheckObject(name string, in io.Reader, trust identity.SignerTrust) error {
 	o, err := openNamed(name, in, &trust)
 	if err == nil {
 		_, err = io.Copy(io.Discard, o)
 	}
-	return about(name, err)
+	return objectError(name, err)
 }
 
-// Check reads the whole object, and verifies that it is the one that a base means. It needs no private key.
+// Check reads the whole object, and verifies that it has the SHA-256 that the base lists. It needs no private key.
 func (s Segment) Check(in io.Reader) error {
 	o, err := openNamed(s.Name, in, nil)
 	if err == nil {
@@ -112,10 +116,10 @@ func (s Segment) Check(in io.Reader) error {
 	if err == nil {
 		err = s.checkSum(o)
 	}
-	return about(s.Name, err)
+	return objectError(s.Name, err)
 }
 
-// checkSum is for an object that was read to its end.
+// checkSum compares the SHA-256 of an object with the one in the base. The object must have been read to its end.
 func (s Segment) checkSum(o *Object) error {
 	if [32]byte(o.sum.Sum(nil)) != s.Sum {
 		return fmt.Errorf("%w: its SHA-256 is not the one in the base", ErrCorrupt)
@@ -127,7 +131,7 @@ func (s Segment) checkSum(o *Object) error {
 func (o *Object) base() (Base, error) {
 	b, ok := ParseBase(o.Name)
 	if err := codec.ReadStruct(o.head.public, b.fields); err != nil || !ok || len(b.Segments) == 0 {
-		return Base{}, &ObjectError{o.Name, fmt.Errorf("%w: it is no base", ErrCorrupt)}
+		return Base{}, &ObjectError{o.Name, fmt.Errorf("%w: it is not a base", ErrCorrupt)}
 	}
 	return b, nil
 }
@@ -141,8 +145,8 @@ type ObjectError struct {
 func (e *ObjectError) Error() string { return fmt.Sprintf("object %s: %v", e.Name, e.Err) }
 func (e *ObjectError) Unwrap() error { return e.Err }
 
-// about makes an ObjectError of an error, if there is one.
-func about(name string, err error) error {
+// objectError wraps err in an ObjectError. It returns nil if err is nil.
+func objectError(name string, err error) error {
 	if err == nil {
 		return nil
 	}

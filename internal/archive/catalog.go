@@ -33,13 +33,13 @@ type Catalog struct {
 	Cluster string
 	Periods []Period // oldest first; there is a gap between two of them
 	Newest  uint64   // the last entry that a name mentions
-	History string   // the argument of Choose, if that has left anything out
+	History string   // the history that Choose has selected; "" if it had nothing to leave out
 
-	whole   *Catalog           // before Choose; nil = this one
-	revoked []state.Revocation // those in Trust
-	bases   []Base             // by Index, without their segments
-	logs    []Log              // by First
-	runs    []Log              // the logs, joined where they touch; not names of objects
+	whole   *Catalog           // the catalog with all histories; nil if that is this one
+	revoked []state.Revocation // the revocations that RefuseRevoked has put into Trust
+	bases   []Base             // sorted by Index; Segments is not filled in
+	logs    []Log              // sorted by First
+	runs    []Log              // unbroken ranges of entries, merged from logs; these are not real objects
 }
 
 // Period says that each of the entries First to Last can be restored.
@@ -62,7 +62,7 @@ func (r Reader) Catalogs(ctx context.Context, cluster string) (list []*Catalog, 
 			if folder, err = r.nextFolder(ctx, after); err != nil || folder == "" {
 				return list, err
 			}
-			after = folder + "/\x7f"
+			after = folder + "/\x7f" // sorts after every name in the folder
 		}
 
 		c := &Catalog{Reader: r, Cluster: folder}
@@ -78,11 +78,12 @@ func (r Reader) Catalogs(ctx context.Context, cluster string) (list []*Catalog, 
 	}
 }
 
-// nextFolder returns the first folder with an object of an archive after a name, or "".
+// nextFolder returns the first top-level folder that has a base or a log object whose name sorts after the given one.
+// It returns "" if there is none.
 func (r Reader) nextFolder(ctx context.Context, after string) (string, error) {
 	for o, err := range r.Bucket.List(ctx, "", after) {
 		folder, _, _ := strings.Cut(o.Name, "/")
-		if folder == "tier" { // it may have millions of objects
+		if folder == "tier" { // skip tiered storage, which may have millions of objects
 			return r.nextFolder(ctx, folder+"/\x7f")
 		}
 		if err != nil || strings.HasPrefix(o.Name, BasePrefix(folder)) || strings.HasPrefix(o.Name, LogPrefix(folder)) {
@@ -92,7 +93,8 @@ func (r Reader) nextFolder(ctx context.Context, after string) (string, error) {
 	return "", nil
 }
 
-// list reads the names. Bases come first, because a leader may still be writing.
+// list reads the names of the bases and log objects. Bases are listed first: a leader may still be writing, and this
+// way no base is newer than the list of log objects.
 func (c *Catalog) list(ctx context.Context) (err error) {
 	if c.bases, err = listAs(ctx, c, BasePrefix(c.Cluster), ParseBase); err != nil {
 		return err
@@ -104,7 +106,9 @@ func (c *Catalog) list(ctx context.Context) (err error) {
 	return nil
 }
 
+// findPeriods computes runs, Periods and Newest from the log objects and the bases.
 func (c *Catalog) findPeriods() {
+	// Merge log objects that touch or overlap into runs.
 	for _, l := range c.logs {
 		if n := len(c.runs) - 1; n < 0 || l.First > c.runs[n].Last+1 {
 			c.runs = append(c.runs, l)
@@ -115,13 +119,14 @@ func (c *Catalog) findPeriods() {
 		c.Newest = max(c.Newest, l.Last)
 	}
 
+	// Each base restores the entries up to the end of its run. Merge those periods in the same way.
 	byFrom := func(a, b Base) int { return cmp.Compare(a.From, b.From) }
 	for _, b := range slices.SortedFunc(slices.Values(c.bases), byFrom) {
 		c.Newest = max(c.Newest, b.From)
 		p := c.periodOf(b)
 		n := len(c.Periods) - 1
 		switch {
-		case p.Last < p.First:
+		case p.Last < p.First: // the base lacks the log that it needs
 		case n < 0 || p.First > c.Periods[n].Last+1:
 			c.Periods = append(c.Periods, p)
 		case p.Last > c.Periods[n].Last:
@@ -185,7 +190,8 @@ func (c *Catalog) notRestorable(what string) error {
 	return fmt.Errorf("%s %w: the archive has %s", what, ErrNotRestorable, strings.Trim(fmt.Sprint(c.Periods), "[]"))
 }
 
-// Stranded reports whether the log goes on after the last period. A gap, or a missing base, makes that part useless.
+// Stranded reports whether the archive has log entries after the last period. They cannot be restored, because a gap
+// comes before them or their base is missing.
 func (c *Catalog) Stranded() bool {
 	return len(c.runs) > 0 && (len(c.Periods) == 0 || c.runs[len(c.runs)-1].Last > c.Periods[len(c.Periods)-1].Last)
 }
@@ -248,16 +254,17 @@ func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []
 	return list, nil
 }
 
-// PolicyChanges returns the changes of the policy after an entry, also behind gaps.
-// A damaged object is no error, because a restore does not need it; the list is then not complete.
+// PolicyChanges returns the changes of the policy after an entry, including those after gaps in the log. A damaged
+// object is not an error, because a restore does not need it; complete is false then.
 func (c *Catalog) PolicyChanges(ctx context.Context, after uint64) (list []Change, complete bool, err error) {
 	list, err = c.Changes(ctx, Period{First: after, Last: c.Newest}, 0)
 	list = slices.DeleteFunc(list, func(c Change) bool { return c.Action != state.ActionSetPolicy })
-	return list, err == nil, unlessUseless(err)
+	return list, err == nil, ignoreUnusable(err)
 }
 
 // CheckBases verifies the head of every base, and that the segment objects which it names exist.
 func (c *Catalog) CheckBases(ctx context.Context) error {
+	// Ignored objects count as present, so that a loss that the operator has accepted is not reported again.
 	have := map[string]bool{}
 	for _, name := range c.Ignore {
 		have[name] = true
@@ -285,7 +292,8 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 	})
 }
 
-// eachHead reads the heads of all bases, and calls visit for several at a time. It returns the first base's error.
+// eachHead reads and verifies the heads of all bases, and calls visit with the position in c.bases and the head or the
+// error. The calls are concurrent. If several fail, it returns the error for the oldest base.
 func (c *Catalog) eachHead(ctx context.Context, visit func(i int, o *Object, err error) error) error {
 	var work sync.WaitGroup
 	errs := make([]error, len(c.bases))
@@ -310,4 +318,5 @@ func (c *Catalog) eachHead(ctx context.Context, visit func(i int, o *Object, err
 	return cmp.Or(errs...)
 }
 
+// headsAtOnce limits the concurrent requests of eachHead.
 const headsAtOnce = 16

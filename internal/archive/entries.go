@@ -9,7 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// readAhead is how many log objects are fetched while an earlier one is used. Most are small, so round trips count.
+// readAhead is how many log objects are fetched while an earlier one is used. Most are small, so round trips would
+// otherwise dominate.
 const readAhead = 7
 
 // Entries yields the entries after one index and up to another, in order and once each. It passes over gaps. An entry
@@ -18,14 +19,17 @@ func (c *Catalog) Entries(ctx context.Context, after, last uint64) iter.Seq2[*En
 	return c.entries(ctx, after, last, func(Log) bool { return true })
 }
 
-// entries is Entries of the objects that are wanted.
+// entries is like Entries, but reads only the log objects for which wanted returns true. It downloads several at once,
+// and yields their entries in order.
 func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(Log) bool) iter.Seq2[*Entry, error] {
 	type fetch struct {
 		done    chan struct{}
 		entries []Entry
 		err     error
 	}
+
 	return func(yield func(*Entry, error) bool) {
+		// If the caller stops early, the downloads in flight are cancelled first, and then awaited.
 		var work sync.WaitGroup
 		defer work.Wait()
 
@@ -36,6 +40,7 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 		next := after + 1
 		var queue []*fetch
 		for len(logs)+len(queue) > 0 {
+			// Start downloads until the queue is full, then wait for the oldest.
 			for ; len(logs) > 0 && len(queue) <= readAhead; logs = logs[1:] {
 				f := &fetch{done: make(chan struct{})}
 				l := logs[0]
@@ -47,13 +52,15 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 			}
 
 			f := queue[0]
-			queue[0], queue = nil, queue[1:]
+			queue[0] = nil // lets the entries be freed once they are yielded
+			queue = queue[1:]
 			<-f.done
 			if f.err != nil {
 				yield(nil, f.err)
 				return
 			}
 
+			// Log objects may overlap, so skip the entries that were already yielded.
 			for i := range f.entries {
 				if e := &f.entries[i]; next <= e.Index && e.Index <= last {
 					next = e.Index + 1
@@ -66,7 +73,8 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 	}
 }
 
-// cover returns the wanted objects that add entries after one index and up to another.
+// cover returns the wanted log objects for the entries after+1 to last. It leaves out an object if earlier ones have
+// all of its entries.
 func (c *Catalog) cover(after, last uint64, wanted func(Log) bool) (list []Log) {
 	for _, l := range c.logs {
 		if after < last && l.Last > after && l.First <= last && wanted(l) {
@@ -82,15 +90,16 @@ func (c *Catalog) readLog(ctx context.Context, l Log) ([]Entry, error) {
 	return entries, err
 }
 
-// readSigned is readLog that also says who has signed the object.
+// readSigned is like readLog, but also returns an Object that identifies the signer.
 func (c *Catalog) readSigned(ctx context.Context, l Log) (*Object, []Entry, error) {
 	d, err := c.download(ctx, l.Name(c.Cluster), &c.Trust)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer d.Close()
+
 	entries, err := l.read(d.content)
-	return d.object.withoutContent(), entries, about(d.object.Name, err)
+	return d.object.withoutContent(), entries, objectError(d.object.Name, err)
 }
 
 // download is an object that is being read from the bucket.
@@ -100,39 +109,42 @@ type download struct {
 	content io.Reader
 }
 
+// download opens an object, verifies its head and begins to decrypt it. A nil trust accepts any signer.
 func (c *Catalog) download(ctx context.Context, name string, trust *identity.SignerTrust) (_ *download, err error) {
-	body := &body{get: func(offset int64) (io.ReadCloser, error) { return c.Bucket.Get(ctx, name, offset, -1) }}
+	body := &resumingBody{get: func(offset int64) (io.ReadCloser, error) { return c.Bucket.Get(ctx, name, offset, -1) }}
 	if body.ReadCloser, err = body.get(0); err != nil {
 		return nil, err
 	}
 
 	d := &download{Closer: body}
-	if d.object, err = openNamed(name, body, trust); err == nil {
+	d.object, err = openNamed(name, body, trust)
+	if err == nil {
 		d.content, err = d.object.Decrypt(c.Keys)
 	}
 	if err != nil {
 		_ = body.Close()
-		return nil, &ObjectError{name, c.withRevocations(err)}
+		return nil, &ObjectError{name, c.withTrustHint(err)}
 	}
 	return d, nil
 }
 
-// body reads an object. If a request breaks after it has brought something, another one asks for the rest.
-type body struct {
+// resumingBody reads an object from the bucket. If a request breaks off, it requests the rest. It gives up when a
+// request fails without delivering a byte, so it cannot retry for ever.
+type resumingBody struct {
 	io.ReadCloser
 	get           func(offset int64) (io.ReadCloser, error)
-	began, offset int64 // of the current request, and of the next byte
+	began, offset int64 // offsets at which the current request began, and of the next byte
 }
 
-func (b *body) Read(p []byte) (int, error) {
+func (b *resumingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.offset += int64(n)
 	if err == nil || err == io.EOF || b.offset == b.began {
 		return n, err
 	}
 
-	rest, again := b.get(b.offset)
-	if again != nil {
+	rest, getErr := b.get(b.offset)
+	if getErr != nil {
 		return n, err
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // Seal makes an object of any name.
 func (w Writer) Seal(name string, content io.Reader) (*Sealed, error) {
-	return w.seal(name, nil, content)
+	return w.newEnvelope(name, nil, content)
 }
 
 // DecryptAt returns the content of an object for reading by range. It reads only the head and the last block.
@@ -20,8 +20,8 @@ func (r Reader) DecryptAt(name string, in io.ReaderAt, size int64) (io.ReaderAt,
 	if err != nil {
 		return nil, 0, err
 	}
-	payload := int64(prefixBytes + len(codec.AppendStruct(nil, o.head.fields)) + 2 + o.trailer - trailerSpare)
-	j := joined{o.head.age, io.NewSectionReader(in, payload, size-payload-int64(o.trailer))}
+	payload := int64(prefixBytes + len(codec.AppendStruct(nil, o.head.fields)) + 2 + o.trailerBytes - trailerSpare)
+	j := joined{o.head.age, io.NewSectionReader(in, payload, size-payload-int64(o.trailerBytes))}
 	return age.DecryptReaderAt(j, int64(len(j.head))+j.rest.Size(), r.Keys...)
 }
 

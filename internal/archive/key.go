@@ -16,7 +16,7 @@ import (
 // RecipientsMax is the most public keys that an object is encrypted for.
 const RecipientsMax = 16
 
-// errFIPS is returned in that mode by everything that makes or reads a key.
+// errFIPS is returned by everything that makes or reads a key while FIPS 140 mode is enforced.
 var errFIPS = errors.New("the archive and encrypted backups use age, whose algorithms GODEBUG=fips140=only does not " +
 	"allow; use fips140=on, or save snapshots without a recipient")
 
@@ -46,6 +46,7 @@ func ParseRecipients(keys []string) (list Recipients, err error) {
 		list = append(list, parsed[0])
 	}
 
+	// A trial encryption finds keys that age refuses to combine, such as post-quantum and classic ones.
 	if _, err := age.Encrypt(io.Discard, list...); err != nil {
 		return nil, err
 	}

@@ -19,15 +19,15 @@ const (
 	entryOverhead = 32 // the most bytes that an entry needs besides its data
 )
 
-// Log describes an object with the committed entries First to Last. Log objects may overlap, and then agree
-// unless they are of two histories.
+// Log describes an object with the committed entries First to Last. Log objects may overlap. They then have the same
+// entries, unless they belong to different histories.
 type Log struct {
 	First, Last   uint64
 	TimeMs        int64  // log time at Last, unix ms
-	Before, After Mark   // of the entries First-1 and Last
-	Signer        uint64 // the same for objects with the same certificate
+	Before, After Mark   // fingerprints of the entries First-1 and Last
+	Signer        uint64 // a short hash of the signer's certificates
 	Changes       bool   // state.HasChanges is true for one of the entries
-	Revokes       bool   // state.HasRevocations, too
+	Revokes       bool   // state.HasRevocations is true for one of the entries
 	Writer        state.WriterID
 }
 
@@ -39,10 +39,10 @@ type Entry struct {
 	Skipped     bool  // skip.json lists it
 	Data        []byte
 
-	Chain state.Chain // of the writer, after this entry; only a reader sets it
+	Chain state.Chain // the writer's chain after this entry; set only when an object is read
 }
 
-// Extend returns a chain after the entry.
+// Extend returns the chain after the entry, given the chain before it. Only commands change the chain.
 func (e *Entry) Extend(c state.Chain) state.Chain {
 	if e.Type != 0 {
 		return c
@@ -60,8 +60,8 @@ func (e *Entry) fields(f *codec.Fields) {
 	f.BinInPlace(&e.Data, LogBytesMax)
 }
 
-// Log makes an object from consecutive entries of all types, which must not change until it is read. timeMs is log
-// time at the last one. before is the chain of the writer's own state before the first one.
+// Log makes a log object from consecutive raft entries of any type. The entries must not change until the object has
+// been read. timeMs is the log time at the last entry, and before is the writer's chain before the first.
 func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Sealed, error) {
 	signer := sha256.Sum256(w.Signer.Bytes())
 	l := Log{TimeMs: timeMs, Signer: binary.BigEndian.Uint64(signer[:])}
@@ -73,13 +73,19 @@ func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Se
 		if l.Last != l.First+uint64(i) {
 			return Log{}, nil, fmt.Errorf("log object: entry %d follows entry %d", e.Index, entries[i-1].Index)
 		}
+
+		// These flags go into the name, so that readers find changes and revocations without reading every object.
 		l.Changes = l.Changes || e.Applies() && state.HasChanges(e.Data)
 		l.Revokes = l.Revokes || l.Changes && e.Applies() && state.HasRevocations(e.Data)
-		size, chain = size+len(e.Data), e.Extend(chain)
+		size += len(e.Data)
+		chain = e.Extend(chain)
 	}
 
 	l.Writer = w.ID
-	l.Before, l.After = MarkOf(l.First-1, before), MarkOf(l.Last, chain)
+	l.Before = MarkOf(l.First-1, before)
+	l.After = MarkOf(l.Last, chain)
+
+	// Never write an object that readers would refuse. ParseLog checks the number of entries.
 	name := l.Name(w.Cluster)
 	if _, ok := ParseLog(name); !ok || size > LogBytesMax {
 		return Log{}, nil, fmt.Errorf("log object %s with %d bytes: it can have 1 to %d entries, and %d bytes", name, size,
@@ -88,8 +94,8 @@ func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Se
 
 	content := &entryReader{rest: entries}
 	content.encoded.Write(codec.AppendUint(nil, uint64(before)))
-	s, err := w.seal(name, nil, content)
-	return l, s, err
+	envelope, err := w.newEnvelope(name, nil, content)
+	return l, envelope, err
 }
 
 // entryReader encodes entries while they are read.
@@ -100,15 +106,18 @@ type entryReader struct {
 
 func (r *entryReader) Read(p []byte) (int, error) {
 	if r.encoded.Len() == 0 {
-		for r.encoded.Reset(); r.encoded.Len() < len(p) && len(r.rest) > 0; r.rest = r.rest[1:] {
+		r.encoded.Reset()
+		for r.encoded.Len() < len(p) && len(r.rest) > 0 {
 			r.encoded.Write(codec.AppendFields(r.encoded.AvailableBuffer(), r.rest[0].fields))
+			r.rest = r.rest[1:]
 		}
 	}
 	return r.encoded.Read(p)
 }
 
-// read reads the whole content of the object.
+// read decodes the content of a log object, and checks that indexes and fingerprints match the object's name.
 func (l Log) read(plain io.Reader) ([]Entry, error) {
+	// Read one byte more than the limit, to notice an object that exceeds it.
 	b, err := io.ReadAll(io.LimitReader(plain, LogBytesMax+LogEntriesMax*entryOverhead+1))
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 // The names of objects. Numbers have a fixed width, so that names sort by index. TIME is log time in unix ms. From
 // cluster version 2 on, the name of an object in a bucket ends with its WriterSuffix.
-// BEFORE, AFTER and MARK are the Mark of the entries FIRST-1, LAST and FROM.
+// BEFORE, AFTER and MARK are the Fingerprint of the entries FIRST-1, LAST and FROM.
 //
 //	CLUSTER/log/FIRST-LAST-TIME-BEFORE-AFTER-SIGNER[.c|.r]
 //	                                   committed entries; .c with an administrative change, .r with a revocation
@@ -24,7 +24,7 @@ const (
 	baseFolder     = "/base/"
 	snapshotFolder = "/snapshot/"
 
-	numbers       = "%020d-%020d-%015d-%016x"
+	numbersFormat = "%020d-%020d-%015d-%016x"
 	changesSuffix = ".c"
 	revokesSuffix = ".r"
 )
@@ -38,7 +38,7 @@ func SegmentPrefix(cluster string) string { return cluster + segmentFolder }
 // BasePrefix begins the names of a cluster's bases.
 func BasePrefix(cluster string) string { return cluster + baseFolder }
 
-const writerMark = ".w"
+const writerSeparator = ".w"
 
 // WriterSuffix returns the end of the names of a writer's objects. It is empty for the ID 0.
 func WriterSuffix(id state.WriterID) string {
@@ -46,13 +46,13 @@ func WriterSuffix(id state.WriterID) string {
 		return ""
 	}
 
-	return fmt.Sprintf("%s%08x", writerMark, id)
+	return fmt.Sprintf("%s%08x", writerSeparator, id)
 }
 
 // CutWriter returns a name without its WriterSuffix, and the writer.
 func CutWriter(name string) (rest string, id state.WriterID) {
-	at := max(strings.LastIndex(name, writerMark), 0)
-	_, _ = fmt.Sscanf(name[at:], writerMark+"%x", &id) // The comparison below finds all errors.
+	at := max(strings.LastIndex(name, writerSeparator), 0)
+	_, _ = fmt.Sscanf(name[at:], writerSeparator+"%x", &id) // The comparison below finds all errors.
 
 	rest, ok := strings.CutSuffix(name, WriterSuffix(id))
 	if !ok {
@@ -70,7 +70,7 @@ func LogsAfter(cluster string, index uint64) string {
 // Name returns the name of the object.
 func (l Log) Name(cluster string) string {
 	name := LogPrefix(cluster) +
-		fmt.Sprintf(numbers+"-%016x-%016x", l.First, l.Last, l.TimeMs, l.Before, l.After, l.Signer)
+		fmt.Sprintf(numbersFormat+"-%016x-%016x", l.First, l.Last, l.TimeMs, l.Before, l.After, l.Signer)
 	if l.Revokes {
 		name += revokesSuffix
 	} else if l.Changes {
@@ -86,8 +86,10 @@ func ParseLog(name string) (l Log, ok bool) {
 	_, _ = fmt.Sscanf(rest, "%d-%d-%d-%x-%x-%x", &l.First, &l.Last, &l.TimeMs, &l.Before, &l.After, &l.Signer)
 	l.Revokes = strings.HasSuffix(rest, revokesSuffix)
 	l.Changes = l.Revokes || strings.HasSuffix(rest, changesSuffix)
-	return l, l.Name(cluster) == name && 0 < l.First && l.First <= l.Last && l.Last-l.First < LogEntriesMax &&
-		l.Last < indexMax
+
+	// Formatting the name again catches the errors of Sscanf, and every spelling but the canonical one.
+	validRange := 0 < l.First && l.First <= l.Last && l.Last < indexMax
+	return l, l.Name(cluster) == name && validRange && l.Last-l.First < LogEntriesMax
 }
 
 // indexMax keeps sums of indexes from overflowing.
@@ -95,7 +97,7 @@ const indexMax = 1 << 63
 
 // Name returns the name of the object.
 func (b Base) Name(cluster string) string {
-	return BasePrefix(cluster) + fmt.Sprintf(numbers, b.Index, b.From, b.TimeMs, b.Mark) + WriterSuffix(b.Writer)
+	return BasePrefix(cluster) + fmt.Sprintf(numbersFormat, b.Index, b.From, b.TimeMs, b.Mark) + WriterSuffix(b.Writer)
 }
 
 // ParseBase is the inverse of Base.Name, so the result has no segments. ok is false for any other name.

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 )
 
-// Errors about an object. Errors wrap them, or format.ErrNewer, or come from the stream.
+// The reasons why an object cannot be used. Any other error wraps format.ErrNewer or comes from the underlying reader.
 var (
 	ErrCorrupt   = errors.New("it is damaged, cut short or was changed")
 	ErrUntrusted = errors.New("it is not signed by a node under the given CA")
@@ -32,19 +32,19 @@ var (
 // only if the last signature is right.
 type Object struct {
 	Name   string
-	Node   string // that signed it
+	Node   string // the node that signed the object
 	Signed time.Time
 
-	head    head
-	signer  *identity.Signer
-	in      *bufio.Reader
-	sum     hash.Hash
-	trailer int   // its size
-	err     error // of Read
+	head         head
+	signer       *identity.Signer
+	in           *bufio.Reader
+	sum          hash.Hash // SHA-256 of the bytes read so far
+	trailerBytes int       // size of the last signature with its length and padding
+	err          error     // once set, every Read returns it
 }
 
-// open reads the head of an object, and checks its signature and its signer, but not its name. Without trust it
-// accepts any signer, and the caller must know otherwise where the bytes are from.
+// open reads the head of an object, and checks its signature and its signer, but not its name. envelope.go has the
+// layout. With a nil trust it accepts any signer, and the caller must authenticate the bytes in another way.
 func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	o := &Object{in: bufio.NewReaderSize(in, 2*partBytes), sum: sha256.New()}
 	prefix, err := o.take(prefixBytes)
@@ -52,6 +52,7 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 		return nil, err
 	}
 
+	// After the magic come one byte of version and four bytes with the length of the head.
 	rest, ok := bytes.CutPrefix(prefix, []byte(snapshot.EncryptedMagic))
 	switch {
 	case ok && rest[0] > format.Archive.Newest():
@@ -65,6 +66,7 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 		return nil, err
 	}
 
+	// The first signature covers the bytes up to here, so take their hash before reading on.
 	statement := o.sum.Sum([]byte(headStatement))
 	length, err := o.take(2)
 	if err != nil {
@@ -75,18 +77,23 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = codec.ReadStruct(encoded, o.head.fields); err == nil {
+
+	err = codec.ReadStruct(encoded, o.head.fields)
+	if err == nil {
 		o.signer, err = identity.ParseSigner(o.head.chain)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: head: %w", ErrCorrupt, err)
 	}
 
-	o.Name, o.Node, o.Signed = o.head.name, o.head.node, time.UnixMilli(o.head.timeMs)
+	o.Name = o.head.name
+	o.Node = o.head.node
+	o.Signed = time.UnixMilli(o.head.timeMs)
+
+	// A revoked signer gets an error of its own, because the operator may choose to accept its objects.
 	if trust != nil {
 		err = trust.Check(o.signer, o.Node, o.Signed)
 	}
-
 	if refused, ok := errors.AsType[*identity.RefusedError](err); ok && refused.Reason == identity.ReasonRevoked {
 		return nil, &revokedError{o}
 	} else if err != nil {
@@ -97,11 +104,12 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 		return nil, fmt.Errorf("%w: the signature of its head is wrong", ErrCorrupt)
 	}
 
-	o.trailer = len(signature) + trailerSpare
+	// Nothing stores the length of the payload. Read finds its end by this size, which the writer derives likewise.
+	o.trailerBytes = len(signature) + trailerSpare
 	return o, nil
 }
 
-// openNamed is open for an object that was found under a name.
+// openNamed is like open, but also checks that the object was signed under this name, and so was not moved.
 func openNamed(name string, in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	o, err := open(in, trust)
 	if err == nil && o.Name != name {
@@ -110,7 +118,8 @@ func openNamed(name string, in io.Reader, trust *identity.SignerTrust) (*Object,
 	return o, err
 }
 
-// OpenSnapshot reads and verifies the head of an encrypted backup. trust may be nil if it has just come from a node.
+// OpenSnapshot reads and verifies the head of an encrypted backup. trust may be nil if the backup comes straight from a
+// node.
 func OpenSnapshot(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	o, err := open(in, trust)
 	if err == nil && !strings.Contains(o.Name, snapshotFolder) {
@@ -119,7 +128,7 @@ func OpenSnapshot(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	return o, err
 }
 
-// take reads n bytes of the head. It allocates memory only for bytes that have arrived.
+// take reads and hashes n bytes of the head. n is not verified yet, so memory is allocated only as bytes arrive.
 func (o *Object) take(n int) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(o.in, int64(n)))
 	if err == nil && len(b) < n {
@@ -135,14 +144,15 @@ func (o *Object) Read(p []byte) (int, error) {
 		return 0, o.err
 	}
 
-	ahead, err := o.in.Peek(min(len(p), partBytes) + o.trailer)
+	// The length of the payload is unknown, so always hold back as many bytes as the trailer has.
+	ahead, err := o.in.Peek(min(len(p), partBytes) + o.trailerBytes)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		o.err = fmt.Errorf("read: %w", err) // wrapped, or io.ErrUnexpectedEOF would be taken for the object's end
-	case err != nil && len(ahead) <= o.trailer:
-		o.err = o.end(ahead)
+	case err != nil && len(ahead) <= o.trailerBytes:
+		o.err = o.checkTrailer(ahead)
 	default:
-		n, _ := o.in.Read(p[:len(ahead)-o.trailer])
+		n, _ := o.in.Read(p[:len(ahead)-o.trailerBytes])
 		o.sum.Write(p[:n])
 		return n, nil
 	}
@@ -150,9 +160,9 @@ func (o *Object) Read(p []byte) (int, error) {
 	return 0, o.err
 }
 
-// end checks the trailer, and returns io.EOF if it is right.
-func (o *Object) end(trailer []byte) error {
-	if len(trailer) == o.trailer {
+// checkTrailer verifies the last signature and its padding of zeros. It returns io.EOF if both are right.
+func (o *Object) checkTrailer(trailer []byte) error {
+	if len(trailer) == o.trailerBytes {
 		n := int(binary.BigEndian.Uint16(trailer))
 		rest := trailer[2:]
 		if n <= len(rest) && len(bytes.Trim(rest[n:], "\x00")) == 0 &&
@@ -174,7 +184,7 @@ func (o *Object) Decrypt(keys Keys) (io.Reader, error) {
 	return &content{o, plain}, nil
 }
 
-// explain returns the cause of an error of age.
+// explain returns the cause of an error from age: a failure of the object's Read if there was one, or else ErrCorrupt.
 func (o *Object) explain(err error) error {
 	if o.err != nil && !errors.Is(o.err, io.EOF) {
 		return o.err
@@ -190,6 +200,8 @@ type content struct {
 
 func (c *content) Read(p []byte) (int, error) {
 	n, err := c.plain.Read(p)
+
+	// The end of age's stream counts only if the object's last signature was verified, too.
 	if err != nil && (err != io.EOF || c.object.err != io.EOF) {
 		err = c.object.explain(err)
 	}

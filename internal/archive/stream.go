@@ -15,28 +15,31 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Stream joins a base and its segment objects to the chunks of a backup. It implements snapshot.Source. An object is
-// verified to its end before the first chunk of the next one is returned.
+// Stream presents a base and its segment objects as the chunks of one backup. It implements snapshot.Source. An object
+// is verified to its end before the first chunk of the next one is returned.
 //
-// The base vouches for its segments with their SHA-256. Their own signers do not count: a segment can outlive a root.
+// The base authenticates its segments by their SHA-256. Their own signers are not checked, because a segment can
+// outlive the root that it was signed under.
 type Stream struct {
 	Progress func(bytes uint64) // is called with the bytes of records so far; may be nil
 
-	download func(name string) (*download, error)
-	base     string // its name
-	head     *snapshot.Head
-	segments []Segment
-	rest     []snapshot.Chunk         // of the base: the description of the last segment, and the checkpoint
-	lost     map[int][]snapshot.Chunk // what takes the place of segments that are ignored, by position
+	download   func(name string) (*download, error)
+	base       string // name of the base object
+	head       *snapshot.Head
+	segments   []Segment
+	baseChunks []snapshot.Chunk         // not yet returned: the last segment's description, then the checkpoint
+	lost       map[int][]snapshot.Chunk // placeholder chunks for ignored segments, by position in segments
 
-	next    int // in segments
+	next    int // position in segments of the one being read
 	current *download
-	chunks  *snapshot.Reader // of current
+	chunks  *snapshot.Reader // reads current
 	bytes   uint64
 }
 
-// Open reads and verifies a base, and holds its checkpoint in memory. ctx also ends the stream. Call Close after Next.
+// Open reads and verifies a base, and holds its checkpoint in memory. ctx also applies to the stream's later downloads.
+// A caller that uses Next must call Close.
 func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
+	// Segments are downloaded without a check of their signers: see Stream.
 	s := &Stream{download: func(name string) (*download, error) { return c.download(ctx, name, nil) }}
 	d, err := c.download(ctx, b.Name(c.Cluster), &c.Trust)
 	if err != nil {
@@ -44,22 +47,26 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 	}
 	defer d.Close()
 
+	// The caller's b comes from a name. Only the head lists the segments.
 	if b, err = d.object.base(); err != nil {
 		return nil, err
 	}
 
-	if err = s.readBase(d.content); err == nil &&
-		(s.head.Cluster != c.Cluster || s.head.Index != b.Index || len(s.head.Segments) != len(b.Segments) ||
-			len(s.rest) < 2) {
-		err = fmt.Errorf("%w: its content does not fit its head", ErrCorrupt)
+	if err := s.readBase(d.content); err != nil {
+		return nil, &ObjectError{d.object.Name, err}
 	}
 
-	if err != nil {
-		return nil, &ObjectError{d.object.Name, err}
+	matchesHead := s.head.Cluster == c.Cluster && s.head.Index == b.Index && len(s.head.Segments) == len(b.Segments)
+	hasCheckpoint := len(s.baseChunks) >= 2 // it follows the description of the last segment
+	if !matchesHead || !hasCheckpoint {
+		return nil, &ObjectError{d.object.Name, fmt.Errorf("%w: its content does not fit its head", ErrCorrupt)}
 	}
 
 	s.base = d.object.Name
 	s.segments = b.Segments
+
+	// For a segment that the operator ignores, use a copy from another base. Without one, the segment is lost, and the
+	// caller must supply a placeholder with Replace.
 	s.lost = map[int][]snapshot.Chunk{}
 	for i, segment := range s.segments {
 		if !slices.Contains(c.Ignore, segment.Name) {
@@ -97,29 +104,29 @@ func (c *Catalog) copyOf(ctx context.Context, segment Segment) (*Segment, error)
 		if errors.Is(err, ErrRevoked) {
 			return nil
 		}
-		return unlessUseless(err)
+		return ignoreUnusable(err)
 	})
 
-	slices.Reverse(copies)
+	slices.Reverse(copies) // prefer the copy of the newest base
 	return cmp.Or(copies...), err
 }
 
-// Lacks reports whether segments are ignored, and have no copy. Then call Describe and Replace before Next.
-func (s *Stream) Lacks() bool { return len(s.lost) > 0 }
+// HasLostSegments reports whether any segment is ignored and has no copy. If so, call Describe and Replace before Next.
+func (s *Stream) HasLostSegments() bool { return len(s.lost) > 0 }
 
-// Describe calls visit for each segment with the payload of its first chunk, which only Next verifies. For a lost
-// segment that is nil, unless it is the last one.
+// Describe calls visit with the description of each segment, which is its first chunk. It does not verify the objects;
+// Next does that. A lost segment has a nil description, except for the last segment, which the base describes.
 func (s *Stream) Describe(visit func(segment Segment, description []byte, lost bool)) error {
 	for i, segment := range s.segments {
 		_, lost := s.lost[i]
 		var first snapshot.Chunk
 		if i == len(s.segments)-1 {
-			first = s.rest[0]
+			first = s.baseChunks[0]
 		} else if !lost {
-			err := s.begin(segment)
+			err := s.openSegment(segment)
 			if err == nil {
 				first, err = s.chunks.Next()
-				err = about(segment.Name, err)
+				err = objectError(segment.Name, err)
 			}
 			s.Close()
 			if err != nil {
@@ -136,42 +143,44 @@ func (s *Stream) Describe(visit func(segment Segment, description []byte, lost b
 func (s *Stream) Replace(i int, chunks []snapshot.Chunk) {
 	s.lost[i] = chunks
 	if i == len(s.segments)-1 {
-		s.rest = s.rest[1:]
+		s.baseChunks = s.baseChunks[1:] // the placeholder has its own description
 	}
 }
 
-// begin opens a segment object.
-func (s *Stream) begin(segment Segment) (err error) {
+// openSegment opens a segment object.
+func (s *Stream) openSegment(segment Segment) (err error) {
 	if s.current, err = s.download(segment.Name); errors.Is(err, bucket.ErrNotFound) {
 		return &ObjectError{segment.Name, bucket.ErrNotFound}
 	} else if err != nil {
 		return err
 	}
 	s.chunks, err = snapshot.NewReader(s.current.content)
-	return about(segment.Name, err)
+	return objectError(segment.Name, err)
 }
 
+// readBase reads all chunks of a base into memory.
 func (s *Stream) readBase(content io.Reader) error {
 	r, err := snapshot.NewReader(content)
 	if err != nil {
 		return err
 	}
 
-	for s.head = r.Head(); ; {
+	s.head = r.Head()
+	for {
 		c, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		s.rest = append(s.rest, snapshot.Chunk{Kind: c.Kind, Payload: bytes.Clone(c.Payload)})
+		s.baseChunks = append(s.baseChunks, snapshot.Chunk{Kind: c.Kind, Payload: bytes.Clone(c.Payload)})
 	}
 }
 
 // State returns the state in the base. Call it before Replace and Next.
 func (s *Stream) State() (*state.View, error) {
 	m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
-		for _, c := range s.rest[1:] {
+		for _, c := range s.baseChunks[1:] {
 			if !yield(c.Payload, nil) {
 				return
 			}
@@ -186,7 +195,7 @@ func (s *Stream) State() (*state.View, error) {
 // Head returns the head of the backup.
 func (s *Stream) Head() *snapshot.Head { return s.head }
 
-// Skip leaves out the first n segments, which must not be all. Call it before Next.
+// Skip leaves out the first n segments. At least one must remain. Call it before Next.
 func (s *Stream) Skip(n int) {
 	for s.next = 0; s.next < n; s.next++ {
 		s.bytes += s.head.Segments[s.next].Bytes
@@ -196,15 +205,19 @@ func (s *Stream) Skip(n int) {
 // Next returns the next chunk, or io.EOF after the last one. After an error the stream is useless.
 func (s *Stream) Next() (c snapshot.Chunk, err error) {
 	if c, err = s.nextChunk(); err != nil && err != io.EOF {
-		err = &ObjectError{s.base, err} // an older base may do without the segment
+		err = &ObjectError{s.base, err} // name the base, because an older one may not need the segment
 	}
 	return c, err
 }
 
+// nextChunk returns the chunks of each segment in turn, and then the checkpoint from the base. It drops the index
+// chunks of segment objects, which a backup does not have.
 func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 	for s.next < len(s.segments) {
 		segment := &s.segments[s.next]
 		first := s.current == nil
+
+		// A lost segment yields its placeholder. There is none if Replace was not called.
 		if chunks, lost := s.lost[s.next]; lost {
 			if len(chunks) == 0 {
 				return c, &ObjectError{segment.Name, bucket.ErrNotFound}
@@ -217,7 +230,7 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 		}
 
 		if first {
-			if err := s.begin(*segment); err != nil {
+			if err := s.openSegment(*segment); err != nil {
 				return c, err
 			}
 		}
@@ -225,22 +238,26 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 		c, err = s.chunks.Next()
 		switch {
 		case errors.Is(err, io.EOF):
+			// Only now can the object be compared with the hash in the base.
 			if err := segment.checkSum(s.current.object); err != nil {
 				return c, &ObjectError{segment.Name, err}
 			}
 			s.Close()
-			s.next, err = s.next+1, nil
+			s.next++
 		case err != nil:
 			return c, &ObjectError{segment.Name, err}
-		case c.Kind == snapshot.KindState || first != (c.Kind == snapshot.KindSegment): // would end it unverified
+		case c.Kind == snapshot.KindState || first != (c.Kind == snapshot.KindSegment):
+			// An object must begin with a description, and have no second one and no state. Either would make the caller take
+			// the segment as complete before its hash is verified.
 			return c, &ObjectError{segment.Name, fmt.Errorf("%w: it is not one segment", ErrCorrupt)}
 		case first && s.next == len(s.segments)-1:
-			c.Payload, err = storage.JoinDescriptions(c.Payload, s.rest[0].Payload)
+			// In a backup the last segment's description also describes the checkpoint. That part comes from the base.
+			c.Payload, err = storage.JoinDescriptions(c.Payload, s.baseChunks[0].Payload)
 			if err != nil && !errors.Is(err, storage.ErrNewer) {
 				err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 			}
-			s.rest = s.rest[1:]
-			return c, about(segment.Name, err)
+			s.baseChunks = s.baseChunks[1:]
+			return c, objectError(segment.Name, err)
 		case c.Kind != snapshot.KindIndex:
 			s.bytes += uint64(len(c.Payload))
 			if s.Progress != nil {
@@ -253,10 +270,10 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 }
 
 func (s *Stream) fromBase() (c snapshot.Chunk, err error) {
-	if len(s.rest) == 0 {
+	if len(s.baseChunks) == 0 {
 		return c, io.EOF
 	}
-	c, s.rest = s.rest[0], s.rest[1:]
+	c, s.baseChunks = s.baseChunks[0], s.baseChunks[1:]
 	return c, nil
 }
 

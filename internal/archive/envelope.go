@@ -28,12 +28,12 @@ import (
 //
 // Each signature is over the SHA-256 of all bytes before its length. The head is a msgpack array, and contains age's
 // header. That fixes the key which authenticates each 64 KiB of the payload. So the first signature is enough to trust
-// any range of the content, except against the holder of a private key; the second one closes that.
+// any range of the content, unless the forger has a recipient's private key. The second signature covers that case.
 const (
 	version      = 1
 	prefixBytes  = len(snapshot.EncryptedMagic) + 1 + 4
 	headBytesMax = 16 << 20 // a base with 100,000 segments is below it
-	trailerSpare = 18       // signatures of ECDSA differ in length
+	trailerSpare = 18       // 2 bytes for the length, and 16 because ECDSA signatures vary in length
 	partBytes    = 64 << 10
 
 	headStatement   = "archive head\n"
@@ -46,7 +46,7 @@ type head struct {
 	node   string
 	timeMs int64  // when it was signed, by the node's clock
 	chain  []byte // the node's certificates
-	public []byte // depends on the kind of object
+	public []byte // for a base, its encoded fields; empty for other objects
 	age    []byte // age's header and nonce
 }
 
@@ -63,36 +63,38 @@ const nameBytesMax = 512
 
 // Writer makes the objects of one node. All fields must be set, except ID.
 type Writer struct {
-	Cluster    string         // its ID
+	Cluster    string         // the cluster's ID
 	ID         state.WriterID // for the names of log and segment objects
-	Node       string         // the one that Signer names
+	Node       string         // the node that Signer's certificate names
 	Recipients Recipients
 	Signer     *identity.Signer
 }
 
-// Sealed is an object that is encrypted and signed while it is read. It can be read once, and buffers about 128 KiB.
-// If its source fails, Read returns that error, and the object lacks its last signature.
+// Envelope is a new object, which is encrypted and signed while it is read. It can be read once, and buffers about 128
+// KiB. If its source fails, Read returns that error, and the object lacks its last signature.
 type Sealed struct {
 	Name string
 
-	signer  *identity.Signer
-	plain   io.Reader
-	part    []byte
-	encrypt io.WriteCloser // into ready
-	ready   bytes.Buffer
-	sum     hash.Hash
-	trailer int // its size
-	err     error
+	signer       *identity.Signer
+	plain        io.Reader
+	part         []byte         // buffer for one read from plain
+	encrypt      io.WriteCloser // writes into ready
+	ready        bytes.Buffer   // output that Read has not returned yet
+	sum          hash.Hash
+	trailerBytes int // size of the last signature with its length and padding
+	err          error
 }
 
-// seal begins an object.
-func (w Writer) seal(name string, public []byte, plain io.Reader) (_ *Sealed, err error) {
-	s := &Sealed{Name: name, signer: w.Signer, plain: plain, part: make([]byte, partBytes), sum: sha256.New()}
-	if s.encrypt, err = age.Encrypt(&s.ready, w.Recipients...); err != nil {
+// newEnvelope begins an object: it builds and signs the head. public goes into the head unencrypted. plain is not read
+// until the Envelope is.
+func (w Writer) newEnvelope(name string, public []byte, plain io.Reader) (_ *Sealed, err error) {
+	e := &Sealed{Name: name, signer: w.Signer, plain: plain, part: make([]byte, partBytes), sum: sha256.New()}
+	if e.encrypt, err = age.Encrypt(&e.ready, w.Recipients...); err != nil {
 		return nil, fmt.Errorf("encrypt %s: %w", name, err)
 	}
 
-	h := head{name, w.Node, time.Now().UnixMilli(), w.Signer.Bytes(), public, s.ready.Bytes()}
+	// age has written its header into ready. It moves into the head, so that the first signature covers it.
+	h := head{name, w.Node, time.Now().UnixMilli(), w.Signer.Bytes(), public, e.ready.Bytes()}
 	encoded := codec.AppendStruct(nil, h.fields)
 	if len(encoded) > headBytesMax {
 		return nil, fmt.Errorf("%s: its head has %d bytes, the limit is %d", name, len(encoded), headBytesMax)
@@ -100,73 +102,77 @@ func (w Writer) seal(name string, public []byte, plain io.Reader) (_ *Sealed, er
 
 	b := binary.BigEndian.AppendUint32(append([]byte(snapshot.EncryptedMagic), version), uint32(len(encoded)))
 	b = append(b, encoded...)
-	s.sum.Write(b)
-	signature, err := s.sign(headStatement)
+	e.sum.Write(b)
+	signature, err := e.sign(headStatement)
 	if err != nil {
 		return nil, err
 	}
 
-	s.sum.Write(signature)
-	s.trailer = len(signature) - 2 + trailerSpare
-	s.ready.Reset()
-	s.ready.Write(append(b, signature...))
-	return s, nil
+	e.sum.Write(signature)
+	e.trailerBytes = len(signature) - 2 + trailerSpare // signature begins with 2 bytes of length
+	e.ready.Reset()
+	e.ready.Write(append(b, signature...))
+	return e, nil
 }
 
-// sign signs the bytes so far, and returns the signature after its length.
-func (s *Sealed) sign(statement string) ([]byte, error) {
-	signature, err := s.signer.Sign(s.sum.Sum([]byte(statement)))
+// sign signs the hash of the bytes so far. It returns the signature, prefixed with its length.
+func (e *Sealed) sign(statement string) ([]byte, error) {
+	signature, err := e.signer.Sign(e.sum.Sum([]byte(statement)))
 	if err != nil {
-		return nil, fmt.Errorf("sign %s: %w", s.Name, err)
+		return nil, fmt.Errorf("sign %s: %w", e.Name, err)
 	}
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(signature))), signature...), nil
 }
 
 // Read implements io.Reader.
-func (s *Sealed) Read(p []byte) (int, error) {
-	for s.ready.Len() == 0 {
-		if s.err != nil {
-			return 0, s.err
+func (e *Sealed) Read(p []byte) (int, error) {
+	for e.ready.Len() == 0 {
+		if e.err != nil {
+			return 0, e.err
 		}
-		s.err = s.fill()
+		e.err = e.fill()
 	}
-	return s.ready.Read(p)
+	return e.ready.Read(p)
 }
 
 // fill encrypts the next part. After the last one it adds the trailer, and returns io.EOF.
-func (s *Sealed) fill() error {
-	n, err := s.plain.Read(s.part)
+func (e *Sealed) fill() error {
+	n, err := e.plain.Read(e.part)
 	last := errors.Is(err, io.EOF)
 	if err != nil && !last {
 		return err
 	}
-	if _, err = s.encrypt.Write(s.part[:n]); err == nil && last {
-		err = s.encrypt.Close()
+
+	_, err = e.encrypt.Write(e.part[:n])
+	if err == nil && last {
+		err = e.encrypt.Close()
 	}
 
-	s.sum.Write(s.ready.Bytes())
+	// Read calls fill only when ready is empty, so no byte is hashed twice.
+	e.sum.Write(e.ready.Bytes())
 	if err != nil || !last {
 		return err
 	}
 
-	signature, err := s.sign(objectStatement)
+	signature, err := e.sign(objectStatement)
 	if err != nil {
 		return err
 	}
 
-	trailer := make([]byte, s.trailer)
+	// The trailer is padded to a size that readers know from the head, so that they can tell it from the payload.
+	trailer := make([]byte, e.trailerBytes)
 	if copy(trailer, signature) < len(signature) {
-		return fmt.Errorf("sign %s: the signature has an unexpected length of %d bytes", s.Name, len(signature))
+		return fmt.Errorf("sign %s: the signature has an unexpected length of %d bytes", e.Name, len(signature))
 	}
 
-	s.ready.Write(trailer)
+	e.ready.Write(trailer)
 	return io.EOF
 }
 
 // Sum returns the SHA-256 that the last signature covers, once Read has returned io.EOF.
-func (s *Sealed) Sum() [32]byte { return [32]byte(s.sum.Sum(nil)) }
+func (e *Sealed) Sum() [32]byte { return [32]byte(e.sum.Sum(nil)) }
 
 // Snapshot makes an encrypted backup from the stream of storage.Pin.Export, which ends at index.
 func (w Writer) Snapshot(index uint64, export io.Reader) (*Sealed, error) {
-	return w.seal(fmt.Sprintf("%s%s%020d", w.Cluster, snapshotFolder, index), nil, export)
+	return w.newEnvelope(fmt.Sprintf("%s%s%020d", w.Cluster, snapshotFolder, index), nil, export)
 }
