@@ -44,7 +44,7 @@ type Broker struct {
 
 const nodeID = "n1"
 
-// A broker in production takes longer to start: it creates larger log files and waits longer for other candidates.
+// These values are smaller than in production, so that a test broker starts quickly.
 const (
 	logFileBytes = 4 << 20
 	election     = 10 * time.Millisecond
@@ -88,6 +88,7 @@ func Start(o Options) (*Broker, error) {
 	return b, nil
 }
 
+// start makes a CA and a node certificate, and starts a single node on free loopback ports, with its files in dir.
 func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 	authority, err := ca.New(TrustDomain)
 	if err != nil {
@@ -105,7 +106,9 @@ func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 	if o.Policy == "" {
 		document = policy.Dev(TrustDomain)
 	}
-	if _, err := policy.Compile(document, 1); err != nil { // the broker would start and deny everything
+
+	// Report an invalid policy now. Otherwise the broker would start, and deny everything.
+	if _, err := policy.Compile(document, 1); err != nil {
 		return nil, fmt.Errorf("policy: %w", err)
 	}
 
@@ -118,6 +121,8 @@ func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 		ID: nodeID, DataDir: filepath.Join(dir, "data"), Version: "test", Listen: listen,
 		Identity: identity.Options{TrustDomain: TrustDomain, CertFile: files.Cert, KeyFile: files.Key,
 			CAFile: files.CA},
+
+		// Require as little free disk space as possible, because temporary folders are often small.
 		Storage: storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
 		Replica: cluster.Options{LogFileBytes: logFileBytes, Election: election, StallReject: stallTimeout,
 			StallEnd: stallTimeout},
@@ -143,11 +148,15 @@ func (b *Broker) issue(r ca.Request) (f identitytest.Files, _ error) {
 	if err != nil {
 		return f, err
 	}
+
 	dir, err := os.MkdirTemp(b.dir, "tls")
 	if err != nil {
 		return f, err
 	}
-	f.Cert, f.Key, f.CA = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, ca.RootsFile)
+
+	f.Cert = filepath.Join(dir, "tls.crt")
+	f.Key = filepath.Join(dir, "tls.key")
+	f.CA = filepath.Join(dir, ca.RootsFile)
 	return f, errors.Join(os.WriteFile(f.Cert, issued.CertPEM, 0o644), os.WriteFile(f.Key, issued.KeyPEM, 0o600),
 		os.WriteFile(f.CA, b.ca.RootsPEM(), 0o644))
 }
@@ -170,6 +179,7 @@ func (b *Broker) Client(t testing.TB, name string) *client.Client {
 		t.Fatalf("connect as %s: %v", name, err)
 	}
 	t.Cleanup(func() {
+		// t.Context is already cancelled when cleanups run.
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		if err := c.Close(ctx); err != nil {

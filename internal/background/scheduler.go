@@ -10,37 +10,39 @@ import (
 )
 
 const (
-	workPart = 8  // tasks get this part of the cores
-	readPart = 16 // and readers this
+	workCoresDivisor = 8  // all tasks together get an eighth of the cores
+	readCoresDivisor = 16 // all readers of old records together get a sixteenth
 
-	slice    = time.Millisecond       // of work between two pauses
-	sliceMax = 100 * time.Millisecond // a longer one has mostly waited for something else
-	recheck  = 20 * time.Millisecond  // a longer pause is taken in steps, and ends with its reason
+	slice    = time.Millisecond       // how long a task works between two pauses
+	sliceMax = 100 * time.Millisecond // the most that a slice counts; a longer one was mostly waiting
+	recheck  = 20 * time.Millisecond  // how often a paused task checks whether it must still pause
 
-	readBytesPerCore = 1 << 30                // per second, with encrypting and sending
+	readBytesPerCore = 1 << 30                // what one core reads, encrypts and sends in a second
 	remoteWeight     = 4                      // a byte from the bucket is also received, hashed and decrypted twice
 	readBurst        = 50 * time.Millisecond  // unused time that readers may use later
-	readWaitMax      = 100 * time.Millisecond // after one read
+	readWaitMax      = 100 * time.Millisecond // the longest pause after one read
 
-	idleAfter = 50 * time.Millisecond  // without an append, the foreground needs nothing
-	rateOver  = 500 * time.Millisecond // the time constant of its rate
+	idleAfter  = 50 * time.Millisecond  // the foreground counts as idle this long after an append
+	rateWindow = 500 * time.Millisecond // time constant of the moving average of the append rate
 
-	// Lease is how long Hurry and Limit hold.
+	// Lease is how long a call of Hurry or Limit stays in effect.
 	Lease = time.Second
 )
 
 // Scheduler paces the background work of one node. Many goroutines may use it.
 type Scheduler struct {
-	cores   time.Duration
-	limited chan struct{} // cap 1
+	cores   time.Duration // a count; it has this type because it divides durations
+	limited chan struct{} // capacity 1; see Limited
 
 	mu sync.Mutex
 	// Guarded by mu.
-	appendedAt           time.Time
-	rate                 float64   // bytes per second, at appendedAt
-	workPaid, readsPaid  time.Time // when each has had no more than its share
-	hurryUntil, limitEnd time.Time
-	limits               map[string]limit // by topic; none lasts beyond limitEnd
+	appendedAt     time.Time
+	rate           float64   // moving average of appended bytes per second, as of appendedAt
+	workPaidUntil  time.Time // tasks must pause until then to stay within their share
+	readsPaidUntil time.Time // the same for readers
+	hurryUntil     time.Time
+	limitEnd       time.Time
+	limits         map[string]limit // by topic; none lasts beyond limitEnd
 }
 
 type limit struct {
@@ -53,17 +55,18 @@ func New(cores int) *Scheduler {
 	return &Scheduler{cores: time.Duration(cores), limited: make(chan struct{}, 1)}
 }
 
-// Appended notes work of the foreground.
+// Appended records that the foreground has appended bytes to the log.
 func (s *Scheduler) Appended(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	s.rate = s.rateLocked(now) + float64(bytes)/rateOver.Seconds()
+	s.rate = s.rateLocked(now) + float64(bytes)/rateWindow.Seconds()
 	s.appendedAt = now
 }
 
+// rateLocked returns the append rate, decayed exponentially since the last append.
 func (s *Scheduler) rateLocked(now time.Time) float64 {
-	return s.rate * math.Exp(-now.Sub(s.appendedAt).Seconds()/rateOver.Seconds())
+	return s.rate * math.Exp(-now.Sub(s.appendedAt).Seconds()/rateWindow.Seconds())
 }
 
 // Rate returns the bytes per second that were appended lately.
@@ -80,16 +83,18 @@ func (s *Scheduler) Hurry() {
 	s.hurryUntil = time.Now().Add(Lease)
 }
 
-// Limit is Hurry, and also sets what PublishLimit returns for a topic for that time.
+// Limit is like Hurry, and also sets the PublishLimit of a topic for the time of a Lease.
 func (s *Scheduler) Limit(topic string, bytesPerSecond uint64) {
 	s.mu.Lock()
 	now := time.Now()
 	if !now.Before(s.limitEnd) {
-		s.limits = map[string]limit{}
+		s.limits = map[string]limit{} // all earlier limits have expired
 	}
 	s.limitEnd = now.Add(Lease)
-	s.limits[topic], s.hurryUntil = limit{bytesPerSecond, s.limitEnd}, s.limitEnd
+	s.limits[topic] = limit{bytesPerSecond, s.limitEnd}
+	s.hurryUntil = s.limitEnd
 	s.mu.Unlock()
+
 	tick.Wake(s.limited)
 }
 
@@ -106,7 +111,7 @@ func (s *Scheduler) PublishLimit(topic string) uint64 {
 	return 0
 }
 
-// PublishLimits returns all that are not 0, by topic.
+// PublishLimits returns the limits that are in effect, by topic.
 func (s *Scheduler) PublishLimits() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,38 +135,51 @@ func (s *Scheduler) ColdRead(bytes int) time.Duration { return s.read(bytes, 1) 
 // RemoteRead is ColdRead for bytes that come from the bucket.
 func (s *Scheduler) RemoteRead(bytes int) time.Duration { return s.read(bytes, remoteWeight) }
 
+// read charges a read to the readers' share of the cores, and returns the pause after it.
 func (s *Scheduler) read(bytes int, weight time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	if now.Sub(s.appendedAt) > idleAfter {
 		return 0
 	}
-	cost := time.Duration(bytes) * time.Second / readBytesPerCore * readPart * weight / s.cores
-	most := time.Duration(min(float64(bytes)/(2*s.rate), readWaitMax.Seconds()) * float64(time.Second))
-	debt := min(max(s.readsPaid.Sub(now), -readBurst)+cost, readWaitMax)
-	s.readsPaid = now.Add(debt)
-	return min(max(debt, 0), most)
+
+	// The cost is the time in which the readers' share of the cores handles these bytes. Up to readBurst of unused time
+	// is credited against it.
+	cost := time.Duration(bytes) * time.Second / readBytesPerCore * readCoresDivisor * weight / s.cores
+	debt := min(max(s.readsPaidUntil.Sub(now), -readBurst)+cost, readWaitMax)
+	s.readsPaidUntil = now.Add(debt)
+
+	// Never slow a reader to less than twice the append rate, so that it catches up.
+	pauseMax := time.Duration(min(float64(bytes)/(2*s.rate), readWaitMax.Seconds()) * float64(time.Second))
+	return min(max(debt, 0), pauseMax)
 }
 
 // worked counts a slice that has just ended, and returns the pause after it.
 func (s *Scheduler) worked(d time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	if now.Sub(s.appendedAt) > idleAfter || now.Before(s.hurryUntil) {
 		return 0
 	}
+
+	// The cost is the time in which the tasks' share of the cores does this work. The time that the slice itself took
+	// counts towards it, but idle time before the slice does not.
 	d = min(d, sliceMax)
-	s.workPaid = now.Add(min(max(s.workPaid.Sub(now), -d)+d*workPart/s.cores, sliceMax*workPart))
-	return s.workPaid.Sub(now)
+	cost := d * workCoresDivisor / s.cores
+	debt := max(s.workPaidUntil.Sub(now), -d) + cost
+	s.workPaidUntil = now.Add(min(debt, sliceMax*workCoresDivisor))
+	return s.workPaidUntil.Sub(now)
 }
 
 // Task is the background work of one goroutine.
 type Task struct {
 	scheduler *Scheduler
 	behind    func() bool
-	began     time.Time // of the slice; zero before the first
+	began     time.Time // when the current slice began; zero before the first Yield
 }
 
 // Task begins some work. behind reports whether it must run at full speed; it is asked before each pause, and may be
@@ -175,11 +193,16 @@ func (t *Task) Yield() {
 		return
 	}
 
-	if d := time.Since(t.began); d < slice {
+	worked := time.Since(t.began)
+	if worked < slice {
 		return
-	} else if !t.began.IsZero() {
-		for left := t.pause(d); left > 0; left = min(left, t.pause(0)) {
-			tick.Pause(context.Background(), min(left, recheck)) // none follows once appending has stopped
+	}
+
+	if !t.began.IsZero() {
+		// Pause in steps, and stop early if appending has ended or the task has fallen behind. The work of other tasks
+		// never makes the pause longer.
+		for left := t.pause(worked); left > 0; left = min(left, t.pause(0)) {
+			tick.Pause(context.Background(), min(left, recheck))
 			left -= recheck
 			if left <= 0 {
 				break
@@ -190,7 +213,7 @@ func (t *Task) Yield() {
 	t.began = time.Now()
 }
 
-// pause is Scheduler.worked for a task that may be behind.
+// pause charges the task's work to the scheduler, and returns how long to pause. A task that is behind never pauses.
 func (t *Task) pause(worked time.Duration) time.Duration {
 	if t.behind != nil && t.behind() {
 		return 0

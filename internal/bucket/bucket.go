@@ -31,13 +31,13 @@ type Object struct {
 // Bucket holds objects. A name is relative to the URL, and has parts between slashes, none of which is empty or begins
 // with a dot. Any goroutine may call the methods.
 type Bucket interface {
-	// Put stores all of body or nothing, and holds at most 12 MiB of it at a time. It returns ErrExists if the name is
-	// taken, which this very call may have done in an attempt whose answer was lost. After any other error, the whole
-	// object may exist.
+	// Put stores all of body or nothing, and buffers at most 12 MiB of it. It returns ErrExists if the name is taken. That
+	// can also happen when Put retries a request that succeeded but whose answer was lost. After any other error, the
+	// whole object may or may not exist.
 	Put(ctx context.Context, name string, body io.Reader) error
 
-	// Get reads up to length bytes from offset on; -1 reads to the end. It returns ErrNotFound. The caller closes the
-	// reader, which fails once ctx has ended.
+	// Get reads up to length bytes from offset on; a length of -1 reads to the end. It returns ErrNotFound for a missing
+	// object. The caller closes the reader, which fails once ctx has ended.
 	Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
 
 	// List yields the objects whose names begin with prefix and are greater than after, in the order of their bytes.
@@ -51,8 +51,8 @@ type Bucket interface {
 
 // Locker is a Bucket that may have object lock.
 type Locker interface {
-	// ExtendLocks makes sure that objects stay locked as long as one that is put within the next spare. It does nothing
-	// if the bucket has no default retention, and passes over missing objects.
+	// ExtendLocks makes sure that the objects stay locked for at least the bucket's default retention plus spare, from now
+	// on. It does nothing if the bucket has no default retention, and skips missing objects.
 	ExtendLocks(ctx context.Context, names []string, spare time.Duration) error
 }
 
@@ -72,7 +72,7 @@ type Locker interface {
 func Open(address string) (Bucket, error) {
 	u, err := url.Parse(address)
 	switch {
-	case err != nil || u.Fragment != "":
+	case err != nil || u.Fragment != "": // gets the general error below, because err would quote the URL
 	case u.User != nil:
 		return nil, errors.New("the bucket's URL must not hold credentials; set AWS_ACCESS_KEY_ID and " +
 			"AWS_SECRET_ACCESS_KEY")
@@ -89,7 +89,7 @@ func Open(address string) (Bucket, error) {
 	return nil, errors.New("the bucket's URL must be s3://BUCKET/PREFIX, or file:///FOLDER with three slashes")
 }
 
-// Stat describes one object. It returns ErrNotFound.
+// Stat describes one object. It returns ErrNotFound if the object is missing.
 func Stat(ctx context.Context, b Bucket, name string) (Object, error) {
 	for o, err := range b.List(ctx, name, "") {
 		if err != nil || o.Name == name {
@@ -102,7 +102,7 @@ func Stat(ctx context.Context, b Bucket, name string) (Object, error) {
 
 func validName(name string) bool { return fs.ValidPath(name) && !strings.Contains("/"+name, "/.") }
 
-// check refuses a name that could lead out of the bucket, and a call that comes too late.
+// check returns an error if the name could lead out of the bucket, or if ctx has ended.
 func check(ctx context.Context, name string) error {
 	if !validName(name) {
 		return errors.New("a part of the name is empty or begins with a dot")
@@ -112,13 +112,13 @@ func check(ctx context.Context, name string) error {
 
 func checkRange(offset, length int64) error {
 	if offset < 0 || length < -1 || length > math.MaxInt64-offset {
-		return fmt.Errorf("%d bytes at %d are no range", length, offset)
+		return fmt.Errorf("%d bytes at %d are not a valid range", length, offset)
 	}
 	return nil
 }
 
-// describe adds the operation to an error, if there is one.
-func describe(err *error, verb, name string) {
+// wrapError adds the operation and the object's name to *err, unless that is nil. It is meant to be deferred.
+func wrapError(err *error, verb, name string) {
 	if *err != nil {
 		*err = fmt.Errorf("%s %s: %w", verb, name, *err)
 	}

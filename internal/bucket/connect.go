@@ -27,8 +27,12 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
+// openS3 makes a client from an s3:// URL, whose parameters Open describes. It replaces the errors of the parsers with
+// its own, because those could quote a secret in the URL.
 func openS3(u *url.URL) (*s3, error) {
 	query, err := url.ParseQuery(u.RawQuery)
+
+	// take removes each parameter that it reads, so any that remain are unknown.
 	take := func(key string, defaults ...string) string {
 		defer query.Del(key)
 		return cmp.Or(query.Get(key), cmp.Or(defaults...))
@@ -37,13 +41,16 @@ func openS3(u *url.URL) (*s3, error) {
 	s := &s3{bucket: u.Host, prefix: strings.Trim(u.Path, "/"),
 		region: take("region", os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")}
 	endpoint := take("endpoint", os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
-		"https://s3.amazonaws.com") // minio-go turns this one into that of the region
+		"https://s3.amazonaws.com") // minio-go replaces this with the endpoint of the region
 	styles := map[string]minio.BucketLookupType{"": minio.BucketLookupAuto, "path": minio.BucketLookupPath,
 		"host": minio.BucketLookupDNS}
 	style, styleOK := styles[take("style")]
 	checksum := take("checksum", "crc32c")
 	timeout, timeoutErr := units.ParseDuration(take("timeout", "10s"))
 	base, baseErr := url.Parse(strings.TrimSuffix(endpoint, "/"))
+	// The endpoint must be only a scheme and a host, without credentials, path or query.
+	endpointOK := baseErr == nil && base.Host != "" && slices.Contains([]string{"https", "http"}, base.Scheme) &&
+		base.String() == base.Scheme+"://"+base.Host
 
 	switch {
 	case err != nil || len(query) > 0:
@@ -53,8 +60,7 @@ func openS3(u *url.URL) (*s3, error) {
 			"name a server with ?endpoint=https://HOST")
 	case s.prefix != "" && !validName(s.prefix):
 		return nil, errors.New("a part of the prefix is empty or begins with a dot")
-	case baseErr != nil || base.Host == "" || !slices.Contains([]string{"https", "http"}, base.Scheme) ||
-		base.String() != base.Scheme+"://"+base.Host:
+	case !endpointOK:
 		return nil, errors.New("the endpoint must be https://HOST or http://HOST, with a port or without")
 	case !styleOK:
 		return nil, errors.New("style must be path or host")
@@ -70,22 +76,23 @@ func openS3(u *url.URL) (*s3, error) {
 
 	s.md5 = checksum == "md5"
 	s.client, err = minio.NewCore(base.Host, &minio.Options{Secure: base.Scheme == "https", Region: s.region,
-		BucketLookup: style, Creds: credentials.New(&chain{}), MaxRetries: 3,
-		Transport: realLists{readableLocks{newTransport(timeout)}}})
+		BucketLookup: style, Creds: credentials.New(&credentialChain{}), MaxRetries: 3,
+		Transport: listValidator{retentionRewriter{newTransport(timeout)}}})
 	if err != nil {
 		return nil, errors.New("the endpoint's host is neither a name nor an address")
 	}
 
-	s.client.SetS3EnableDualstack(false) // private networks often reach only the usual address
+	s.client.SetS3EnableDualstack(false) // private networks often cannot reach Amazon's dual-stack endpoints
 	return s, nil
 }
 
-// chain is the first source that has credentials. Unlike minio-go's, it fails where none has, and says why.
-type chain struct{ credentials.Provider }
+// credentialChain uses the first source that has credentials: the environment, Amazon's file, or a role. Unlike the
+// chain of minio-go, it fails if none has any, and says why.
+type credentialChain struct{ credentials.Provider }
 
-func (c *chain) IsExpired() bool { return c.Provider == nil || c.Provider.IsExpired() }
+func (c *credentialChain) IsExpired() bool { return c.Provider == nil || c.Provider.IsExpired() }
 
-func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (v credentials.Value, err error) {
+func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (v credentials.Value, err error) {
 	for _, p := range []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{},
 		&credentials.IAM{}} {
 		if v, err = p.RetrieveWithCredContext(cc); err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
@@ -104,21 +111,25 @@ func newTransport(timeout time.Duration) *http.Transport {
 		if err != nil {
 			return nil, err
 		}
-		return impatient{conn, timeout}, nil
+		return deadlineConn{conn, timeout}, nil
 	}
-	// A dialer turns HTTP/2 off, so a connection has one request at a time.
+
+	// A custom dialer turns HTTP/2 off, so a connection and its deadline serve one request at a time. Idle connections are
+	// closed before that deadline can hit them.
 	return &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial, DisableCompression: true,
 		MaxIdleConnsPerHost: 64, IdleConnTimeout: timeout / 2, TLSClientConfig: &tls.Config{RootCAs: roots()}}
 }
 
-// realLists refuses a list that is none, such as the page of a proxy. minio-go would take it for the list's end.
-type realLists struct{ http.RoundTripper }
+// listValidator refuses an answer to a list request that is not an S3 listing, such as the page of a proxy. minio-go
+// would take it for the end of the list.
+type listValidator struct{ http.RoundTripper }
 
-func (l realLists) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := l.RoundTripper.RoundTrip(r)
-	if err != nil || answer.StatusCode != http.StatusOK || !r.URL.Query().Has("list-type") {
+func (v listValidator) RoundTrip(request *http.Request) (*http.Response, error) {
+	answer, err := v.RoundTripper.RoundTrip(request)
+	if err != nil || answer.StatusCode != http.StatusOK || !request.URL.Query().Has("list-type") {
 		return answer, err
 	}
+
 	body := bufio.NewReader(answer.Body)
 	if head, _ := body.Peek(512); !bytes.Contains(head, []byte("ListBucketResult")) {
 		return nil, errors.Join(errors.New("the answer is not that of an S3 store"), answer.Body.Close())
@@ -127,12 +138,13 @@ func (l realLists) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer, nil
 }
 
-// readableLocks renames the element in which versitygw tells an object's lock. minio-go knows only Amazon's name.
-type readableLocks struct{ http.RoundTripper }
+// retentionRewriter renames the XML element in which versitygw reports an object's retention. minio-go knows only
+// Amazon's name for it.
+type retentionRewriter struct{ http.RoundTripper }
 
-func (l readableLocks) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := l.RoundTripper.RoundTrip(r)
-	if err != nil || answer.StatusCode != http.StatusOK || !r.URL.Query().Has("retention") {
+func (r retentionRewriter) RoundTrip(request *http.Request) (*http.Response, error) {
+	answer, err := r.RoundTripper.RoundTrip(request)
+	if err != nil || answer.StatusCode != http.StatusOK || !request.URL.Query().Has("retention") {
 		return answer, err
 	}
 
@@ -154,25 +166,26 @@ func roots() *x509.CertPool {
 		return system
 	}
 	for root := range bundle.Roots() {
-		if root.Constraint == nil { // the others are on their way out
+		if root.Constraint == nil { // a root with a constraint is being distrusted
 			pool.AppendCertsFromPEM(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}))
 		}
 	}
 	return pool
 }
 
-// impatient is a connection that fails when it is stuck. A write also extends the wait for the answer.
-type impatient struct {
+// deadlineConn is a connection that fails when no byte has moved for timeout. A write also extends the deadline of the
+// pending read, so a long upload does not time out waiting for its answer.
+type deadlineConn struct {
 	net.Conn
 	timeout time.Duration
 }
 
-func (i impatient) Read(b []byte) (int, error) {
-	i.SetDeadline(time.Now().Add(i.timeout))
-	return i.Conn.Read(b)
+func (c deadlineConn) Read(b []byte) (int, error) {
+	c.SetDeadline(time.Now().Add(c.timeout))
+	return c.Conn.Read(b)
 }
 
-func (i impatient) Write(b []byte) (int, error) {
-	i.SetDeadline(time.Now().Add(i.timeout))
-	return i.Conn.Write(b)
+func (c deadlineConn) Write(b []byte) (int, error) {
+	c.SetDeadline(time.Now().Add(c.timeout))
+	return c.Conn.Write(b)
 }

@@ -18,27 +18,32 @@ import (
 )
 
 const (
-	incoming  = ".incoming" // the subfolder for objects that are being written
-	abandoned = time.Hour   // a file there that has not grown for so long was left by a crash
+	incoming       = ".incoming" // the subfolder for objects that are being written
+	abandonedAfter = time.Hour   // a file there that has not grown for so long was left by a crash
 )
 
 // folder is a bucket with a file for each object. Several machines may share it.
 type folder struct {
 	root string
-	used atomic.Bool // it has had an object put, so the root is not made again
+	used atomic.Bool // a Put has created or found root; it is never created again after that
 }
 
 func (f *folder) path(name string) string { return filepath.Join(f.root, name) }
 
+// Put writes a temporary file, syncs it, and links it to its name, so that the object appears whole or not at all.
 func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
-	defer describe(&err, "put", name)
+	defer wrapError(&err, "put", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
-	used := f.used.Load() // Read after the look, it could come from a Put that has made the folder in between.
+
+	// A root that has vanished may be a volume that is no longer mounted, so it must not be created again. The flag is
+	// loaded before the Stat; otherwise a concurrent first Put could create the root and set the flag in between.
+	used := f.used.Load()
 	if _, err := os.Stat(f.root); used && errors.Is(err, fs.ErrNotExist) {
 		return errors.New("the bucket's folder has vanished; mount it again, or create it if its objects are lost")
 	}
+
 	dir := filepath.Dir(f.path(name))
 	for _, needed := range []string{f.path(incoming), dir} {
 		err := makeDir(needed)
@@ -49,20 +54,25 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 
 	f.used.Store(true)
 	f.sweep()
+
 	file, err := os.CreateTemp(f.path(incoming), "")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(file.Name())
+
 	if _, err = io.Copy(file, reader(ctx, body, -1)); err == nil {
 		err = file.Sync()
 	}
 	if err := cmp.Or(err, file.Close()); err != nil {
 		return err
 	}
-	err = os.Link(file.Name(), f.path(name)) // a rename would overwrite
+
+	// Unlike a rename, a link fails if the name is taken.
+	err = os.Link(file.Name(), f.path(name))
 	if errors.Is(err, fs.ErrExist) {
-		return cmp.Or(durable.SyncDir(dir), ErrExists) // its writer may have crashed before the sync
+		// The caller may rely on the existing object, whose writer may have crashed before it synced the folder.
+		return cmp.Or(durable.SyncDir(dir), ErrExists)
 	}
 	return cmp.Or(err, durable.SyncDir(dir))
 }
@@ -78,18 +88,18 @@ func makeDir(dir string) error {
 	return cmp.Or(os.MkdirAll(dir, 0o700), durable.SyncDir(filepath.Dir(dir)))
 }
 
-// sweep removes what crashes have left. If it fails, the next Put tries again.
+// sweep removes the temporary files that crashes have left. It ignores errors, because the next Put tries again.
 func (f *folder) sweep() {
 	entries, _ := os.ReadDir(f.path(incoming))
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandoned {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
 			os.Remove(f.path(incoming + "/" + e.Name()))
 		}
 	}
 }
 
 func (f *folder) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
-	defer describe(&err, "get", name)
+	defer wrapError(&err, "get", name)
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
@@ -113,18 +123,19 @@ func (f *folder) List(ctx context.Context, prefix, after string) iter.Seq2[Objec
 	})
 }
 
-// walk visits the objects below dir, which is empty or ends with a slash.
+// walk visits the objects below dir in the order of their names, as S3 would list them. dir is empty or ends with a
+// slash. prefix and after are as for List.
 func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func(Object) error) error {
 	entries, err := os.ReadDir(f.path(dir))
 	if err != nil {
-		return unlessMissing(err)
+		return ignoreMissing(err)
 	}
 
 	var names []string
 	for _, e := range entries {
 		switch name := dir + e.Name(); {
-		case !validName(name):
-		case e.IsDir() && name+"/" < after && !strings.HasPrefix(after, name+"/"): // all its objects come too early
+		case !validName(name): // not an object, such as the folder of temporary files
+		case e.IsDir() && name+"/" < after && !strings.HasPrefix(after, name+"/"): // the list starts past this folder
 		case e.IsDir():
 			names = append(names, name+"/") // with the slash, it sorts as its objects do
 		case name > after && strings.HasPrefix(name, prefix):
@@ -140,10 +151,12 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 				err = visit(Object{name, info.Size(), info.ModTime()})
 			}
 		} else if strings.HasPrefix(name, prefix) || strings.HasPrefix(prefix, name) {
+			// The subfolder lies within the prefix, or on the way to it.
 			err = f.walk(ctx, name, prefix, after, visit)
 		}
 
-		if err = cmp.Or(unlessMissing(err), context.Cause(ctx)); err != nil {
+		// An object may be deleted while the walk runs.
+		if err = cmp.Or(ignoreMissing(err), context.Cause(ctx)); err != nil {
 			return err
 		}
 	}
@@ -152,15 +165,17 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 }
 
 func (f *folder) Delete(ctx context.Context, name string) (err error) {
-	defer describe(&err, "delete", name)
+	defer wrapError(&err, "delete", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
-	// The sync keeps deletions in their order, so that no object comes back without those that it names.
-	return unlessMissing(cmp.Or(os.Remove(f.path(name)), durable.SyncDir(filepath.Dir(f.path(name)))))
+
+	// The sync keeps deletions in order, so that a crash cannot bring back an object without the objects that it refers
+	// to.
+	return ignoreMissing(cmp.Or(os.Remove(f.path(name)), durable.SyncDir(filepath.Dir(f.path(name)))))
 }
 
-func unlessMissing(err error) error {
+func ignoreMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -23,15 +23,16 @@ import (
 // partBytes is the most that one request uploads. S3 takes 10,000 parts, so an object can have 117 GiB.
 const partBytes = 12 << 20
 
-// parts has buffers that never grow, which would cost more than the encryption does.
+// parts is a pool of upload buffers. Each has its full size from the start, because growing it would cost more than
+// encrypting its content.
 var parts = sync.Pool{New: func() any { return bytes.NewBuffer(make([]byte, 0, partBytes+bytes.MinRead)) }}
 
 // s3 is a bucket in an S3 store.
 type s3 struct {
 	client                 *minio.Core
-	bucket, prefix, region string // prefix is empty or ends with a slash
-	md5                    bool
-	unconditional          atomic.Bool // the store has said that it lacks If-None-Match
+	bucket, prefix, region string      // prefix is empty or ends with a slash
+	md5                    bool        // checksums are MD5 instead of CRC-32C
+	unconditional          atomic.Bool // the store has answered that it does not implement If-None-Match
 }
 
 // status returns the HTTP status of an error that the store has answered with, and otherwise 0.
@@ -48,8 +49,9 @@ func (s *s3) explain(err error) error {
 	return fmt.Errorf("the store answers %d %.60s: %.300q", r.StatusCode, r.Code, r.Message)
 }
 
+// Put uploads an object below partBytes in one request, and any other as a multipart upload.
 func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
-	defer describe(&err, "put", name)
+	defer wrapError(&err, "put", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
@@ -57,11 +59,14 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	part := parts.Get().(*bytes.Buffer)
 	defer func() {
 		part.Reset()
-		if err == nil { // net/http may still be reading the body of a request that has failed
+
+		// After an error the buffer is not reused, because net/http may still be reading it.
+		if err == nil {
 			parts.Put(part)
 		}
 	}()
 
+	// The size of body is unknown. If it fills the first part, there may be more.
 	if _, err := io.CopyN(part, body, partBytes); err == nil {
 		return s.explain(s.putParts(ctx, s.prefix+name, part, body))
 	} else if err != io.EOF {
@@ -78,7 +83,7 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	}))
 }
 
-// putParts uploads part, and then the rest through the same buffer.
+// putParts makes a multipart upload. part holds the first part, and is reused as the buffer for the rest.
 func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest io.Reader) (err error) {
 	var begin minio.PutObjectOptions
 	if !s.md5 {
@@ -88,11 +93,14 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 	id, err := s.client.NewMultipartUpload(ctx, s.bucket, key, begin)
 	if err != nil {
 		return err
-	} else if id == "" { // the abort below would be about the object itself
+	} else if id == "" {
+		// Without an id, the abort below would be a request to delete the object itself.
 		return errors.New("the store began an upload without an id")
 	}
+
+	// Abandoned parts cost money, and List does not show them. So abort a failed upload even if ctx has ended.
 	defer func() {
-		if err != nil { // parts cost money and no list shows them, so this outlasts ctx for a moment
+		if err != nil {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 			defer cancel()
 			s.client.AbortMultipartUpload(ctx, s.bucket, key, id)
@@ -125,8 +133,8 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 	})
 }
 
-// checksum returns one of the two sums by which the store checks an upload, in base64. Object lock insists on one.
-// The signature covers it, so the body needs no SHA-256.
+// checksum returns the checksum by which the store verifies an upload, in base64. Exactly one result is set. Buckets
+// with object lock require a checksum. The request's signature covers it, so the body needs no SHA-256.
 func (s *s3) checksum(b []byte) (md5Sum, crc32c string) {
 	if s.md5 {
 		sum := md5.Sum(b)
@@ -135,7 +143,10 @@ func (s *s3) checksum(b []byte) (md5Sum, crc32c string) {
 	return "", minio.ChecksumCRC32C.ChecksumBytes(b).Encoded()
 }
 
-// create sends the request that makes an object appear, unless the key is taken.
+// create calls send for the request that makes an object appear. It returns ErrExists if the key is taken.
+//
+// If-None-Match makes that check atomic. With a store that lacks it, create looks for the key first, which cannot
+// exclude a concurrent writer.
 func (s *s3) create(ctx context.Context, key string,
 	send func(minio.PutObjectOptions) (minio.UploadInfo, error)) error {
 	o := minio.PutObjectOptions{DisableContentSha256: true}
@@ -164,7 +175,7 @@ func (s *s3) stat(ctx context.Context, key string) (minio.ObjectInfo, error) {
 }
 
 func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
-	defer describe(&err, "get", name)
+	defer wrapError(&err, "get", name)
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
@@ -172,6 +183,7 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	var o minio.GetObjectOptions
 	from := strconv.FormatInt(offset, 10) + "-"
 	if length >= 0 {
+		// An HTTP range includes its end and cannot be empty. For length 0 this asks for one byte, which is never read.
 		o.Set("Range", "bytes="+from+strconv.FormatInt(offset+max(length-1, 0), 10))
 	} else if offset > 0 {
 		o.Set("Range", "bytes="+from)
@@ -181,17 +193,19 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	switch {
 	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
 		return nil, ErrNotFound
-	case status(err) == http.StatusRequestedRangeNotSatisfiable: // at the end, or behind it
+	case status(err) == http.StatusRequestedRangeNotSatisfiable: // offset is at or past the end of the object
 		return http.NoBody, nil
 	case err != nil:
 		return nil, s.explain(err)
 	case offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), "bytes "+from):
+		// A store that ignores the range sends the object from its start.
 		return nil, errors.Join(errors.New("the store did not answer with the range"), body.Close())
 	}
 
 	return readCloser{reader(ctx, body, length), body}, nil
 }
 
+// List checks prefix, start and order of the names itself, because not every store gets them right.
 func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return listing(prefix, func(visit func(Object) error) error {
 		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
@@ -209,7 +223,7 @@ func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 			switch {
 			case o.Err != nil:
 				return s.explain(o.Err)
-			case !validName(name): // such as the folders that consoles make
+			case !validName(name): // such as the folder objects that web consoles create
 				continue
 			case name < last:
 				return errors.New("the store does not list names in their order")
@@ -226,9 +240,10 @@ func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 	})
 }
 
-// Delete names each version. Otherwise a versioned bucket would keep the object, and hide it even while it is locked.
+// Delete removes the versions of an object one by one, by their ids. Without an id, a versioned bucket would only hide
+// the object behind a delete marker: that frees no space, and works even while the object is locked.
 func (s *s3) Delete(ctx context.Context, name string) (err error) {
-	defer describe(&err, "delete", name)
+	defer wrapError(&err, "delete", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
@@ -240,7 +255,7 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 		} else if err != nil {
 			return s.explain(err)
 		} else if o.VersionID != "" && o.VersionID == deleted {
-			return errors.New("the store still has the version that it has deleted")
+			return errors.New("the store still has the version that it has deleted") // do not loop for ever
 		}
 
 		deleted = o.VersionID
@@ -248,6 +263,9 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 		if status(err) != 0 && s.isLocked(ctx, s.prefix+name, deleted, o.LastModified) {
 			return ErrLocked
 		}
+
+		// Without versions, one request is enough. Otherwise look for an older version, also if somebody else has just
+		// deleted this one.
 		if deleted == "" || err != nil && status(err) != http.StatusNotFound {
 			return s.explain(err)
 		}
@@ -292,27 +310,31 @@ func addValidity(t time.Time, validity uint, unit minio.ValidityUnit) time.Time 
 	return t.AddDate(0, 0, int(validity))
 }
 
-// ExtendLocks implements Locker. A lock that is too short gets twice the spare, so that most calls only read it.
+// ExtendLocks implements Locker. It extends a lock that is too short by twice the spare time, so that most later calls
+// only have to read it.
 func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duration) error {
 	_, mode, validity, unit, err := s.client.GetObjectLockConfig(ctx, s.bucket)
 	switch code := status(err); {
 	case code == http.StatusBadRequest, code == http.StatusNotFound, code == http.StatusMethodNotAllowed,
 		code == http.StatusNotImplemented, err == nil && (mode == nil || validity == nil):
-		return nil
+		return nil // the store has no object lock, or the bucket has no default retention
 	case err != nil:
 		return fmt.Errorf("ask for object lock, which needs s3:GetBucketObjectLockConfiguration: %w", s.explain(err))
 	}
 
 	needed := addValidity(time.Now().Add(spare), *validity, *unit)
 	for _, name := range names {
-		own, until, err := s.client.GetObjectRetention(ctx, s.bucket, s.prefix+name, "")
-		if code := status(err); code == http.StatusNotFound || code == http.StatusBadRequest || // it has no lock
-			err == nil && (until == nil || until.Before(needed)) {
-			if own == nil || !own.IsValid() {
-				own = mode
+		objectMode, until, err := s.client.GetObjectRetention(ctx, s.bucket, s.prefix+name, "")
+		noLock := status(err) == http.StatusNotFound || status(err) == http.StatusBadRequest
+		tooShort := err == nil && (until == nil || until.Before(needed))
+		if noLock || tooShort {
+			// An object keeps its own mode (governance or compliance), if it has one.
+			if objectMode == nil || !objectMode.IsValid() {
+				objectMode = mode
 			}
+			extended := needed.Add(spare).UTC().Truncate(time.Second)
 			err = s.client.PutObjectRetention(ctx, s.bucket, s.prefix+name,
-				minio.PutObjectRetentionOptions{Mode: own, RetainUntilDate: new(needed.Add(spare).UTC().Truncate(time.Second))})
+				minio.PutObjectRetentionOptions{Mode: objectMode, RetainUntilDate: &extended})
 		}
 
 		if err != nil && !s.isMissing(ctx, s.prefix+name, err) {
@@ -324,8 +346,8 @@ func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duratio
 	return nil
 }
 
-// isMissing reports whether a request has failed because its object does not exist. If SeaweedFS is asked for the lock
-// of such an object, it looks for it until the request has timed out.
+// isMissing reports whether a request has failed because its object does not exist. The error alone does not always
+// tell: SeaweedFS lets a request for the lock of a missing object time out.
 func (s *s3) isMissing(ctx context.Context, key string, failure error) bool {
 	if minio.ToErrorResponse(failure).Code == minio.NoSuchKey {
 		return true

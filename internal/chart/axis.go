@@ -9,7 +9,7 @@ import (
 type Axis struct {
 	Name     string
 	Min, Max float64
-	Log      bool // Min is above 0 then
+	Log      bool // the scale is logarithmic; Min must be above 0
 	Ticks    []Tick
 }
 
@@ -19,36 +19,37 @@ type Tick struct {
 	Label string
 }
 
-// Linear returns an axis from 0 to a round number that is at least most, which is above 0.
-func Linear(name string, most float64) Axis {
-	step := math.Pow(10, math.Floor(math.Log10(most)))
-	top := math.Ceil(most/step) * step
+// Linear returns an axis from 0 to a round number that is at least highest. highest must be above 0.
+func Linear(name string, highest float64) Axis {
+	step := math.Pow(10, math.Floor(math.Log10(highest)))
+	top := math.Ceil(highest/step) * step
 	return Axis{Name: name, Max: top, Ticks: []Tick{tick(0), tick(top / 2), tick(top)}}
 }
 
-// Logarithmic returns an axis between round numbers that covers least and most, which are above 0.
-func Logarithmic(name string, least, most float64) Axis {
+// Logarithmic returns an axis between round numbers that covers lowest and highest. Both must be above 0.
+func Logarithmic(name string, lowest, highest float64) Axis {
 	a := Axis{Name: name, Log: true}
 	steps := []float64{1, 2, 5}
-	if most/least > 1000 {
-		steps = steps[:1]
+	if highest/lowest > 1000 {
+		steps = steps[:1] // a wide range has room only for powers of ten
 	}
 
-	for power := int(math.Floor(math.Log10(least))) - 1; ; power++ {
+	// Walk up the round numbers. The axis begins at the last one that is not above lowest.
+	for power := int(math.Floor(math.Log10(lowest))) - 1; ; power++ {
 		for _, step := range steps {
 			a.Max = step * math.Pow10(power)
-			if a.Max <= least {
+			if a.Max <= lowest {
 				a.Min, a.Ticks = a.Max, nil
 			}
 			a.Ticks = append(a.Ticks, tick(a.Max))
-			if a.Max >= most && a.Max > a.Min {
+			if a.Max >= highest && a.Max > a.Min {
 				return a
 			}
 		}
 	}
 }
 
-// tick has a label without the error of rounding.
+// tick returns a labelled tick. The label has only the precision of a float32, which hides rounding errors.
 func tick(at float64) Tick { return Tick{at, strconv.FormatFloat(at, 'f', -1, 32)} }
 
 // percent returns the position of a value, from 0 at Min to 100 at Max.

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
-// Entry is a named set of servers and certificates. A relative path begins at the folder of the file.
+// Entry is one context: a set of servers and certificates. Relative paths start at the folder of contexts.json.
 type Entry struct {
 	Servers    []string `json:"servers"`
 	Cert       string   `json:"cert"`
@@ -24,7 +24,7 @@ type Entry struct {
 	Renew       bool   `json:"renew,omitempty"` // commands renew the certificate when it is due
 }
 
-// Who may read the file of a private key.
+// The key modes say who may be able to read the file of a private key.
 const (
 	KeyModePrivate = "private" // its owner and group; the default
 	KeyModeAny     = "any"     // everybody
@@ -36,7 +36,7 @@ type Contexts struct {
 	Current string           `json:"current"`
 	Named   map[string]Entry `json:"contexts"`
 
-	dir string // of the file
+	dir string // the folder of the file
 }
 
 const contextsVersion = 1
@@ -60,7 +60,8 @@ func File(getenv func(string) string) (string, error) {
 func Load(getenv func(string) string) (*Contexts, error) {
 	c := &Contexts{Version: contextsVersion, Named: map[string]Entry{}}
 	name, err := File(getenv)
-	if err != nil { // without a home folder there are no contexts; flags and environment may say everything
+	if err != nil {
+		// Without a home folder there are no contexts. Flags and environment may still supply every setting.
 		return c, nil
 	}
 
@@ -73,8 +74,9 @@ func Load(getenv func(string) string) (*Contexts, error) {
 		return nil, fmt.Errorf("read contexts: %w", err)
 	}
 
+	// A newer version is reported before a decoding error, because a newer format may be what causes that error.
 	err = json.Unmarshal(text, c)
-	if newer := format.Configuration.Check(c.Version); newer != nil { // first: other fields may have changed
+	if newer := format.Configuration.Check(c.Version); newer != nil {
 		return nil, fmt.Errorf("%s: %w", name, newer)
 	}
 	if err != nil {
@@ -98,7 +100,7 @@ func (c *Contexts) path(name string) string {
 	return filepath.Join(c.dir, name)
 }
 
-// ErrNoContext says that no context has a name.
+// ErrNoContext means that no context has the given name.
 var ErrNoContext = errors.New("does not exist")
 
 // Get returns the context with this name.

@@ -11,11 +11,18 @@ import (
 // Port is the default port of brokers for clients.
 const Port = "7420"
 
+// The ranks of the origins of a value. A value that is not set has rank 0.
+const (
+	rankContext = 1 + iota
+	rankEnvironment
+	rankFlag
+)
+
 // Value is a value and its source.
 type Value struct {
 	Value  string `json:"value"`
 	Origin string `json:"origin"`
-	rank   int    // of the origin; the higher one wins
+	rank   int    // precedence of the origin; the higher one wins
 }
 
 // Target holds the settings with which a client reaches brokers, and where each one comes from.
@@ -30,11 +37,12 @@ type Target struct {
 	TrustDomain Value `json:"server_trust_domain"`
 	KeyMode     Value `json:"key_mode"`
 	WorkloadAPI Value `json:"workload_api"`
-	Renew       bool  `json:"renew,omitempty"` // the context asks for it, and all three files are its own
+	Renew       bool  `json:"renew,omitempty"` // the context asks for renewal, and supplies all three files
 }
 
-// Resolve chooses each setting: flag (f) before environment before context. An empty name selects the default context.
-func (c *Contexts) Resolve(name string, getenv func(string) string, f Entry) (_ *Target, err error) {
+// Resolve takes each setting from the flags, or else from the environment, or else from the named context. An empty
+// name means $WAXWING_CONTEXT, or else the current context.
+func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry) (_ *Target, err error) {
 	name = cmp.Or(name, getenv("WAXWING_CONTEXT"), c.Current)
 	var e Entry
 	if name != "" {
@@ -42,38 +50,44 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, f Entry) (_ 
 			return nil, err
 		}
 	}
+
 	resolve := func(flag, flagName, env, fromContext string) Value {
 		switch {
 		case flag != "":
-			return Value{flag, "flag " + flagName, 3}
+			return Value{flag, "flag " + flagName, rankFlag}
 		case getenv(env) != "":
-			return Value{getenv(env), "environment " + env, 2}
+			return Value{getenv(env), "environment " + env, rankEnvironment}
 		case fromContext != "":
-			return Value{fromContext, "context " + name, 1}
+			return Value{fromContext, "context " + name, rankContext}
 		}
 		return Value{}
 	}
+
 	t := &Target{
 		Context:    name,
-		Servers:    resolve(strings.Join(f.Servers, ","), "--server", "WAXWING_SERVER", strings.Join(e.Servers, ",")),
-		Cert:       resolve(f.Cert, "--cert", "WAXWING_CERT", c.path(e.Cert)),
-		Key:        resolve(f.Key, "--key", "WAXWING_KEY", c.path(e.Key)),
-		CA:         resolve(f.CA, "--ca", "WAXWING_CA", c.path(e.CA)),
-		ServerName: resolve(f.ServerName, "--server-name", "WAXWING_SERVER_NAME", e.ServerName),
+		Servers:    resolve(strings.Join(flags.Servers, ","), "--server", "WAXWING_SERVER", strings.Join(e.Servers, ",")),
+		Cert:       resolve(flags.Cert, "--cert", "WAXWING_CERT", c.path(e.Cert)),
+		Key:        resolve(flags.Key, "--key", "WAXWING_KEY", c.path(e.Key)),
+		CA:         resolve(flags.CA, "--ca", "WAXWING_CA", c.path(e.CA)),
+		ServerName: resolve(flags.ServerName, "--server-name", "WAXWING_SERVER_NAME", e.ServerName),
 
-		TrustDomain: resolve(f.TrustDomain, "--server-trust-domain", "WAXWING_SERVER_TRUST_DOMAIN", e.TrustDomain),
-		KeyMode:     resolve(f.KeyMode, "--key-mode", "WAXWING_KEY_MODE", e.KeyMode),
-		WorkloadAPI: resolve(f.WorkloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
+		TrustDomain: resolve(flags.TrustDomain, "--server-trust-domain", "WAXWING_SERVER_TRUST_DOMAIN", e.TrustDomain),
+		KeyMode:     resolve(flags.KeyMode, "--key-mode", "WAXWING_KEY_MODE", e.KeyMode),
+		WorkloadAPI: resolve(flags.WorkloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
 	}
 	if mode := t.KeyMode; !slices.Contains([]string{"", KeyModePrivate, KeyModeAny}, mode.Value) {
 		return nil, fmt.Errorf("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
 	}
+
 	t.chooseSource()
-	t.Renew = e.Renew && t.Cert.rank == 1 && t.Key.rank == 1 && t.CA.rank == 1
+
+	// A renewal rewrites all three files. The context's consent does not cover files that were named elsewhere.
+	t.Renew = e.Renew && t.Cert.rank == rankContext && t.Key.rank == rankContext && t.CA.rank == rankContext
 	return t, nil
 }
 
-// chooseSource decides between files and the Workload API, as between two values of one setting.
+// chooseSource decides between certificate files and the Workload API, which exclude each other. It clears the one with
+// the lower rank. If the ranks are equal both stay, and package identity reports the conflict.
 func (t *Target) chooseSource() {
 	if t.Cert.rank > t.WorkloadAPI.rank {
 		t.WorkloadAPI = Value{}
@@ -85,7 +99,7 @@ func (t *Target) chooseSource() {
 	}
 }
 
-// SplitServers separates addresses. One without a port gets that of clients.
+// SplitServers splits a list of addresses at its commas, and adds Port to each address that has no port.
 func SplitServers(list string) (servers []string) {
 	for text := range strings.SplitSeq(list, ",") {
 		address := strings.TrimSpace(text)

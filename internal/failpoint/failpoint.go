@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// EnvVar is the variable that ArmFromEnv reads: "point=action[@n]", joined by commas; n is
-// the hit that acts, counted from 1.
+// EnvVar is the variable that ArmFromEnv reads. It lists "point=action[@n]", separated by commas. The action happens
+// the n-th time that the point is reached; the default is 1.
 const EnvVar = "WAXWING_TEST_FAULT"
 
 // Action is what happens at a point.
@@ -51,7 +51,7 @@ type plan struct {
 	left   int // hits until it acts
 }
 
-// armed is nil when every point is off.
+// armed is false until Arm and after Disarm, so that a point costs no lock in production.
 var (
 	armed atomic.Bool
 	mu    sync.Mutex
@@ -59,7 +59,7 @@ var (
 	hung  []chan struct{}  // Guarded by mu. Closed by Release and Disarm.
 )
 
-// Arm makes the n-th hit of a point act; n starts at 1. The point acts once.
+// Arm makes an action happen once, the n-th time that a point is reached. n counts from 1.
 func Arm(point string, action Action, n int) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -107,7 +107,7 @@ func ArmFromEnv() error {
 		if counted {
 			var err error
 			if n, err = strconv.Atoi(count); err != nil {
-				return fmt.Errorf("%s: %q: hit %q is no number", EnvVar, item, count)
+				return fmt.Errorf("%s: %q: hit %q is not a number", EnvVar, item, count)
 			}
 		}
 
@@ -184,7 +184,7 @@ func Step(point string, step func() error) error {
 
 // Sequence runs steps until one fails. The zero value is ready.
 type Sequence struct {
-	Err error // of the step that failed
+	Err error // the error of the step that failed
 }
 
 // Step runs a step between its two points, unless an earlier one has failed.
@@ -194,7 +194,8 @@ func (s *Sequence) Step(point string, step func() error) {
 	}
 }
 
-// hit counts and returns the action if it is due and one of wanted, else "".
+// hit counts that a point was reached, and returns its action if that is due now, or else "". It counts only if the
+// action is one of wanted, so that Before and After do not both count the same step.
 func hit(point string, wanted ...Action) Action {
 	mu.Lock()
 	defer mu.Unlock()

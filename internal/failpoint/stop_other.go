@@ -7,5 +7,5 @@ import (
 	"syscall"
 )
 
-// stop halts the process soon: here a signal cannot be sent to one thread.
+// stop halts the process, but perhaps not at once: this system cannot send a signal to the calling thread.
 func stop() { _ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) }

@@ -14,7 +14,7 @@ const (
 	First  ClusterVersion = 1
 	Latest ClusterVersion = released + trial
 
-	released = 2
+	released = 2 // the highest cluster version of an ordinary build
 )
 
 // Format is one encoding. Its versions count from 1.
@@ -64,7 +64,7 @@ func (v ClusterVersion) Check() error {
 	return nil
 }
 
-// At returns the version that a cluster writes.
+// At returns the version of the format that nodes write at the cluster version v.
 func (f Format) At(v ClusterVersion) uint8 {
 	version := uint8(1)
 	for _, at := range f.raisedAt {
@@ -91,15 +91,15 @@ func (f Format) AppendHeader(dst []byte, version uint8) []byte {
 	return f.AppendTrialField(append(dst, max(version, 1)), version)
 }
 
-// CutHeader returns what follows the header. An error wraps ErrNewer or damaged.
-func (f Format) CutHeader(b []byte, damaged error) ([]byte, error) {
+// CutHeader returns what follows the header. An error wraps ErrNewer, or the caller's sentinel errCorrupt.
+func (f Format) CutHeader(b []byte, errCorrupt error) ([]byte, error) {
 	if len(b) == 0 || b[0] == 0 {
-		return nil, fmt.Errorf("%w: no %s format version", damaged, f.Name)
+		return nil, fmt.Errorf("%w: no %s format version", errCorrupt, f.Name)
 	}
 	if err := f.Check(int(b[0])); err != nil {
 		return nil, err
 	}
-	return f.CutTrialField(b[1:], b[0], damaged)
+	return f.CutTrialField(b[1:], b[0], errCorrupt)
 }
 
 // Offer lists the versions of a protocol that this program speaks, the best first.

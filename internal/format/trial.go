@@ -22,14 +22,14 @@ func (f Format) AppendTrialField(dst []byte, version uint8) []byte {
 	return dst
 }
 
-// CutTrialField removes the field from the front of b, if the version has it. An error wraps damaged.
-func (f Format) CutTrialField(b []byte, version uint8, damaged error) ([]byte, error) {
+// CutTrialField removes the field from the front of b, if the version has it. An error wraps errCorrupt.
+func (f Format) CutTrialField(b []byte, version uint8, errCorrupt error) ([]byte, error) {
 	if !f.HasTrialField(version) {
 		return b, nil
 	}
 	rest, ok := bytes.CutPrefix(b, []byte(TrialField))
 	if !ok {
-		return nil, fmt.Errorf("%w: %s format version %d without the field %s", damaged, f.Name, version, TrialField)
+		return nil, fmt.Errorf("%w: %s format version %d without the field %s", errCorrupt, f.Name, version, TrialField)
 	}
 	return rest, nil
 }

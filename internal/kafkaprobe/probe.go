@@ -21,7 +21,8 @@ type Report struct {
 	Refusals []string // why the node has recently refused Kafka clients with the same identity
 }
 
-// Ask sends its requests over a TLS connection. The caller sets the deadline.
+// Ask asks a node for its advertised brokers and its recent refusals, over an open TLS connection. The caller sets the
+// deadline.
 func Ask(conn io.ReadWriter) (r Report, _ error) {
 	cluster, err := call[*kmsg.DescribeClusterResponse](conn, &kmsg.DescribeClusterRequest{})
 	if err != nil {
@@ -47,17 +48,18 @@ func Ask(conn io.ReadWriter) (r Report, _ error) {
 	return r, nil
 }
 
-func call[A kmsg.Response](conn io.ReadWriter, q kmsg.Request) (none A, _ error) {
-	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, q, 0)); err != nil {
+// call sends one request, and reads its response of the type A.
+func call[A kmsg.Response](conn io.ReadWriter, request kmsg.Request) (none A, _ error) {
+	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, request, 0)); err != nil {
 		return none, err
 	}
-	a := q.ResponseKind()
-	_, err := ReadAnswer(conn, a)
-	return a.(A), err
+	response := request.ResponseKind()
+	_, err := ReadAnswer(conn, response)
+	return response.(A), err
 }
 
-// ReadAnswer reads the next answer into a, which has its version, and returns its correlation id.
-func ReadAnswer(conn io.Reader, a kmsg.Response) (correlation int32, _ error) {
+// ReadAnswer reads the next response, and returns its correlation id. The caller sets the version of response first.
+func ReadAnswer(conn io.Reader, response kmsg.Response) (correlation int32, _ error) {
 	const bytesMax = 128 << 20
 	var head struct{ Size, Correlation int32 }
 	if err := binary.Read(conn, binary.BigEndian, &head); err != nil {
@@ -67,12 +69,15 @@ func ReadAnswer(conn io.Reader, a kmsg.Response) (correlation int32, _ error) {
 		return 0, errors.New("the answer is not in Kafka's protocol")
 	}
 
-	fields := make([]byte, head.Size-4)
+	fields := make([]byte, head.Size-4) // Size includes the correlation id
 	if _, err := io.ReadFull(conn, fields); err != nil {
 		return 0, err
 	}
-	if a.IsFlexible() && a.Key() != int16(kmsg.ApiVersions) {
-		fields = fields[1:] // Waxwing sends no tagged fields in the header
+
+	// In flexible versions the header ends with tagged fields, except for ApiVersions. Waxwing sends none, which takes one
+	// byte.
+	if response.IsFlexible() && response.Key() != int16(kmsg.ApiVersions) {
+		fields = fields[1:]
 	}
-	return head.Correlation, a.ReadFrom(fields)
+	return head.Correlation, response.ReadFrom(fields)
 }

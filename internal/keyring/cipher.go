@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 )
 
-// A Header says how to make a Cipher again, and a message is what Seal makes. The nonce is random, because FIPS
-// 140 mode allows no other:
+// A Header holds what is needed to derive the key of a Cipher again. A message is the output of Seal. Its nonce is
+// random, because FIPS 140 mode allows no other kind:
 //
 //	          0      1        9      25
 //	         +------+--------+------+          +----------+------------+--------+
@@ -22,9 +22,9 @@ import (
 // No UTF-8 text and no format version begins with 0xf8, so the first byte tells encrypted data from plain data.
 const (
 	HeaderBytes = 1 + len(ID{}) + saltBytes
-	Overhead    = 12 + 16 // of a message
+	Overhead    = 12 + 16 // bytes that nonce and tag add to each message
 
-	marker    = 0xf8
+	magic     = 0xf8
 	saltBytes = 16
 
 	// messagesMax is a quarter of the messages for which NIST SP 800-38D allows random nonces with one key.
@@ -36,48 +36,51 @@ type Header [HeaderBytes]byte
 
 // CutHeader returns the header that b begins with, if it has one, and the rest.
 func CutHeader(b []byte) (h Header, rest []byte, ok bool) {
-	if len(b) < HeaderBytes || b[0] != marker {
+	if len(b) < HeaderBytes || b[0] != magic {
 		return h, b, false
 	}
 	return Header(b), b[HeaderBytes:], true
 }
 
-// ErrAltered means that a message is not what its Cipher has made: it is damaged, or stands in another's place.
+// ErrAltered means that a message fails its authentication: it is damaged, or was moved from another position.
 var ErrAltered = errors.New("the encrypted data fails its authentication")
 
 // Cipher encrypts one series of messages, such as the values of a segment.
 type Cipher struct {
 	header Header
 	aead   cipher.AEAD
-	sealed *atomic.Uint64 // counts messages; nil = it only opens
+	sealed *atomic.Uint64 // number of messages encrypted; nil if the Cipher only decrypts
 }
 
-// NewCipher returns a Cipher for new data, or nil if that is not encrypted.
+// NewCipher returns a Cipher with a fresh salt for new data, or nil if new data is not to be encrypted.
 func (r *Ring) NewCipher() *Cipher {
 	id := r.Current()
 	if id == (ID{}) {
 		return nil
 	}
 
-	h := Header{marker}
-	rand.Read(h[1+copy(h[1:], id[:]):])
+	h := Header{magic}
+	copy(h[1:], id[:])
+	rand.Read(h[HeaderBytes-saltBytes:])
+
 	c, err := r.Cipher(h)
 	if err != nil {
-		panic(err) // a ring forgets no key, and every mode allows the algorithms
+		panic(err) // unreachable: a ring forgets no key, and every FIPS mode allows the algorithms
 	}
 
 	c.sealed = new(atomic.Uint64)
 	return c
 }
 
-// Cipher returns a Cipher that opens earlier messages, and cannot seal. An error wraps ErrNoKey, or is ErrAltered.
+// Cipher returns a Cipher that decrypts the messages stored with h. It cannot encrypt. An error wraps ErrNoKey, or is
+// ErrAltered.
 func (r *Ring) Cipher(h Header) (*Cipher, error) {
 	c := &Cipher{header: h}
 	key, err := r.key(c.Key())
 	if err != nil {
 		return nil, err
 	} else if key == nil {
-		return nil, ErrAltered
+		return nil, ErrAltered // no header is ever written with the zero ID
 	}
 
 	block, err := aes.NewCipher(derive(key, h[HeaderBytes-saltBytes:], "waxwing data key"))
@@ -90,7 +93,7 @@ func (r *Ring) Cipher(h Header) (*Cipher, error) {
 // Header returns what to store with the messages. c must not be nil.
 func (c *Cipher) Header() Header { return c.header }
 
-// Key returns the key of the ring that the Cipher comes from.
+// Key returns the ID of the ring's key from which the Cipher was derived.
 func (c *Cipher) Key() ID {
 	if c == nil {
 		return ID{}
@@ -98,22 +101,24 @@ func (c *Cipher) Key() ID {
 	return ID(c.header[1:])
 }
 
-// Seal appends plain as a message, which only opens with the same place. If dst has room for it, plain may lie right
-// behind dst.
-func (c *Cipher) Seal(dst, plain, place []byte) []byte {
+// Seal encrypts plain and appends the message to dst. Open needs the same additionalData, so callers use it to bind a
+// message to its position. To encrypt in place, plain may directly follow dst in a buffer with room for the message.
+func (c *Cipher) Seal(dst, plain, additionalData []byte) []byte {
 	if c == nil {
 		return append(dst, plain...)
 	}
 	c.sealed.Add(1)
-	return c.aead.Seal(slices.Grow(dst, len(plain)+Overhead), nil, plain, place)
+	return c.aead.Seal(slices.Grow(dst, len(plain)+Overhead), nil, plain, additionalData)
 }
 
-// Spent reports whether the Cipher has sealed so many messages that a new one must take over. No segment has as many.
+// Spent reports whether the Cipher has encrypted so many messages that a new one must take over. A single segment never
+// has that many.
 func (c *Cipher) Spent() bool { return c != nil && c.sealed.Load() >= messagesMax }
 
-// Open appends the content of a message. dst may be message[:0]. An error is ErrAltered. c must not be nil.
-func (c *Cipher) Open(dst, message, place []byte) ([]byte, error) {
-	plain, err := c.aead.Open(dst, nil, message, place)
+// Open decrypts a message and appends the content to dst, which may be message[:0]. An error is ErrAltered. c must not
+// be nil.
+func (c *Cipher) Open(dst, message, additionalData []byte) ([]byte, error) {
+	plain, err := c.aead.Open(dst, nil, message, additionalData)
 	if err != nil {
 		return dst, ErrAltered
 	}
@@ -139,6 +144,7 @@ func (r *Ring) OpenFile(text []byte) (plain []byte, c *Cipher, err error) {
 		return text, nil, nil
 	}
 
+	// Verify the checksum first, so that a damaged key ID is not reported as a missing key.
 	end := len(text) - crc32.Size
 	if end < HeaderBytes || crc32.Checksum(text[:end], castagnoli) != binary.BigEndian.Uint32(text[end:]) {
 		return nil, nil, ErrAltered

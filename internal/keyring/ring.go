@@ -37,11 +37,11 @@ func (id ID) String() string {
 	return hex.EncodeToString(id[:])
 }
 
-// Ring is a list of keys, of which the first encrypts new data. Its zero value has none.
+// Ring is a list of keys. The first one encrypts new data. The zero value has no keys.
 type Ring struct {
 	mu     sync.Mutex
 	listed []ID          // Guarded by mu.
-	keys   map[ID][]byte // Guarded by mu. All that were ever listed, so that their data can still be rewritten.
+	keys   map[ID][]byte // Guarded by mu. Every key that was ever listed.
 }
 
 // Set replaces the list, and reports whether it has changed. The text has one key in base64 on each line, or "none",
@@ -55,10 +55,13 @@ func (r *Ring) Set(text []byte) (changed bool, err error) {
 	var listed []ID
 	keys := map[ID][]byte{}
 	for i, line := range bytes.Split(text, []byte("\n")) {
-		var id ID
-		if line = bytes.TrimSpace(line); len(line) == 0 || line[0] == '#' {
+		line = bytes.TrimSpace(line)
+		if len(line) == 0 || line[0] == '#' {
 			continue
-		} else if string(line) != none {
+		}
+
+		var id ID // stays zero for "none"
+		if string(line) != none {
 			key, err := base64.StdEncoding.AppendDecode(nil, line)
 			if err != nil || len(key) != KeyBytes {
 				return false, fmt.Errorf("line %d is not %d bytes in base64; make a key with: openssl rand -base64 %[2]d",
@@ -80,6 +83,7 @@ func (r *Ring) Set(text []byte) (changed bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	// Keys that are no longer listed stay in memory, so that their data can still be read and rewritten.
 	maps.Copy(keys, r.keys)
 	changed = !slices.Equal(listed, r.listed)
 	r.listed, r.keys = listed, keys
@@ -89,7 +93,7 @@ func (r *Ring) Set(text []byte) (changed bool, err error) {
 func derive(key, salt []byte, purpose string) []byte {
 	out, err := hkdf.Key(sha256.New, key, salt, purpose, KeyBytes)
 	if err != nil {
-		panic(err) // only for other lengths
+		panic(err) // unreachable with keys of KeyBytes
 	}
 	return out
 }
@@ -118,7 +122,7 @@ func (r *Ring) Check(id ID) error {
 	return err
 }
 
-// key returns nil for the zero ID.
+// key returns the key with an ID, or an error that wraps ErrNoKey. For the zero ID it returns nil and no error.
 func (r *Ring) key(id ID) (key []byte, err error) {
 	if r != nil {
 		r.mu.Lock()

@@ -19,10 +19,13 @@ func CPUTime(pid int) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	f := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // the name before it may contain spaces
+
+	// Split only after the program's name, which is in parentheses and may contain spaces.
+	f := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(f) < 13 {
 		return 0, errors.New("/proc/PID/stat is too short")
 	}
+
 	user, userErr := strconv.ParseInt(f[11], 10, 64) // proc_pid_stat(5): utime, stime
 	system, systemErr := strconv.ParseInt(f[12], 10, 64)
 	return time.Duration(user+system) * clockTick, errors.Join(userErr, systemErr)

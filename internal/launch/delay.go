@@ -9,15 +9,15 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// Of one direction of a delayed connection, so many reads of up to chunkBytes may be on their way.
+// Each direction of a delayed connection buffers at most chunksMax reads of up to chunkBytes.
 const chunksMax, chunkBytes = 1024, 256 << 10
 
-// Delay is a round trip that is added to TCP connections of this machine: half of it in each direction, and all of it
-// to open one. It needs no privileges, but this process copies every byte. Nothing is lost or reordered, and TCP's own
-// window does not see the delay.
+// Delay is a simulated round-trip time for TCP connections on this machine. Data takes half of it in each direction,
+// and opening a connection takes all of it. It needs no privileges, but this process copies every byte. Nothing is lost
+// or reordered, and TCP's own window does not see the delay.
 type Delay time.Duration
 
-// Dial is net.Dialer.DialContext over the delay.
+// Dial is like net.Dialer.DialContext, but the connection has the delay.
 func (d Delay) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	far, err := d.open(ctx, network, address)
 	if err != nil {
@@ -28,8 +28,8 @@ func (d Delay) Dial(ctx context.Context, network, address string) (net.Conn, err
 	return here, nil
 }
 
-// Separate puts the delay between nodes: each Peer becomes the address of a relay. stop ends the relays, also
-// after an error; their connections end with the nodes.
+// Separate puts the delay between nodes, by replacing each Peer with the address of a relay. Call stop to close the
+// relays, even after an error. Their connections end when the nodes do.
 func (d Delay) Separate(nodes []Node) (stop func(), err error) {
 	var relays []net.Listener
 	stop = func() {
@@ -44,7 +44,10 @@ func (d Delay) Separate(nodes []Node) (stop func(), err error) {
 		if err != nil {
 			return stop, err
 		}
-		relays, n.Peer, n.BehindRelay = append(relays, l), l.Addr().String(), n.Peer
+
+		relays = append(relays, l)
+		n.BehindRelay = n.Peer
+		n.Peer = l.Addr().String()
 		go d.relay(l, n.BehindRelay)
 	}
 
@@ -84,6 +87,8 @@ type chunk struct {
 	due  time.Time
 }
 
+// copy forwards one direction of a connection, half a round trip late. A second goroutine keeps reading meanwhile, so
+// that the delays of the chunks overlap and do not add up.
 func (d Delay) copy(to, from net.Conn) {
 	chunks := make(chan chunk, chunksMax)
 	go func() {
@@ -103,7 +108,8 @@ func (d Delay) copy(to, from net.Conn) {
 	for c := range chunks {
 		sleep(time.Until(c.due))
 		if len(c.data) > 0 {
-			to.Write(c.data) // after an error the other direction closes from
+			// An error needs no handling: the opposite direction then ends too, and closes the connection that this one reads.
+			to.Write(c.data)
 		}
 	}
 	to.Close()

@@ -17,7 +17,7 @@ type Node struct {
 	HTTPS  string `json:"https,omitempty"`
 	Kafka  string `json:"-"` // no other node needs it, so it may change at each start
 
-	BehindRelay string `json:"behind_relay,omitempty"` // where it listens if Peer is a relay (Delay.Separate)
+	BehindRelay string `json:"behind_relay,omitempty"` // the node's real peer address if Peer is a relay
 }
 
 // ReserveNodes reserves a client port and a peer port of host for each node.
@@ -43,7 +43,8 @@ func (n Node) Settings(all []Node) map[string]string {
 		for _, m := range all {
 			join = append(join, m.ID+"@"+m.Peer)
 		}
-		s["cluster.bootstrap_expect"], s["cluster.join"] = strconv.Itoa(len(all)), strings.Join(join, ",")
+		s["cluster.bootstrap_expect"] = strconv.Itoa(len(all))
+		s["cluster.join"] = strings.Join(join, ",")
 	}
 	return s
 }

@@ -4,5 +4,5 @@ package launch
 
 import "syscall"
 
-// attributes is empty: only Linux can kill a child with its parent.
+// attributes sets only the process group: only Linux can kill a child when its parent ends.
 func attributes(ownGroup bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: ownGroup} }

@@ -22,12 +22,12 @@ type Ports struct {
 func (p *Ports) Reserve(host string) (address string, err error) {
 	a, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
-		return "", fmt.Errorf("hold a port: %w", err)
+		return "", fmt.Errorf("reserve a port: %w", err)
 	}
 
 	fd, err := bind(a.AddrPort().Addr().Unmap())
 	if err != nil {
-		return "", fmt.Errorf("hold a port of %s: %w", host, err)
+		return "", fmt.Errorf("reserve a port of %s: %w", host, err)
 	}
 
 	p.reserved = append(p.reserved, os.NewFile(uintptr(fd), "port"))
@@ -59,13 +59,13 @@ func bind(ip netip.Addr) (fd int, err error) {
 	if ip.Is4() {
 		family, to = syscall.AF_INET, &syscall.SockaddrInet4{Addr: ip.As4()}
 	}
+
 	if fd, err = syscall.Socket(family, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0); err != nil {
 		return -1, os.NewSyscallError("socket", err)
 	}
 	if err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err == nil {
 		err = syscall.Bind(fd, to)
 	}
-
 	if err != nil {
 		syscall.Close(fd)
 		return -1, os.NewSyscallError("bind", err)

@@ -10,7 +10,7 @@ import (
 // Ports reserves TCP ports for children whose addresses must be known before they start. The zero value is ready to
 // use, by one goroutine.
 type Ports struct {
-	given []string // addresses
+	given []string // the addresses that Reserve has returned
 }
 
 // Close does nothing here.

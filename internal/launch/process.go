@@ -26,8 +26,10 @@ type Options struct {
 	Env    []string // added to the caller's environment
 	Dir    string   // working directory; "" = the caller's
 	Stdout io.Writer
-	Stderr io.Writer // nil = the last part is kept and becomes part of the error if the start fails
-	// OwnGroup keeps the terminal's ^C from the child. The caller must stop it.
+	Stderr io.Writer // may be nil; the last part is always kept, for Log and for the error of a failed start
+
+	// OwnGroup puts the child into its own process group, so that ^C in the terminal does not reach it. The caller must
+	// stop it.
 	OwnGroup bool
 }
 
@@ -42,8 +44,8 @@ type Process struct {
 	tail  *tail
 }
 
-// Start starts a child and waits until it announces that it serves. If it ends before, or ctx does, Start kills it and
-// fails.
+// Start starts a child and waits until it announces that it serves. If the child or ctx ends first, Start kills the
+// child and fails.
 func Start(ctx context.Context, o Options) (*Process, error) {
 	p, err := Spawn(o)
 	if err != nil {
@@ -64,7 +66,7 @@ func Spawn(o Options) (*Process, error) {
 	}
 
 	p, err := spawn(o, w)
-	w.Close()
+	w.Close() // the child has its own copy; with this one open, the read below would never end
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
@@ -77,7 +79,7 @@ func Spawn(o Options) (*Process, error) {
 	return p, nil
 }
 
-// spawn starts the process with the pipe as descriptor 3.
+// spawn starts the process. The child inherits the pipe ready as descriptor 3, the first after standard error.
 func spawn(o Options, ready *os.File) (*Process, error) {
 	binary := o.Binary
 	if binary == "" {
@@ -101,6 +103,7 @@ func spawn(o Options, ready *os.File) (*Process, error) {
 		return nil, fmt.Errorf("start broker %s: %w", binary, err)
 	}
 
+	// exec.Cmd.Wait may be called only once, so everybody else waits for done.
 	go func() {
 		p.err = p.cmd.Wait()
 		close(p.done)
@@ -199,6 +202,7 @@ func (t *tail) Write(b []byte) (int, error) {
 		t.data = append(t.data[:0], t.data[over:]...)
 	}
 	t.mu.Unlock()
+
 	tick.Wake(t.written)
 	if t.also != nil {
 		return t.also.Write(b)

@@ -30,7 +30,7 @@ func Announce(r Ready, env func(string) string) error {
 
 	fd, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
-		return fmt.Errorf("%s: %q is no file descriptor", ReadyFD, text)
+		return fmt.Errorf("%s: %q is not a file descriptor", ReadyFD, text)
 	}
 
 	pipe := os.NewFile(uintptr(fd), "ready")
@@ -38,7 +38,7 @@ func Announce(r Ready, env func(string) string) error {
 		return fmt.Errorf("%s: descriptor %d is not open", ReadyFD, fd)
 	}
 	defer pipe.Close()
-	defer os.Unsetenv(ReadyFD) // another file may get that number
+	defer os.Unsetenv(ReadyFD) // once the pipe is closed, another file may get its number
 
 	if err := json.NewEncoder(pipe).Encode(r); err != nil {
 		return fmt.Errorf("announce: %w", err)

@@ -82,14 +82,18 @@ func (s *Site) Configure(nodes []Node, more map[string]string) error {
 	return errors.Join(errs...)
 }
 
-// ConfigureNode is Configure for one node of all, without the policy.
+// ConfigureNode writes the certificate and the configuration of one node. all lists the nodes of its cluster.
 func (s *Site) ConfigureNode(n Node, all []Node, more map[string]string) error {
 	f := s.FilesOf(n.ID)
 	settings := n.Settings(all)
-	settings["trust_domain"], settings["policy.file"] = s.Authority.TrustDomain, s.File("policy.yaml")
-	settings["tls.cert"], settings["tls.key"], settings["tls.ca"] = f.Cert, f.Key, f.CA
+	settings["trust_domain"] = s.Authority.TrustDomain
+	settings["policy.file"] = s.File("policy.yaml")
+	settings["tls.cert"] = f.Cert
+	settings["tls.key"] = f.Key
+	settings["tls.ca"] = f.CA
 	settings["node.data_dir"] = s.File(n.ID)
 	maps.Copy(settings, more)
+
 	return errors.Join(s.IssueNode(n), os.WriteFile(s.File(n.ID+".yaml"), FormatSettings(settings), 0o600))
 }
 

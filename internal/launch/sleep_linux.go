@@ -7,12 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newSleeper returns a pause for one goroutine that is exact. Go's own is up to 1 ms late in an idle process.
+// newSleeper returns a precise sleep function for one goroutine. Go's own timers are up to 1 ms late in an idle
+// process.
 func newSleeper() (sleep func(time.Duration), release func() error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
 		return pause, func() error { return nil }
 	}
+
 	timer := os.NewFile(uintptr(fd), "timer")
 	return func(d time.Duration) {
 		if d > 0 && unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil) == nil {

@@ -7,25 +7,27 @@ import (
 )
 
 const (
-	mark        = "wxl1"
-	markHex     = "77786c31"
-	idBytes     = 12
+	prefix      = "wxl1"
+	prefixHex   = "77786c31"
+	idBytes     = 12 // the prefix and the random bytes that a lineage shares
 	serialBytes = 20 // the most that RFC 5280 allows
 )
 
-// NextSerial returns a serial number in the lineage of previous. If that is nil or of another CA, it begins a new one.
+// NextSerial returns a new serial number in the lineage of previous. If previous is nil or not from Waxwing's CA, the
+// number begins a new lineage.
 func NextSerial(previous *big.Int) *big.Int {
 	b := make([]byte, serialBytes)
-	rand.Read(b[copy(b, mark):])
+	copy(b, prefix)
+	rand.Read(b[len(prefix):])
 	if previous != nil && Marked(previous.Text(16)) {
 		copy(b[:idBytes], previous.Bytes())
 	}
 	return new(big.Int).SetBytes(b)
 }
 
-// Marked reports whether a serial number, in lower-case hex, has the form above.
+// IsWaxwingSerial reports whether a serial number, in lower-case hex, has the form that Waxwing's CA issues.
 func Marked(serial string) bool {
-	return len(serial) == 2*serialBytes && strings.HasPrefix(serial, markHex)
+	return len(serial) == 2*serialBytes && strings.HasPrefix(serial, prefixHex)
 }
 
 // ID returns what all serial numbers of a lineage begin with. Compare these to decide about a revocation.
@@ -36,8 +38,8 @@ func ID(serial string) string {
 	return serial
 }
 
-// Issuer returns the issuer that counts in a revocation of a serial number. It is "" for the form above, because a
-// lineage continues under the next CA.
+// Issuer returns the issuer under which a serial number is revoked. For a serial number from Waxwing's CA it is "",
+// which means any issuer, because a lineage continues under the next CA.
 func Issuer(issuer, serial string) string {
 	if Marked(serial) {
 		return ""

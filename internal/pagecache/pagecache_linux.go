@@ -10,7 +10,7 @@ import (
 // written yet stay.
 func Forget(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
-// ForgetStart is Forget for the first bytes of a file. It ignores errors, also that the file does not exist.
+// ForgetStart is like Forget, for the first bytes of a file. It ignores all errors, including a missing file.
 func ForgetStart(path string, bytes int64) {
 	if f, err := os.Open(path); err == nil {
 		_ = unix.Fadvise(int(f.Fd()), 0, bytes, unix.FADV_DONTNEED)
@@ -18,9 +18,9 @@ func ForgetStart(path string, bytes int64) {
 	}
 }
 
-// StartWriting asks the kernel to start writing the dirty pages in the first bytes of a file; 0 = all. It does not
-// wait, and a later fsync still reports all errors.
-// That fsync then has little to do: one of 256 MiB would delay every other fsync on the same disk.
+// StartWriting asks the kernel to start writing the dirty pages in the first bytes of a file, or in all of it if bytes
+// is 0. It does not wait, and a later fsync still reports all errors. That fsync then has little left to write. An
+// fsync of 256 MiB would delay every other fsync on the same disk.
 func StartWriting(f *os.File, bytes int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), 0, bytes, unix.SYNC_FILE_RANGE_WRITE)
 }

@@ -1,2 +1,2 @@
-// Package position reads where a reader starts, as the command line and the HTTPS API write it.
+// Package position parses the start position of a reader, as it is written on the command line and in the HTTPS API.
 package position

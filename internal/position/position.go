@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Parse reads latest, earliest, tail:N, an age such as -1h, an offset or a time.
+// Parse reads latest, earliest, tail:N, an age such as -1h, an offset or a time. The meaning of the number depends on
+// the kind: a count of records, an age in milliseconds, an offset, or a time in Unix milliseconds.
 func Parse(s string) (protocol.StartKind, int64, error) {
 	switch s {
 	case "latest":
@@ -27,6 +28,7 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 		return protocol.StartTail, n, nil
 	}
 
+	// Ages are tried before offsets, so that a negative number is never taken for an offset.
 	if back, ok := strings.CutPrefix(s, "-"); ok {
 		d, err := units.ParseDuration(back)
 		return protocol.StartAgo, d.Milliseconds(), err

@@ -5,6 +5,6 @@
 //
 //	write KEY.new  ->  replace the certificate  ->  rename KEY.new to KEY
 //
-// The second step decides. Package identity uses KEY.new if the certificate does not match KEY, so it finds a matching
-// pair at every moment, also after a crash.
+// The second step is the commit point. Package identity uses KEY.new if the certificate does not match KEY, so it finds
+// a matching pair at every moment, even after a crash.
 package renew

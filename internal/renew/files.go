@@ -27,12 +27,13 @@ var ErrBusy = errors.New("another process is replacing a key in this folder; try
 // disk before sign is called, so a read-only folder does not use up a token.
 func (f Files) Create(sign Sign) error { return f.replace(newKey, sign.forKey) }
 
-// Renew is Create, but uses the key of a failed attempt again. Brokers count such attempts as one renewal.
+// Renew is like Create, but reuses the key that a failed attempt has left. Brokers count attempts with the same key as
+// one renewal.
 func (f Files) Renew(sign Sign) error {
 	return f.replace(func() ([]byte, error) {
 		keyPEM, _ := os.ReadFile(identity.NewKeyFile(f.Key))
 		if _, err := identity.SigningRequest(keyPEM); err != nil {
-			return newKey()
+			return newKey() // no usable key was left
 		}
 		return keyPEM, nil
 	}, sign.forKey)
@@ -59,19 +60,26 @@ func (sign Sign) forKey(keyPEM []byte) ([]byte, error) {
 	return sign(csr)
 }
 
+// replace performs the three steps in the package comment. key supplies the new private key, and chain the certificates
+// for it.
 func (f Files) replace(key func() ([]byte, error), chain func(keyPEM []byte) ([]byte, error)) error {
+	// Replace the targets of symbolic links, not the links.
 	f = Files{identity.ResolveLinks(f.Cert), identity.ResolveLinks(f.Key)}
 	if f.Cert == f.Key {
 		return fmt.Errorf("%s holds both the certificate and the key; put them into two files", f.Cert)
 	}
+
 	unlock, err := lock(filepath.Dir(f.Key))
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
+	// Complete an interrupted replacement first. Otherwise begin would overwrite the only key of the current certificate.
 	if err := f.finish(); err != nil {
 		return err
 	}
+
 	keyPEM, err := key()
 	if err != nil {
 		return err
@@ -88,6 +96,7 @@ func (f Files) begin(keyPEM []byte, chain func(keyPEM []byte) ([]byte, error)) e
 	if err := writeLike(identity.NewKeyFile(f.Key), keyPEM, f.Key, 0o600); err != nil {
 		return err
 	}
+
 	chainPEM, err := chain(keyPEM)
 	if err != nil {
 		return err
@@ -98,7 +107,7 @@ func (f Files) begin(keyPEM []byte, chain func(keyPEM []byte) ([]byte, error)) e
 	return writeLike(f.Cert, chainPEM, f.Cert, 0o644)
 }
 
-// finish renames the new key if the certificate is for it, also after a crash.
+// finish moves the pending key into place if it belongs to the current certificate, and otherwise does nothing.
 func (f Files) finish() error {
 	pending := identity.NewKeyFile(f.Key)
 	keyPEM, err := os.ReadFile(pending)
@@ -119,13 +128,15 @@ func (f Files) finish() error {
 	return durable.Rename(pending, f.Key)
 }
 
-// writeLike replaces a file. It gets the owner and mode of model, or else the given mode.
+// writeLike replaces a file atomically. The file gets the owner and mode of the file model, or the given mode if model
+// does not exist.
 func writeLike(name string, text []byte, model string, mode os.FileMode) error {
 	return writeVia(name+".tmp", name, text, model, mode)
 }
 
+// writeVia is writeLike with a given name for the temporary file.
 func writeVia(temporary, name string, text []byte, model string, mode os.FileMode) error {
-	os.Remove(temporary) // left by a crash
+	os.Remove(temporary) // a crash may have left one
 	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -133,8 +144,9 @@ func writeVia(temporary, name string, text []byte, model string, mode os.FileMod
 	defer os.Remove(temporary)
 
 	_, err = file.Write(text)
-	if old, missing := os.Stat(model); missing == nil {
-		mode, err = old.Mode().Perm(), errors.Join(err, copyOwner(file, old))
+	if old, statErr := os.Stat(model); statErr == nil {
+		mode = old.Mode().Perm()
+		err = errors.Join(err, copyOwner(file, old))
 	}
 	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
 		return err

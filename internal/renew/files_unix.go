@@ -23,12 +23,14 @@ func lock(dir string) (unlock func(), err error) {
 	}
 
 	return func() {
-		syscall.Flock(int(d.Fd()), syscall.LOCK_UN) // a child that is being started may still share d
+		// Closing alone may not unlock, because a child process that is just being started can share the descriptor.
+		syscall.Flock(int(d.Fd()), syscall.LOCK_UN)
 		d.Close()
 	}, nil
 }
 
-// copyOwner lets a service read its key after root has renewed it. Other users may not give files away.
+// copyOwner gives file the owner and group of model, so that a service can read its key after root has renewed it. Only
+// root may change the owner, so for other users it just tries to set the group.
 func copyOwner(file *os.File, model os.FileInfo) error {
 	owner := model.Sys().(*syscall.Stat_t)
 	if err := file.Chown(int(owner.Uid), int(owner.Gid)); !errors.Is(err, os.ErrPermission) {

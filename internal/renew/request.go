@@ -36,6 +36,8 @@ func (h *Holder) Enroll() error { return h.get(h.Files.Create) }
 // error.
 func (h *Holder) Renew() error { return h.get(h.Files.Renew) }
 
+// get asks for a certificate and stores it with replace. A failure to store the roots does not discard the certificate,
+// which is already issued.
 func (h *Holder) get(replace func(Sign) error) error {
 	var rootsErr error
 	err := replace(func(csr []byte) ([]byte, error) {
@@ -62,7 +64,8 @@ func (h *Holder) Check() (renewed bool, err error) {
 	return err == nil, err
 }
 
-// ask names the roots of Waxwing's CA that the holder trusts, so that the node can say which of them are retired.
+// ask sends a request; with a nil csr it asks only for the roots. The request lists the roots of Waxwing's CA that the
+// holder trusts, so that the node can say which of them are retired.
 func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
 	m := &protocol.CertRequest{CSR: csr}
 	roots, _ := identity.ReadCertificates(h.CAFile) // storeRoots reports the error
@@ -75,6 +78,7 @@ func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
 	return h.Ask(m)
 }
 
+// storeRoots updates CAFile with the roots of an answer. CAPEM cannot be updated, so a root that it lacks is an error.
 func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	if len(answer.Roots) == 0 {
 		return nil
@@ -104,26 +108,33 @@ func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
 		return err
 	}
 	if text := withRoots(old, roots, retired); !bytes.Equal(text, old) {
-		return writeVia(file+"."+rand.Text()+".tmp", file, text, file, 0o644) // processes may share the file
+		// Several processes may share the file and hold no common lock, so the temporary name is random.
+		return writeVia(file+"."+rand.Text()+".tmp", file, text, file, 0o644)
 	}
 	return nil
 }
 
+// withRoots returns the PEM text old without the retired certificates, and with the roots that it lacks appended.
+// retired is a concatenation of key hashes.
 func withRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []byte) {
-	old, missing := identity.CleanPEM(old), slices.Clone(roots)
+	old = identity.CleanPEM(old)
+	missing := slices.Clone(roots)
 	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
 		keep := true
 		if c, err := identity.ParseCertificates("", pem.EncodeToMemory(block)); err == nil {
 			key := identity.SPKIHash(c[0])
-			keep, missing = !bytes.Contains(retired, key[:]), slices.DeleteFunc(missing, c[0].Equal)
+			keep = !bytes.Contains(retired, key[:])
+			missing = slices.DeleteFunc(missing, c[0].Equal)
 		}
 		if keep {
+			// Copy the original bytes, which keeps any comment before the block.
 			text = append(text, old[:len(old)-len(rest)]...)
 		}
 		old = rest
 	}
 
-	if text = append(text, old...); len(missing) > 0 && len(text) > 0 && text[len(text)-1] != '\n' {
+	text = append(text, old...)
+	if len(missing) > 0 && len(text) > 0 && text[len(text)-1] != '\n' {
 		text = append(text, '\n')
 	}
 	return append(text, identity.CertificatesPEM(missing...)...)
@@ -138,11 +149,12 @@ func Watch(ctx context.Context, interval time.Duration, wake <-chan struct{}, ch
 	failed func(error)) {
 	for reported := ""; ; {
 		select {
-		case <-time.After(interval - mathrand.N(interval/4+1)):
+		case <-time.After(interval - mathrand.N(interval/4+1)): // jitter keeps holders from asking all at once
 		case <-wake:
 		case <-ctx.Done():
 			return
 		}
+
 		if err := check(ctx); err == nil {
 			reported = ""
 		} else if ctx.Err() == nil && err.Error() != reported && !errors.Is(err, ErrBusy) {

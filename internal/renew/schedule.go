@@ -22,7 +22,7 @@ const (
 // DueAt returns when two thirds of a certificate's lifetime have passed.
 func DueAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-identity.Lifetime(c) / 3) }
 
-// IfDue calls renew if the certificate in certFile is due. Otherwise it returns how long that will take.
+// IfDue calls renew if the certificate in certFile is due for renewal. Otherwise it returns the time until it is due.
 func IfDue(ctx context.Context, certFile string, renew func(context.Context) error) (left time.Duration, err error) {
 	chain, err := identity.ReadCertificates(certFile)
 	if err != nil {
@@ -34,9 +34,9 @@ func IfDue(ctx context.Context, certFile string, renew func(context.Context) err
 	return 0, renew(ctx)
 }
 
-// Run calls renew whenever the certificate in certFile is due, until ctx ends. After an error it tries again, after
-// 1 s at first and 30 s at most, but within 1 s while the folder is busy. failed gets each error that differs from the
-// one before.
+// Run calls renew whenever the certificate in certFile is due, until ctx ends. After an error it retries with a
+// back-off from 1 s to 30 s, or within 1 s if another process has locked the folder. failed gets each error that
+// differs from the one before.
 func Run(ctx context.Context, certFile string, renew func(context.Context) error, failed func(error)) {
 	retry, reported := retryMin, ""
 	for {
@@ -48,9 +48,11 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 
 		if left > 0 {
 			retry, reported = retryMin, ""
-		} else if errors.Is(err, ErrBusy) { // the certificates of a folder are often due together, and must take turns
+		} else if errors.Is(err, ErrBusy) {
+			// The certificates in a folder are often due together, and must take turns.
 			left = rand.N(retryMin)
-		} else { // also after a success: by a wrong clock, the new certificate may be due at once
+		} else {
+			// Back off after a success, too: if the clock is wrong, the new certificate may be due at once.
 			left = retry
 			retry = min(2*retry, retryMax)
 		}

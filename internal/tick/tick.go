@@ -67,8 +67,8 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
-// Await receives from c. It gives up once the process has run for d, in steps of a second. Time in which the process
-// was stopped or its machine was paused does not count, so use it where giving up is taken for a fault.
+// Await receives from c, and gives up once the process has run for d. It waits in steps of a second, so a stopped
+// process or a paused machine uses up only one step. Use it where a timeout is treated as a failure.
 func Await[T any](c <-chan T, d time.Duration) (v T, ok bool) {
 	for ; d > 0; d -= time.Second {
 		select {

@@ -29,19 +29,21 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 	}
 
 	conf.NextProtos = []string{alpn}
+
 	var sessions sync.Map
 	conf.WrapSession = func(_ tls.ConnectionState, s *tls.SessionState) ([]byte, error) {
 		ticket := rand.Text()
 		sessions.Store(ticket, s)
 		return []byte(ticket), nil
 	}
-
 	conf.UnwrapSession = func(ticket []byte, _ tls.ConnectionState) (*tls.SessionState, error) {
+		// Each ticket is used once, so deleting it keeps the map small. An unknown ticket leads to a full handshake.
 		stored, _ := sessions.LoadAndDelete(string(ticket))
 		s, _ := stored.(*tls.SessionState)
 		return s, nil
 	}
 
+	// Closing the listener ends the accept loop. The error that this causes is not a failure.
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 
@@ -59,9 +61,12 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 func echo(raw net.Conn, conf *tls.Config) {
 	_ = raw.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
 	c := tls.Server(raw, conf)
-	// It closes without an alert, like a broker whose client has left.
+
+	// Close the TCP connection without a TLS alert, like a broker whose client has left.
 	defer raw.Close()
-	_, _ = io.CopyBuffer(struct{ io.Writer }{c}, struct{ io.Reader }{c}, make([]byte, 1)) // the client sees the error
+
+	// The wrappers make sure that the one-byte buffer is used. Errors are left to the client to report.
+	_, _ = io.CopyBuffer(struct{ io.Writer }{c}, struct{ io.Reader }{c}, make([]byte, 1))
 }
 
 // DialBaseline connects to the baseline server and returns once it has echoed a byte: a TLS 1.3 client finishes its

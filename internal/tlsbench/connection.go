@@ -70,7 +70,7 @@ type Connection struct {
 
 	conn   *tls.Conn
 	frames *protocol.FrameReader
-	next   uint64
+	lastID uint64 // id of the last request sent
 }
 
 // countingConn counts the bytes of a connection.
@@ -116,47 +116,50 @@ func (d *Dialer) connect(ctx context.Context, addr string) (*tls.Conn, *counting
 	return conn, c, nil
 }
 
-// Dial connects to a broker and returns after WELCOME. behind is sent together with HELLO.
-func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Message) (*Connection, error) {
+// Dial connects to a broker and returns after WELCOME. The pipelined requests are sent in one write with HELLO, which
+// saves a round trip.
+func (d *Dialer) Dial(ctx context.Context, addr string, pipelined ...protocol.Message) (*Connection, error) {
 	conn, raw, err := d.connect(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
 
-	l := &Connection{conn: conn, frames: protocol.NewFrameReader(conn, frameBytesMax),
+	c := &Connection{conn: conn, frames: protocol.NewFrameReader(conn, frameBytesMax),
 		Resumed: conn.ConnectionState().DidResume}
 	hello := &protocol.Hello{Versions: []uint64{protocol.Version}, Client: "waxwing bench handshake"}
-	m, err := l.ask(append([]protocol.Message{hello}, behind...)...)
-	if err == nil {
-		w, ok := m.(*protocol.Welcome)
-		if ok {
-			l.Welcome = *w
-			l.Sent = raw.sent
-			l.Received = raw.received
-			return l, nil
-		}
-
-		if refused, ok := m.(*protocol.Refused); ok {
-			conn.Close()
-			return nil, &client.RefusedError{Server: addr, Code: refused.Code, Text: refused.Text, Identity: refused.Identity}
-		}
-		err = unexpected(m)
+	m, err := c.ask(append([]protocol.Message{hello}, pipelined...)...)
+	if err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
 
-	conn.Close()
-	return nil, fmt.Errorf("connect to %s: %w", addr, err)
+	switch m := m.(type) {
+	case *protocol.Welcome:
+		c.Welcome = *m
+		c.Sent = raw.sent
+		c.Received = raw.received
+		return c, nil
+	case *protocol.Refused:
+		conn.Close()
+		return nil, &client.RefusedError{Server: addr, Code: m.Code, Text: m.Text, Identity: m.Identity}
+	default:
+		conn.Close()
+		return nil, fmt.Errorf("connect to %s: %w", addr, unexpected(m))
+	}
 }
 
-// ask sends requests, if any, and returns the next answer. It skips events in between.
+// ask sends the requests, if any, in one write, and returns the next answer. Events and pings are not answers: it
+// handles them and reads on.
 func (c *Connection) ask(requests ...protocol.Message) (protocol.Message, error) {
 	var frames []byte
 	for _, m := range requests {
-		c.next++
-		frames = protocol.AppendFrame(frames, m, c.next)
+		c.lastID++
+		frames = protocol.AppendFrame(frames, m, c.lastID)
 	}
 	if _, err := c.conn.Write(frames); err != nil {
 		return nil, err
 	}
+
 	for {
 		body, err := c.frames.Next()
 		if err != nil {
@@ -171,7 +174,7 @@ func (c *Connection) ask(requests ...protocol.Message) (protocol.Message, error)
 		case *protocol.Event:
 			c.Throttled = c.Throttled || m.Type == protocol.EventThrottled
 		case *protocol.Ping:
-			// A connection that waits for its quota is silent for long enough to be asked.
+			// A connection that waits for its quota can be silent for so long that the broker pings it.
 			_, err = c.conn.Write(protocol.AppendFrame(nil, &protocol.Pong{Payload: m.Payload}, 0))
 			if err != nil {
 				return nil, err
@@ -210,7 +213,7 @@ func (p *Producer) Next(body []byte) *protocol.Publish {
 		Partition: p.Partition, Sequence: p.next - 1, Count: 1, Records: p.blob}}}
 }
 
-// Publish sends a record, unless Dial has done that, and waits for its acknowledgement.
+// Publish sends a publish request and waits for its acknowledgement. If Dial has already sent the request, pass none.
 func (c *Connection) Publish(unsent ...protocol.Message) error {
 	_ = c.conn.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
 	m, err := c.ask(unsent...)

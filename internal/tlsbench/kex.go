@@ -31,7 +31,8 @@ var curves = map[Kex]tls.CurveID{PQ: tls.X25519MLKEM768, X25519: tls.X25519, P25
 // Group is the only TLS group that a Dialer with this key exchange offers.
 func (k Kex) Group() string { return curves[k].String() }
 
-// Exchange computes both sides of one key exchange, without TLS or a network. A resumed handshake needs that too.
+// Exchange computes both sides of one key exchange, without TLS or a network, and discards the secrets. Even a resumed
+// handshake does this work, so its time is a lower bound for any handshake.
 func (k Kex) Exchange() error {
 	curve := ecdh.X25519()
 	if k == P256 {
@@ -50,11 +51,13 @@ func (k Kex) Exchange() error {
 		return err
 	}
 
+	// PQ is a hybrid, which adds ML-KEM-768 to X25519.
 	private, err := mlkem.GenerateKey768()
 	if err != nil {
 		return err
 	}
 
+	// Encode and parse the public key, as if it had crossed the network.
 	public, err := mlkem.NewEncapsulationKey768(private.EncapsulationKey().Bytes())
 	if err != nil {
 		return err
@@ -65,7 +68,7 @@ func (k Kex) Exchange() error {
 	return err
 }
 
-// Reuse says what one message keeps for the next.
+// Reuse says how much of a connection the benchmark reuses from one message to the next.
 type Reuse string
 
 // Kinds of reuse.

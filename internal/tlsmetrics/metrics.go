@@ -17,7 +17,7 @@ type metrics struct {
 	notAfter prometheus.Gauge
 	lifetime prometheus.Gauge
 	listsEnd prometheus.Gauge
-	lists    atomic.Pointer[[]time.Time] // next updates
+	lists    atomic.Pointer[[]time.Time] // the NextUpdate time of each revocation list
 }
 
 // New registers the metrics of one source.
@@ -36,6 +36,7 @@ func New(r prometheus.Registerer) identity.Metrics {
 			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
 	}
 
+	// Create every series at 0, so that Prometheus sees its first event as an increase.
 	m.reloads.WithLabelValues("ok")
 	m.reloads.WithLabelValues("failed")
 	for port := range identity.KafkaPort + 1 {
@@ -44,6 +45,7 @@ func New(r prometheus.Registerer) identity.Metrics {
 		}
 	}
 
+	// A list expires without any event, so this gauge is computed at each scrape.
 	m.lists.Store(new([]time.Time))
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
 		Help: "Revocation lists in use that are past their next update."}, m.expiredLists)

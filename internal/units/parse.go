@@ -17,7 +17,7 @@ func ParseDuration(s string) (time.Duration, error) {
 	var err error
 	rest := s
 	if before, after, ok := strings.Cut(s, "d"); ok {
-		days, err = strconv.ParseUint(before, 10, 16)
+		days, err = strconv.ParseUint(before, 10, 16) // 16 bits, so that days*day cannot overflow
 		rest = cmp.Or(after, "0")
 	}
 
@@ -34,13 +34,17 @@ type Duration time.Duration
 // String writes the duration as people do: 365d, 1d12h, 1h30m or 1.5s.
 func (d Duration) String() string {
 	rest, text := time.Duration(d), ""
+
+	// ParseDuration could not read a larger number of days.
 	if days := rest / day; days > 0 && days <= math.MaxUint16 {
-		rest, text = rest%day, fmt.Sprintf("%dd", days)
+		text = fmt.Sprintf("%dd", days)
+		rest %= day
 		if rest == 0 {
 			return text
 		}
 	}
 
+	// time.Duration writes 1h0m0s, so drop the units that are zero.
 	text += rest.String()
 	if rest != 0 && rest%time.Minute == 0 {
 		text = strings.TrimSuffix(text, "0s")
@@ -79,7 +83,7 @@ func (s *Size) Set(text string) error {
 // Type names the value of a flag in help texts.
 func (Size) Type() string { return "size" }
 
-// sizeUnits are the units that may follow a number of bytes.
+// sizeUnits are the units that may follow a number of bytes. The first match counts, so "B" and "" come last.
 var sizeUnits = []struct {
 	suffix string
 	factor uint64
