@@ -78,12 +78,12 @@ type Consumer struct {
 	refused  error // the broker's latest refusal, which explains a timeout of OpenConsumer
 
 	// The records.
-	held       offsetmap.Rows[*Delivery] // all records that were delivered and are not known to be settled
-	queue      []*Delivery               // the held records that the program has not received yet
-	working    int                       // how many held records the program has received and not settled
-	wanted     int                       // how many records the calls of Next and Fetch are waiting for
-	demand     int                       // the number of records in the latest DEMAND
-	ackWait    time.Duration             // the duration of a lease
+	held       offsetmap.Map[*Delivery] // all records that were delivered and are not known to be settled
+	queue      []*Delivery              // the held records that the program has not received yet
+	working    int                      // how many held records the program has received and not settled
+	wanted     int                      // how many records the calls of Next and Fetch are waiting for
+	demand     int                      // the number of records in the latest DEMAND
+	ackWait    time.Duration            // the duration of a lease
 	alive      keepAlive
 	resets     uint64 // the broker's count of group resets, when it delivered the held records
 	generation int    // rises when the held records are dropped; deliveries of an older generation are stale
@@ -242,7 +242,7 @@ func (c *Consumer) forgetLocked() []settlement {
 	c.loseAllLocked()
 	c.unsent = nil
 	c.queue = nil
-	c.held = offsetmap.Rows[*Delivery]{}
+	c.held = offsetmap.Map[*Delivery]{}
 	c.working = 0
 	c.wakeLocked()
 	return old

@@ -26,7 +26,7 @@ const Backdate = 5 * time.Minute
 
 // Lifetime returns for how long a certificate was issued, without Backdate.
 func Lifetime(c *x509.Certificate) time.Duration {
-	if lineage.Marked(SerialText(c.SerialNumber)) {
+	if lineage.IsWaxwingSerial(SerialText(c.SerialNumber)) {
 		return c.NotAfter.Sub(c.NotBefore) - Backdate
 	}
 	return c.NotAfter.Sub(c.NotBefore)

@@ -124,7 +124,7 @@ func newHistory(t *testing.T) *history {
 
 const thief = "spiffe://test.example/client/thief"
 
-func (h *history) put(t *testing.T, s *archive.Sealed) {
+func (h *history) put(t *testing.T, s *archive.Envelope) {
 	check(t, h.reader.Bucket.Put(t.Context(), s.Name, s))
 }
 
@@ -148,7 +148,7 @@ func (h *history) putBase(t *testing.T) {
 	defer export.Close()
 
 	h.base.Index, h.base.From, h.base.TimeMs = export.Head().Index, view.Applied(), view.TimeMs()
-	h.base.Mark = archive.MarkOf(view.Applied(), view.Chain())
+	h.base.Fingerprint = archive.FingerprintOf(view.Applied(), view.Chain())
 	h.chains = map[uint64]state.Chain{view.Applied(): view.Chain()}
 	h.checkpoint = must(io.ReadAll(export))
 	h.put(t, must(h.writer.Base(h.base, bytes.NewReader(h.checkpoint))))
@@ -319,7 +319,7 @@ func TestRestoreFromTheArchive(t *testing.T) {
 	t.Run("a revoked node cannot add to the archive", func(t *testing.T) {
 		forger, last := h.writer, h.at(t, 0).Catalog.Newest
 		forger.Node, forger.Signer = "n2", h.stolen
-		log := func(first, last uint64) *archive.Sealed {
+		log := func(first, last uint64) *archive.Envelope {
 			var entries []archive.Entry
 			for i := first; i <= last; i++ {
 				entries = append(entries, archive.Entry{Index: i, Term: 1, Data: state.AppendCommand(
@@ -331,8 +331,8 @@ func TestRestoreFromTheArchive(t *testing.T) {
 		}
 		base := h.base
 		base.From++
-		base.Mark = archive.MarkOf(base.From, h.chains[base.From])
-		for what, forged := range map[string]*archive.Sealed{
+		base.Fingerprint = archive.FingerprintOf(base.From, h.chains[base.From])
+		for what, forged := range map[string]*archive.Envelope{
 			"entries that take the revocation back": log(last+1, last+1),
 			"entries that hide it":                  log(h.index, last+1),
 			"a base":                                must(forger.Base(base, bytes.NewReader(h.checkpoint))),

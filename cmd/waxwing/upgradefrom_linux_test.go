@@ -135,7 +135,7 @@ func (u *upgrade) outlastBucket(bucket string, since time.Time, position int) {
 	read(1, all[position:], oldTopic, "--from", since.Format(time.RFC3339Nano))
 	read(2, all, "-g", "readers")
 	u.Process("n1").AwaitLog("cannot be read from the bucket")
-	tick.Pause(u.t.Context(), 2*tier.Patience)
+	tick.Pause(u.t.Context(), 2*tier.ReadTimeout)
 	u.oldClients.send()()
 	if err := cmp.Or(os.Remove(folder), os.Rename(folder+".away", folder)); err != nil {
 		u.t.Error(err)

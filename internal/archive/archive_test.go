@@ -73,12 +73,12 @@ func (s *site) put(name string, content io.Reader) {
 }
 
 // sealLog makes a log object. Entry i has the time 10*i ms, and entry 15 deletes a topic.
-func sealLog(w archive.Writer, first, last uint64) *archive.Sealed {
+func sealLog(w archive.Writer, first, last uint64) *archive.Envelope {
 	return sealFork(w, first, last, math.MaxUint64)
 }
 
 // sealFork is sealLog for a copy of the writer, whose entry at fork is another.
-func sealFork(w archive.Writer, first, last, fork uint64) *archive.Sealed {
+func sealFork(w archive.Writer, first, last, fork uint64) *archive.Envelope {
 	var entries []archive.Entry
 	var before state.Chain
 	for i := uint64(1); i <= last; i++ {
@@ -107,7 +107,7 @@ func (s *site) putLogs(ranges ...[2]uint64) {
 // putBase stores a base of which only the head can be read.
 func (s *site) putBase(index, from uint64, segments ...archive.Segment) {
 	l, _ := archive.ParseLog(sealLog(s.writer, from, from).Name)
-	sealed := must(s.writer.Base(archive.Base{Index: index, From: from, TimeMs: int64(10 * from), Mark: l.After,
+	sealed := must(s.writer.Base(archive.Base{Index: index, From: from, TimeMs: int64(10 * from), Fingerprint: l.After,
 		Segments: append(segments, archive.Segment{Name: "A/segment/0"})}, strings.NewReader("")))
 	s.put(sealed.Name, sealed)
 }

@@ -29,7 +29,7 @@ func (s *Segment) fields(f *codec.Fields) {
 // Segment makes a segment object. Its name has a random part, so that two leaders never write the same one. at is the
 // last entry that the node has applied. It goes into the name, to distinguish an abandoned object from one whose base
 // is still to come.
-func (w Writer) Segment(id plan.ID, at uint64, export io.Reader) (*Sealed, error) {
+func (w Writer) Segment(id plan.ID, at uint64, export io.Reader) (*Envelope, error) {
 	return w.newEnvelope(SegmentPrefix(w.Cluster)+segmentName(id, at)+rand.Text()+WriterSuffix(w.ID), nil, export)
 }
 
@@ -44,7 +44,7 @@ type Base struct {
 	TimeMs int64  // log time at From, unix ms
 
 	// Fingerprint is that of the entry From, at which a log object ends or after which one begins.
-	Mark Mark
+	Fingerprint Fingerprint
 
 	Segments []Segment // oldest first
 	Writer   state.WriterID
@@ -75,7 +75,7 @@ func (b *Base) fields(f *codec.Fields) {
 }
 
 // Base makes a base. Store it after all its segments.
-func (w Writer) Base(b Base, checkpoint io.Reader) (*Sealed, error) {
+func (w Writer) Base(b Base, checkpoint io.Reader) (*Envelope, error) {
 	name := b.Name(w.Cluster)
 	if _, ok := ParseBase(name); !ok || len(b.Segments) == 0 {
 		return nil, fmt.Errorf("%s with %d segments is not a valid base", name, len(b.Segments))

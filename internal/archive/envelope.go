@@ -72,7 +72,7 @@ type Writer struct {
 
 // Envelope is a new object, which is encrypted and signed while it is read. It can be read once, and buffers about 128
 // KiB. If its source fails, Read returns that error, and the object lacks its last signature.
-type Sealed struct {
+type Envelope struct {
 	Name string
 
 	signer       *identity.Signer
@@ -87,8 +87,8 @@ type Sealed struct {
 
 // newEnvelope begins an object: it builds and signs the head. public goes into the head unencrypted. plain is not read
 // until the Envelope is.
-func (w Writer) newEnvelope(name string, public []byte, plain io.Reader) (_ *Sealed, err error) {
-	e := &Sealed{Name: name, signer: w.Signer, plain: plain, part: make([]byte, partBytes), sum: sha256.New()}
+func (w Writer) newEnvelope(name string, public []byte, plain io.Reader) (_ *Envelope, err error) {
+	e := &Envelope{Name: name, signer: w.Signer, plain: plain, part: make([]byte, partBytes), sum: sha256.New()}
 	if e.encrypt, err = age.Encrypt(&e.ready, w.Recipients...); err != nil {
 		return nil, fmt.Errorf("encrypt %s: %w", name, err)
 	}
@@ -116,7 +116,7 @@ func (w Writer) newEnvelope(name string, public []byte, plain io.Reader) (_ *Sea
 }
 
 // sign signs the hash of the bytes so far. It returns the signature, prefixed with its length.
-func (e *Sealed) sign(statement string) ([]byte, error) {
+func (e *Envelope) sign(statement string) ([]byte, error) {
 	signature, err := e.signer.Sign(e.sum.Sum([]byte(statement)))
 	if err != nil {
 		return nil, fmt.Errorf("sign %s: %w", e.Name, err)
@@ -125,7 +125,7 @@ func (e *Sealed) sign(statement string) ([]byte, error) {
 }
 
 // Read implements io.Reader.
-func (e *Sealed) Read(p []byte) (int, error) {
+func (e *Envelope) Read(p []byte) (int, error) {
 	for e.ready.Len() == 0 {
 		if e.err != nil {
 			return 0, e.err
@@ -136,7 +136,7 @@ func (e *Sealed) Read(p []byte) (int, error) {
 }
 
 // fill encrypts the next part. After the last one it adds the trailer, and returns io.EOF.
-func (e *Sealed) fill() error {
+func (e *Envelope) fill() error {
 	n, err := e.plain.Read(e.part)
 	last := errors.Is(err, io.EOF)
 	if err != nil && !last {
@@ -170,9 +170,9 @@ func (e *Sealed) fill() error {
 }
 
 // Sum returns the SHA-256 that the last signature covers, once Read has returned io.EOF.
-func (e *Sealed) Sum() [32]byte { return [32]byte(e.sum.Sum(nil)) }
+func (e *Envelope) Sum() [32]byte { return [32]byte(e.sum.Sum(nil)) }
 
 // Snapshot makes an encrypted backup from the stream of storage.Pin.Export, which ends at index.
-func (w Writer) Snapshot(index uint64, export io.Reader) (*Sealed, error) {
+func (w Writer) Snapshot(index uint64, export io.Reader) (*Envelope, error) {
 	return w.newEnvelope(fmt.Sprintf("%s%s%020d", w.Cluster, snapshotFolder, index), nil, export)
 }

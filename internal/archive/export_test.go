@@ -10,7 +10,7 @@ import (
 )
 
 // Seal makes an object of any name.
-func (w Writer) Seal(name string, content io.Reader) (*Sealed, error) {
+func (w Writer) Seal(name string, content io.Reader) (*Envelope, error) {
 	return w.newEnvelope(name, nil, content)
 }
 

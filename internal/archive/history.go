@@ -19,23 +19,23 @@ var ErrHistories = errors.New("the archive has more than one history, because a 
 
 // Fingerprint identifies an entry together with all entries before it. It is a hash of state.Chain. Unlike the chain it
 // can be public, because it does not let anybody test a guess of what a small entry holds.
-type Mark uint64
+type Fingerprint uint64
 
 // FingerprintOf returns the fingerprint of an entry, given the chain after that entry.
-func MarkOf(index uint64, c state.Chain) Mark {
+func FingerprintOf(index uint64, c state.Chain) Fingerprint {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, index), uint64(c)))
-	return Mark(binary.BigEndian.Uint64(sum[:]))
+	return Fingerprint(binary.BigEndian.Uint64(sum[:]))
 }
 
 // point is a position in one history. Each log object begins at the point where another ends, unless it follows a gap.
 type point struct {
 	index       uint64
-	fingerprint Mark
+	fingerprint Fingerprint
 }
 
 func (l Log) start() point  { return point{l.First - 1, l.Before} }
 func (l Log) end() point    { return point{l.Last, l.After} }
-func (b Base) point() point { return point{b.From, b.Mark} }
+func (b Base) point() point { return point{b.From, b.Fingerprint} }
 
 // tip is an object that no log object continues. Every writer leaves one, and so does each gap or deposed leader.
 type tip struct {
@@ -73,7 +73,7 @@ func (c *Catalog) Choose(ctx context.Context, id string) (*Catalog, error) {
 	}
 
 	// An id that is empty or not hexadecimal leaves the fingerprint 0, which matches no history.
-	var fingerprint Mark
+	var fingerprint Fingerprint
 	_, _ = fmt.Sscanf(id, "%x", &fingerprint)
 	hasFingerprint := func(p point) bool { return p.fingerprint == fingerprint }
 	matching := slices.DeleteFunc(slices.Clone(all), func(h *history) bool {
@@ -191,7 +191,7 @@ func (c *Catalog) compare(ctx context.Context, t tip, list []*history) (same *hi
 }
 
 // fingerprintAt returns the fingerprint of an entry in a history. known is false if the history lacks the entry.
-func (c *Catalog) fingerprintAt(ctx context.Context, h *history, index uint64) (_ Mark, known bool, _ error) {
+func (c *Catalog) fingerprintAt(ctx context.Context, h *history, index uint64) (_ Fingerprint, known bool, _ error) {
 	i := slices.IndexFunc(h.path, func(l Log) bool { return l.First-1 <= index && index <= l.Last })
 	switch {
 	case index == h.index:
@@ -207,5 +207,5 @@ func (c *Catalog) fingerprintAt(ctx context.Context, h *history, index uint64) (
 	if err != nil {
 		return 0, false, err
 	}
-	return MarkOf(index, entries[index-h.path[i].First].Chain), true, nil
+	return FingerprintOf(index, entries[index-h.path[i].First].Chain), true, nil
 }

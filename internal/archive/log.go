@@ -23,11 +23,11 @@ const (
 // entries, unless they belong to different histories.
 type Log struct {
 	First, Last   uint64
-	TimeMs        int64  // log time at Last, unix ms
-	Before, After Mark   // fingerprints of the entries First-1 and Last
-	Signer        uint64 // a short hash of the signer's certificates
-	Changes       bool   // state.HasChanges is true for one of the entries
-	Revokes       bool   // state.HasRevocations is true for one of the entries
+	TimeMs        int64       // log time at Last, unix ms
+	Before, After Fingerprint // fingerprints of the entries First-1 and Last
+	Signer        uint64      // a short hash of the signer's certificates
+	Changes       bool        // state.HasChanges is true for one of the entries
+	Revokes       bool        // state.HasRevocations is true for one of the entries
 	Writer        state.WriterID
 }
 
@@ -62,7 +62,7 @@ func (e *Entry) fields(f *codec.Fields) {
 
 // Log makes a log object from consecutive raft entries of any type. The entries must not change until the object has
 // been read. timeMs is the log time at the last entry, and before is the writer's chain before the first.
-func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Sealed, error) {
+func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Envelope, error) {
 	signer := sha256.Sum256(w.Signer.Bytes())
 	l := Log{TimeMs: timeMs, Signer: binary.BigEndian.Uint64(signer[:])}
 	size := 0
@@ -82,8 +82,8 @@ func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Se
 	}
 
 	l.Writer = w.ID
-	l.Before = MarkOf(l.First-1, before)
-	l.After = MarkOf(l.Last, chain)
+	l.Before = FingerprintOf(l.First-1, before)
+	l.After = FingerprintOf(l.Last, chain)
 
 	// Never write an object that readers would refuse. ParseLog checks the number of entries.
 	name := l.Name(w.Cluster)
@@ -127,14 +127,14 @@ func (l Log) read(plain io.Reader) ([]Entry, error) {
 	err = codec.ReadAll(b, func(f *codec.Fields) {
 		var chain state.Chain
 		codec.Uint(f, &chain)
-		f.Require(MarkOf(l.First-1, chain) == l.Before, codec.ErrRange)
+		f.Require(FingerprintOf(l.First-1, chain) == l.Before, codec.ErrRange)
 		for i := range entries {
 			entries[i].fields(f)
 			f.Require(entries[i].Index == l.First+uint64(i), codec.ErrCount)
 			chain = entries[i].Extend(chain)
 			entries[i].Chain = chain
 		}
-		f.Require(MarkOf(l.Last, chain) == l.After, codec.ErrRange)
+		f.Require(FingerprintOf(l.Last, chain) == l.After, codec.ErrRange)
 	})
 	if err != nil || len(b) > LogBytesMax+LogEntriesMax*entryOverhead {
 		return nil, fmt.Errorf("%w: it does not hold the entries of its name", ErrCorrupt)

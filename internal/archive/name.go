@@ -97,14 +97,14 @@ const indexMax = 1 << 63
 
 // Name returns the name of the object.
 func (b Base) Name(cluster string) string {
-	return BasePrefix(cluster) + fmt.Sprintf(numbersFormat, b.Index, b.From, b.TimeMs, b.Mark) + WriterSuffix(b.Writer)
+	return BasePrefix(cluster) + fmt.Sprintf(numbersFormat, b.Index, b.From, b.TimeMs, b.Fingerprint) + WriterSuffix(b.Writer)
 }
 
 // ParseBase is the inverse of Base.Name, so the result has no segments. ok is false for any other name.
 func ParseBase(name string) (b Base, ok bool) {
 	cluster, rest, _ := strings.Cut(name, baseFolder)
 	rest, b.Writer = CutWriter(rest)
-	_, _ = fmt.Sscanf(rest, "%d-%d-%d-%x", &b.Index, &b.From, &b.TimeMs, &b.Mark)
+	_, _ = fmt.Sscanf(rest, "%d-%d-%d-%x", &b.Index, &b.From, &b.TimeMs, &b.Fingerprint)
 	return b, b.Name(cluster) == name && 0 < b.Index && b.Index <= b.From && b.From < indexMax
 }
 

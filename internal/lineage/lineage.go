@@ -19,20 +19,20 @@ func NextSerial(previous *big.Int) *big.Int {
 	b := make([]byte, serialBytes)
 	copy(b, prefix)
 	rand.Read(b[len(prefix):])
-	if previous != nil && Marked(previous.Text(16)) {
+	if previous != nil && IsWaxwingSerial(previous.Text(16)) {
 		copy(b[:idBytes], previous.Bytes())
 	}
 	return new(big.Int).SetBytes(b)
 }
 
 // IsWaxwingSerial reports whether a serial number, in lower-case hex, has the form that Waxwing's CA issues.
-func Marked(serial string) bool {
+func IsWaxwingSerial(serial string) bool {
 	return len(serial) == 2*serialBytes && strings.HasPrefix(serial, prefixHex)
 }
 
 // ID returns what all serial numbers of a lineage begin with. Compare these to decide about a revocation.
 func ID(serial string) string {
-	if Marked(serial) {
+	if IsWaxwingSerial(serial) {
 		return serial[:2*idBytes]
 	}
 	return serial
@@ -41,7 +41,7 @@ func ID(serial string) string {
 // Issuer returns the issuer under which a serial number is revoked. For a serial number from Waxwing's CA it is "",
 // which means any issuer, because a lineage continues under the next CA.
 func Issuer(issuer, serial string) string {
-	if Marked(serial) {
+	if IsWaxwingSerial(serial) {
 		return ""
 	}
 	return issuer

@@ -10,18 +10,18 @@ import (
 const blockRecords = 16
 
 // Key identifies a record.
-type Place struct {
+type Key struct {
 	ID     uint64 // the partition's ID
 	Offset int64
 }
 
 // Map holds a value for each of some records. The zero value is empty. It is not safe for concurrent use.
-type Rows[T any] struct {
-	blocks map[Place]*block[T] // indexed by the key of the block's first offset
+type Map[T any] struct {
+	blocks map[Key]*block[T] // indexed by the key of the block's first offset
 	count  int
 
 	// The block that was used last, which saves the map lookup for consecutive offsets.
-	lastKey Place
+	lastKey Key
 	last    *block[T]
 }
 
@@ -31,11 +31,11 @@ type block[T any] struct {
 }
 
 // split returns the key of a record's block, and the record's index in that block.
-func split(id uint64, offset int64) (Place, int) {
-	return Place{id, offset &^ (blockRecords - 1)}, int(offset & (blockRecords - 1))
+func split(id uint64, offset int64) (Key, int) {
+	return Key{id, offset &^ (blockRecords - 1)}, int(offset & (blockRecords - 1))
 }
 
-func (m *Rows[T]) block(key Place) *block[T] {
+func (m *Map[T]) block(key Key) *block[T] {
 	if m.last == nil || m.lastKey != key {
 		b := m.blocks[key]
 		if b == nil {
@@ -47,7 +47,7 @@ func (m *Rows[T]) block(key Place) *block[T] {
 }
 
 // Get returns the value of a record, or nil if it has none. The pointer is valid until the record is deleted.
-func (m *Rows[T]) Get(id uint64, offset int64) *T {
+func (m *Map[T]) Get(id uint64, offset int64) *T {
 	key, i := split(id, offset)
 	b := m.block(key)
 	if b == nil || b.present>>i&1 == 0 {
@@ -57,13 +57,13 @@ func (m *Rows[T]) Get(id uint64, offset int64) *T {
 }
 
 // Set sets the value of a record, and reports whether the record is new to the map.
-func (m *Rows[T]) Set(id uint64, offset int64, v T) (added bool) {
+func (m *Map[T]) Set(id uint64, offset int64, v T) (added bool) {
 	key, i := split(id, offset)
 	b := m.block(key)
 	if b == nil {
 		b = new(block[T])
 		if m.blocks == nil {
-			m.blocks = map[Place]*block[T]{}
+			m.blocks = map[Key]*block[T]{}
 		}
 		m.blocks[key] = b
 		m.lastKey = key
@@ -81,7 +81,7 @@ func (m *Rows[T]) Set(id uint64, offset int64, v T) (added bool) {
 }
 
 // Delete removes the value of a record, if it has one.
-func (m *Rows[T]) Delete(id uint64, offset int64) {
+func (m *Map[T]) Delete(id uint64, offset int64) {
 	key, i := split(id, offset)
 	b := m.block(key)
 	if b == nil || b.present>>i&1 == 0 {
@@ -98,18 +98,18 @@ func (m *Rows[T]) Delete(id uint64, offset int64) {
 }
 
 // Len is the number of values.
-func (m *Rows[T]) Len() int { return m.count }
+func (m *Map[T]) Len() int { return m.count }
 
 // Bytes estimates the memory in use, with 64 bytes for each block's map entry. It is largest if no two records are
 // neighbours.
-func (m *Rows[T]) Bytes() int { return len(m.blocks) * (int(unsafe.Sizeof(*m.last)) + 64) }
+func (m *Map[T]) Bytes() int { return len(m.blocks) * (int(unsafe.Sizeof(*m.last)) + 64) }
 
 // All yields the values in any order. They may be deleted during the iteration.
-func (m *Rows[T]) All() iter.Seq2[Place, *T] {
-	return func(yield func(Place, *T) bool) {
+func (m *Map[T]) All() iter.Seq2[Key, *T] {
+	return func(yield func(Key, *T) bool) {
 		for key, b := range m.blocks {
 			for i := range b.values {
-				if b.present>>i&1 == 1 && !yield(Place{key.ID, key.Offset + int64(i)}, &b.values[i]) {
+				if b.present>>i&1 == 1 && !yield(Key{key.ID, key.Offset + int64(i)}, &b.values[i]) {
 					return
 				}
 			}

@@ -12,10 +12,10 @@ import (
 // TestMap applies the same operations to a Map and to a built-in map.
 func TestMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var r offsetmap.Rows[int]
-		model := map[offsetmap.Place]int{}
-		place := rapid.Custom(func(t *rapid.T) offsetmap.Place {
-			return offsetmap.Place{ID: rapid.Uint64Range(1, 2).Draw(t, "id"),
+		var r offsetmap.Map[int]
+		model := map[offsetmap.Key]int{}
+		place := rapid.Custom(func(t *rapid.T) offsetmap.Key {
+			return offsetmap.Key{ID: rapid.Uint64Range(1, 2).Draw(t, "id"),
 				Offset: rapid.Int64Range(0, 70).Draw(t, "offset")}
 		})
 
@@ -38,7 +38,7 @@ func TestMap(t *testing.T) {
 						r.Delete(p.ID, p.Offset)
 					}
 				}
-				maps.DeleteFunc(model, func(_ offsetmap.Place, v int) bool { return v%2 == 0 })
+				maps.DeleteFunc(model, func(_ offsetmap.Key, v int) bool { return v%2 == 0 })
 			},
 			"": func(t *rapid.T) {
 				p := place.Draw(t, "place")
@@ -47,7 +47,7 @@ func TestMap(t *testing.T) {
 					t.Fatalf("%v has %v, want %d, %t", p, got, v, ok)
 				}
 
-				all := map[offsetmap.Place]int{}
+				all := map[offsetmap.Key]int{}
 				for p, v := range r.All() {
 					all[p] = *v
 				}

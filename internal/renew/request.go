@@ -71,7 +71,7 @@ func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
 	roots, _ := identity.ReadCertificates(h.CAFile) // storeRoots reports the error
 	for _, root := range roots {
 		key := identity.SPKIHash(root)
-		if lineage.Marked(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
+		if lineage.IsWaxwingSerial(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
 			m.Roots = append(m.Roots, key[:]...)
 		}
 	}

@@ -79,7 +79,7 @@ func (l Lineage) valid() bool {
 
 	for _, cert := range l {
 		serial := cert.bySerial()
-		revocable := lineage.Marked(cert.Serial) && serial.problem() == ""
+		revocable := lineage.IsWaxwingSerial(cert.Serial) && serial.problem() == ""
 		belongs := lineage.ID(cert.Serial) == l.ID() && cert.Principal == l[0].Principal
 		if !revocable || !belongs {
 			return false

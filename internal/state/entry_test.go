@@ -116,7 +116,7 @@ func every() [][]byte {
 }
 
 func commandsOfVersion2() [][]byte {
-	part := state.TierPart{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30},
+	part := state.ObjectRange{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30},
 		Pos: 300, Size: 9}
 	return [][]byte{
 		state.Encode(&state.BeginTiering{ID: "marker"}),
@@ -125,7 +125,7 @@ func commandsOfVersion2() [][]byte {
 		state.Encode(&state.GiveUpRecords{Name: "a", Partition: 1, Range: state.OffsetRange{From: 1, End: 2}, By: "admin"}),
 		state.Encode(&state.BeginWriter{ID: 1 << 31}),
 		state.Encode(&state.ResumeDeletions{StoredMs: 1 << 40, By: "admin"}),
-		state.Encode(&state.MarkTiers{ID: "marker", Add: state.TierMark{Index: 1, TimeMs: 2, Part: part},
+		state.Encode(&state.ChangeGCSnapshots{ID: "marker", Add: state.GCSnapshot{Index: 1, TimeMs: 2, Location: part},
 			Forget: []uint64{300}, Swept: 1}),
 		state.Encode(&state.SettleSkipped{Group: "g", ID: 1,
 			Items: []state.Settlement{{Skipped: state.SkipExpired, Partition: 1, Count: 2}}}),

@@ -102,7 +102,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 	m.addAncestor()
 	m.next.raiseEpoch(max(m.next.epoch+1, least))
-	m.next.tiering.Marks = nil // The next sweep then checks at once which objects are left.
+	m.next.tiering.GCSnapshots = nil // The next sweep then checks at once which objects are left.
 	m.endMemberships()
 	m.retireTransactions(e)
 }

@@ -15,7 +15,7 @@ import (
 const (
 	TierChangesMax = 1_000 // changes in one command: about 200 KiB
 	TierObjectsMax = 64    // objects that one change adds
-	TierMarksMax   = 1_100 // enough for one a day for three years
+	GCSnapshotsMax = 1_100 // enough for one a day for three years
 )
 
 // TierObject names an object of a partition in the bucket. Package tier has the formats.
@@ -27,14 +27,14 @@ type TierObject struct {
 }
 
 // ObjectRange is a range of bytes in an object, with their hash.
-type TierPart struct {
+type ObjectRange struct {
 	TierObject
 	Pos, Size int64
 	Sum       [32]byte // SHA-256 of the stored bytes
 }
 
 // Fields encodes or decodes the range.
-func (r *TierPart) Fields(f *codec.Fields) {
+func (r *ObjectRange) Fields(f *codec.Fields) {
 	codec.Str(f, &r.Cluster, clusterIDBytesMax)
 	codec.Uint(f, &r.At)
 	codec.Uint(f, &r.Writer)
@@ -148,34 +148,34 @@ type Tiering struct {
 	// ID is random, and names the marker object that identifies the bucket. It is empty if nothing was ever offloaded.
 	ID string
 
-	Changed uint64     // the index of the entry with the last ChangeTiers
-	Marks   []TierMark // the oldest first; never changed in place
-	Swept   uint64     // the Index of the newest snapshot after which a sweep has finished
+	Changed     uint64       // the index of the entry with the last ChangeTiers
+	GCSnapshots []GCSnapshot // the oldest first; never changed in place
+	Swept       uint64       // the Index of the newest snapshot after which a sweep has finished
 }
 
 // GCSnapshot refers to a copy of all tiers as of one entry, which is stored in the bucket for garbage collection. If an
 // object's upload began before that entry and the snapshot does not lead to it, no later state needs the object
 // (docs/decisions/0850).
-type TierMark struct {
-	Index  uint64 // the index of that entry
-	TimeMs int64
-	Key    TierKey
-	Part   TierPart // where the copy is stored
+type GCSnapshot struct {
+	Index    uint64 // the index of that entry
+	TimeMs   int64
+	Key      TierKey
+	Location ObjectRange // where the copy is stored
 }
 
-func (s *TierMark) fields(f *codec.Fields) {
+func (s *GCSnapshot) fields(f *codec.Fields) {
 	codec.Uint(f, &s.Index)
 	codec.UintMax(f, &s.TimeMs, timeMsMax)
 	f.Fixed(s.Key[:])
-	s.Part.Fields(f)
+	s.Location.Fields(f)
 }
 
 // LastGCSnapshot returns the newest snapshot, or the zero value.
-func (t *Tiering) LastMark() TierMark {
-	if len(t.Marks) == 0 {
-		return TierMark{}
+func (t *Tiering) LastGCSnapshot() GCSnapshot {
+	if len(t.GCSnapshots) == 0 {
+		return GCSnapshot{}
 	}
-	return t.Marks[len(t.Marks)-1]
+	return t.GCSnapshots[len(t.GCSnapshots)-1]
 }
 
 // Tiering returns the state of the tier as a whole.
@@ -286,7 +286,7 @@ func (c *ChangeTiers) fields(f *codec.Fields) {
 
 func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
 	// An upload that began before the newest GC snapshot is not in it, so a sweep may delete its objects as garbage.
-	if t := &m.next.tiering; c.ID == "" || c.ID != t.ID || c.At < t.LastMark().Index {
+	if t := &m.next.tiering; c.ID == "" || c.ID != t.ID || c.At < t.LastGCSnapshot().Index {
 		return Result{Status: StatusConflict, Text: "the objects are in another bucket, or may have been swept"}
 	}
 	m.next.tiering.Changed = m.next.applied
@@ -345,31 +345,31 @@ func (m *Machine) mayChangeTier(part *partition, c *TierChange) bool {
 
 // ChangeGCSnapshots adds a GCSnapshot, forgets old ones, and records the progress of sweeps. Adding fails if any tier
 // has changed since the snapshot's entry.
-type MarkTiers struct {
-	ID     string   // must equal Tiering.ID
-	Add    TierMark // ignored if its Index is 0
-	Forget []uint64 // the Index of each snapshot to forget; the newest snapshot always stays
-	Swept  uint64   // raises Tiering.Swept
+type ChangeGCSnapshots struct {
+	ID     string     // must equal Tiering.ID
+	Add    GCSnapshot // ignored if its Index is 0
+	Forget []uint64   // the Index of each snapshot to forget; the newest snapshot always stays
+	Swept  uint64     // raises Tiering.Swept
 }
 
-func (c *MarkTiers) fields(f *codec.Fields) {
+func (c *ChangeGCSnapshots) fields(f *codec.Fields) {
 	codec.Str(f, &c.ID, clusterIDBytesMax)
 	c.Add.fields(f)
-	codec.List(f, &c.Forget, TierMarksMax, codec.Uint[uint64])
+	codec.List(f, &c.Forget, GCSnapshotsMax, codec.Uint[uint64])
 	codec.Uint(f, &c.Swept)
 }
 
-func (m *Machine) onChangeGCSnapshots(c *MarkTiers, _ *Effects) Result {
+func (m *Machine) onChangeGCSnapshots(c *ChangeGCSnapshots, _ *Effects) Result {
 	t := &m.next.tiering
-	last := t.LastMark().Index
-	snapshots := slices.DeleteFunc(slices.Clone(t.Marks), func(snapshot TierMark) bool {
+	last := t.LastGCSnapshot().Index
+	snapshots := slices.DeleteFunc(slices.Clone(t.GCSnapshots), func(snapshot GCSnapshot) bool {
 		return snapshot.Index != last && slices.Contains(c.Forget, snapshot.Index)
 	})
 
 	// A snapshot from before the last ChangeTiers could lack objects that are in use, and a sweep would delete them.
 	adds := c.Add.Index > 0
 	upToDate := c.Add.Index >= t.Changed && c.Add.Index > last && c.Add.Index < m.next.applied
-	mayAdd := upToDate && len(snapshots) != TierMarksMax
+	mayAdd := upToDate && len(snapshots) != GCSnapshotsMax
 	if c.ID == "" || c.ID != t.ID || adds && !mayAdd {
 		return Result{Status: StatusConflict, Text: "the tier has changed meanwhile"}
 	}
@@ -377,7 +377,7 @@ func (m *Machine) onChangeGCSnapshots(c *MarkTiers, _ *Effects) Result {
 		snapshots = append(snapshots, c.Add)
 	}
 
-	t.Marks = snapshots
+	t.GCSnapshots = snapshots
 	t.Swept = max(t.Swept, min(c.Swept, last))
 	return Result{}
 }
@@ -400,7 +400,7 @@ func (m *Machine) checkTiered(name topic.Name, partitions []topic.PartitionID, s
 func (t *Tiering) item(f *codec.Fields) {
 	codec.Str(f, &t.ID, clusterIDBytesMax)
 	f.Uints(&t.Changed, &t.Swept)
-	codec.Packed(f, &t.Marks, TierMarksMax, (*TierMark).fields)
+	codec.Packed(f, &t.GCSnapshots, GCSnapshotsMax, (*GCSnapshot).fields)
 }
 
 func tierItem(id *topic.PartitionID, t *Tier) itemFields {

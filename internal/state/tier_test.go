@@ -54,7 +54,7 @@ func (l *tierLog) offload(end topic.Offset) *state.ChangeTiers {
 }
 
 func (l *tierLog) mark(index uint64, forget ...uint64) state.Status {
-	cmd := &state.MarkTiers{ID: "bucket", Add: state.TierMark{Index: index}, Forget: forget}
+	cmd := &state.ChangeGCSnapshots{ID: "bucket", Add: state.GCSnapshot{Index: index}, Forget: forget}
 	return l.apply(state.Encode(cmd))[0].Status
 }
 
@@ -169,7 +169,7 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 	wantMarks := func(want ...uint64) {
 		t.Helper()
 		var got []uint64
-		for _, m := range l.m.View().Tiering().Marks {
+		for _, m := range l.m.View().Tiering().GCSnapshots {
 			got = append(got, m.Index)
 		}
 		if !slices.Equal(got, want) {
@@ -181,11 +181,11 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 	l.apply(state.Encode(l.offload(20)))
 	l.is(l.mark(stale), state.StatusConflict)
 	l.is(l.mark(l.n+1), state.StatusConflict)
-	l.want(state.StatusConflict, state.Encode(&state.MarkTiers{ID: "other", Add: state.TierMark{Index: l.n}}))
+	l.want(state.StatusConflict, state.Encode(&state.ChangeGCSnapshots{ID: "other", Add: state.GCSnapshot{Index: l.n}}))
 	wantMarks()
 
 	var all []uint64
-	for range state.TierMarksMax {
+	for range state.GCSnapshotsMax {
 		all = append(all, l.n)
 		l.is(l.mark(l.n), state.StatusOK)
 	}
@@ -196,10 +196,10 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 	next := l.n
 	l.is(l.mark(next, all[:len(all)-2]...), state.StatusOK)
 	wantMarks(all[len(all)-2], last, next)
-	l.apply(state.Encode(&state.MarkTiers{ID: "bucket", Forget: []uint64{last, next}, Swept: math.MaxUint64}))
-	l.apply(state.Encode(&state.MarkTiers{ID: "bucket", Swept: 1}))
+	l.apply(state.Encode(&state.ChangeGCSnapshots{ID: "bucket", Forget: []uint64{last, next}, Swept: math.MaxUint64}))
+	l.apply(state.Encode(&state.ChangeGCSnapshots{ID: "bucket", Swept: 1}))
 	wantMarks(all[len(all)-2], next)
-	if swept, old := l.m.View().Tiering().Swept, earlier.Tiering().Marks[0].Index; swept != next || old != all[0] {
+	if swept, old := l.m.View().Tiering().Swept, earlier.Tiering().GCSnapshots[0].Index; swept != next || old != all[0] {
 		t.Errorf("swept is %d, want %d; an earlier view begins with mark %d, want %d", swept, next, old, all[0])
 	}
 	l.recover(0)
@@ -209,7 +209,7 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 func TestKeysOfTiersAreNeverPrinted(t *testing.T) {
 	key := state.TierKey(bytes.Repeat([]byte{'y'}, 32))
 	change := state.ChangeTiers{Changes: []state.TierChange{{Key: key}}}
-	mark := state.MarkTiers{Add: state.TierMark{Key: key}}
+	mark := state.ChangeGCSnapshots{Add: state.GCSnapshot{Key: key}}
 	entry := entryOf(state.Encode(&change), state.Encode(&mark))
 	for _, v := range []any{key, &key, change, &mark, state.Describe(entry)} {
 		text, _ := json.Marshal(v)
@@ -231,7 +231,7 @@ func (l *tierLog) manyPartitions() (offload func()) {
 	for i := range objects {
 		objects[i] = state.TierLink{Number: 4000 + uint32(i), Base: topic.Offset(i), Next: topic.Offset(i + 1),
 			Bytes: 1 << 28, TotalBytes: 1 << 40, LastMs: nowMs, MaxMs: nowMs,
-			Table: state.TierPart{Pos: 1 << 28, Size: 1 << 16,
+			Table: state.ObjectRange{Pos: 1 << 28, Size: 1 << 16,
 				TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Writer: 1 << 31, Random: 1 << 31}}}
 	}
 

@@ -30,7 +30,7 @@ type TierLink struct {
 	TotalBytes uint64       // the sum of Bytes over this and all earlier objects, including deleted ones
 	LastMs     int64        // the latest append time
 	MaxMs      int64        // the largest timestamp since the link before this one
-	Table      TierPart
+	Table      ObjectRange
 }
 
 // TierLinksFields encodes or decodes a list of at most limit links. To save space, a link's cluster ID is stored as

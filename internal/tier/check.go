@@ -245,7 +245,7 @@ type listing struct {
 }
 
 // check returns an error that wraps storage.ErrCorrupt if the object of a part is missing or too short.
-func (l *listing) check(ctx context.Context, p *state.Partition, part *state.TierPart) error {
+func (l *listing) check(ctx context.Context, p *state.Partition, part *state.ObjectRange) error {
 	if !slices.Contains(l.clusters, part.Cluster) {
 		for o, err := range l.bucket.List(ctx, PartitionPrefix(part.Cluster, p.ID), "") {
 			if err != nil {

@@ -38,7 +38,7 @@ func RecodeTable(b []byte) ([]byte, error) {
 
 // SomeTable returns an encoded table.
 func SomeTable() []byte {
-	link := state.TierLink{Next: 5, Table: state.TierPart{TierObject: state.TierObject{Cluster: "c"}}}
+	link := state.TierLink{Next: 5, Table: state.ObjectRange{TierObject: state.TierObject{Cluster: "c"}}}
 	t := table{links: []state.TierLink{link, link}, blocks: []entry{{base: 5, next: 1 << 40, bytes: 300, lastMs: 1 << 40}}}
 
 	return t.encode(1)

@@ -45,7 +45,7 @@ func Prefix(cluster string) string { return folder + cluster + "/" }
 func MarkerName(id string) string { return folder + "marker/" + id }
 
 // SuccessorPrefix begins the names of the claims with which other clusters take over a cluster's objects.
-func HeirPrefix(cluster string) string { return folder + "heir/" + cluster + "/" }
+func SuccessorPrefix(cluster string) string { return folder + "heir/" + cluster + "/" }
 
 // PartitionPrefix begins the names of the objects that a cluster has written for a partition.
 func PartitionPrefix(cluster string, id topic.PartitionID) string {
@@ -82,7 +82,7 @@ type entry struct {
 	bytes      uint64 // the size of its stored batches
 	lastMs     int64  // the latest append time
 	maxMs      int64  // the largest timestamp; at least 0
-	part       state.TierPart
+	part       state.ObjectRange
 }
 
 func (e *entry) offsets() state.OffsetRange { return state.OffsetRange{From: e.base, End: e.next} }

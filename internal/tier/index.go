@@ -16,7 +16,7 @@ import (
 // index finds the objects and blocks of a partition that has a tier, by following its links.
 type index struct {
 	p    *state.Partition
-	read func(context.Context, *state.Partition, state.TierPart) (*table, error)
+	read func(context.Context, *state.Partition, state.ObjectRange) (*table, error)
 }
 
 func (s *Store) index(p *state.Partition) index { return index{p, s.cachedTable} }
@@ -138,7 +138,7 @@ func (w *linkWalk) unreachable() state.TierLink {
 
 	return state.TierLink{Number: next.Number - 1, Base: w.at, Next: next.Base,
 		Bytes: total - w.passedBytes, TotalBytes: total, LastMs: next.LastMs, MaxMs: next.MaxMs,
-		Table: state.TierPart{TierObject: next.Table.TierObject}}
+		Table: state.ObjectRange{TierObject: next.Table.TierObject}}
 }
 
 // objectAt returns the link to the object that has an offset.

@@ -272,7 +272,7 @@ func (l *Log) TimeInTier(ctx context.Context, identity string, p *state.Partitio
 // findBlock is like Store.findBlock, but gives up after ReadTimeout, and reports a failing bucket as a *Pending.
 func (l *Log) findBlock(ctx context.Context, p *state.Partition, from topic.Offset,
 	match func(*entry) bool) (topic.Offset, error) {
-	limited, cancel := tick.WithTimeout(ctx, Patience, nil)
+	limited, cancel := tick.WithTimeout(ctx, ReadTimeout, nil)
 	defer cancel()
 
 	at, err := l.Store.findBlock(limited, p, from, match)

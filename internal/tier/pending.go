@@ -9,7 +9,7 @@ import (
 )
 
 // ReadTimeout is how long a request waits for the bucket before it fails with an error that clients retry.
-const Patience = 10 * time.Second
+const ReadTimeout = 10 * time.Second
 
 // Pending is the error of a read whose records exist, but are not here yet. Read again when it is done.
 type Pending struct {
@@ -68,7 +68,7 @@ func Await(ctx context.Context, read func() error) error {
 		return err
 	}
 
-	ctx, cancel := tick.WithTimeout(ctx, Patience, nil)
+	ctx, cancel := tick.WithTimeout(ctx, ReadTimeout, nil)
 	defer cancel()
 	for p := AsPending(err); p != nil && p.Cause == nil && p.Wait(ctx); p = AsPending(err) {
 		err = read()

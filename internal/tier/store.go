@@ -148,7 +148,7 @@ func (s *Store) get(ctx context.Context, name string, pos, size int64) (io.ReadC
 
 // readPart fills b and checks its hash. Unlike io.ReadFull, it distinguishes an object that is too short, which is
 // damage, from a broken connection.
-func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
+func (s *Store) readPart(body io.Reader, b []byte, part *state.ObjectRange) error {
 	for rest := b; len(rest) > 0; {
 		n, err := body.Read(rest)
 		s.downloaded.Add(uint64(n))
@@ -168,7 +168,7 @@ func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
 
 // part downloads one part.
 func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierKey,
-	p state.TierPart) (content []byte, err error) {
+	p state.ObjectRange) (content []byte, err error) {
 	for content, err = range s.parts(ctx, id, key, []entry{{part: p}}, nil) {
 		// The only iteration sets the results.
 	}
@@ -176,7 +176,7 @@ func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierK
 }
 
 // readTable downloads a table.
-func (s *Store) readTable(ctx context.Context, p *state.Partition, at state.TierPart) (*table, error) {
+func (s *Store) readTable(ctx context.Context, p *state.Partition, at state.ObjectRange) (*table, error) {
 	select {
 	case s.tableReads <- struct{}{}:
 		defer func() { <-s.tableReads }()
@@ -193,7 +193,7 @@ func (s *Store) readTable(ctx context.Context, p *state.Partition, at state.Tier
 }
 
 // cachedTable is readTable through the cache. The caller must not change the result.
-func (s *Store) cachedTable(ctx context.Context, p *state.Partition, at state.TierPart) (*table, error) {
+func (s *Store) cachedTable(ctx context.Context, p *state.Partition, at state.ObjectRange) (*table, error) {
 	if t := s.cached(at.Sum); t != nil {
 		return t, nil
 	}

@@ -290,9 +290,9 @@ type object struct {
 }
 
 // add encrypts and writes one part, and returns its location.
-func (o *object) add(content []byte) state.TierPart {
+func (o *object) add(content []byte) state.ObjectRange {
 	o.buf = o.aead.Seal(o.buf[:0], nil, content, nil)
-	part := state.TierPart{TierObject: o.name, Pos: o.size, Size: int64(len(o.buf)), Sum: sha256.Sum256(o.buf)}
+	part := state.ObjectRange{TierObject: o.name, Pos: o.size, Size: int64(len(o.buf)), Sum: sha256.Sum256(o.buf)}
 	o.size += part.Size
 	if o.err == nil {
 		_, o.err = o.out.Write(o.buf)
@@ -376,7 +376,7 @@ func partitionFields(p *state.Partition, f *codec.Fields) {
 }
 
 // WriteGCSnapshot uploads a copy of the state.Tier of all partitions.
-func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.TierMark, error) {
+func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.GCSnapshot, error) {
 	var all []state.Partition
 	for p := range w.View.Partitions() {
 		if p.Tier != nil {
@@ -384,10 +384,10 @@ func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.TierMark, error) {
 		}
 	}
 
-	snapshot := state.TierMark{Index: w.View.Applied(), TimeMs: w.NowMs}
+	snapshot := state.GCSnapshot{Index: w.View.Applied(), TimeMs: w.NowMs}
 	rand.Read(snapshot.Key[:])
 	err := w.put(ctx, "tier.mark", 0, &snapshot.Key, func(o *object) error {
-		snapshot.Part = o.add(codec.AppendFields(format.Tier.AppendHeader(nil, o.version), func(f *codec.Fields) {
+		snapshot.Location = o.add(codec.AppendFields(format.Tier.AppendHeader(nil, o.version), func(f *codec.Fields) {
 			codec.Packed(f, &all, math.MaxInt32, partitionFields)
 		}))
 		return nil
@@ -396,8 +396,8 @@ func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.TierMark, error) {
 }
 
 // ReadGCSnapshot returns the partitions in a GC snapshot, ordered by ID. Only their fields ID, Low and Tier are set.
-func (s *Store) ReadMark(ctx context.Context, snapshot *state.TierMark) (all []state.Partition, _ error) {
-	content, err := s.part(ctx, 0, &snapshot.Key, snapshot.Part)
+func (s *Store) ReadGCSnapshot(ctx context.Context, snapshot *state.GCSnapshot) (all []state.Partition, _ error) {
+	content, err := s.part(ctx, 0, &snapshot.Key, snapshot.Location)
 	if err != nil {
 		return nil, err
 	}

@@ -255,7 +255,7 @@ func (c *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, next
 
 // among returns a function that reports whether a delivery (a record and its attempt) is in the list.
 func among(records []protocol.HeldRecord) func(lease.Record, uint64) bool {
-	var claimed offsetmap.Rows[uint64]
+	var claimed offsetmap.Map[uint64]
 	for _, h := range records {
 		claimed.Set(h.ID, h.Offset, h.Attempt)
 	}

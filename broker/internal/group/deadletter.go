@@ -116,7 +116,7 @@ func (c *coordinator) deadLetterLoop(request *deadLetterRequest) {
 func (c *coordinator) proposeDeadLetters(request *deadLetterRequest) {
 	for len(request.items) > 0 {
 		download, fail := c.proposeNextDeadLetters(request)
-		if download != nil && time.Since(request.began) < tier.Patience {
+		if download != nil && time.Since(request.began) < tier.ReadTimeout {
 			download.Then(func() { c.queueDeadLetters(request) })
 			return
 		}

@@ -47,11 +47,11 @@ type consumer struct {
 	sending sync.Mutex // keeps the client's settlements in order
 
 	mu         sync.Mutex
-	membership *membership                // Guarded by mu. It is nil while the consumer is not registered.
-	leases     []pendingLease             // Guarded by mu. Leased, but not sent yet; at most window records.
-	held       offsetmap.Rows[heldRecord] // Guarded by mu. Sent to the client, but not settled yet.
-	heldBytes  int                        // Guarded by mu. The memory of held, as charged to Account.streams.
-	pending    []*pendingSettlement       // Guarded by mu. Settlements that the coordinator has not answered.
+	membership *membership               // Guarded by mu. It is nil while the consumer is not registered.
+	leases     []pendingLease            // Guarded by mu. Leased, but not sent yet; at most window records.
+	held       offsetmap.Map[heldRecord] // Guarded by mu. Sent to the client, but not settled yet.
+	heldBytes  int                       // Guarded by mu. The memory of held, as charged to Account.streams.
+	pending    []*pendingSettlement      // Guarded by mu. Settlements that the coordinator has not answered.
 
 	leaving       bool                  // Guarded by mu. The client has unsubscribed.
 	heldByProgram []protocol.HeldRecord // Guarded by mu. The records that its program had received by then.

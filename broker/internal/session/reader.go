@@ -118,7 +118,7 @@ func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from top
 
 // BucketContext returns a context that limits how long one request waits for the bucket.
 func (c *Caller) BucketContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.ctx, tier.Patience)
+	return context.WithTimeout(c.ctx, tier.ReadTimeout)
 }
 
 // Scanned returns how many stored bytes the last Read has looked at. That includes aborted batches, which Read does not

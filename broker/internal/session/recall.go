@@ -95,7 +95,7 @@ func (c *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 // list, the list is dropped, and the records will be delivered again.
 func (c *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Duration) {
 	before := c.held
-	c.held = offsetmap.Rows[heldRecord]{}
+	c.held = offsetmap.Map[heldRecord]{}
 	until := time.Now().Add(ackWait)
 	for _, h := range list {
 		record := heldRecord{attempt: h.Attempt, until: until}
@@ -106,7 +106,7 @@ func (c *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Durati
 	}
 
 	if !c.chargeHeldLocked() {
-		c.held = offsetmap.Rows[heldRecord]{}
+		c.held = offsetmap.Map[heldRecord]{}
 		c.chargeHeldLocked()
 	}
 }

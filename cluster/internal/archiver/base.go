@@ -244,7 +244,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	// The chain is known only at the end of the uploaded log, so move From there.
 	b.From = p.uploaded
 	b.TimeMs = max(b.TimeMs, p.uploadedMs)
-	b.Mark = archive.MarkOf(p.uploaded, p.chain)
+	b.Fingerprint = archive.FingerprintOf(p.uploaded, p.chain)
 	if len(b.Roots) > 0 {
 		b.Roots[0].Until = b.From
 	}

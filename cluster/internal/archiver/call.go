@@ -67,7 +67,7 @@ func (a *Archiver) read(ctx context.Context, work func(context.Context) error) e
 }
 
 // put stores an object. It gives up if the bucket takes no bytes for stuckAfter. task paces the upload, and may be nil.
-func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *background.Task) error {
+func (a *Archiver) put(ctx context.Context, object *archive.Envelope, task *background.Task) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
@@ -75,7 +75,7 @@ func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *backgr
 	defer stuck.Stop()
 
 	// The upload reaches the object only through this pointer, so that an abandoned call does not keep it in memory.
-	var held atomic.Pointer[archive.Sealed]
+	var held atomic.Pointer[archive.Envelope]
 	held.Store(object)
 	defer held.Store(nil)
 

@@ -186,7 +186,7 @@ func TestAStrayClaimStopsNoLocks(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
-		s.Forge(tier.HeirPrefix(s.ClusterID()) + "README")
+		s.Forge(tier.SuccessorPrefix(s.ClusterID()) + "README")
 		locks := &archivetest.LockingBucket{FaultyBucket: s.Bucket}
 		s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = locks }
 		s.Restart()

@@ -130,7 +130,7 @@ func (a *Archiver) continueLog(ctx context.Context, p *progress, view *state.Vie
 		a.logGap(end.Last+1, view.Applied())
 		p.skipTo(view)
 		return nil
-	case err == nil && archive.MarkOf(end.Last, p.chain) != end.After:
+	case err == nil && archive.FingerprintOf(end.Last, p.chain) != end.After:
 		name := end.Name(a.cluster())
 		if end.First == 0 {
 			name = p.base.Name(a.cluster())
@@ -223,7 +223,7 @@ type logEnd struct {
 // logAfter follows the log after a base, by the names of its objects alone. It returns the base itself and then the
 // furthest ends, in ascending order. There are several, because the last ones may be forged.
 func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, error) {
-	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs, After: b.Mark}}}
+	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs, After: b.Fingerprint}}}
 	for o, err := range a.listOwn(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), b.Index)) {
 		end := ends[len(ends)-1]
 		if l, ok := archive.ParseLog(o.Name); ok && l.First <= end.Last+1 && l.Last > b.Index {

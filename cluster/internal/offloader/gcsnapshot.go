@@ -26,7 +26,7 @@ func (o *Offloader) gcSnapshotEvery() time.Duration { return min(gcSnapshotEvery
 
 func (t *term) gcSnapshotDue() bool {
 	s := t.View().Tiering()
-	return s.ID != "" && t.NowMs()-s.LastMark().TimeMs >= t.gcSnapshotEvery().Milliseconds()
+	return s.ID != "" && t.NowMs()-s.LastGCSnapshot().TimeMs >= t.gcSnapshotEvery().Milliseconds()
 }
 
 // gcSnapshotStep takes the next step towards a GC snapshot. First it replaces the objects that begin with deleted
@@ -46,7 +46,7 @@ func (t *term) gcSnapshotStep(ctx context.Context) error {
 
 	before := t.View().Tiering()
 	err := t.Log.Store.CheckMarker(ctx, before.ID)
-	longOverdue := t.NowMs()-before.LastMark().TimeMs > missedSnapshotsMax*t.gcSnapshotEvery().Milliseconds()
+	longOverdue := t.NowMs()-before.LastGCSnapshot().TimeMs > missedSnapshotsMax*t.gcSnapshotEvery().Milliseconds()
 	if errors.Is(err, tier.ErrNoMarker) && t.erasing == nil && longOverdue {
 		// The old bucket has no readable records, so forgetting it loses nothing. An empty ID resets the tier.
 		_, err = t.propose(ctx, state.Encode(&state.BeginTiering{}))
@@ -91,20 +91,20 @@ func (t *term) addGCSnapshot(ctx context.Context) error {
 	}
 
 	// The commit triggers a sweep, which must not check and lock the objects of a wrong bucket.
-	if err := t.confirm(ctx, []string{tier.Name(0, snapshot.Part.TierObject)}); err != nil {
+	if err := t.confirm(ctx, []string{tier.Name(0, snapshot.Location.TierObject)}); err != nil {
 		return err
 	}
 
 	s := w.View.Tiering()
-	_, err = t.propose(ctx, state.Encode(&state.MarkTiers{ID: s.ID, Add: snapshot, Forget: leastUseful(s.Marks)}))
+	_, err = t.propose(ctx, state.Encode(&state.ChangeGCSnapshots{ID: s.ID, Add: snapshot, Forget: leastUseful(s.GCSnapshots)}))
 	return err
 }
 
 // leastUseful returns the index of the GC snapshot to forget if the state has no room for another one, and otherwise
 // nil. The garbage of a forgotten snapshot waits for the next one, so it picks the snapshot whose neighbours are
 // closest.
-func leastUseful(snapshots []state.TierMark) []uint64 {
-	if len(snapshots) < state.TierMarksMax {
+func leastUseful(snapshots []state.GCSnapshot) []uint64 {
+	if len(snapshots) < state.GCSnapshotsMax {
 		return nil
 	}
 

@@ -10,11 +10,11 @@ import (
 func TestNoGCSnapshotIsForgottenWithinAKeepOfThreeYears(t *testing.T) {
 	const keepDays, spareDays = 3*365 + 1, 3
 
-	var snapshots []state.TierMark
+	var snapshots []state.GCSnapshot
 	for day := range int64(keepDays + spareDays) {
 		if forgotten := leastUseful(snapshots); forgotten != nil {
 			t.Fatalf("on day %d, the snapshot of day %v is forgotten", day, forgotten)
 		}
-		snapshots = append(snapshots, state.TierMark{Index: uint64(day), TimeMs: day * gcSnapshotEveryMax.Milliseconds()})
+		snapshots = append(snapshots, state.GCSnapshot{Index: uint64(day), TimeMs: day * gcSnapshotEveryMax.Milliseconds()})
 	}
 }

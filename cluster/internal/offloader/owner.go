@@ -40,7 +40,7 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		return own, err
 	case successor != "" && epoch >= view.Epoch():
 		return own, fmt.Errorf("cluster %.64q has taken over the tier, so this one deletes nothing; if that one is gone "+
-			"for good, delete %s from the bucket", successor, tier.HeirPrefix(self))
+			"for good, delete %s from the bucket", successor, tier.SuccessorPrefix(self))
 	case view.Fencing().ReplacedBy != "":
 		return own, errors.New("this cluster is fenced, so it deletes nothing")
 	case successor != "" && successor != self:
@@ -138,11 +138,11 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 	}
 
 	return fmt.Sprintf("cluster %.64q has taken them over; if that one is gone for good, delete %s from the bucket",
-		successor, tier.HeirPrefix(a.Cluster)), nil
+		successor, tier.SuccessorPrefix(a.Cluster)), nil
 }
 
 func claimName(cluster string, epoch state.Epoch) string {
-	return fmt.Sprintf("%s%010d", tier.HeirPrefix(cluster), epoch)
+	return fmt.Sprintf("%s%010d", tier.SuccessorPrefix(cluster), epoch)
 }
 
 // putClaim writes an object, unless another cluster or an earlier attempt has done so.
@@ -157,7 +157,7 @@ func (o *Offloader) putClaim(ctx context.Context, name, text string) error {
 // successor returns the cluster with the newest claim to a cluster's objects, or "" if there is no claim. It also
 // returns the epoch that the claim replaces.
 func (o *Offloader) successor(ctx context.Context, cluster string) (successor string, _ state.Epoch, _ error) {
-	prefix := tier.HeirPrefix(cluster)
+	prefix := tier.SuccessorPrefix(cluster)
 
 	// The names sort by epoch, so the last one is the newest.
 	name := ""

@@ -333,7 +333,7 @@ func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
 		s.Resume()
 		s.AwaitSwept()
 
-		claim := tier.HeirPrefix(id) + fmt.Sprintf("%010d", 99)
+		claim := tier.SuccessorPrefix(id) + fmt.Sprintf("%010d", 99)
 		buckettest.Put(t, s.Bucket.Bucket, claim, []byte("thief"))
 		s.AwaitError(`cluster "thief" has taken over`)
 		s.Write("a", 5, 1000)

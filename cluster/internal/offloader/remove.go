@@ -34,7 +34,7 @@ func (o *Offloader) RemoveCluster(ctx context.Context, cluster string, withArchi
 	// The bases go first, so that no restore can begin that needs the rest. The lineage goes last, because the checks of
 	// the next call need it.
 	r.until = time.Now().Add(removeFor)
-	prefixes := []string{archive.BasePrefix(cluster), cluster + "/", tier.Prefix(cluster), tier.HeirPrefix(cluster),
+	prefixes := []string{archive.BasePrefix(cluster), cluster + "/", tier.Prefix(cluster), tier.SuccessorPrefix(cluster),
 		lineagePrefix(cluster)}
 
 	for _, prefix := range prefixes {

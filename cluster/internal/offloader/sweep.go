@@ -49,7 +49,7 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 		tiering := view.Tiering()
 		fences := view.Fencing()
 		idle := tiering.ID == "" || fences.ReplacedBy != "" // there is no tier, or this cluster is fenced
-		due := tiering.LastMark().Index > tiering.Swept
+		due := tiering.LastGCSnapshot().Index > tiering.Swept
 
 		// A new fence needs a pass at once, even if no sweep is due, because only the claim stops the sweeps of an ancestor
 		// that the fence does not reach.
@@ -95,7 +95,7 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 // pass finds out what this cluster owns, and then sweeps if that is due.
 func (o *Offloader) pass(ctx context.Context, due bool) error {
 	_, partitions := o.View().TierBytes()
-	unused := partitions == 0 && len(o.View().Tiering().Marks) == 0
+	unused := partitions == 0 && len(o.View().Tiering().GCSnapshots) == 0
 	own, err := o.ownership(ctx)
 	if unused && errors.Is(err, tier.ErrNoMarker) { // the marker is about to be written, or replaced
 		return nil
@@ -121,7 +121,7 @@ type sweep struct {
 	*Offloader
 	view       *state.View // taken before the listing, so the listing must have every object that it names
 	own        ownership
-	snapshot   *state.TierMark   // the newest one that is older than any restorable state; if nil, nothing is deleted
+	snapshot   *state.GCSnapshot // the newest one that is older than any restorable state; if nil, nothing is deleted
 	atSnapshot []state.Partition // the partitions in snapshot
 	chance     float64           // the probability that an object is read and verified
 
@@ -138,7 +138,7 @@ func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (er
 
 	// Sweeps that are more frequent than daily each read a smaller sample.
 	s.chance = scrubBytes * float64(o.gcSnapshotEvery()) / float64(gcSnapshotEveryMax) / float64(bytes)
-	done := &state.MarkTiers{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastMark().Index}
+	done := &state.ChangeGCSnapshots{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastGCSnapshot().Index}
 
 	// Whatever keeps the sweep from deleting, it still checks and locks.
 	if stopped == nil {
@@ -224,7 +224,7 @@ func (s *sweep) loadGCSnapshot(ctx context.Context) (spent []uint64, _ error) {
 	}
 
 	beforeMs := s.view.ExpiryMs(s.NowMs(), s.Keep)
-	for _, snapshot := range slices.Backward(s.view.Tiering().Marks) {
+	for _, snapshot := range slices.Backward(s.view.Tiering().GCSnapshots) {
 		if snapshot.Index > oldest || snapshot.TimeMs > beforeMs {
 			continue
 		}
@@ -235,7 +235,7 @@ func (s *sweep) loadGCSnapshot(ctx context.Context) (spent []uint64, _ error) {
 		}
 
 		// If a snapshot is damaged, use an older one. Its garbage then waits for the next snapshot.
-		s.atSnapshot, err = s.Log.Store.ReadMark(ctx, &snapshot)
+		s.atSnapshot, err = s.Log.Store.ReadGCSnapshot(ctx, &snapshot)
 		if err == nil {
 			s.snapshot = &snapshot
 		} else if !errors.Is(err, storage.ErrCorrupt) {
@@ -339,8 +339,8 @@ func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 
 	// The GC snapshots are stored under partition 0.
 	if objects.id == 0 {
-		for _, snapshot := range s.view.Tiering().Marks {
-			needed[snapshot.Part.TierObject] = true
+		for _, snapshot := range s.view.Tiering().GCSnapshots {
+			needed[snapshot.Location.TierObject] = true
 		}
 	}
 

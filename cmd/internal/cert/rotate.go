@@ -198,7 +198,7 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 	// of their serial number, or by the name of a former issuer.
 	fromOldCA := func(issuer, serial string) bool {
 		former := func(f ca.Former) bool { return f.Subject.String() == issuer }
-		return issuer != current && (lineage.Marked(serial) || slices.ContainsFunc(authority.Former(), former))
+		return issuer != current && (lineage.IsWaxwingSerial(serial) || slices.ContainsFunc(authority.Former(), former))
 	}
 
 	for _, m := range status.Members {

@@ -329,7 +329,7 @@ func (l *commandLog) tiers(orders topic.PartitionID) {
 	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{Tiered: true, LocalAge: time.Hour}, By: someone}))
 	l.do(state.Encode(&state.BeginTiering{ID: "marker"}))
 	at := l.machine.View().Applied()
-	part := state.TierPart{TierObject: state.TierObject{Cluster: "one", At: at, Writer: 7, Random: 1 << 30}, Pos: 300,
+	part := state.ObjectRange{TierObject: state.TierObject{Cluster: "one", At: at, Writer: 7, Random: 1 << 30}, Pos: 300,
 		Size: 70_000, Sum: [32]byte{1}}
 	object := state.TierLink{Base: 2, Next: 10, Bytes: 1 << 33, TotalBytes: 1 << 34, LastMs: firstEntryMs + 1,
 		MaxMs: firstEntryMs + 2, Table: part}
@@ -340,8 +340,8 @@ func (l *commandLog) tiers(orders topic.PartitionID) {
 		l.t.Errorf("the tier has not changed: %+v", r)
 	}
 
-	l.do(state.Encode(&state.MarkTiers{ID: "marker", Forget: []uint64{1}, Swept: 1,
-		Add: state.TierMark{Index: at + 1, TimeMs: firstEntryMs, Key: state.TierKey{3}, Part: part}}))
+	l.do(state.Encode(&state.ChangeGCSnapshots{ID: "marker", Forget: []uint64{1}, Swept: 1,
+		Add: state.GCSnapshot{Index: at + 1, TimeMs: firstEntryMs, Key: state.TierKey{3}, Location: part}}))
 	l.do(state.Encode(&state.GiveUpRecords{Name: "orders", Partition: orders, Range: state.OffsetRange{From: 8, End: 10},
 		By: someone}))
 	l.do(state.Encode(&state.BeginWriter{ID: 7}))

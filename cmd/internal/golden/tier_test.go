@@ -77,7 +77,7 @@ func writeTier(t *testing.T, to string) {
 	}
 	g.await("the end of earlier marks", func() bool {
 		tiering := g.Replica.View().Tiering()
-		return tiering.Marks[0].Index >= tiering.Changed
+		return tiering.GCSnapshots[0].Index >= tiering.Changed
 	})
 	check(g.Replica.Rotate(ctx)) // for a checkpoint with the tier
 
@@ -89,7 +89,7 @@ func writeTier(t *testing.T, to string) {
 	heir := startTiered(t, dir, restored)
 	view := heir.Replica.View()
 	heir.do(state.Encode(&state.AddFence{Fence: protocol.Fence{Old: old, New: view.ClusterID(), Epoch: 1}}))
-	heir.await("the claim", func() bool { return objects(tier.HeirPrefix(old)) > 0 })
+	heir.await("the claim", func() bool { return objects(tier.SuccessorPrefix(old)) > 0 })
 
 	save(to, "tier.tar.gz.txt", g.describe())
 	synctest.Wait()
@@ -104,7 +104,7 @@ func checkTier(t *testing.T, file string) {
 	time.Sleep(time.Until(tierReadAt))
 	g := startTiered(t, dir, filepath.Join(dir, "data"))
 	tiering, p := g.Replica.View().Tiering(), g.tieredPartition()
-	marked, err := g.Replica.Records().Store.ReadMark(t.Context(), &tiering.Marks[0])
+	marked, err := g.Replica.Records().Store.ReadGCSnapshot(t.Context(), &tiering.GCSnapshots[0])
 	if err != nil || len(marked) != 1 || p.Local() != tierObjects || !reflect.DeepEqual(marked[0].Tier, p.Tier) {
 		t.Errorf("the mark has %+v, the state %+v: %v", marked, p, err)
 	}

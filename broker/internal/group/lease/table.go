@@ -84,7 +84,7 @@ type Table struct {
 	unscanned  partitionList // partitions that wait for AddScanned
 	full       partitionList // partitions that wait for room in the queues
 
-	held           offsetmap.Rows[heldRecord]
+	held           offsetmap.Map[heldRecord]
 	earliestExpiry time.Time // No lease expires before this time. It is zero if none can expire.
 	holders        map[Member]*holder
 
@@ -129,7 +129,7 @@ func (t *Table) Configure(ackWait time.Duration, maxInFlight int) {
 	t.maxInFlight = maxInFlight
 }
 
-func recordAt(p offsetmap.Place) Record {
+func recordAt(p offsetmap.Key) Record {
 	return Record{topic.PartitionID(p.ID), topic.Offset(p.Offset)}
 }
 

@@ -29,7 +29,7 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 	behind := c.After(protocol.AfterLinearizable)
 
 	// This limits the wait for the bucket. Clients ask again for the partitions that were not answered in time.
-	searchCtx, cancel := context.WithTimeout(ctx, tier.Patience)
+	searchCtx, cancel := context.WithTimeout(ctx, tier.ReadTimeout)
 	defer cancel()
 
 	finder := offsetFinder{uncommitted: q.IsolationLevel == readUncommitted, searched: map[topic.PartitionID]bool{}}
