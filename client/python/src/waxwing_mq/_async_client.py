@@ -39,6 +39,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _run(core: Core, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+    """Runs a coroutine in the engine's thread. The caller awaits the result in its own event loop."""
     return asyncio.wrap_future(core.engine.submit(work))
 
 
@@ -81,13 +82,14 @@ class AsyncClient(BaseClient):
         """Returns when the record is stored. Otherwise it raises RejectedError or UnknownOutcomeError.
 
         For ten minutes, a call with the same `idempotency_key` stores nothing again. With `expect_offset` the record is
-        stored only at that offset. Such records do not wait for earlier ones of `send`.
+        stored only at that offset. Such records may overtake records that `send` has queued.
         """
-        core, record = self._core(), fields_of(body, key, headers, ttl, event_time)
+        core = self._core()
+        record = fields_of(body, key, headers, ttl, event_time)
         if idempotency_key is not None or expect_offset is not None:
-            return await _run(
-                core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key)
-            )
+            packed = Packed.of(topic, record, partition, expect_offset)
+            return await _run(core, core.singles.one(packed, idempotency_key))
+
         receipt = core.producer.add(topic, record, partition, None) or await self._add(topic, record, partition, None)
         return await receipt
 
@@ -110,7 +112,8 @@ class AsyncClient(BaseClient):
         return self._send(current_scope(), topic, partition, (body, key, headers, ttl, event_time))
 
     async def _send(self, scope: Scope, topic: str, partition: int | None, content: tuple[Any, ...]) -> Receipt:
-        producer, record = self._core().producer, fields_of(*content)
+        producer = self._core().producer
+        record = fields_of(*content)
         self._sent += 1
         if not self._sent % 1024:  # A loop of sends must not starve the event loop.
             await asyncio.sleep(0)
@@ -119,6 +122,7 @@ class AsyncClient(BaseClient):
         return producer.add(topic, record, partition, failures) or await self._add(topic, record, partition, failures)
 
     async def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
+        """The slow path of queuing a record: waits until the topic is resolved and the buffer has room."""
         core = self._core()
         deadline = core.engine.deadline()
         while not (receipt := core.producer.add(topic, record, partition, failures)):
@@ -158,7 +162,8 @@ class AsyncClient(BaseClient):
         idempotency_key: str | None = None,
     ) -> Scheduled:
         """Lets the broker publish a record after a delay, or at a time, within a year."""
-        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers, ttl), partition)
+        core = self._core()
+        record = Packed.of(topic, fields_of(body, key, headers, ttl), partition)
         return await _run(core, core.singles.schedule(record, when, idempotency_key))
 
     def subscribe(self, topics: str | Sequence[str], **options: Unpack[SubscribeOptions]) -> AsyncSubscription:
@@ -185,7 +190,8 @@ class AsyncClient(BaseClient):
         timeout: Duration | None = None,
     ) -> Reply:
         """Asks one responder, at most once. Nothing is stored."""
-        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers))
+        core = self._core()
+        record = Packed.of(topic, fields_of(body, key, headers))
         return await _run(core, request(core.engine, topic, record.blob, timeout))
 
     async def respond(
@@ -226,7 +232,7 @@ class AsyncClient(BaseClient):
     async def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
         """Stops the workers, waits up to `timeout` seconds for queued records, and raises any unseen failure.
 
-        In a handler it returns at once, and closing goes on.
+        Called from a handler, it returns at once, and closing continues in the background.
         """
         if core := self._begin_close(timeout):
             report = core.producer.begin_close()

@@ -35,6 +35,7 @@ T = TypeVar("T")
 
 
 def _run(core: Core, work: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine in the engine's thread, and blocks until it has a result."""
     return core.engine.submit(work).result()
 
 
@@ -62,11 +63,13 @@ class Client(BaseClient):
         """Returns when the record is stored. Otherwise it raises RejectedError or UnknownOutcomeError.
 
         For ten minutes, a call with the same `idempotency_key` stores nothing again. With `expect_offset` the record is
-        stored only at that offset. Such records do not wait for earlier ones of `send`.
+        stored only at that offset. Such records may overtake records that `send` has queued.
         """
-        core, record = self._core(), fields_of(body, key, headers, ttl, event_time)
+        core = self._core()
+        record = fields_of(body, key, headers, ttl, event_time)
         if idempotency_key is not None or expect_offset is not None:
             return _run(core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key))
+
         receipt = core.producer.add(topic, record, partition, None) or self._add(topic, record, partition, None)
         return receipt.result()
 
@@ -85,11 +88,13 @@ class Client(BaseClient):
 
         The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
         """
-        producer, record = self._core().producer, fields_of(body, key, headers, ttl, event_time)
+        producer = self._core().producer
+        record = fields_of(body, key, headers, ttl, event_time)
         failures = producer.failures_of(current_scope())
         return producer.add(topic, record, partition, failures) or self._add(topic, record, partition, failures)
 
     def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
+        """The slow path of queuing a record: waits until the topic is resolved and the buffer has room."""
         core = self._core()
         deadline = core.engine.deadline()
         while not (receipt := core.producer.add(topic, record, partition, failures)):
@@ -124,7 +129,8 @@ class Client(BaseClient):
         idempotency_key: str | None = None,
     ) -> Scheduled:
         """Lets the broker publish a record after a delay, or at a time, within a year."""
-        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers, ttl), partition)
+        core = self._core()
+        record = Packed.of(topic, fields_of(body, key, headers, ttl), partition)
         return _run(core, core.singles.schedule(record, when, idempotency_key))
 
     def subscribe(self, topics: str | Sequence[str], **options: Unpack[SubscribeOptions]) -> Subscription:
@@ -153,7 +159,8 @@ class Client(BaseClient):
         timeout: Duration | None = None,
     ) -> Reply:
         """Asks one responder, at most once. Nothing is stored."""
-        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers))
+        core = self._core()
+        record = Packed.of(topic, fields_of(body, key, headers))
         return _run(core, request(core.engine, topic, record.blob, timeout))
 
     def respond(
@@ -191,7 +198,7 @@ class Client(BaseClient):
     def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
         """Stops the workers, waits up to `timeout` seconds for queued records, and raises any unseen failure.
 
-        In a handler it returns at once, and closing goes on.
+        Called from a handler, it returns at once, and closing continues in the background.
         """
         if core := self._begin_close(timeout):
             report = core.producer.begin_close()

@@ -18,7 +18,7 @@ Pem = str | bytes | os.PathLike[str]
 
 
 class Options(TypedDict, total=False):
-    """What is not given here comes from the WAXWING_ variables, or else from the context of the command line."""
+    """A missing option comes from the WAXWING_ variables, or else from the context of the command line."""
 
     servers: str | Sequence[str]
     cert: Pem
@@ -31,7 +31,7 @@ class Options(TypedDict, total=False):
     timeout: float | timedelta
     """Seconds for which a call waits and tries again; 30 by default."""
     buffer_bytes: int
-    """Unacknowledged records beyond which publishing waits; 8 MiB by default."""
+    """Publishing waits while this many bytes of records are unacknowledged; 8 MiB by default."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +56,7 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
     if unknown := options.keys() - known.__optional_keys__:
         names = ", ".join(sorted(known.__optional_keys__))
         raise TypeError(f"unknown option {', '.join(sorted(unknown))}; there are: {names}")
+
     given = {name: value for name, value in options.items() if value is not None}
     for name, value in given.items():
         if name in _SECONDS:
@@ -66,6 +67,7 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
 
 
 def resolve(options: Options) -> Config:
+    """Fills in missing options from the environment and the context, and checks the result."""
     # Complete arguments are not mixed with settings that were meant for other brokers.
     complete = all(options.get(name) for name in ("servers", "cert", "key", "ca")) and not options.get("context")
     env: Mapping[str, str] = {} if complete else os.environ
@@ -76,16 +78,23 @@ def resolve(options: Options) -> Config:
 
     if not (servers := setting("servers", "SERVER")):
         raise ConfigError("no servers: pass servers=, set WAXWING_SERVER, or run 'waxwing context use NAME'")
+
     from_api = env.get("WAXWING_WORKLOAD_API") or (context.get("workload_api") and not env.get("WAXWING_CERT"))
     if from_api and not options.get("cert"):
         raise ConfigError("this client cannot use the SPIFFE Workload API; let spiffe-helper write files")
+
     for name in ("cert", "key", "ca"):
         if not setting(name):
             raise ConfigError(f"no {name}: pass {name}=, set WAXWING_{name.upper()}, or select a context with files")
-    if isinstance(key := setting("key"), str) and _BASE64.fullmatch(key) and not os.path.exists(key):
-        raise ConfigError("the key is neither a file nor PEM text; if it is base64, decode it")  # Do not show it.
+
+    # A private key in base64 would be taken for a file name, and the error about that file would reveal the key.
+    key = setting("key")
+    if isinstance(key, str) and _BASE64.fullmatch(key) and not os.path.exists(key):
+        raise ConfigError("the key is neither a file nor PEM text; if it is base64, decode it")
+
     if (mode := setting("key_mode")) not in ("", "private", "any"):
         raise ConfigError(f"key mode {mode!r}: use private or any")
+
     return Config(
         servers=[_address(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
         cert=setting("cert"),
@@ -101,8 +110,11 @@ def resolve(options: Options) -> Config:
 
 def _address(text: str) -> tuple[str, int]:
     host, colon, port = text.rpartition(":")
-    if not colon or (":" in host and not host.endswith("]")):
-        host, port = text, "7420"
+    is_bare_ipv6 = ":" in host and not host.endswith("]")
+    if not colon or is_bare_ipv6:
+        host = text
+        port = "7420"
+
     if not host or not port.isdecimal() or int(port) > 65535:
         raise ConfigError(f"server {text!r}: write HOST or HOST:PORT")
     return host.strip("[]"), int(port)
@@ -111,6 +123,7 @@ def _address(text: str) -> tuple[str, int]:
 def _contexts_file() -> Path:
     if folder := os.environ.get("WAXWING_CONFIG_DIR"):
         return Path(folder, "contexts.json")
+
     home = os.path.expanduser("~")
     folders = {"darwin": f"{home}/Library/Application Support", "win32": os.environ.get("APPDATA")}
     folder = folders.get(sys.platform) or os.environ.get("XDG_CONFIG_HOME") or f"{home}/.config"
@@ -118,6 +131,7 @@ def _contexts_file() -> Path:
 
 
 def _context(name: str) -> dict[str, Any]:
+    """Reads the named context of the command line, or the current context if the name is empty."""
     file = _contexts_file()
     try:
         contexts = json.loads(file.read_bytes())
@@ -127,9 +141,12 @@ def _context(name: str) -> dict[str, Any]:
         raise ConfigError(f"{file}: {error}; correct or remove the file") from error
     if contexts.get("version", 1) != 1:
         raise ConfigError(f"{file}: format version {contexts['version']}, but this client knows 1; upgrade it")
+
     name = name or contexts.get("current", "")
     named: dict[str, dict[str, Any]] = contexts.get("contexts") or {}
     if name and name not in named:
         raise ConfigError(f"context {name!r} does not exist; see: waxwing context ls")
+
+    # File names in a context are relative to the folder of contexts.json.
     context = named.get(name, {})
     return context | {key: str(file.parent / context[key]) for key in ("cert", "key", "ca") if context.get(key)}

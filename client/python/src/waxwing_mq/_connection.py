@@ -21,14 +21,14 @@ from .errors import Failure, RefusedError
 
 log = logging.getLogger("waxwing_mq")
 
-TICK = 0.25
+TICK = 0.25  # Seconds between the engine's periodic checks.
 Answer = Fields | Failure | None
 """The fields of an answer, an ERROR, or None if the connection has ended first."""
 
 
 @dataclass(frozen=True)
 class Session:
-    """What the broker says about a connection."""
+    """The broker's description of a connection, from WELCOME."""
 
     node: str
     cluster: str
@@ -38,7 +38,10 @@ class Session:
 
 
 class Connection(asyncio.Protocol):
-    """It runs TLS itself, because asyncio can neither resume a session nor tell whether a write makes progress."""
+    """A connection to one broker.
+
+    It runs TLS itself, because asyncio can neither resume a session nor tell whether a write makes progress.
+    """
 
     session: Session
     transport: asyncio.Transport
@@ -50,32 +53,40 @@ class Connection(asyncio.Protocol):
         on_push: Callable[[Connection, int, Fields], None],
         on_end: Callable[[Connection], None],
     ) -> None:
-        self.server, self.credentials = server, credentials
+        self.server = server
+        self.credentials = credentials
         self.welcome: asyncio.Future[Fields | Exception] = asyncio.get_running_loop().create_future()
-        self.pending: dict[int, Callable[[Answer], None]] = {}
+        self.pending: dict[int, Callable[[Answer], None]] = {}  # The callbacks of open requests, by request ID.
         self.calls = 0  # Requests of other clients that must be answered over this connection.
         self.ended: Exception | None = None
-        self._on_push, self._on_end = on_push, on_end
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+
+        self._on_push = on_push
+        self._on_end = on_end
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = credentials.wrap(server, self._incoming, self._outgoing)
-        self._secure = False
+        self._secure = False  # The TLS handshake is complete.
         self._buffer = bytearray()
         self._pack = msgpack.Packer().pack
-        self._ids = itertools.count(2)
-        self._silence = 0.0
-        self._pinged_at: float | None = None
-        self._unsent = 0
+        self._ids = itertools.count(2)  # Request IDs. 0 is for frames without an answer, and 1 is for HELLO.
+
+        self._silence = 0.0  # Seconds since data last arrived.
+        self._pinged_at: float | None = None  # The value of _silence when the wait for PONG began.
+        self._unsent = 0  # Bytes in the transport's write buffer at the last tick.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        self.data_received(b"")
+        self.data_received(b"")  # Starts the TLS handshake.
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.end(exc or ConnectionError("the broker has closed the connection"))
 
     def data_received(self, data: bytes) -> None:
-        self._silence, self._pinged_at = 0, None
+        """Continues the handshake or decrypts the data, and then handles all complete frames."""
+        self._silence = 0
+        self._pinged_at = None
         self._incoming.write(data)
+
         failure: Exception | None = None
         try:
             if not self._secure:
@@ -86,17 +97,21 @@ class Connection(asyncio.Protocol):
             while self._incoming.pending and (text := self._tls.read(1 << 14)):
                 self._buffer += text
         except ssl.SSLWantReadError:
-            pass
+            pass  # TLS needs more data.
         except ssl.SSLError as error:
             failure = RefusedError(f"TLS: {error}; check certificate, CA and server name with: waxwing doctor")
         except (RefusedError, OSError) as error:
             failure = error
+
         self._flush()
+
+        # Frames that were decrypted before a failure are still handled.
         try:
             self._read_frames()
         except Exception as error:
             log.exception("a frame of %s:%d cannot be read", *self.server)
             failure = error
+
         if failure:
             self.end(failure)
 
@@ -108,35 +123,40 @@ class Connection(asyncio.Protocol):
                 raise ConnectionError(f"a frame of {end} bytes is too large")
             if len(buffer) < end:
                 return
-            kind, number, *fields = msgpack.unpackb(buffer[4:end], timestamp=3)
-            del buffer[:end]
-            self._on_frame(kind, number, fields)
 
-    def _on_frame(self, kind: int, number: int, fields: Fields) -> None:
+            kind, request_id, *fields = msgpack.unpackb(buffer[4:end], timestamp=3)  # 3 decodes timestamps as datetime.
+            del buffer[:end]
+            self._on_frame(kind, request_id, fields)
+
+    def _on_frame(self, kind: int, request_id: int, fields: Fields) -> None:
         if kind == wire.PING:
-            self.send(wire.PONG, fields[:1], number)
+            self.send(wire.PONG, fields[:1], request_id)
         elif kind == wire.WELCOME:
-            expires = datetime.fromtimestamp(fields[7] / 1000, UTC)
-            self.session = Session(fields[1], fields[2], fields[5], fields[6], expires)
+            _, node, cluster, _, _, identity, resumed, expires_ms = fields[:8]
+            self.session = Session(node, cluster, identity, resumed, datetime.fromtimestamp(expires_ms / 1000, UTC))
             self.credentials.keep_session(self.server, self._tls)
             if not self.welcome.done():
                 self.welcome.set_result(fields)
         elif kind == wire.REFUSED:
-            failure = Failure(fields[0], fields[1], fields[3])
+            code, text, _, retry = fields[:4]
+            failure = Failure(code, text, retry)
             retry = failure.retry or failure.code in ("limit", "internal")
             self.end(RefusedError(f"refused: {failure.text}", failure.code, retry))
         elif kind == wire.EVENT and fields[0] == wire.CLOSING:
-            self.end(ConnectionError(Failure(fields[5], fields[6]).text))
-        elif number == 0:
+            code, text = fields[5:7]
+            self.end(ConnectionError(Failure(code, text).text))
+        elif request_id == 0:
             self._on_push(self, kind, fields)
-        elif number in self.pending:
+        elif request_id in self.pending:
             answer = Failure.of(fields) if kind == wire.ERROR else fields
-            self.pending.pop(number)(answer)
+            on_answer = self.pending.pop(request_id)
+            on_answer(answer)
 
-    def send(self, kind: int, fields: Fields, number: int = 0) -> None:
-        body = self._pack([kind, number, *fields])
+    def send(self, kind: int, fields: Fields, request_id: int = 0) -> None:
+        body = self._pack([kind, request_id, *fields])
         if self.ended:
             return
+
         rest = memoryview(len(body).to_bytes(4) + body)
         with suppress(ssl.SSLError):  # TLS has failed, and data_received ends the connection.
             while rest:
@@ -144,16 +164,20 @@ class Connection(asyncio.Protocol):
         self._flush()
 
     def request(self, kind: int, fields: Fields, on_answer: Callable[[Answer], Any] = lambda _: None) -> None:
-        """Calls `on_answer` once, later, and before it handles the frame that follows the answer."""
-        number = next(self._ids)
-        self.send(kind, fields, number)
+        """Sends a request.
+
+        `on_answer` is called exactly once: after this method returns, and before the frame behind the answer is
+        handled.
+        """
+        request_id = next(self._ids)
+        self.send(kind, fields, request_id)
         if self.ended:
             asyncio.get_running_loop().call_soon(on_answer, None)
         else:
-            self.pending[number] = on_answer
+            self.pending[request_id] = on_answer
 
     async def ask(self, kind: int, fields: Fields, timeout: float) -> Answer:
-        """Also returns None after the timeout."""
+        """Sends a request and returns its answer, or None if the connection ends or the timeout passes first."""
         future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         self.request(kind, fields, lambda answer: None if future.done() else future.set_result(answer))
         with suppress(TimeoutError):
@@ -166,14 +190,26 @@ class Connection(asyncio.Protocol):
             self.transport.write(self._outgoing.read())
 
     def tick(self, has_streams: bool) -> None:
-        """Counts silence in ticks, so that the time for which this process was frozen does not count."""
-        unsent, self._unsent = self._unsent, self.transport.get_write_buffer_size()
+        """Pings a silent broker, and ends the connection if it stays silent. The times are those of PROTOCOL.md.
+
+        Silence is counted in ticks, so that the time for which this process was frozen does not count.
+        """
+        unsent_before = self._unsent
+        self._unsent = self.transport.get_write_buffer_size()
         self._silence += TICK
+
+        if self.pending:
+            ping_after = 1
+        elif has_streams:
+            ping_after = 5
+        else:
+            ping_after = 15
+
         if self._pinged_at is None:
-            if self._silence > (1 if self.pending else 5 if has_streams else 15):
+            if self._silence > ping_after:
                 self._pinged_at = self._silence
                 self.send(wire.PING, [0], next(self._ids))
-        elif self._unsent < unsent:  # The ping waits behind data that the broker is still receiving.
+        elif self._unsent < unsent_before:  # The ping waits behind data that the broker is still receiving.
             self._pinged_at = self._silence
         elif self._silence - self._pinged_at >= 5:
             self.end(ConnectionError("no answer to a ping for 5 s"))
@@ -181,11 +217,17 @@ class Connection(asyncio.Protocol):
     def end(self, reason: Exception) -> None:
         if self.ended:
             return
+
         self.ended = reason
-        if hasattr(self, "transport"):
+        if hasattr(self, "transport"):  # There is none until TCP has connected.
             self.transport.abort()
+
         if not self.welcome.done():
             self.welcome.set_result(reason)
+
+        # The engine is told first, so that the callbacks do not retry over this connection.
         self._on_end(self)
         while self.pending:
-            self.pending.pop(next(iter(self.pending)))(None)
+            oldest = next(iter(self.pending))
+            on_answer = self.pending.pop(oldest)
+            on_answer(None)

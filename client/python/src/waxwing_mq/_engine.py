@@ -1,6 +1,6 @@
 """The thread that owns a client's connection: dialing, failover, renewal, retries and closing.
 
-Nothing here runs a program's code. So a blocked handler or event loop delays neither pings nor leases.
+The application's code never runs here. So a blocked handler or event loop delays neither pings nor leases.
 """
 
 from __future__ import annotations
@@ -32,41 +32,49 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _DIAL_SECONDS = 5
-_RETIRE_SECONDS = 300  # The longest time for which a request can be open.
+
+# A replaced connection stays open for at most this long. It is the longest timeout of a request to a responder.
+_RETIRE_SECONDS = 300
 
 
-def pause(failures: int, most: float = 1) -> float:
+def backoff(failures: int, most: float = 1) -> float:
+    """Returns the seconds to wait before a retry: from 50 ms, doubled for each failure up to `most`, with jitter."""
     return min(0.05 * 2.0 ** min(failures, 10), most) * random.uniform(0.5, 1)
 
 
 class Engine:
-    """Other threads call only `soon` and `submit`, and read attributes."""
+    """Runs the client's own event loop. Other threads only call `soon` and `submit`, and read attributes."""
 
     def __init__(self, config: Config) -> None:
         self.config = config
         self.pid = os.getpid()
-        self._stamp, self._unreadable = stamp(config), ""
+        self._stamp = stamp(config)
+        self._reload_error = ""  # The last error of reloading the certificate, so that it is logged only once.
         self._credentials = Credentials(config)
+
         self.connection: Connection | None = None
-        self.connections: set[Connection] = set()  # With those that are being opened or retired.
+        self.connections: set[Connection] = set()  # Includes connections that are being opened or retired.
         self.streams: dict[int, Stream] = {}
         self.stream_ids = itertools.count(1)
         self.changed = Signal()
-        self.problem = "no broker has answered"
+        self.problem = "no broker has answered"  # The explanation that a call gives if it times out.
         self.refusal: RefusedError | None = None  # Why dialing has stopped. The next call starts it again.
-        self.frame_bytes = self.record_bytes = self.batch_bytes = 0
-        self.throttled_until = 0.0
+
+        self.frame_bytes = self.record_bytes = self.batch_bytes = 0  # The broker's limits, from WELCOME.
+        self.throttled_until = 0.0  # Until this time the broker throttles publishes, so they do not time out.
         self.on_tick: Callable[[], None] = lambda: None
         self.on_change: Callable[[], None] = lambda: None
         self.closed = False
         self._closing = threading.Lock()  # Nothing is submitted once closed is set.
+
         self._servers = random.sample(config.servers, len(config.servers))
         self._addresses: dict[tuple[str, int], list[str]] = {}
-        self._fences: dict[str, Fields] = {}
+        self._fences: dict[str, Fields] = {}  # FENCE statements, by the ID of the replaced cluster.
         self._dialing: asyncio.Task[None] | None = None
         self._failures = 0
         self._connected_at: float | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
+
         # A forked child shares an epoll instance with its parent, and could remove the parent's sockets from it.
         self.loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
         self.loop.call_soon(self._tick, 1)
@@ -77,6 +85,7 @@ class Engine:
         self.loop.close()
 
     def soon(self, function: Callable[..., object], *arguments: object) -> None:
+        """Calls a function in the engine's thread. Does nothing in a forked child, where that thread does not exist."""
         if self.pid == os.getpid():
             with suppress(RuntimeError):  # The loop is closed.
                 self.loop.call_soon_threadsafe(function, *arguments)
@@ -89,6 +98,7 @@ class Engine:
             return asyncio.run_coroutine_threadsafe(work, self.loop)
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a task and keeps a reference to it, because the event loop has only a weak one."""
         task = self.loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -96,27 +106,33 @@ class Engine:
 
     def _tick(self, number: int) -> None:
         self.loop.call_later(TICK, self._tick, number + 1)
-        if number % 4 == 0:
+        if number % 4 == 0:  # Once a second.
             self._reload()
+
         for connection in list(self.connections):
-            if hasattr(connection, "session"):
+            if hasattr(connection, "session"):  # WELCOME has arrived. Until then, the timeout in _open applies.
                 connection.tick(bool(self.streams))
         for stream in list(self.streams.values()):
             stream.tick()
         self.on_tick()
 
     def _reload(self) -> None:
+        """Loads the certificate files if they have changed, and replaces the connection if their content has."""
         now = stamp(self.config)
         if now == self._stamp:
             return
+
         try:
             credentials = Credentials(self.config)
         except ConfigError as error:
-            if str(error) != self._unreadable:
+            # The new stamp is not stored, so the next call tries again.
+            if str(error) != self._reload_error:
                 log.warning("the previous certificate stays in use: %s", error)
-            self._unreadable = str(error)
+            self._reload_error = str(error)
             return
-        self._stamp, self._unreadable = now, ""
+
+        self._stamp = now
+        self._reload_error = ""
         if credentials.texts != self._credentials.texts:
             self._credentials = credentials
             if self.connection:
@@ -124,7 +140,8 @@ class Engine:
 
     def dial(self) -> None:
         """Starts to connect, unless there is a connection with the newest certificate."""
-        if not self.closed and not self._is_current() and (not self._dialing or self._dialing.done()):
+        is_dialing = self._dialing and not self._dialing.done()
+        if not self.closed and not self._is_current() and not is_dialing:
             self.refusal = None
             self._dialing = self.spawn(self._dial_loop())
 
@@ -133,11 +150,14 @@ class Engine:
 
     async def _dial_loop(self) -> None:
         while not self._is_current():
-            if self._failures:  # A member of a group has only 5 s to come back.
-                await asyncio.sleep(pause(self._failures, 1 if self._failures < 12 else 5))
+            # The first pauses are short, because a member of a group has only 5 s to come back.
+            if self._failures:
+                await asyncio.sleep(backoff(self._failures, 1 if self._failures < 12 else 5))
             self._failures += 1
+
             self._reload()
-            if (refusal := await self._dial_each()) and not self.connection:
+            refusal = await self._dial_each()
+            if refusal and not self.connection:  # While the old connection works, a refused renewal ends nothing.
                 self.refusal = refusal
                 for stream in list(self.streams.values()):
                     stream.end(RefusedError(f"{stream.what}: {refusal}", refusal.code))
@@ -146,10 +166,13 @@ class Engine:
 
     async def _dial_each(self) -> RefusedError | None:
         """Tries each address once. Returns a refusal if waiting cannot help."""
-        refusal, distrusted = None, 0
+        refusal = None
+        tls_refusals = 0
         for _ in self._servers[:]:
+            # Rotate the list, so that the next reconnect begins with another server.
             server = self._servers.pop(0)
             self._servers.append(server)
+
             refused = False
             for address in await self._look_up(server):
                 try:
@@ -159,17 +182,23 @@ class Engine:
                     problem = f"{server[0]}:{server[1]}: {str(error) or 'no answer'}"
                     if not refused:  # A refusal says more than the host's next address, on which nothing listens.
                         self.problem = problem
+
                     if isinstance(error, RefusedError) and not error.retryable:
-                        refusal, refused = RefusedError(problem, error.code), True
-                        if error.code:
+                        refusal = RefusedError(problem, error.code)
+                        refused = True
+                        if error.code:  # The broker has refused, not TLS, so other nodes would say the same.
                             return refusal
-            distrusted += refused
+            if refused:
+                tls_refusals += 1
+
         log.warning("cannot connect: %s", self.problem)
-        # If TLS has worked before, a renewal may repair it.
-        return refusal if distrusted == len(self._servers) and self._connected_at is None else None
+
+        # TLS failures are final only if they happen with every server, and the client has never been connected. If TLS
+        # has worked before, a renewed certificate may repair it.
+        return refusal if tls_refusals == len(self._servers) and self._connected_at is None else None
 
     async def _look_up(self, server: tuple[str, int]) -> list[str]:
-        """Keeps the last addresses if the name cannot be resolved."""
+        """Returns a server's addresses in random order. If the lookup fails, it returns the last known ones."""
         try:
             try:
                 async with asyncio.timeout(_DIAL_SECONDS):
@@ -179,57 +208,74 @@ class Engine:
             self._addresses[server] = list({str(entry[4][0]) for entry in found})
         except (OSError, UnicodeError) as error:
             self.problem = f"look up {server[0]}: {error!r}"
+
         addresses = self._addresses.get(server, [])
         return random.sample(addresses, len(addresses))
 
     async def _open(self, server: tuple[str, int], address: str) -> Connection:
+        """Connects to one address, waits for WELCOME, and checks that the client can use this broker."""
         connection = Connection(server, self._credentials, self._on_push, self._on_end)
         self.connections.add(connection)
         try:
             async with asyncio.timeout(_DIAL_SECONDS):
                 await self.loop.create_connection(lambda: connection, address, server[1])
-                if isinstance(welcome := await connection.welcome, Exception):
+                welcome = await connection.welcome
+                if isinstance(welcome, Exception):
                     raise welcome
                 await self._check_fences(connection, welcome)
-            if "plain" not in welcome[10]:
+
+            limits, features = welcome[9:11]
+            if "plain" not in features:
                 raise RefusedError("the broker is too old for this client; upgrade it", "unsupported")
             if connection.ended:
                 raise connection.ended
         except BaseException:
             connection.end(ConnectionError("given up"))
             raise
-        self.frame_bytes, self.batch_bytes, self.record_bytes = welcome[9][:3]
+
+        self.frame_bytes, self.batch_bytes, self.record_bytes = limits[:3]
         return connection
 
     async def _check_fences(self, connection: Connection, welcome: Fields) -> None:
-        """Tells a cluster that another one has replaced it. Only the cluster itself decides whether that counts."""
-        replaced_by, fences = welcome[14:16] or ("", [])
+        """Raises if another cluster has replaced this one. See FENCE in PROTOCOL.md.
+
+        If the client holds a statement that says so, it presents it. Only the cluster decides whether it is valid.
+        """
+        replaced_by, fences = welcome[14:16] or ("", [])  # Both fields may be missing.
         for fence in fences:
             self._keep_fence(fence)
+
         if not replaced_by and (fence := self._fences.get(connection.session.cluster)):
             answer = await connection.ask(wire.FENCE, fence, _DIAL_SECONDS)
             if not isinstance(answer, Failure) or answer.code not in ("invalid", "conflict"):
                 replaced_by = fence[1]
+
         if replaced_by:
             raise ConnectionError(f"an administrator has replaced this cluster with {replaced_by}; connect to that one")
 
     def _keep_fence(self, fence: Fields) -> None:
         self._fences[fence[0]] = fence[:5]
-        if len(self._fences) > 32:
+        if len(self._fences) > 32:  # As many as a WELCOME can carry. The oldest is dropped.
             del self._fences[next(iter(self._fences))]
 
     def _adopt(self, connection: Connection) -> None:
-        old, self.connection, self._connected_at = self.connection, connection, monotonic()
+        """Makes a new connection the current one, and moves all streams to it."""
+        old = self.connection
+        self.connection = connection
+        self._connected_at = monotonic()
         self.problem = "the broker has not answered"
         log.info("connected to %s as %s", connection.session.node, connection.session.identity)
+
         for stream in list(self.streams.values()):
             stream.attach()
         self._notify()
+
         if old:
             self._failures = 0
             self.loop.call_later(1, self._retire, old, monotonic() + _RETIRE_SECONDS)
 
     def _retire(self, old: Connection, deadline: float) -> None:
+        """Ends a replaced connection once its open requests are answered, or at the deadline."""
         if (old.pending or old.calls) and monotonic() < deadline:
             self.loop.call_later(TICK, self._retire, old, deadline)
         else:
@@ -242,21 +288,27 @@ class Engine:
         self.connection = None
         if self.closed:
             return
+
         self.problem = f"the connection to {connection.session.node} has ended: {connection.ended}"
         log.warning("%s", self.problem)
+
+        # A connection that ends at once counts as a failed attempt, so that the back-off keeps growing.
         if monotonic() - (self._connected_at or 0) > 1:
             self._failures = 0
+
         for stream in list(self.streams.values()):
             stream.detach()
         self.dial()
 
     def _on_push(self, connection: Connection, kind: int, fields: Fields) -> None:
+        """Handles a frame that is not the answer to a request."""
         if kind == wire.FENCE:
             self._keep_fence(fields)
         elif kind == wire.EVENT and fields[0] == wire.THROTTLED:
-            self.throttled_until = monotonic() + 3
+            self.throttled_until = monotonic() + 3  # The broker repeats the event about once a second.
         elif kind in (wire.EVENT, wire.RECORDS, wire.LEASED, wire.CALL):
-            stream = self.streams.get(fields[1 if kind == wire.EVENT else 0])
+            stream_id = fields[1] if kind == wire.EVENT else fields[0]
+            stream = self.streams.get(stream_id)
             if stream:
                 stream.on_push(connection, kind, fields)
 
@@ -267,19 +319,24 @@ class Engine:
     def deadline(self, timeout: float | None = None) -> float:
         return monotonic() + (self.config.timeout if timeout is None else timeout)
 
-    def give_up(self, what: str, doubt: bool = False, last: Failure | None = None) -> WaxwingError:
-        """The error of a call that cannot go on."""
+    def give_up(self, what: str, uncertain: bool = False, last: Failure | None = None) -> WaxwingError:
+        """Returns the error for a call that has timed out, or whose client is closed or refused.
+
+        `uncertain` says that an attempt may have succeeded. `last` is the broker's answer to the last attempt.
+        """
         why = last.text if last and self.connection else self.problem
         error: WaxwingError = UnavailableError(f"timed out: {why}", last.code if last else "timeout", True)
         if self.closed:
             error = ClosedError("the client is closed")
         elif self.refusal:
             error = self.refusal
-        if doubt:
+
+        if uncertain:
             return unknown(what, error, error.code)
         return type(error)(f"{what}: {error}", error.code, error.retryable)
 
     async def connected(self, deadline: float) -> Connection | None:
+        """Waits for a connection. Returns None after the deadline, after a refusal, or if the client is closed."""
         if not self.connection:
             self.dial()
             await self.changed.wait(lambda: self.connection or self.refusal or self.closed, deadline - monotonic())
@@ -295,27 +352,41 @@ class Engine:
         write: bool = False,
         once: bool = False,
     ) -> tuple[Fields, bool]:
-        """Repeats a request until it has an answer. Also returns whether an earlier attempt may have succeeded."""
-        doubt, last = False, None
+        """Repeats a request until it has an answer. Also returns whether an earlier attempt may have succeeded.
+
+        `write` says that the request has an effect, so a lost answer makes its outcome unknown. With `once`, the
+        request is not repeated after such an attempt. If `fields` is a function, it is called for each attempt.
+        """
+        uncertain = False
+        last = None
         for failures in itertools.count():
             if not (connection := await self.connected(deadline)):
                 break
+
             answer = await connection.ask(kind, fields() if callable(fields) else fields, deadline - monotonic())
             if isinstance(answer, list):
-                return answer, doubt
+                return answer, uncertain
+
             last = answer
-            if answer and (once if answer.unknown else not answer.retry):
-                raise answer.error(what, doubt)
-            doubt |= write and (answer is None or answer.unknown)
-            if doubt and once:
+            if answer:
+                is_final = once if answer.unknown else not answer.retry
+                if is_final:
+                    raise answer.error(what, uncertain)
+
+            if write and (answer is None or answer.unknown):
+                uncertain = True
+            if uncertain and once:
                 raise unknown(what, connection.ended or "no answer in time")
-            await self.changed.wait(lambda: self.closed, min(pause(failures), deadline - monotonic()))
-        raise self.give_up(what, doubt, last)
+
+            # Closing the client cuts the pause short.
+            await self.changed.wait(lambda: self.closed, min(backoff(failures), deadline - monotonic()))
+        raise self.give_up(what, uncertain, last)
 
     async def shut_down(self) -> None:
-        """Fails what still waits, and ends the connections. The loop stops once the callers have their errors."""
+        """Fails all waiting calls, and ends the connections. The loop stops once the callers have their errors."""
         with self._closing:
             self.closed = True
+
         if self._dialing:
             self._dialing.cancel()
         for stream in list(self.streams.values()):
@@ -323,7 +394,11 @@ class Engine:
         for connection in list(self.connections):
             connection.end(ConnectionError("the client is closed"))
         self._notify()
+
+        # Work that was submitted just before closing needs one turn of the loop to become a task.
         await asyncio.sleep(0)
         while others := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(others)
+
+        # Stop two turns later, so that the callbacks of the last tasks still run.
         self.loop.call_soon(self.loop.call_soon, self.loop.stop)

@@ -57,7 +57,7 @@ class TopicInfo:
     """The offsets that can be read in each partition."""
     settings: TopicSettings
     tiered_bytes: int = 0
-    """Of the records that only the bucket has. They do not count in bytes."""
+    """The size of the records that are only in the bucket. It is not part of `bytes`."""
 
 
 @dataclass(frozen=True)
@@ -74,6 +74,7 @@ class GroupInfo:
 
 
 def _spec(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Converts the caller's settings to their form on the wire."""
     spec: dict[str, Any] = {
         name: wire.milliseconds(name, value) if name in _DURATIONS else value for name, value in settings.items()
     }
@@ -88,6 +89,7 @@ def _spec(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _settings(info: dict[str, Any], names: frozenset[str]) -> Any:
+    """Picks the named settings from the broker's answer. It is the reverse of `_spec`."""
     found = {name: timedelta(milliseconds=v) if name in _DURATIONS else v for name, v in info.items() if name in names}
     if "backoff" in found:
         found["backoff"] = [timedelta(milliseconds=delay) for delay in info["backoff"]]

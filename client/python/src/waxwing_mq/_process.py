@@ -26,7 +26,7 @@ CLOSE_SECONDS = 5
 
 
 class Core:
-    """What a client has in one process."""
+    """The engine and the producers of a client in one process. A forked child gets a Core of its own."""
 
     def __init__(self, options: Options) -> None:
         self.engine = Engine(resolve(options))
@@ -36,8 +36,11 @@ class Core:
         self.closed = False
         self._closing: asyncio.Task[None] | None = None
         _cores.add(self)
-        if (children := sys.modules.get("multiprocessing")) and children.parent_process():  # It skips atexit.
-            children.util.Finalize(None, _close_all, exitpriority=0)
+
+        # A child of multiprocessing exits without running the atexit functions.
+        multiprocessing = sys.modules.get("multiprocessing")
+        if multiprocessing and multiprocessing.parent_process():
+            multiprocessing.util.Finalize(None, _close_all, exitpriority=0)
 
     async def session(self) -> Session:
         if connection := await self.engine.connected(self.engine.deadline()):
@@ -45,7 +48,7 @@ class Core:
         raise self.engine.give_up("connect")
 
     def close(self, timeout: float = CLOSE_SECONDS, grace: float | None = None) -> None:
-        """Any thread starts closing."""
+        """Starts closing, and does not wait. Any thread may call it."""
         self.engine.soon(self._start_closing, timeout, grace)
 
     def _start_closing(self, timeout: float, grace: float | None) -> None:
@@ -54,12 +57,14 @@ class Core:
     async def _close(self, timeout: float, grace: float | None) -> None:
         try:
             await asyncio.gather(*(stream.stop(grace) for stream in self.engine.streams.values()))
+
             self.producer.closing = True  # Only now, because handlers may publish.
             self.producer.room.notify()
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
                     await self.producer.drain()
                     await self.singles.drain()
+
             await self.engine.shut_down()
         finally:
             self.closed = True
@@ -75,35 +80,44 @@ class BaseClient:
         self._closed = False
 
     def _core(self) -> Core:
+        """Returns the Core of this process. It is created at the first use, and again after a fork."""
         core = self._started
         if core and core.engine.pid == os.getpid():
             return core
+
         with _starting.setdefault(os.getpid(), threading.Lock()):
             if not self._started or self._started.engine.pid != os.getpid():
                 if self._closed:
                     raise ClosedError("the client is closed")
                 self._started = Core(self._options)
+
+                # A client that is garbage collected closes itself. At exit, _close_all does that instead.
                 weakref.finalize(self, self._started.close).atexit = False
             return self._started
 
     def _begin_close(self, timeout: Duration) -> Core | None:
-        """Returns what the caller must wait for. A handler would wait for itself, and so might one of a signal."""
+        """Starts closing. Returns the Core that the caller must wait for, if there is one."""
         timeout = seconds("timeout", timeout, zero=True)
         with _starting.setdefault(os.getpid(), threading.Lock()):
-            self._closed, core = True, self._started
+            self._closed = True
+            core = self._started
         if not core or core.engine.pid != os.getpid():
             return None
+
         core.close(timeout)
-        return None if handling.get() is core.engine or core.producer.is_interrupted() else core
+
+        # Closing waits for the workers' handlers, and needs the lock that a signal handler's thread may be holding.
+        would_deadlock = handling.get() is core.engine or core.producer.is_interrupted()
+        return None if would_deadlock else core
 
 
-_cores: set[Core] = set()  # In a child it also keeps those of the parent, so that no destructor touches them.
-_starting: dict[int, threading.Lock] = {}  # By process, since a fork may copy a lock that is held.
+_cores: set[Core] = set()  # A forked child also keeps its parent's cores here, so that their destructors never run.
+_starting: dict[int, threading.Lock] = {}  # One lock for each process ID, since a fork may copy a lock that is held.
 
 
 @atexit.register
 def _close_all() -> None:
-    """Sends what is buffered. The producer logs the records that are left."""
+    """Sends the buffered records at exit. The producer logs the records that are left."""
     cores = [core for core in _cores.copy() if core.engine.pid == os.getpid()]
     for core in cores:
         core.close(grace=0)
@@ -112,7 +126,10 @@ def _close_all() -> None:
 
 
 def _drop_inherited_sockets() -> None:
-    """Without this, a child would keep its parent's connection open after the parent has died. Nothing is sent."""
+    """Replaces the parent's sockets with the null device in a forked child, without sending anything.
+
+    Otherwise the child would keep its parent's connection open after the parent has died.
+    """
     with open(os.devnull) as null:
         for core in _cores:
             for connection in core.engine.connections:

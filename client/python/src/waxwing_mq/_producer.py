@@ -1,6 +1,6 @@
 """Pipelined publishing. Callers fill batches in their own threads; the engine's thread sends them.
 
-A partition has one batch in flight, and the next one grows meanwhile. So order needs no further rule.
+A partition has only one batch in flight, which keeps its records in order. The next batch grows meanwhile.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ import msgpack
 
 from . import _wire as wire
 from ._connection import Answer, log
-from ._engine import Engine, pause
+from ._engine import Engine, backoff
 from ._scope import ClientFailures, FailedRecord, Failures, Scope, Tally, current_scope
 from ._signal import Signal
 from ._wire import Fields
-from .errors import ClosedError, Failure, WaxwingError, copied
+from .errors import ClosedError, Failure, WaxwingError, shared_producer_error
 from .records import Ack, time_of
 
 _BATCH_BYTES = 1 << 20
@@ -35,51 +35,63 @@ _TOPIC_SECONDS = 30  # After this time an idle topic is forgotten, and a busy on
 
 class Topic:
     def __init__(self, name: str, incarnation: int, partitions: int) -> None:
-        self.name, self.incarnation, self.count = name, incarnation, partitions
+        self.name = name
+        self.incarnation = incarnation
+        self.count = partitions
         self.partitions: dict[int, Partition] = {}
-        self.keyless = random.getrandbits(31)  # Moves on with each batch that is sent.
+        self.keyless_counter = random.getrandbits(31)  # Picks the partition for records without a key.
         self.resolved = monotonic()
-        self.stale = False  # The broker has not found it, or one of its partitions. New records wait for its answer.
+
+        # Set when the broker has not found the topic or a partition. New records wait until it is resolved again.
+        self.stale = False
 
     def choose(self, key: bytes | None, partition: int | None) -> int:
+        """Returns the partition for a record. `partition` is the caller's choice, if there is one."""
         if partition is None:
-            return (self.keyless if key is None or self.count == 1 else wire.key_hash(key)) % self.count
+            return (self.keyless_counter if key is None or self.count == 1 else wire.key_hash(key)) % self.count
         if not isinstance(partition, int) or not 0 <= partition < 2**31:
             raise ValueError(f"partition is {partition!r}; it must be a whole number from 0")
         return partition
 
-    def heads(self) -> list[Batch]:
+    def first_batches(self) -> list[Batch]:
         return [partition.batches[0] for partition in self.partitions.values() if partition.batches]
 
 
-class Placed(bytes):
-    """A record whose caller has named its partition."""
+class ExplicitlyPartitioned(bytes):
+    """An encoded record whose caller has named its partition. It keeps that partition if the topic is recreated."""
 
 
 class Partition:
     def __init__(self, topic: Topic, number: int) -> None:
-        self.topic, self.number = topic, number
+        self.topic = topic
+        self.number = number
         self.batches: deque[Batch] = deque()
-        self.producer = b""  # Empty: the next batch starts an epoch.
+        self.producer = b""  # The producer ID in use here. If it is empty, the next batch starts a new epoch.
         self.epoch = self.sequence = 0
 
 
 class Batch:
     def __init__(self, partition: Partition, deadline: float) -> None:
-        self.partition, self.deadline = partition, deadline
+        self.partition = partition
+        self.deadline = deadline
         self.records: list[bytes] = []
         self.scopes: list[Failures | None] = []  # One for each record; None if its caller waits for it.
         self.size = 0
-        self.open = True
-        self.numbered = self.flying = self.done = False
-        self.doubt = False  # An earlier attempt may be in the log.
-        self.failures, self.not_before = 0, 0.0  # inf: it waits until its topic is resolved again.
+        self.open = True  # Records may still be added.
+
+        self.numbered = False  # The batch was sent, and a retry must use the same producer ID, epoch and sequence.
+        self.in_flight = False
+        self.done = False
+        self.uncertain = False  # An earlier attempt may be in the log.
+        self.failures = 0
+        self.not_before = 0.0  # The time of the next attempt, or inf until the topic is resolved again.
         self.last: Failure | None = None
         self.signal = Signal()
-        # Once it is done, one of these holds.
+
+        # A batch that is done has either an offset, an error, or moved records.
         self.offset = self.time_ms = 0
         self.error: WaxwingError | None = None
-        self.moved: list[Receipt] = []  # Its records are in other batches now.
+        self.moved: list[Receipt] = []  # The new place of each record, after a split or in a recreated topic.
         self.failed: dict[int, FailedRecord] = {}  # With an error: the records of `send`, by index.
 
     @property
@@ -99,9 +111,12 @@ class Receipt:
     __slots__ = ("_batch", "_index", "_producer")
 
     def __init__(self, producer: Producer, batch: Batch, index: int) -> None:
-        self._producer, self._batch, self._index = producer, batch, index
+        self._producer = producer
+        self._batch = batch
+        self._index = index
 
     def done(self) -> bool:
+        # Follow the record if it has moved. `done` is read first, because `moved` is complete only once it is set.
         while (done := self._batch.done) and self._batch.moved:
             other = self._batch.moved[self._index]
             self._batch, self._index = other._batch, other._index
@@ -112,11 +127,13 @@ class Receipt:
         while not self.done():
             self._producer.check_process()
             self._batch.signal.block(self._batch.is_done)
+
         batch = self._batch
         if error := batch.error:
             if record := batch.failed.get(self._index):
                 self._producer.mark_seen(record)
             raise _copy_of(error)
+
         partition = batch.partition
         return Ack(partition.topic.name, partition.number, batch.offset + self._index, time_of(batch.time_ms))
 
@@ -134,20 +151,24 @@ class Producer:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.id = os.urandom(16)
-        self.room = Signal()
+        self.room = Signal()  # Notified when batches finish, which frees room in the buffer.
         self.closing = False
         self._failures = ClientFailures()
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
         self._limit = engine.config.buffer_bytes
-        self._lock = threading.RLock()  # Only because it knows its owner.
+        self._lock = threading.RLock()  # An RLock knows its owner, which is_interrupted needs.
+
         # Guarded by _lock, as are all partitions and batches.
         self._pack = msgpack.Packer().pack
         self._topics: dict[str, Topic] = {}
-        self._busy: dict[Partition, None] = {}
+        self._busy: dict[Partition, None] = {}  # The partitions that have batches, as an ordered set.
         self._size = 0
-        self._woken = False
-        engine.on_tick, engine.on_change = self._tick, self._on_change  # Last, because its thread runs already.
+        self._send_scheduled = False
+
+        # These come last, because the engine's thread is already running and may call them at once.
+        engine.on_tick = self._tick
+        engine.on_change = self._on_change
 
     def check_process(self) -> None:
         if self.engine.pid != os.getpid():
@@ -158,29 +179,35 @@ class Producer:
         return bool(self._lock._is_owned())  # type: ignore[attr-defined]
 
     def add(self, name: str, record: Fields, number: int | None, scope: Failures | None) -> Receipt | None:
-        """Any thread queues a record. After None it awaits `prepare`, and tries again."""
+        """Queues a record, from any thread. If it returns None, the caller must await `prepare` and try again."""
         with self._lock:
             topic = self._topics.get(name)
             if topic is None or topic.stale or self._size >= self._limit or self.closing:
                 return None
+
             blob = self._pack(record)
             if len(blob) > self.engine.record_bytes:
                 self.check_size(f"publish to {name}", len(blob), self.engine.record_bytes)
+
             if number is not None:
-                blob = Placed(blob)
+                blob = ExplicitlyPartitioned(blob)
             return self._append_locked(topic, topic.choose(record[0], number), blob, scope)
 
     def _append_locked(self, topic: Topic, number: int, blob: bytes, scope: Failures | None) -> Receipt:
         size = len(blob) + _RECORD_OVERHEAD
         partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
+
         batch = partition.batches[-1] if partition.batches else None
         if not batch or not batch.open or batch.size + size > min(_BATCH_BYTES, self.engine.batch_bytes):
             batch = Batch(partition, self.engine.deadline())
             partition.batches.append(batch)
             self._busy[partition] = None
-            if not self._woken and len(partition.batches) == 1:
-                self._woken = True
+
+            # A batch behind another one needs no wake-up: it is sent when the earlier batch is answered.
+            if not self._send_scheduled and len(partition.batches) == 1:
+                self._send_scheduled = True
                 self.engine.soon(self._send)
+
         batch.records.append(blob)
         batch.size += size
         self._size += size
@@ -195,9 +222,12 @@ class Producer:
             raise Failure(5, f"{size} bytes are more than the broker's limit of {limit}").error(what)
 
     async def prepare(self, name: str, deadline: float) -> None:
+        """Waits until the topic is resolved and the buffer has room."""
         await self.topic(name, deadline)
         while not await self.room.wait(lambda: self._size < self._limit or self.closing, deadline - monotonic()):
-            if (deadline := self.engine.throttled_until) < monotonic():
+            # A publish does not time out while the broker throttles this client.
+            deadline = self.engine.throttled_until
+            if deadline < monotonic():
                 raise self.engine.give_up(f"publish to {name}: wait for room in the buffer")
 
     async def topic(self, name: str, deadline: float) -> Topic:
@@ -205,6 +235,8 @@ class Producer:
             raise ClosedError(f"publish to {name}: the client is closed")
         if (topic := self._topics.get(name)) and not topic.stale:
             return topic
+
+        # Callers share the task. Unlike wait_for, asyncio.wait does not cancel it when one of them gives up.
         task = self._refresh(name)
         await asyncio.wait([task], timeout=deadline - monotonic() + 0.1)
         if not task.done():
@@ -214,17 +246,23 @@ class Producer:
     def _refresh(self, name: str) -> asyncio.Task[Topic]:
         if name not in self._resolving:
             self._resolving[name] = task = self.engine.spawn(self._resolve(name))
-            task.add_done_callback(lambda _: task.exception())  # Nobody may wait for it.
+
+            # The task may have no waiter. Fetching its exception keeps asyncio from logging it.
+            task.add_done_callback(lambda _: task.exception())
         return self._resolving[name]
 
     async def _resolve(self, name: str) -> Topic:
-        engine, fields = self.engine, [[name], True, wire.LINEARIZABLE]
+        """Asks the broker for the topic's incarnation and number of partitions. The broker may create the topic."""
+        engine = self.engine
+        fields = [[name], True, wire.LINEARIZABLE]
         try:
             answer, _ = await engine.call(f"publish to {name}", wire.TOPIC_RESOLVE, fields, engine.deadline())
             incarnation, count = answer[1][0][:2]
+
             old = self._topics.get(name)
             if old and old.incarnation == incarnation:
-                old.count, old.stale = count, False
+                old.count = count
+                old.stale = False
                 return old
             return await self._replace(old, Topic(name, incarnation, count))
         finally:
@@ -232,141 +270,203 @@ class Producer:
             self._fail_waiting(name)
 
     async def _replace(self, old: Topic | None, topic: Topic) -> Topic:
-        """Moves the records of a deleted topic to the new one, in order. None of them may be stored already."""
+        """Installs a newly resolved topic, and moves the queued records of its deleted predecessor to it, in order."""
         if old:
             with self._lock:
                 old.stale = True
-            await self.room.wait(lambda: all(batch.not_before == inf for batch in old.heads()))
+
+            # A record may move only if it is certainly not stored, so wait until the broker has refused the first batch
+            # of each partition.
+            await self.room.wait(lambda: all(batch.not_before == inf for batch in old.first_batches()))
+
         moved = []
         with self._lock:
             self._topics[topic.name] = topic
-            while old and (heads := old.heads()):
-                for batch in heads:
+            while old and (first_batches := old.first_batches()):
+                for batch in first_batches:
                     for blob, scope in zip(batch.records, batch.scopes, strict=True):
-                        named = batch.partition.number if isinstance(blob, Placed) else None
-                        number = topic.choose(msgpack.unpackb(blob)[0], named)
+                        named = batch.partition.number if isinstance(blob, ExplicitlyPartitioned) else None
+                        key = msgpack.unpackb(blob)[0]
+                        number = topic.choose(key, named)
                         batch.moved.append(self._append_locked(topic, number, blob, scope))
                     self._finish_locked(batch, None)
-                moved += heads
+                moved += first_batches
+
         self._notify(moved)
         return topic
 
     def _fail_waiting(self, name: str) -> None:
-        """No other topic has taken these batches, so the broker's refusal stands."""
+        """Fails the batches that have waited for a lookup of their topic, and were not moved to a new topic."""
         with self._lock:
             topic = self._topics.get(name)
-            failed = [batch for batch in topic.heads() if batch.not_before == inf] if topic else []
+            failed = [batch for batch in topic.first_batches() if batch.not_before == inf] if topic else []
             for batch in failed:
                 assert batch.last
                 self._finish_locked(batch, batch.last.error(batch.what))
+
         self._send()
         self._notify(failed)
 
     def _send(self) -> None:
         """Sends the first batch of each partition that has none in flight, in few frames."""
-        connection, now = self.engine.connection, monotonic()
-        frames: list[tuple[bytes, list[Batch], list[Fields]]] = []
+        connection = self.engine.connection
+        now = monotonic()
+        frames: list[tuple[bytes, list[Batch], list[Fields]]] = []  # The producer ID, the batches, and their fields.
         with self._lock:
-            self._woken = False
+            self._send_scheduled = False
             if not connection:
                 if self._busy:
                     self.engine.dial()
                 return
-            room = 0
+
+            room = 0  # Bytes left in the last frame. The first batch finds no room, and so starts a frame.
             for partition in self._busy:
-                batch, topic = partition.batches[0], partition.topic
-                if batch.flying or batch.not_before > now:
+                batch = partition.batches[0]
+                topic = partition.topic
+                if batch.in_flight or batch.not_before > now:
                     continue
+
+                # Start a new epoch at the first use, after a failed batch, and after a change of the producer ID. A
+                # retry keeps its numbers, so that the broker can recognise a duplicate.
                 if not batch.numbered and partition.producer != self.id:
-                    partition.producer, partition.epoch, partition.sequence = self.id, next(self._epochs), 0
-                batch.open, batch.numbered, batch.flying = False, True, True
-                topic.keyless += topic.keyless % topic.count == partition.number
+                    partition.producer = self.id
+                    partition.epoch = next(self._epochs)
+                    partition.sequence = 0
+                batch.open = False
+                batch.numbered = True
+                batch.in_flight = True
+
+                # Records without a key fill one batch, and move to the next partition when that batch is sent.
+                if topic.keyless_counter % topic.count == partition.number:
+                    topic.keyless_counter += 1
+
+                # A frame has one producer ID and at most 1,024 batches. 512 bytes are reserved for the other fields of
+                # each batch, and as many for those of the frame.
                 room -= batch.size + 512
                 if room < 0 or frames[-1][0] != partition.producer or len(frames[-1][1]) == 1024:
                     frames.append((partition.producer, [], []))
                     room = min(self.engine.frame_bytes, 2 * _BATCH_BYTES) - batch.size - 1024
+
+                acked = partition.sequence  # No earlier batch of this partition will be repeated.
                 place = [topic.name, partition.number, topic.incarnation]
-                numbers = [partition.epoch, partition.sequence, partition.sequence]
-                frames[-1][1].append(batch)
-                frames[-1][2].append([*place, *numbers, False, 0, len(batch.records), b"".join(batch.records)])
+                numbers = [partition.epoch, partition.sequence, acked]
+                _, batches, fields = frames[-1]
+                batches.append(batch)
+                fields.append([*place, *numbers, False, 0, len(batch.records), b"".join(batch.records)])
+
         for producer, batches, fields in frames:
             connection.request(wire.PUBLISH, [producer, False, fields], partial(self._on_answer, batches))
 
     def _on_answer(self, batches: list[Batch], answer: Answer) -> None:
+        # An ERROR or a lost connection applies to all batches. PUBLISHED has a result for each.
         results: list[Answer] = [answer] * len(batches)
         if isinstance(answer, list):
-            results = answer[1]
-            for error in answer[2]:
-                results[error[7]] = Failure.of(error)
+            results, errors = answer[1:3]
+            for error in errors:
+                batch_index = error[7]
+                results[batch_index] = Failure.of(error)
+
         with self._lock:
             for batch, result in zip(batches, results, strict=True):
-                batch.flying = False
-                if not batch.done:
+                batch.in_flight = False
+                if not batch.done:  # It may have timed out meanwhile.
                     self._on_result_locked(batch, result)
+
         self._send()
         self._notify(batches)
 
     def _on_result_locked(self, batch: Batch, result: Answer) -> None:
+        """Finishes a batch, or prepares its next attempt. See "Producers" in PROTOCOL.md.
+
+        A batch that may already be in the log is never renumbered, split or moved, because that could store it twice.
+        """
         partition = batch.partition
         if isinstance(result, list):
-            if result[3] and not batch.doubt:
+            _, offset, time_ms, duplicate = result[:4]
+            if duplicate and not batch.uncertain:
+                # No earlier attempt was stored, so a copy of this process has used these numbers for other records.
                 self.id = os.urandom(16)
-                self._finish_locked(batch, copied(batch.what))
+                self._finish_locked(batch, shared_producer_error(batch.what))
                 return
-            batch.offset, batch.time_ms = result[1:3]
+
+            batch.offset = offset
+            batch.time_ms = time_ms
             partition.sequence += len(batch.records)
             self._finish_locked(batch, None)
         elif result is None:
-            batch.doubt = True
+            # The connection was lost. The batch is sent again over the next one.
+            batch.uncertain = True
         elif result.unknown or result.retry:
-            batch.doubt |= result.unknown
+            batch.uncertain |= result.unknown
             self._retry_locked(batch, result)
-        elif result.code in ("sequence", "fenced") and not batch.doubt:  # The ID is forgotten, or a copy uses it.
+        elif result.code in ("sequence", "fenced") and not batch.uncertain:
+            # The broker has forgotten the producer ID, or a copy of this process uses it.
             if partition.producer == self.id:
                 self.id = os.urandom(16)
             batch.numbered = False
             self._retry_locked(batch, result)
-        elif result.code in ("invalid", "too_large") and len(batch.records) > 1 and not batch.doubt:
+        elif result.code in ("invalid", "too_large") and len(batch.records) > 1 and not batch.uncertain:
             self._split_locked(batch)
-        elif result.code in ("recreated", "not_found") and not batch.doubt:
-            batch.last, batch.not_before, partition.topic.stale = result, inf, True
+        elif result.code in ("recreated", "not_found") and not batch.uncertain:
+            # The batch waits for the lookup, which either moves its records to a new topic or fails them.
+            batch.last = result
+            batch.not_before = inf
+            partition.topic.stale = True
             self._refresh(partition.topic.name)
         else:
-            self._finish_locked(batch, result.error(batch.what, batch.doubt))
+            self._finish_locked(batch, result.error(batch.what, batch.uncertain))
 
     def _retry_locked(self, batch: Batch, failure: Failure) -> None:
-        wait = pause(batch.failures)
-        batch.last, batch.failures, batch.not_before = failure, batch.failures + 1, monotonic() + wait
+        wait = backoff(batch.failures)
+        batch.last = failure
+        batch.failures = batch.failures + 1
+        batch.not_before = monotonic() + wait
         self.engine.loop.call_later(wait + 0.001, self._send)
 
     def _split_locked(self, batch: Batch) -> None:
         """Sends each half alone, so that a bad record does not fail the records of other callers."""
-        partition, middle = batch.partition, len(batch.records) // 2
-        first, second = Batch(partition, batch.deadline), Batch(partition, batch.deadline)
-        first.scopes, second.scopes = batch.scopes[:middle], batch.scopes[middle:]
+        partition = batch.partition
+        middle = len(batch.records) // 2
+        first = Batch(partition, batch.deadline)
+        second = Batch(partition, batch.deadline)
+        first.scopes = batch.scopes[:middle]
+        second.scopes = batch.scopes[middle:]
+
         partition.batches.popleft()
         for half, records in (second, batch.records[middle:]), (first, batch.records[:middle]):
-            half.records, half.open = records, False
+            half.records = records
+            half.open = False
             half.size = sum(map(len, records)) + len(records) * _RECORD_OVERHEAD
             partition.batches.appendleft(half)
+
         batch.moved = [Receipt(self, half, i) for half in (first, second) for i in range(len(half.records))]
-        batch.records, batch.scopes, batch.done = [], [], True
+        batch.records = []
+        batch.scopes = []
+        batch.done = True
 
     def _finish_locked(self, batch: Batch, error: WaxwingError | None) -> None:
-        """The batch is the first of its partition."""
+        """Gives a batch its outcome and removes it from the buffer. It must be the first batch of its partition."""
         partition = batch.partition
         partition.batches.popleft()
         if not partition.batches:
             del self._busy[partition]
+
         if error:
+            # The next batch starts a new epoch. It cannot know its sequence if this batch may have been stored.
             partition.producer = b""
             for index, scope in enumerate(batch.scopes):
                 if scope:
                     batch.failed[index] = self._failures.add(error, scope)
             if batch.failed:
                 self.engine.loop.call_soon(log.error, "%d records are not acknowledged: %s", len(batch.records), error)
+
         self._size -= batch.size
-        batch.error, batch.records, batch.scopes, batch.done = error, [], [], True
+
+        # `done` is set last, because receipts read these fields without the lock.
+        batch.error = error
+        batch.records = []
+        batch.scopes = []
+        batch.done = True
 
     def _notify(self, batches: list[Batch]) -> None:
         for batch in batches:
@@ -380,15 +480,21 @@ class Producer:
             self._send()
 
     def _expire(self, now: float) -> None:
+        """Fails the batches whose deadline has passed."""
         failed = []
         with self._lock:
             for partition in list(self._busy):
                 while partition.batches and (batch := partition.batches[0]).deadline <= now:
-                    self._finish_locked(batch, self.engine.give_up(batch.what, batch.doubt or batch.flying, batch.last))
+                    self._finish_locked(
+                        batch, self.engine.give_up(batch.what, batch.uncertain or batch.in_flight, batch.last)
+                    )
                     failed.append(batch)
-                # A record that joined an old batch would get only the rest of its time.
+
+                # Records share the deadline of their batch. Close a batch once it has used 5 % of the timeout, so that
+                # new records get nearly all of their time.
                 if partition.batches and partition.batches[-1].deadline - now < self.engine.config.timeout * 0.95:
                     partition.batches[-1].open = False
+
         if failed:
             self._send()
             self._notify(failed)
@@ -397,9 +503,10 @@ class Producer:
         now = monotonic()
         if now > self.engine.throttled_until:
             self._expire(now)
+
         with self._lock:
             for topic in [t for t in self._topics.values() if now - t.resolved > _TOPIC_SECONDS]:
-                if topic.heads():
+                if topic.first_batches():
                     topic.resolved = now
                     self._refresh(topic.name)
                 else:
@@ -428,7 +535,7 @@ class Producer:
         return partial(self._report, failures, failures.reported)
 
     def begin_close(self) -> Callable[[], None]:
-        """The same for all failures that nobody has seen."""
+        """Like `begin_flush`, but for all failures of the client that no caller has seen."""
         return partial(self._report, self._failures.unseen, self._failures.unseen.reported)
 
     def _report(self, failures: Failures, before: Tally | None) -> None:

@@ -55,7 +55,8 @@ class Tally:
     def __init__(self, error: WaxwingError) -> None:
         self.error = error
         self.count = 0
-        # In a scope: the client's tally that counts the latest of these failures too, and how many of them.
+
+        # Only for a scope's tally: `shared_count` of its failures are also counted in the client's tally `shared`.
         self.shared: Tally | None = None
         self.shared_count = 0
 
@@ -69,8 +70,8 @@ class Failures:
     def __init__(self, owner: Run | Caller | None = None) -> None:
         self.owner = owner
         self.has_sent = False
-        self.strays_seen = owner.began if isinstance(owner, Run) else 0  # A time of _clock.
-        self.missed: dict[Kind, WaxwingError] = {}  # What other flushes for the whole client have taken.
+        self.outside_seen_at = owner.began if isinstance(owner, Run) else 0  # See ClientFailures.adopt.
+        self.missed: dict[Kind, WaxwingError] = {}  # Failures that a flush for the whole client has taken.
         self.reported: Tally | None = None  # The latest report. Flushes that were running then raise it, too.
         self._tallies: dict[Kind, Tally] = {}
 
@@ -88,7 +89,7 @@ class Failures:
         return [tally.error for tally in self._tallies.values() if tally.count]
 
     def take(self) -> list[WaxwingError]:
-        """The same, and counts all as reported."""
+        """Like `errors`, but also counts all failures as reported."""
         errors = self.errors()
         self.report(None)
         return errors
@@ -115,14 +116,17 @@ class FailedRecord:
 
     def __init__(self, error: WaxwingError, scope: Failures, client: Failures) -> None:
         self._scope = scope
-        self._own, self._shared = scope.add(error), client.add(error)
+        self._own = scope.add(error)
+        self._shared = client.add(error)
         self._seen = self._seen_in_scope = False
 
         if self._own.shared is not self._shared:
-            self._own.shared, self._own.shared_count = self._shared, 0
+            self._own.shared = self._shared
+            self._own.shared_count = 0
         self._own.shared_count += 1
 
     def mark_seen(self, scope: Failures) -> None:
+        """Notes that the record's receipt has raised the failure in `scope`."""
         if not self._own.count:  # A flush of its scope has reported it.
             return
 
@@ -131,9 +135,10 @@ class FailedRecord:
             self._own.shared_count -= 1
         self._seen = True
 
+        # The sender's flush must still raise a failure that only an unrelated scope has seen.
         sender = self._scope.owner
-        handed_over = isinstance(sender, Caller) and sender.ended
-        if not self._seen_in_scope and (scope is self._scope or handed_over or _only_awaits_receipt()):
+        sender_ended = isinstance(sender, Caller) and sender.ended
+        if not self._seen_in_scope and (scope is self._scope or sender_ended or _only_awaits_receipt()):
             self._seen_in_scope = True
             self._own.count -= 1
 
@@ -141,16 +146,16 @@ class FailedRecord:
 class ClientFailures:
     """Decides which failures a flush raises besides those of its scope. The producer's lock guards it.
 
-    Python does not say for whom a task or thread works, so a failure goes to everybody whose it may be.
+    Python does not say on whose behalf a task or thread works, so a failure goes to every scope that may own it.
     """
 
     def __init__(self) -> None:
-        self.unseen = Failures()  # What no caller has seen.
-        self._abandoned = Failures()  # What tasks and threads had not been told of when they ended.
+        self.unseen = Failures()  # Failures that no caller has seen.
+        self._abandoned = Failures()  # Failures whose task or thread has ended without being told.
         self._failed: set[Failures] = set()  # The scopes that may have unreported failures.
         self._sweep_at = _SWEEP_SCOPES
-        self._strays: dict[Kind, tuple[int, WaxwingError]] = {}  # The latest failures outside handlers, with times.
-        self._loops: WeakSet[asyncio.AbstractEventLoop] = WeakSet()  # Where the tasks to be told may run.
+        self._outside_handlers: dict[Kind, tuple[int, WaxwingError]] = {}  # The latest failures, with _clock times.
+        self._loops: WeakSet[asyncio.AbstractEventLoop] = WeakSet()  # The event loops that _living_scopes searches.
 
     def add(self, error: WaxwingError, scope: Failures) -> FailedRecord:
         if len(self._failed) >= self._sweep_at:
@@ -158,7 +163,7 @@ class ClientFailures:
         self._failed.add(scope)
 
         if isinstance(scope.owner, Caller):
-            self._strays[_kind_of(error)] = next(_clock), error
+            self._outside_handlers[_kind_of(error)] = next(_clock), error
             self._note_loop(scope.owner)
         return FailedRecord(error, scope, self.unseen)
 
@@ -168,20 +173,23 @@ class ClientFailures:
             self._note_loop(scope.owner)
             self._sweep()
             for error in self._abandoned.take():
-                for heir in self._living_scopes() | {scope}:
-                    heir.add(error)
+                for recipient in self._living_scopes() | {scope}:
+                    recipient.add(error)
 
             if not scope.has_sent:
                 self._adopt_all(scope)
         elif not scope.has_sent:
-            # The handler can only be flushing what a thread or task without its context has sent.
-            for time, error in self._strays.values():
-                if time > scope.strays_seen:
+            # A handler that has sent nothing must be flushing for a thread or task that lacks its context.
+            for time, error in self._outside_handlers.values():
+                if time > scope.outside_seen_at:
                     scope.add(error)
-            scope.strays_seen = next(_clock)
+            scope.outside_seen_at = next(_clock)
 
     def _adopt_all(self, scope: Failures) -> None:
-        """The caller can only be flushing for others: as a hook at shutdown, or for any running handler."""
+        """Gives a scope all unseen failures of the client, and those of running handlers.
+
+        A caller that has sent nothing must be flushing for others, for example as a shutdown hook.
+        """
         for error in self.unseen.take():
             for other in self._living_scopes() | {scope}:
                 other.missed[_kind_of(error)] = error
@@ -196,12 +204,12 @@ class ClientFailures:
             scope.add(error)
 
     def _sweep(self) -> None:
-        """Drops the scopes that have ended or have been told."""
+        """Drops the scopes that have ended or have no unreported failures."""
         ended = {scope for scope in self._failed if scope.owner and scope.owner.ended}
         for scope in ended:
             if isinstance(scope.owner, Caller):
                 for error in scope.take():
-                    FailedRecord(error, self._abandoned, self.unseen)
+                    FailedRecord(error, self._abandoned, self.unseen)  # Creating it counts the failure in both.
 
         self._failed = {scope for scope in self._failed - ended if scope.errors()}
         self._sweep_at = len(self._failed) + _SWEEP_SCOPES
@@ -212,7 +220,10 @@ class ClientFailures:
             self._loops.add(loop)
 
     def _living_scopes(self) -> set[Failures]:
-        """Those who start later are not told, or else a task for each web request would fail for ever."""
+        """Returns the failures of all threads and tasks that exist now.
+
+        Later ones are not told. Otherwise, in a server with a task for each request, every flush would fail for ever.
+        """
         scopes = [_scope_of(thread) for thread in threading.enumerate()]
         scopes += [_scope_of(task) for loop in self._loops for task in asyncio.all_tasks(loop)]
         return {scope.failures_in(self.unseen) for scope in scopes}

@@ -25,12 +25,14 @@ class Signal:
     def notify(self) -> None:
         loops: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
         for waiter in self._waiters.copy():
-            if not self._waiters.pop(waiter, False):
+            if not self._waiters.pop(waiter, False):  # The waiter has left, or another thread has woken it.
                 continue
             if isinstance(waiter, asyncio.Future):
                 loops.setdefault(waiter.get_loop(), []).append(waiter)
             else:
                 waiter.release()
+
+        # Waking an event loop costs a system call, so each loop is woken only once.
         for loop, futures in loops.items():
             with suppress(RuntimeError):  # The loop is closed.
                 loop.call_soon_threadsafe(_wake, *futures)
@@ -54,15 +56,17 @@ class Signal:
                 self._waiters.pop(lock, False)
 
     async def wait(self, ready: Callable[[], object], timeout: float | None = None) -> bool:
-        """The same for a task."""
+        """Like `block`, but suspends the calling task instead of its thread."""
         loop = asyncio.get_running_loop()
         deadline = None if timeout is None else monotonic() + timeout
         while True:
-            future, timer = loop.create_future(), None
+            future = loop.create_future()
+            timer = None
             self._waiters[future] = True
             try:
                 if ready():
                     return True
+
                 if deadline is not None:
                     if (left := deadline - monotonic()) <= 0:
                         return False

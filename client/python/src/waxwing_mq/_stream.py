@@ -1,4 +1,4 @@
-"""What subscriptions, members of groups and responders share: they are registered again on each connection."""
+"""The base of subscriptions, group members and responders, which register again on each new connection."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 
 from . import _wire as wire
 from ._connection import Answer, Connection
-from ._engine import Engine, pause
+from ._engine import Engine, backoff
 from ._signal import Signal
 from ._wire import Fields
 from .errors import ClosedError, Failure
@@ -17,11 +17,12 @@ class Stream(ABC):
     """Its methods run in the engine's thread, unless they say otherwise."""
 
     def __init__(self, engine: Engine, what: str) -> None:
-        self.engine, self.what = engine, what
+        self.engine = engine
+        self.what = what
         self.id = next(engine.stream_ids)
         self.signal = Signal()
-        self.connection: Connection | None = None  # Where it is registered, or asks to be.
-        self.accepted: Connection | None = None
+        self.connection: Connection | None = None  # The connection over which the registration was sent.
+        self.accepted: Connection | None = None  # The same connection, once the broker has accepted it.
         self.epoch = 0  # Counts the registrations.
         self.opened = self.ended = False
         self.error: BaseException | None = None
@@ -29,18 +30,21 @@ class Stream(ABC):
         self._last: Failure | None = None
 
     @abstractmethod
-    def registration(self, connection: Connection) -> tuple[int, Fields]: ...
+    def registration(self, connection: Connection) -> tuple[int, Fields]:
+        """Returns the kind and the fields of the frame that registers the stream."""
 
     @abstractmethod
-    def on_accepted(self, answer: Fields) -> None: ...
+    def on_accepted(self, answer: Fields) -> None:
+        """Handles the broker's answer to the registration."""
 
     @abstractmethod
-    def on_frame(self, kind: int, fields: Fields) -> None: ...
+    def on_frame(self, kind: int, fields: Fields) -> None:
+        """Handles a frame that the broker has sent for this stream."""
 
     def tick(self) -> None:
         return
 
-    def farewell(self) -> Fields:
+    def unsubscribe_fields(self) -> Fields:
         return [self.id, False, []]
 
     def check_process(self) -> None:
@@ -48,7 +52,7 @@ class Stream(ABC):
             raise ClosedError(f"{self.what}: it belongs to the parent process; open another one after the fork")
 
     async def open(self) -> None:
-        """Returns without an error if the stream is stopped first."""
+        """Waits until the broker has accepted the stream. Returns without an error if the stream is stopped first."""
         engine = self.engine
         try:
             if not engine.closed and not self.ended:
@@ -59,16 +63,22 @@ class Stream(ABC):
         finally:
             if not self.opened:
                 self.end(engine.give_up(self.what, last=self._last))
+
         if not self.opened and self.error:
             raise self.error
 
     def attach(self) -> None:
+        """Registers the stream on the engine's current connection, unless that is already done."""
         connection = self.engine.connection
         if self.ended or not connection or connection is self.connection:
             return
+
         kind, fields = self.registration(connection)
-        self.connection, self.accepted = connection, None
-        self.epoch = epoch = self.epoch + 1
+        self.connection = connection
+        self.accepted = None
+        self.epoch += 1
+        epoch = self.epoch
+
         try:
             connection.request(kind, fields, lambda answer: self._on_answer(epoch, answer))
         except (TypeError, ValueError, OverflowError) as error:  # An argument that msgpack cannot encode.
@@ -79,12 +89,15 @@ class Stream(ABC):
         self.connection = self.accepted = None
 
     def _on_answer(self, epoch: int, answer: Answer) -> None:
+        # Ignore the answer to an earlier registration. After a lost connection, the engine attaches the stream again.
         if epoch != self.epoch or not self.connection or answer is None:
             return
         if isinstance(answer, Failure):
             self.on_refused(answer)
             return
-        self.accepted, self._failures = self.connection, 0
+
+        self.accepted = self.connection
+        self._failures = 0
         self.on_accepted(answer)
         self.opened = True
         self.signal.notify()
@@ -94,14 +107,17 @@ class Stream(ABC):
         if not failure.retry and not failure.unknown:
             self.end(failure.error(self.what))
             return
-        self._last, self._failures = failure, self._failures + 1
-        self.engine.loop.call_later(pause(self._failures, 0.25), self.attach)
+
+        self._last = failure
+        self._failures = self._failures + 1
+        self.engine.loop.call_later(backoff(self._failures, 0.25), self.attach)
 
     def on_push(self, connection: Connection, kind: int, fields: Fields) -> None:
         if connection is not self.connection:
             return
         if kind == wire.EVENT and fields[0] == wire.SUB_CLOSED:
-            self.on_refused(Failure(fields[5], fields[6], fields[7]))
+            code, text, retry = fields[5:8]
+            self.on_refused(Failure(code, text, retry))
         else:
             self.on_frame(kind, fields)
 
@@ -109,13 +125,15 @@ class Stream(ABC):
         self.end(None)
 
     def end(self, error: BaseException | None) -> None:
-        """The first reason counts."""
+        """Ends the stream for good. Only the first error is kept."""
         if self.ended:
             return
+
         if self.connection:
-            self.connection.request(wire.UNSUBSCRIBE, self.farewell())
+            self.connection.request(wire.UNSUBSCRIBE, self.unsubscribe_fields())
         self.detach()
         self.engine.streams.pop(self.id, None)
+
         self.error = self.error or error
         self.ended = True
         self.signal.notify()

@@ -20,6 +20,7 @@ from ._wire import Fields
 from .errors import ClosedError, Failure, MissedRecordsError
 from .records import Cursor, Duration, Message, Notice, Start, start_of
 
+_CURSORS_MAX = 10_000  # The protocol's limit for one SUBSCRIBE.
 _WINDOW_RECORDS = 32_768
 
 
@@ -32,41 +33,53 @@ class SubscribeOptions(TypedDict, total=False):
     stop_at_end: bool
     """End after the records that exist now."""
     buffer_bytes: int
-    """What the broker may send in advance; 4 MiB by default."""
+    """How many bytes the broker may send ahead of the reader; 4 MiB by default."""
     on_notice: Callable[[Notice], object]
-    """The reader calls it where records are missing. Without it, that read raises MissedRecordsError."""
+    """Called by the read that reaches missing records. Without it, that read raises MissedRecordsError."""
 
 
 class Feed(Stream):
+    """The state of a subscription, shared by the blocking and the async iterator."""
+
     def __init__(self, engine: Engine, topics: str | Sequence[str], options: SubscribeOptions) -> None:
         self._patterns = [topics] if isinstance(topics, str) else list(topics)
         super().__init__(engine, "subscribe to " + ", ".join(self._patterns))
         self._options = options = cast(SubscribeOptions, checked(options, SubscribeOptions))
         self._start = start_of(options.get("start", "latest"))
+
         self._window = options.get("buffer_bytes", 4 << 20), _WINDOW_RECORDS
         self._held = [0, 0]  # Bytes and records in the queue.
-        self._credit = [0, 0]  # What the broker may still send.
+        self._credit = [0, 0]  # Bytes and records that the broker may still send.
+
         self._cluster = ""
-        self._positions = {(c.topic, c.partition): c for c in options.get("cursors", ())}  # After what was received.
-        self._elsewhere: dict[str, dict[tuple[str, int], Cursor]] = {}  # The positions in other clusters.
-        self._stops: dict[tuple[str, int], int] | None = None
-        self._queue: deque[Fields | Notice] = deque()
+
+        # The position after the last received record of each partition.
+        self._positions = {(c.topic, c.partition): c for c in options.get("cursors", ())}
+        self._positions_by_cluster: dict[str, dict[tuple[str, int], Cursor]] = {}  # The positions in other clusters.
+        self._stops: dict[tuple[str, int], int] | None = None  # With stop_at_end: the end offset of each partition.
+
+        self._queue: deque[Fields | Notice] = deque()  # Frames that are not decoded yet, and notices.
         self._reading = threading.RLock()
         self._messages: deque[Message] = deque()
         self.discarded = False
 
     def registration(self, connection: Connection) -> tuple[int, Fields]:
         if self.connection:
-            self.connection.request(wire.UNSUBSCRIBE, self.farewell())
-        if self._cluster not in ("", cluster := connection.session.cluster):
-            self._elsewhere[self._cluster] = dict(self._positions)
+            self.connection.request(wire.UNSUBSCRIBE, self.unsubscribe_fields())
+
+        # Another cluster may have other records at the same offsets, so positions are kept for each cluster.
+        cluster = connection.session.cluster
+        if self._cluster not in ("", cluster):
+            self._positions_by_cluster[self._cluster] = dict(self._positions)
             self._leave_all()
-            self._positions = self._elsewhere.pop(cluster, {})
+            self._positions = self._positions_by_cluster.pop(cluster, {})
         self._cluster = cluster
+
         self._credit = [max(window - held, 0) for window, held in zip(self._window, self._held, strict=True)]
+
         # Partitions that were created meanwhile are read from their first record.
         start = start_of("earliest") if self.opened else self._start
-        cursors = list(self._positions.values())[:10_000]
+        cursors = list(self._positions.values())[:_CURSORS_MAX]
         only = ["partition" in self._options, self._options.get("partition", 0)]
         return wire.SUBSCRIBE, [self.id, self._patterns, *start, *self._credit, cursors, wire.LINEARIZABLE, *only]
 
@@ -77,27 +90,34 @@ class Feed(Stream):
         super().on_refused(failure)
 
     def on_accepted(self, answer: Fields) -> None:
-        served = {assignment[0] for assignment in answer[1]}
-        for topic in {topic for topic, _ in list(self._positions)[:10_000]} - served:
+        assignments = answer[1]
+        served = {topic for topic, *_ in assignments}
+        for topic in {topic for topic, _ in list(self._positions)[:_CURSORS_MAX]} - served:
             self._leave(topic, Notice("recreated", topic, "the topic is gone"))
-        for topic, partition, incarnation, start, *_ in answer[1]:
-            if not self.opened and self._start[0] == 2:
-                self._join(topic, partition, incarnation, min(start, self._start[1]))
+
+        start_kind, start_value = self._start
+        for topic, partition, incarnation, start, *_ in assignments:
+            if not self.opened and start_kind == wire.START_OFFSET:
+                # Join at the requested offset, so that _skip reports a gap if the broker starts later.
+                self._join(topic, partition, incarnation, min(start, start_value))
             self._join(topic, partition, incarnation, start)
             self._skip(topic, partition, start)
+
         if not self.opened and self._options.get("stop_at_end"):
-            self._stops = {(a[0], a[1]): a[4] for a in answer[1]}
+            self._stops = {(topic, partition): end for topic, partition, _, _, end, *_ in assignments}
         self.opened = True
         self._grant()
         self._stop_at_end()
 
     def _join(self, topic: str, partition: int, incarnation: int, start: int) -> None:
+        """Starts to track a partition at `start`, unless it already has a position in this incarnation."""
         known = self._positions.get((topic, partition))
         if known and known.incarnation != incarnation:
             self._leave(topic, Notice("recreated", topic, "the topic was deleted and created again"))
         self._positions.setdefault((topic, partition), Cursor(topic, partition, incarnation, start))
 
     def _skip(self, topic: str, partition: int, offset: int) -> None:
+        """Moves a partition's position forward to `offset`, and tells the reader about the gap."""
         known = self._positions.get((topic, partition))
         if known and known.offset < offset:
             self._positions[topic, partition] = known._replace(offset=offset)
@@ -105,6 +125,7 @@ class Feed(Stream):
             self._queue.append(Notice("gap", topic, text))
 
     def _leave(self, topic: str, notice: Notice, incarnation: int = 0) -> None:
+        """Stops tracking the partitions of a topic, and tells the reader. An incarnation of 0 matches any."""
         places = [p for p, c in self._positions.items() if c.topic == topic and incarnation in (0, c.incarnation)]
         for place in places:
             del self._positions[place]
@@ -132,20 +153,27 @@ class Feed(Stream):
                 self._leave(topic, Notice("denied", topic, text))
             elif event == wire.LIMITED:
                 self._queue.append(Notice("limited", topic, text))
+
         self._stop_at_end()
         self.signal.notify()
 
     def _on_records(self, size: int, count: int, runs: list[Fields], positions: list[Fields]) -> None:
+        """Queues a RECORDS frame without decoding its records. `size` and `count` are its cost in credit."""
+        # Note which slice of each run the reader gets. Its first records may be known already, because a partition
+        # whose cursor did not fit into SUBSCRIBE comes again from its start. Its last ones may be past stop_at_end.
         wanted = []
-        for run in runs:  # A partition without a cursor, beyond the first 10,000, comes again from its start.
+        for run in runs:
             place = run[0], run[1]
-            first = known.offset - run[4] if (known := self._positions.get(place)) else 0
-            last = run[5] if self._stops is None else self._stops.get(place, 0) - run[4]
+            known = self._positions.get(place)
+            first = known.offset - run[wire.RUN_OFFSET] if known else 0
+            last = run[wire.RUN_COUNT] if self._stops is None else self._stops.get(place, 0) - run[wire.RUN_OFFSET]
             wanted.append((run, max(first, 0), max(last, 0)))
+
         for topic, partition, incarnation, offset, *_ in positions:
             known = self._positions.get((topic, partition))
             if not known or known.offset < offset:
                 self._positions[topic, partition] = Cursor(topic, partition, incarnation, offset)
+
         for i, cost in enumerate((size, count)):
             self._held[i] += cost
             self._credit[i] -= cost
@@ -157,6 +185,7 @@ class Feed(Stream):
             self.end(None)
 
     def _grant(self, size: int = 0, count: int = 0) -> None:
+        """Frees the room of a frame that was read, and sends new credit once half of the window is free."""
         self._held = [self._held[0] - size, self._held[1] - count]
         free = [max(w - held - left, 0) for w, held, left in zip(self._window, self._held, self._credit, strict=True)]
         if self.accepted and (2 * free[0] >= self._window[0] or 2 * free[1] >= self._window[1]):
@@ -167,20 +196,22 @@ class Feed(Stream):
         return bool(self._messages or self._queue or self.ended or self.discarded)
 
     def take(self) -> Message | None:
-        """Any thread takes the next message, if there is one. Raises at the end."""
+        """Returns the next message, or None if none has arrived. Raises at the end. Any thread may call it."""
         while not self.discarded:
             try:
                 return self._messages.popleft()
             except IndexError:
                 self.check_process()
+
             with self._reading:
-                ended = self.ended  # Once it is set, nothing more is queued.
+                ended = self.ended  # Read before the queue, so that frames queued just before the end are not lost.
                 if self._queue:
                     self._unpack(self._queue.popleft())
                 elif not self._messages:
                     if ended:
                         break
                     return None
+
         raise self.error or ClosedError(f"{self.what}: the subscription has ended")
 
     def _unpack(self, item: Fields | Notice) -> None:
@@ -188,16 +219,18 @@ class Feed(Stream):
             size, count, runs = item
             self.engine.soon(self._grant, size, count)
             for run, first, last in runs:
-                records = wire.records_of(run[12], run[5])[first:last]
-                run[12] = None
-                self._messages.extend([Message(run, at, record) for at, record in enumerate(records, run[4] + first)])
+                records = wire.records_of(run[wire.RUN_RECORDS], run[wire.RUN_COUNT])[first:last]
+                run[wire.RUN_RECORDS] = None  # The messages refer to the run, and need not keep the encoded records.
+                self._messages.extend(
+                    [Message(run, at, record) for at, record in enumerate(records, run[wire.RUN_OFFSET] + first)]
+                )
         elif on_notice := self._options.get("on_notice"):
             on_notice(item)
         else:
             raise MissedRecordsError(f"{self.what}: {item.topic}: {item.text}; read on, or pass on_notice")
 
     def discard(self) -> None:
-        """Any thread ends it."""
+        """Ends the subscription without delivering the queued records. Any thread may call it."""
         self.discarded = True
         self.engine.soon(self.end, None)
 
@@ -206,11 +239,13 @@ class Subscription:
     """An iterator of messages, in the order of each partition. After a lost connection it continues where it was."""
 
     def __init__(self, feed: Feed, client: object) -> None:
-        self._feed, self._client = feed, client  # The client closes when nothing refers to it.
+        self._feed = feed
+        self._client = client  # Keeps the client alive: it closes when nothing refers to it.
 
     def next(self, timeout: Duration | None = None) -> Message:
         """Raises TimeoutError after `timeout` seconds, and ClosedError at the end."""
-        feed, deadline = self._feed, None if timeout is None else monotonic() + wire.seconds("timeout", timeout, True)
+        feed = self._feed
+        deadline = None if timeout is None else monotonic() + wire.seconds("timeout", timeout, True)
         while (message := feed.take()) is None:
             if not feed.signal.block(feed.ready, deadline and deadline - monotonic()):
                 raise TimeoutError(f"{feed.what}: no record in time")
@@ -240,10 +275,11 @@ class Subscription:
 
 
 class AsyncSubscription:
-    """The same for asyncio. It starts with `async with` or `await`. A cancelled read takes no message."""
+    """A Subscription for asyncio. It starts with `async with` or `await`. A cancelled read takes no message."""
 
     def __init__(self, feed: Feed, client: object) -> None:
-        self._feed, self._client = feed, client
+        self._feed = feed
+        self._client = client
         self._opening: Future[None] | None = None
         self._turns = itertools.count(1)
 
@@ -253,7 +289,8 @@ class AsyncSubscription:
 
     async def next(self, timeout: Duration | None = None) -> Message:
         """Raises TimeoutError after `timeout` seconds, and ClosedError at the end."""
-        feed, deadline = self._feed, None if timeout is None else monotonic() + wire.seconds("timeout", timeout, True)
+        feed = self._feed
+        deadline = None if timeout is None else monotonic() + wire.seconds("timeout", timeout, True)
         self._open()
         while (message := feed.take()) is None:
             if not await feed.signal.wait(feed.ready, deadline and deadline - monotonic()):

@@ -14,7 +14,10 @@ from ._config import Config, Pem
 from .errors import ConfigError, RefusedError
 
 ALPN = "waxwing/1"
-_SUBJECT_ALT_NAME = bytes.fromhex("551d11")
+_SUBJECT_ALT_NAME = bytes.fromhex("551d11")  # The OID 2.5.29.17 in DER.
+_EXTENSIONS_TAG = 0xA3
+_URI_TAG = 0x86
+_EMPTY_SEQUENCE = b"\x30\x00"
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
 
@@ -31,7 +34,7 @@ def _read(source: Pem) -> bytes:
 
 
 def stamp(config: Config) -> object:
-    """Changes whenever one of the files does."""
+    """Returns a value that changes whenever the certificate, key or CA file changes."""
     try:
         stats = [file.stat() for source in (config.cert, config.key, config.ca) if (file := _file(source))]
     except OSError:
@@ -45,25 +48,35 @@ class Credentials:
     def __init__(self, config: Config) -> None:
         self._config = config
         self._sessions: dict[tuple[str, int], ssl.SSLSession] = {}
+
         key_file = _file(config.key)
         try:
-            if key_file and not config.any_key_mode and os.name == "posix" and key_file.stat().st_mode & 0o007:
+            must_be_private = not config.any_key_mode and os.name == "posix"
+            if key_file and must_be_private and key_file.stat().st_mode & 0o007:
                 raise ConfigError(
                     f"{key_file}: all users of this machine can read the private key; run: chmod 600 {key_file}. "
                     'If a container mounts it read-only, set key_mode="any"'
                 )
-            self.texts = cert, ca = _read(config.cert), _read(config.ca)
+
+            cert = _read(config.cert)
+            ca = _read(config.ca)
+            self.texts = cert, ca
             try:
                 self._context = _context(cert, _read(config.key), ca)
             except ssl.SSLError:
+                # During a renewal, the key of the new certificate may still be in KEY.new.
                 if not key_file or not (renewed := Path(f"{key_file}.new")).exists():
                     raise
                 self._context = _context(cert, renewed.read_bytes(), ca)
+
             own = _uris(ssl.PEM_cert_to_DER_cert(_CERTIFICATE.findall(cert)[0].decode()))
         except (OSError, ValueError, IndexError) as error:
             names = ", ".join(str(_file(s) or "PEM text") for s in (config.cert, config.key, config.ca))
             raise ConfigError(f"load certificate, key and CA ({names}): {error}; run: waxwing doctor") from error
+
         self._context.check_hostname = not config.server_name.startswith("cn:")
+
+        # By default the brokers must be in the client's own trust domain.
         self._trust_domain = config.trust_domain
         if not self._trust_domain and len(own) == 1 and own[0].startswith("spiffe://"):
             self._trust_domain = own[0].split("/")[2]
@@ -77,17 +90,23 @@ class Credentials:
             self._sessions[server] = session
 
     def check_broker(self, tls: ssl.SSLObject) -> None:
-        """Makes sure that a server is not a client. It also runs for resumed sessions, which OpenSSL does not check."""
+        """Checks that the server is a broker, and not a client with a certificate from the same CA.
+
+        It also runs for resumed sessions, whose certificate OpenSSL does not check.
+        """
         if tls.selected_alpn_protocol() != ALPN:
             raise RefusedError(f"the server does not speak {ALPN}; check that this is the client port of a broker")
+
         cert: dict[str, Any] = tls.getpeercert() or {}
         if ssl.cert_time_to_seconds(cert["notAfter"]) < time.time():
             raise ConnectionError("the certificate of the resumed session has expired")
         if not self._context.check_hostname:
             _check_common_name(cert, self._config.server_name)
+
         uris = _uris(tls.getpeercert(True) or b"")
         if not any("spiffe" in uri.lower() for uri in uris):
             return  # An ordinary server's certificate has only its host name.
+
         domain = re.escape(self._trust_domain) or "[a-z0-9._-]+"
         if len(uris) > 1 or not re.fullmatch(rf"spiffe://{domain}/broker/(?!\.\.?$)[A-Za-z0-9._-]+", uris[0]):
             raise RefusedError(
@@ -97,6 +116,7 @@ class Credentials:
 
 
 def _check_common_name(cert: dict[str, Any], server_name: str) -> None:
+    """Checks a server name "cn:NAME", which may begin with "*". The certificate must have no other names."""
     pattern = server_name.removeprefix("cn:")
     names = [value for part in cert["subject"] for kind, value in part if kind == "commonName"]
     usable = len(names) == 1 and not cert.get("subjectAltName") and pattern.strip("*")
@@ -111,6 +131,7 @@ def _context(cert: bytes, key: bytes, ca: bytes) -> ssl.SSLContext:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.set_alpn_protocols([ALPN])
     context.load_verify_locations(cadata=b"\n".join(_CERTIFICATE.findall(ca)).decode())
+
     # The module ssl reads keys only from files. On Linux that file is in memory. The password prevents a prompt.
     if sys.platform == "linux" and hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         with open(os.memfd_create("waxwing"), "wb", buffering=0) as memory:
@@ -126,8 +147,9 @@ def _context(cert: bytes, key: bytes, ca: bytes) -> ssl.SSLContext:
 def _elements(der: bytes) -> Iterator[tuple[int, bytes]]:
     """Yields the tag and the content of consecutive DER elements."""
     while der:
-        start, size = 2, der[1]
-        if size & 0x80:
+        start = 2
+        size = der[1]
+        if size & 0x80:  # The long form: the other bits say how many bytes the length has.
             start += size & 0x7F
             size = int.from_bytes(der[2:start])
         yield der[0], der[start : start + size]
@@ -141,9 +163,9 @@ def _uris(certificate: bytes) -> list[str]:
         return _elements(next(_elements(der))[1])
 
     _, signed = next(inside(certificate))
-    extensions = dict(_elements(signed)).get(0xA3, b"\x30\x00")
+    extensions = dict(_elements(signed)).get(_EXTENSIONS_TAG, _EMPTY_SEQUENCE)
     for _, extension in inside(extensions):
         (_, oid), *_, (_, value) = _elements(extension)
         if oid == _SUBJECT_ALT_NAME:
-            return [name.decode("latin-1") for tag, name in inside(value) if tag == 0x86]
+            return [name.decode("latin-1") for tag, name in inside(value) if tag == _URI_TAG]
     return []

@@ -3,29 +3,63 @@
 import hashlib
 import struct
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Final
 
 import msgpack
 
 HELLO, WELCOME, REFUSED, ERROR, EVENT, PING, PONG = range(1, 8)
-PUBLISH, SCHEDULE, SUBSCRIBE, CREDIT, UNSUBSCRIBE, RECORDS = 16, 20, 24, 27, 28, 30
-TOPIC_CREATE, TOPIC_GET, GROUP_CREATE, GROUP_GET = 32, 33, 40, 41
-RESPOND, REQUEST, CALL, ANSWER = 59, 60, 62, 63
-DEMAND, CONSUME, LEASED, SETTLE = 87, 88, 89, 90
-FENCE, TOPIC_RESOLVE, PLAIN_PUBLISH = 149, 184, 206
+PUBLISH = 16
+SCHEDULE = 20
+SUBSCRIBE = 24
+CREDIT = 27
+UNSUBSCRIBE = 28
+RECORDS = 30
+TOPIC_CREATE = 32
+TOPIC_GET = 33
+GROUP_CREATE = 40
+GROUP_GET = 41
+RESPOND = 59
+REQUEST = 60
+CALL = 62
+ANSWER = 63
+DEMAND = 87
+CONSUME = 88
+LEASED = 89
+SETTLE = 90
+FENCE = 149
+TOPIC_RESOLVE = 184
+PLAIN_PUBLISH = 206
 
 # Types of EVENT.
-CLOSING, SUB_CLOSED, GAP, RECREATED, ASSIGNED, DENIED, LIMITED, THROTTLED, RECALL = 2, 4, 5, 6, 8, 9, 10, 11, 12
+CLOSING = 2
+SUB_CLOSED = 4
+GAP = 5
+RECREATED = 6
+ASSIGNED = 8
+DENIED = 9
+LIMITED = 10
+THROTTLED = 11
+RECALL = 12
 EXTENDED = 13
 
-LINEARIZABLE = 2**53 - 1
+# Values of the field `start` in SUBSCRIBE and GROUP_CREATE.
+START_LATEST, START_EARLIEST, START_OFFSET, START_TIME, START_TAIL, START_AGO = range(6)
+
+# Indexes of fields in a Run, which holds consecutive records of RECORDS or LEASED.
+RUN_PARTITION_ID: Final = 3
+RUN_OFFSET: Final = 4
+RUN_COUNT: Final = 5
+RUN_ATTEMPT: Final = 6
+RUN_RECORDS: Final = 12
+
+LINEARIZABLE = 2**53 - 1  # As the field `after`, it asks for an answer that shows every acknowledged change.
 FRAME_BYTES_MAX = 17 << 20
 
 Fields = list[Any]
 
 
 def seconds(name: str, duration: float | timedelta, zero: bool = False) -> float:
-    """Checks a duration of the caller. One beyond a century, such as infinity, is cut to that."""
+    """Checks a caller's duration, and returns it in seconds, capped at a century. `zero` allows a duration of 0."""
     value = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if not isinstance(value, int | float) or not (value >= 0 if zero else value > 0):
         raise ValueError(f"{name} is {duration!r}; give seconds or a timedelta, {'from' if zero else 'above'} 0")
@@ -33,7 +67,7 @@ def seconds(name: str, duration: float | timedelta, zero: bool = False) -> float
 
 
 def milliseconds(name: str, duration: float | timedelta, zero: bool = True) -> int:
-    """Only zero becomes zero, which often means "no limit"."""
+    """Like `seconds`, in whole milliseconds. It never rounds down to 0, because 0 often means "no limit"."""
     value = seconds(name, duration, zero)
     return max(round(value * 1000), int(value > 0))
 
@@ -43,12 +77,13 @@ def unix_ms(time: datetime) -> int:
 
 
 def records_of(blob: bytes, count: int) -> list[Fields]:
-    """Decodes consecutive records in one call, as the array that they would be with a header."""
+    """Decodes consecutive records in one call, by putting the header of a msgpack array before them."""
     records: list[Fields] = msgpack.unpackb(b"\xdd" + count.to_bytes(4) + blob)
     return records
 
 
-def cut(text: str, size: int) -> str:
+def truncate(text: str, size: int) -> str:
+    """Shortens a text to at most `size` bytes of valid UTF-8."""
     return text[:size].encode(errors="replace")[:size].decode(errors="ignore")
 
 
@@ -59,11 +94,13 @@ def digest(label: str, content: bytes) -> bytes:
 
 def key_hash(key: bytes) -> int:
     """Kafka's murmur2, without its sign bit."""
-    m, words = 0x5BD1E995, len(key) >> 2
+    m = 0x5BD1E995
+    words = len(key) >> 2
     h = 0x9747B28C ^ len(key)
     for k in struct.unpack_from(f"<{words}I", key):
         k = k * m & 0xFFFFFFFF
         h = (h * m ^ (k ^ k >> 24) * m) & 0xFFFFFFFF
+
     if tail := key[words << 2 :]:
         h = (h ^ int.from_bytes(tail, "little")) * m & 0xFFFFFFFF
     h = (h ^ h >> 13) * m & 0xFFFFFFFF

@@ -24,7 +24,9 @@ from .records import Duration
 
 Job = TypeVar("Job")
 
-LEAVE_SECONDS = 3  # For the last answers of a worker that stops.
+LEAVE_SECONDS = 3  # How long a stopping worker waits for the broker's last answers.
+
+# Inside a handler, this is the engine of its worker.
 handling: contextvars.ContextVar[Engine | None] = contextvars.ContextVar("waxwing_handling", default=None)
 
 
@@ -42,17 +44,19 @@ class Slot(Generic[Job]):
 
     def __init__(self) -> None:
         self.job: Job | None = None
-        self.since = 0.0
+        self.since = 0.0  # When the job started.
         self.abandoned = False  # The worker no longer waits for this job.
         self.task: asyncio.Task[None] | None = None
-        self.cancelled = False
+        self.cancelled = False  # The worker has cancelled the task in order to interrupt this job.
 
     def interrupt(self) -> None:
+        """Cancels an async handler, from any thread. A handler that runs in a thread cannot be interrupted."""
         if self.task:
             with suppress(RuntimeError):  # The loop is closed.
                 self.task.get_loop().call_soon_threadsafe(self._cancel, self.job)
 
     def _cancel(self, job: Job | None) -> None:
+        # The task may have started another job since `interrupt` was called.
         if self.task and self.job is job and not self.cancelled:
             self.cancelled = True
             self.task.cancel()
@@ -61,8 +65,10 @@ class Slot(Generic[Job]):
 class Worker(Stream, Generic[Job]):
     def __init__(self, engine: Engine, what: str, options: dict[str, Any], concurrency: int) -> None:
         super().__init__(engine, what)
-        if not 1 <= (concurrency := options.get("concurrency", concurrency)) <= 10_000:
+        concurrency = options.get("concurrency", concurrency)
+        if not 1 <= concurrency <= 10_000:
             raise ValueError(f"concurrency is {concurrency}; it must be from 1 to 10,000")
+
         self.options = options
         self.slots: list[Slot[Job]] = [Slot() for _ in range(concurrency)]
         self.stopping = False
@@ -71,7 +77,7 @@ class Worker(Stream, Generic[Job]):
 
     @abstractmethod
     def finish(self, slot: Slot[Job], job: Job, result: Any, error: BaseException | None) -> None:
-        """The handler's thread reports its outcome, and frees the slot."""
+        """Reports the outcome of a handler, and frees its slot. It runs in the handler's thread."""
 
     @abstractmethod
     async def withdraw(self) -> None:
@@ -85,7 +91,9 @@ class Worker(Stream, Generic[Job]):
         with self.lock:
             if not self.queue:
                 return None
-            slot.job, slot.since, slot.abandoned = self.queue.popleft(), monotonic(), False
+            slot.job = self.queue.popleft()
+            slot.since = monotonic()
+            slot.abandoned = False
             return slot.job
 
     def _ready(self) -> bool:
@@ -96,17 +104,21 @@ class Worker(Stream, Generic[Job]):
             return not self.queue and all(slot.job is None for slot in self.slots)
 
     async def stop(self, grace: float | None = None) -> None:
+        """Stops gracefully: takes no more jobs, gives running handlers `grace` seconds, and sends their outcomes."""
         if self.stopping:
             await self.signal.wait(lambda: self.ended)
             return
+
         self.stopping = True
         try:
             await self.withdraw()
+
             grace = self.options.get("grace", 10) if grace is None else grace
             if not await self.signal.wait(lambda: self.ended or self._is_idle(), grace):
                 log.warning("%s: handlers are still running after %g s, and are interrupted", self.what, grace)
                 self.interrupt_all()
                 await self.signal.wait(self._is_idle, 1)
+
             await self.leave()
         finally:
             self.end(None)
@@ -126,10 +138,11 @@ class Worker(Stream, Generic[Job]):
         self.interrupt_all()
 
     def request_stop(self) -> None:
-        """For any thread, and for signal handlers."""
+        """Starts a graceful stop. Any thread or signal handler may call it."""
         self.engine.soon(lambda: self.end(None) if self.engine.closed else self.engine.spawn(self.stop()))
 
     def _thread(self, slot: Slot[Job], handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
+        """Runs jobs in one slot's thread until the worker ends. `loop` is the caller's event loop, if it has one."""
         handling.set(self.engine)
         while not self.ended:
             if (job := self._take(slot)) is None:
@@ -154,9 +167,10 @@ class Worker(Stream, Generic[Job]):
                 self.finish(slot, job, result, None)
 
     async def _task(self, slot: Slot[Job], handler: Callable[[Job], Awaitable[Any]]) -> None:
+        """Runs jobs in one slot's task until the worker ends."""
         handling.set(self.engine)
         assert slot.task
-        turn = 0.0
+        yield_at = 0.0
         while not self.ended:
             if (job := self._take(slot)) is None:
                 await self.signal.wait(self._ready)
@@ -166,25 +180,32 @@ class Worker(Stream, Generic[Job]):
                 with Run():
                     result = await handler(job)
             except BaseException as error:
-                if slot.task.cancelling() > slot.cancelled:  # Not by this worker: the event loop ends.
+                # The worker cancels a task at most once for each job. Any further cancellation comes from outside, and
+                # means that the event loop is ending.
+                if slot.task.cancelling() > int(slot.cancelled):
                     self.request_stop()
                     with self.lock:
                         self.interrupt_locked(slot, job)
                     self.finish(slot, job, None, error)
                     raise
+
                 self.finish(slot, job, None, error)
-                if not isinstance(error, Exception | asyncio.CancelledError):
+                if not isinstance(error, Exception | asyncio.CancelledError):  # Such as sys.exit: run_async raises it.
                     self.error = error
                     self.request_stop()
                     return
             else:
                 self.finish(slot, job, result, None)
+
+            # The worker's cancellation was meant only for that job. The task goes on with the next one.
             if slot.cancelled:
                 slot.cancelled = False
                 slot.task.uncancel()
-            if slot.since > turn:  # A handler that never waits must not starve the event loop.
+
+            # A handler that never waits must not starve the event loop, so yield every 5 ms.
+            if slot.since > yield_at:
                 await asyncio.sleep(0)
-                turn = monotonic() + 0.005
+                yield_at = monotonic() + 0.005
 
     def _start_threads(self, handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
         for slot in self.slots:
@@ -195,9 +216,12 @@ class Worker(Stream, Generic[Job]):
         _check_handler(handler)
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is async; use AsyncClient")
+
         with self._signals():
             try:
                 self._start_threads(handler, None)
+
+                # Unlike Future.result, Signal.block wakes up regularly, so that Python can run signal handlers.
                 opening = self.engine.submit(self.open())
                 opening.add_done_callback(lambda _: self.signal.notify())
                 self.signal.block(opening.done)
@@ -205,8 +229,10 @@ class Worker(Stream, Generic[Job]):
 
                 self.signal.block(lambda: self.ended)
             finally:
+                # After an exception such as KeyboardInterrupt, the worker still stops gracefully.
                 self._stop_from_caller()
                 self.signal.block(lambda: self.ended or self.engine.closed)
+
         if self.error:
             raise self.error
 
@@ -220,12 +246,14 @@ class Worker(Stream, Generic[Job]):
                         slot.task = asyncio.create_task(self._task(slot, handler), name=self.what)
                 else:
                     self._start_threads(handler, asyncio.get_running_loop())
+
                 await asyncio.wrap_future(self.engine.submit(self.open()))
                 await self.signal.wait(lambda: self.ended)
             finally:
                 waker.cancel()
                 self._stop_from_caller()
                 await self.signal.wait(lambda: self.ended)
+
         if self.error:
             raise self.error
 
@@ -237,9 +265,11 @@ class Worker(Stream, Generic[Job]):
 
     @contextmanager
     def _signals(self) -> Iterator[None]:
+        """With `handle_signals`, lets SIGTERM and SIGINT stop this worker while the context is active."""
         if not self.options.get("handle_signals"):
             yield
             return
+
         if not _signalled:
             _previous.update({n: signal.signal(n, _on_signal) for n in (signal.SIGTERM, signal.SIGINT)})
         _signalled.add(self)
@@ -278,7 +308,7 @@ async def _awaited(result: Awaitable[Any]) -> Any:
 
 
 def _check_handler(handler: object) -> None:
-    """With such a handler every record would fail, or be acknowledged although no line of it has run."""
+    """Refuses a handler that would fail every record, or acknowledge it without running, as a generator would."""
     if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
         raise TypeError(f"the handler is {handler!r}; it must be a function, without yield")
 

@@ -48,7 +48,7 @@ class NoRespondersError(RejectedError):
 
 
 class UnavailableError(RejectedError):
-    """No broker did it in time."""
+    """No broker has completed the call in time."""
 
 
 class RefusedError(RejectedError):
@@ -76,13 +76,18 @@ class Retry(Exception):
 
     def __init__(self, reason: str = "", delay: float | timedelta | None = None) -> None:
         super().__init__(reason)
-        self.delay = delay.total_seconds() if isinstance(delay, timedelta) else None if delay is None else float(delay)
+        self.delay: float | None = None
+        if isinstance(delay, timedelta):
+            self.delay = delay.total_seconds()
+        elif delay is not None:
+            self.delay = float(delay)
 
 
 class Reject(Exception):
     """Raise it in a handler, with a reason, for a record that must never be delivered again."""
 
 
+# For each of the broker's error codes: its name, its exception, and advice for the user.
 _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     1: ("internal", RejectedError, "read the broker's log"),
     2: ("malformed", RejectedError, "report this fault of the client"),
@@ -114,11 +119,11 @@ _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     33: ("stale", RejectedError, ""),
     34: ("no_responders", NoRespondersError, "start a responder, or check its right 'consume'"),
 }
-_TEMPORARY = {19, 20, 21, 22, 27, 28, 29, 33}
+_TEMPORARY = {19, 20, 21, 22, 27, 28, 29, 33}  # After these codes the client retries by itself.
 
 
 class Failure:
-    """What the broker says in ERROR, REFUSED or EVENT."""
+    """An error that the broker has sent in ERROR, REFUSED or EVENT."""
 
     def __init__(self, number: int, text: str, retry: bool = False, unknown: bool = False) -> None:
         self.code, self._type, advice = _CODES.get(number, (f"code_{number}", RejectedError, ""))
@@ -130,14 +135,17 @@ class Failure:
     @classmethod
     def of(cls, fields: list[Any]) -> Failure:
         """Reads the fields of ERROR."""
-        failure = cls(fields[0], fields[2], fields[9], fields[1] == 2)
-        failure.next_offset = fields[8]
+        code, outcome, text = fields[:3]
+        next_offset, retry = fields[8:10]
+        failure = cls(code, text, retry, unknown=outcome == 2)
+        failure.next_offset = next_offset
         return failure
 
-    def error(self, what: str, doubt: bool = False) -> WaxwingError:
-        """`doubt` says that an earlier attempt may have succeeded."""
-        if doubt or self.unknown:
+    def error(self, what: str, uncertain: bool = False) -> WaxwingError:
+        """Returns the exception for the caller. `uncertain` says that an earlier attempt may have succeeded."""
+        if uncertain or self.unknown:
             return unknown(what, self.text, self.code)
+
         error = self._type(f"{what}: {self.text}", self.code, self.retry or self.code in ("full", "no_responders"))
         if isinstance(error, ConflictError):
             error.next_offset = self.next_offset
@@ -150,6 +158,6 @@ def unknown(what: str, why: object, code: str = "") -> UnknownOutcomeError:
     )
 
 
-def copied(what: str) -> RejectedError:
+def shared_producer_error(what: str) -> RejectedError:
     text = f"{what}: not stored, because a copy of this process has used the same producer ID; publish it again"
     return RejectedError(text, "sequence", True)

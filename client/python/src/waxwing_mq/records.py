@@ -1,4 +1,4 @@
-"""What programs publish, and what they get."""
+"""The types that programs publish and receive."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, NamedTuple
 
-from ._wire import Fields, milliseconds, unix_ms
+from . import _wire as wire
 
 Data = bytes | bytearray | memoryview | str | None
 """Text is sent as UTF-8. None differs from empty: no key, or a tombstone."""
@@ -35,19 +35,26 @@ def _bytes(data: Data) -> bytes | None:
 
 def fields_of(
     body: Data, key: Data, headers: Headers | None, ttl: Duration | None = None, event_time: datetime | None = None
-) -> Fields:
-    record: Fields = [key if key is None else _bytes(key), None, body if type(body) is bytes else _bytes(body), None]
+) -> wire.Fields:
+    """Returns a record as it is on the wire: key, headers, body, time to live, and optionally the event time."""
+    record: wire.Fields = [
+        key if key is None else _bytes(key),
+        None,
+        body if type(body) is bytes else _bytes(body),
+        None,
+    ]
     if headers:
-        flat: Fields = []
+        flat: wire.Fields = []
         for name, value in headers.items() if isinstance(headers, Mapping) else headers:
             if not isinstance(name, str) or name[:8].lower() == "waxwing-":
                 raise ValueError(f"header {name!r}: a name must be a str that does not begin with 'waxwing-'")
             flat += name, _bytes(value)
         record[1] = flat or None
+
     if ttl is not None:
-        record[3] = milliseconds("ttl", ttl, zero=False)
+        record[3] = wire.milliseconds("ttl", ttl, zero=False)
     if event_time is not None:
-        record.append(unix_ms(event_time))
+        record.append(wire.unix_ms(event_time))
     return record
 
 
@@ -137,16 +144,18 @@ Start = Literal["latest", "earliest"] | int | datetime | timedelta | Last
 
 def start_of(start: Start) -> tuple[int, int]:
     match start:
-        case "latest" | "earliest":
-            return int(start == "earliest"), 0
+        case "latest":
+            return wire.START_LATEST, 0
+        case "earliest":
+            return wire.START_EARLIEST, 0
         case int():
-            return 2, start
+            return wire.START_OFFSET, start
         case datetime():
-            return 3, unix_ms(start)
+            return wire.START_TIME, wire.unix_ms(start)
         case Last():
-            return 4, start.records
+            return wire.START_TAIL, start.records
         case timedelta():
-            return 5, milliseconds("start", start)
+            return wire.START_AGO, wire.milliseconds("start", start)
     raise ValueError(f'start {start!r}: use "latest", "earliest", an offset, a datetime, a timedelta or Last(n)')
 
 
@@ -154,7 +163,7 @@ class Content:
     """Key, headers and body."""
 
     __slots__ = ("_record",)
-    _record: tuple[bytes | None, Fields | None, bytes | None, int | None, *tuple[int | None, ...]]
+    _record: tuple[bytes | None, wire.Fields | None, bytes | None, int | None, *tuple[int | None, ...]]
 
     @property
     def key(self) -> bytes | None:
@@ -192,7 +201,8 @@ class Message(Content):
     __slots__ = ("_run", "offset")
 
     def __init__(self, run: Any, offset: int, record: Any) -> None:
-        self._run: tuple[str, int, int, int, int, int, int, int, str, bytes, int, list[Fields]] = run
+        # The fields of Run in PROTOCOL.md.
+        self._run: tuple[str, int, int, int, int, int, int, int, str, bytes, int, list[wire.Fields]] = run
         self.offset = offset
         self._record = record
 
@@ -221,9 +231,12 @@ class Message(Content):
 
     @property
     def origin(self) -> Origin | None:
-        for o in self._run[11]:
-            return Origin(o[0], o[1], o[2], time_of(o[3]), o[4], o[6], o[7])
-        return None
+        origins = self._run[11]
+        if not origins:
+            return None
+
+        topic, partition, offset, time_ms, publisher, _, reason, attempts = origins[0][:8]
+        return Origin(topic, partition, offset, time_of(time_ms), publisher, reason, attempts)
 
     @property
     def cursor(self) -> Cursor:
@@ -247,14 +260,17 @@ class Delivery(Message):
 
 
 class Request(Content):
-    """What a responder gets. `publisher` is the verified identity of the caller."""
+    """A request, as a responder gets it. `publisher` is the verified identity of the caller."""
 
     def __init__(self, topic: str, publisher: str, record: Any) -> None:
-        self.topic, self.publisher, self._record = topic, publisher, record
+        self.topic = topic
+        self.publisher = publisher
+        self._record = record
 
 
 class Reply(Content):
-    """What the caller gets. `responder` is the verified identity that has answered."""
+    """The reply to a request. `responder` is the verified identity that has answered."""
 
     def __init__(self, responder: str, record: Any) -> None:
-        self.responder, self._record = responder, record
+        self.responder = responder
+        self._record = record

@@ -18,11 +18,14 @@ class Broker:
     def __init__(self, nodes: int = 1, timeout: float = 120) -> None:
         if not (binary := shutil.which(os.environ.get("WAXWING_BINARY") or "waxwing")):
             raise ConfigError("the program 'waxwing' is missing: put it on the PATH, or set WAXWING_BINARY")
+
         self.binary = binary
         self.dir = Path(tempfile.mkdtemp(prefix="waxwing-"))
         command = [binary, "dev", "-o", "json", "--no-context", "--listen", "127.0.0.1:0", "--nodes", str(nodes)]
         with open(self.dir / "log", "wb") as log:
             self._process = subprocess.Popen([*command, "--dir", self.dir / "dev"], stdout=subprocess.PIPE, stderr=log)
+
+        # The broker prints one line when it is ready. readline has no timeout, so a timer ends a broker that hangs.
         watchdog = threading.Timer(timeout, self._process.terminate)
         watchdog.start()
         try:
@@ -35,6 +38,7 @@ class Broker:
             raise
         finally:
             watchdog.cancel()
+
         self.options = Options(servers=ready["servers"], cert=ready["cert"], key=ready["key"], ca=ready["ca"])
         self.env = {f"WAXWING_{name.upper()}": ready[name] for name in ("cert", "key", "ca")}
         """The variables with which clients and the command line reach this broker, whatever the user's context is."""
