@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { type ConsumeOptions, Consumer, type Handler } from "./consumer.js";
-import { failure, WaxwingError, whole } from "./errors.js";
+import { checkInteger, failure, WaxwingError } from "./errors.js";
 import { Link } from "./link.js";
 import { Groups, Topics } from "./manage.js";
 import type { ClientOptions } from "./options.js";
@@ -62,7 +62,7 @@ export class Client implements AsyncDisposable {
   constructor(options: ClientOptions = {}) {
     checkOptions(options, clientOptions);
     this.#link = new Link({ ...options });
-    this.#outbox = new Outbox(whole("bufferBytes", options.bufferBytes ?? 64 << 20, 1));
+    this.#outbox = new Outbox(checkInteger("bufferBytes", options.bufferBytes ?? 64 << 20, 1));
     this.#producer = new Producer(this.#link, this.#outbox);
     this.#writer = new Writer(this.#link, this.#outbox);
     this.topics = new Topics(this.#link);
@@ -79,7 +79,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * Stores a record exactly once, or fails with an `outcome`. Calls that overlap share batches, and keep their order
-   * within a partition. A call with `idempotencyKey` or `expectOffset` travels alone, and may pass others.
+   * within a partition. A call with `idempotencyKey` or `expectOffset` is sent alone, and may overtake others.
    */
   publish(topic: string, body: Bytes, options: PublishOptions = {}): Promise<Ack> {
     try {
@@ -89,6 +89,7 @@ export class Client implements AsyncDisposable {
       if (idempotencyKey !== undefined && expectOffset !== undefined) {
         throw new WaxwingError("invalid", "use either idempotencyKey or expectOffset");
       }
+
       if (idempotencyKey !== undefined) return this.#writer.keyed(part, idempotencyKey, options);
       if (expectOffset !== undefined) return this.#writer.atomic([part], options).then((acks) => acks[0] as Ack);
       return this.#producer.publish(topic, part, options);
@@ -116,17 +117,18 @@ export class Client implements AsyncDisposable {
       if ((options.at === undefined) === (options.delay === undefined)) {
         throw new WaxwingError("invalid", "give either delay or at");
       }
-      const at = options.at === undefined ? 0 : whole("at", Number(options.at), 1);
-      const delay = at ? 0 : whole("delay", Math.ceil(options.delay as number));
+
+      const at = options.at === undefined ? 0 : checkInteger("at", Number(options.at), 1);
+      const delay = at ? 0 : checkInteger("delay", Math.ceil(options.delay as number));
       return this.#writer.schedule(partOf(topic, body, options), at, delay, options);
     } catch (error) {
       return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
     }
   }
 
-  /** Waits until at most half of `bufferBytes` is used. A loop that does not await its publishes awaits this. */
+  /** Waits until at most half of `bufferBytes` is used. Await it in a loop that does not await its publishes. */
   async drain(): Promise<void> {
-    if (this.#outbox.crowded) await this.#outbox.changed.within(Infinity, () => !this.#outbox.crowded);
+    if (this.#outbox.overHalfFull) await this.#outbox.changed.within(Infinity, () => !this.#outbox.overHalfFull);
   }
 
   /** Reads topics or patterns. After a lost connection it continues without loss or repetition. */
@@ -143,17 +145,20 @@ export class Client implements AsyncDisposable {
     try {
       await this.#open(consumer, options.signal);
     } catch (error) {
+      // A stop that comes before the broker has accepted the member is not an error.
       if (options.signal?.aborted || consumer.ended?.code === "closed") return;
       throw error;
     }
+
     await consumer.done();
   }
 
   /** Asks one responder, at most once. The `publisher` of the reply is the responder. */
   request(topic: string, body: Bytes, options: RequestOptions = {}): Promise<Received> {
-    const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000);
+    const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000); // the protocol's limit
     return this.#link.run(`request to ${topic}`, true, { ...options, timeout }, async (wait) => {
       checkOptions(options, ["key", "headers", ...callOptions]);
+
       type Reply = [
         responder: string,
         spki: unknown,
@@ -162,9 +167,11 @@ export class Client implements AsyncDisposable {
         text: string,
         record: Uint8Array,
       ];
+
       const fields = [topic, Math.ceil(timeout) || 1, encodeRecord(body, options)];
       const [responder, , , failed, text, record] = await this.#link.ask<Reply>(wait, [Kind.request, ...fields], true);
       if (!failed) return new Received(decoder.decode(record) as RecordFields, responder);
+
       wait.uncertain = true; // the handler may have done a part of its work
       throw new WaxwingError("handler_failed", `${responder} answered: ${text}`);
     });
@@ -191,6 +198,7 @@ export class Client implements AsyncDisposable {
   }
 
   async #close(timeout: number): Promise<void> {
+    // The streams stop first, because their handlers may still publish.
     await Promise.all([...this.#link.streams.values()].map((stream) => stream.stop()));
     await this.#outbox.changed.within(timeout, () => this.#outbox.count === 0);
 
@@ -214,7 +222,8 @@ function closed(): WaxwingError {
 function partOf(topic: string, body: Bytes, options: Placement): Part {
   const { key, partition, expectOffset } = options;
   if (typeof topic !== "string") throw new WaxwingError("invalid", "the topic must be a string");
-  if (partition !== undefined) whole("partition", partition, 0, 2 ** 31 - 1);
+  if (partition !== undefined) checkInteger("partition", partition, 0, 2 ** 31 - 1);
+
   const keyBytes = bytesOf("key", key ?? null);
   const bytes = encodeRecord(body, options, keyBytes);
   return { topic, bytes, hash: keyBytes ? hashKey(keyBytes) : undefined, partition, expectOffset };

@@ -8,6 +8,7 @@ import { decoder, EventType, encode, errorOf, errorOfEvent, Kind } from "./wire.
 
 /** Silence is counted in ticks, so a blocked or frozen process does not blame the broker. */
 export const tickMs = 250;
+/** How long the broker may take to answer a ping, or to send WELCOME. */
 const answerMs = 5000;
 const frameBytesMax = 17 << 20;
 const protocol = "waxwing/1";
@@ -24,53 +25,64 @@ export class Connection {
   readonly credentials: Credentials;
   readonly server: string;
   readonly welcome: Promise<Welcome>;
+  /** Until WELCOME brings the broker's limits, only a frame of the size of HELLO is allowed. */
   limits: Limits = [8192, 0, 0, 0, 0];
+  /** The cluster's ID. It is empty until WELCOME has arrived. */
   cluster = "";
   ended: WaxwingError | undefined;
   unansweredBytes = 0;
-  /** By the wall clock, which also counts the time for which the machine was suspended. */
+  /** When data last arrived. It uses the wall clock, which also runs while the machine is suspended. */
   heardAt = 0;
-  /** Handlers that must answer over this connection. */
+  /** The number of running request handlers that must answer over this connection. */
   calls = 0;
   readonly #socket: TLSSocket;
   readonly #listener: Listener;
   readonly #requests = new Map<number, { bytes: number; callback: (answer: Answer<never>) => void }>();
   #lastId = 0;
   #chunks: Buffer[] = [];
-  #have = 0;
-  #need = 4;
+  #bufferedBytes = 0;
+  #neededBytes = 4;
   #silentMs = 0;
+  /** The value of `#silentMs` when the wait for the broker's answer began. */
   #pingedAt: number | undefined;
 
+  /** Connects to one `address` of a server, whose certificate must be for `name`. Await `welcome` before use. */
   constructor(server: Server, address: string, name: string, credentials: Credentials, listener: Listener) {
     this.credentials = credentials;
     this.server = `${server.host}:${server.port}`;
     this.#listener = listener;
+
     const ticketKey = `${name} ${address} ${server.port}`;
     const socket = connect({
       host: address,
       port: server.port,
-      servername: isIP(name) || name.startsWith("cn:") ? "" : name,
+      servername: isIP(name) || name.startsWith("cn:") ? "" : name, // SNI carries only host names
       secureContext: credentials.context,
       session: credentials.tickets.get(ticketKey),
       ALPNProtocols: [protocol],
       rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
       checkServerIdentity: (_, cert) => checkBroker(name, cert, credentials.trustDomain),
     });
-    credentials.tickets.delete(ticketKey);
+    credentials.tickets.delete(ticketKey); // a ticket is used only once
     this.#socket = socket.setNoDelay().unref();
+
     // Node checks nothing when it resumes, but it gives out tickets only after a check has passed.
     socket.on("session", (ticket) => credentials.tickets.set(ticketKey, ticket));
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", (error) => this.close(this.#explain(error)));
     socket.on("close", () => this.close(new WaxwingError("connection", "the broker closed the connection")));
+
+    // WELCOME answers HELLO, which is request 1. It is expected from now on, so that a failed handshake rejects it.
     this.welcome = new Promise((resolve, reject) => {
       this.#expect(0, (answer: Answer<Welcome>) => {
         if (answer instanceof WaxwingError) return reject(answer);
-        [, , this.cluster, , , , , , , this.limits] = answer;
+        const [, , cluster, , , , , , , limits] = answer;
+        this.cluster = cluster;
+        this.limits = limits;
         resolve(answer);
       });
     });
+
     socket.once("secureConnect", () => {
       if (socket.alpnProtocol !== protocol) this.close(advised("tls", "this is not a Waxwing port for clients", {}));
       else socket.write(frame(1, [Kind.hello, [1], "waxwing-mq/node", ["plain"]]));
@@ -90,6 +102,7 @@ export class Connection {
       queueMicrotask(() => callback(error));
       return;
     }
+
     this.#expect(bytes.length, callback);
     this.#socket.write(bytes);
   }
@@ -104,15 +117,19 @@ export class Connection {
     this.unansweredBytes += bytes;
   }
 
-  /** Pings a silent broker, and gives it up if it stays silent. */
+  /** Pings a silent broker, and closes the connection if it stays silent. The times are those of PROTOCOL.md. */
   tick(waitsForRecords: boolean): void {
     this.#silentMs += tickMs;
     const quietMs = this.#requests.size > 0 ? 1000 : waitsForRecords ? 5000 : 15_000;
+
+    // Before WELCOME no ping is sent, but the same deadline limits the handshake.
     if (this.#pingedAt === undefined && (this.#silentMs >= quietMs || !this.cluster)) {
       this.#pingedAt = this.#silentMs;
       if (this.cluster) this.tell([Kind.ping, 0], ++this.#lastId);
     }
-    const uploadMs = this.unansweredBytes / 256; // on a slow link, the ping waits behind these bytes
+
+    // On a slow link, the ping waits behind the unanswered requests. Allow for a rate of 256 kB/s.
+    const uploadMs = this.unansweredBytes / 256;
     if (this.#silentMs - (this.#pingedAt ?? Infinity) >= answerMs + uploadMs) {
       this.close(new WaxwingError("connection", "the broker does not answer"));
     }
@@ -120,17 +137,22 @@ export class Connection {
 
   close(error: WaxwingError): void {
     if (this.ended) return;
+
     this.ended = error;
     this.#socket.destroy();
     this.#listener.onEnd(this, error);
+
+    // Open requests may have reached the broker, so their outcome is unknown. Only HELLO gets the error itself.
     const lost = new WaxwingError("connection", error.message, { outcome: "unknown", cause: error });
     for (const [id, { callback }] of this.#requests) callback(id === 1 ? error : lost);
     this.#requests.clear();
   }
 
+  /** Classifies an error of the socket as a network problem or a failed TLS handshake. */
   #explain(error: NodeJS.ErrnoException & { reason?: string }): WaxwingError {
     const network = error.syscall !== undefined || error.code === "ECONNRESET" || this.cluster !== "";
     if (network) return new WaxwingError("connection", error.message, { cause: error });
+
     const who = error.code?.includes("ALERT") ? "the broker refused this client" : "this client refused the server";
     return advised("tls", `${who}: ${error.reason ?? error.message}`, { cause: error });
   }
@@ -139,24 +161,34 @@ export class Connection {
     this.heardAt = Date.now();
     this.#silentMs = 0;
     this.#pingedAt = undefined;
+
     this.#chunks.push(chunk);
-    this.#have += chunk.length;
-    if (this.#have < this.#need) return;
+    this.#bufferedBytes += chunk.length;
+
+    // Chunks are joined only when a frame is complete, so that a large frame is not copied again for each chunk.
+    if (this.#bufferedBytes < this.#neededBytes) return;
+
     let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks);
     try {
       while (!this.ended) {
-        this.#need = 4 + (rest.length < 4 ? 0 : rest.readUInt32BE());
-        if (this.#need > 4 + frameBytesMax) throw new Error(`it has ${this.#need} bytes`);
-        if (rest.length < this.#need) break;
-        const [kind, id, ...fields] = decoder.decode(rest.subarray(4, this.#need)) as [number, number, ...unknown[]];
-        rest = rest.subarray(this.#need);
+        this.#neededBytes = 4 + (rest.length < 4 ? 0 : rest.readUInt32BE());
+        if (this.#neededBytes > 4 + frameBytesMax) throw new Error(`it has ${this.#neededBytes} bytes`);
+        if (rest.length < this.#neededBytes) break;
+
+        const [kind, id, ...fields] = decoder.decode(rest.subarray(4, this.#neededBytes)) as [
+          number,
+          number,
+          ...unknown[],
+        ];
+        rest = rest.subarray(this.#neededBytes);
         this.#onFrame(kind, id, fields);
       }
     } catch (cause) {
       this.close(new WaxwingError("malformed", `read a frame of the broker: ${textOf(cause)}`, { cause }));
     }
+
     this.#chunks = rest.length > 0 ? [rest] : [];
-    this.#have = rest.length;
+    this.#bufferedBytes = rest.length;
   }
 
   #onFrame(kind: number, id: number, fields: unknown[]): void {
@@ -175,6 +207,8 @@ export class Connection {
       this.#requests.delete(id);
       this.unansweredBytes -= request.bytes;
       request.callback(answer);
+
+      // This node cannot serve requests now. Closing makes the link try the next server.
       if (kind === Kind.error && (answer.code === "no_quorum" || answer.code === "shutdown")) this.close(answer);
     }
   }

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { clearInterval, setImmediate, setInterval } from "node:timers";
 import type { Connection } from "./connection.js";
-import { failure, Reject, Retry, textOf, WaxwingError, whole } from "./errors.js";
+import { checkInteger, failure, Reject, Retry, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
 import { Message, recordsOf } from "./record.js";
@@ -55,15 +55,15 @@ export class Delivery extends Message {
 interface Work {
   readonly delivery: Delivery;
   readonly started: number;
-  /** `doubted`: its signal has aborted, but a settlement may still count. */
-  lease: "held" | "doubted" | "lost";
+  /** With `uncertain`, the lease may have ended: the signal has aborted, but a settlement may still count. */
+  lease: "held" | "uncertain" | "lost";
 }
 
 const windowMin = 4096;
 const windowMax = 10_000;
-const rejoinMs = 5000; // for so long the broker keeps the records of a member without a connection
-const leaveMs = 5000;
-const sliceMs = 5; // handlers that never wait for I/O must let the connection have its turn
+const rejoinMs = 5000; // how long the broker keeps the records of a member without a connection
+const leaveMs = 5000; // how long a stopping member waits for the broker's last answers
+const sliceMs = 5; // handlers that never wait for I/O yield after this time, so that the connection is served
 
 /** A member of a consumer group. */
 export class Consumer extends Stream {
@@ -76,12 +76,14 @@ export class Consumer extends Stream {
   readonly #running = new Set<Work>();
   readonly #settlements = new Settlements();
   #queue = new Queue<Delivery>();
+  /** Rises with each CONSUME, so that an old connection cannot replace a newer one. */
   #epoch = 0;
   #resets = 0;
   #cluster = "";
   #ackWait = 0;
   #timer: NodeJS.Timeout | undefined;
   #extendedAt = 0;
+  /** When the broker last answered a settlement, or extended the leases itself. */
   #confirmedAt = 0;
   #detachedAt = 0;
   #sliceEnd = 0;
@@ -94,7 +96,7 @@ export class Consumer extends Stream {
     checkOptions(options, ["concurrency", "signal", "grace", "handlerTimeout"]);
     this.#group = group;
     this.#handler = handler;
-    this.#concurrency = whole("concurrency", options.concurrency ?? 1, 1, windowMax);
+    this.#concurrency = checkInteger("concurrency", options.concurrency ?? 1, 1, windowMax);
     this.#grace = checkTimeout("grace", options.grace ?? 5000);
     this.#handlerTimeout = checkTimeout("handlerTimeout", options.handlerTimeout ?? 600_000);
   }
@@ -102,13 +104,14 @@ export class Consumer extends Stream {
   protected register({ cluster }: Connection): Request {
     if (cluster !== this.#cluster) this.#forget();
     this.#cluster = cluster;
+
     const window = Math.max(windowMin, this.#concurrency);
     const fields = [this.#member, window, this.#held(), this.#resets, linearizable, ++this.#epoch, true];
     return [Kind.consume, this.id, this.#group, ...fields];
   }
 
   protected override onAccepted(): void {
-    this.#extendedAt = -Infinity; // the answer says which leases are lost
+    this.#extendedAt = -Infinity; // extend at the next check, because the answer says which leases are lost
     this.#schedule();
   }
 
@@ -125,7 +128,7 @@ export class Consumer extends Stream {
     super.onRefused(error, reset || error.transient || error.outcome === "unknown");
   }
 
-  /** A member that comes back must not leave: it would lose its records. */
+  /** Leaves the group only at the end. A member that is about to register again would lose its records. */
   protected override unsubscribe(): void {
     if (this.ended) this.#leave(() => {});
   }
@@ -153,20 +156,23 @@ export class Consumer extends Stream {
     super.onEvent(connection, event);
     if (connection !== this.connection) return;
 
-    // The broker keeps the leases while it does not get to our own extensions.
+    // The broker is holding up this connection's requests, and extends the leases itself meanwhile.
     if (event[0] === EventType.extended) this.#confirmedAt = performance.now();
     if (event[0] !== EventType.recall) return;
 
-    // On a slow link, the recall comes right behind the records that idle handlers wait for.
+    // A recall takes back all records that have not started. On a slow link it comes right behind the records that idle
+    // handlers wait for, so start those first.
     for (let idle = this.#concurrency - this.#running.size; idle > 0 && this.#queue.length > 0; idle--) {
       this.#start(performance.now());
     }
+
     this.#queue = new Queue();
     connection.tell([Kind.demand, this.id, this.#stopping ? 0 : this.#concurrency, true, this.#held()]);
   }
 
   onFrame(connection: Connection, kind: number, fields: unknown[]): void {
     if (connection !== this.connection || kind !== Kind.leased || this.#stopping) return;
+
     const [, resets, ackWait, runs] = fields as [number, number, number, Run[]];
     this.#resets = resets;
     if (ackWait !== this.#ackWait) {
@@ -174,12 +180,14 @@ export class Consumer extends Stream {
       clearInterval(this.#timer);
       this.#timer = setInterval(() => this.#watchLeases(), Math.min(ackWait / 6, 250));
     }
+
     for (const run of runs) {
       for (const [i, record] of recordsOf(run).entries()) this.#queue.push(new Delivery(record, run, i));
     }
     this.#schedule();
   }
 
+  /** Sends settlements and starts handlers after this turn of the event loop, so that settlements share frames. */
   #schedule(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
@@ -191,19 +199,21 @@ export class Consumer extends Stream {
     });
   }
 
-  /** Starts handlers while there are records, free places and time. */
+  /** Starts handlers until the queue is empty, `concurrency` is reached, or the time slice is used up. */
   #work(): void {
     while (this.#running.size < this.#concurrency && this.#queue.length > 0) {
       const now = performance.now();
       if (now > this.#sliceEnd) break;
       this.#start(now);
     }
+
     if (this.#running.size < this.#concurrency && this.#queue.length > 0) this.#schedule();
   }
 
   #start(started: number): void {
     const work: Work = { delivery: this.#queue.shift() as Delivery, started, lease: "held" };
     this.#running.add(work);
+
     try {
       const result = this.#handler(work.delivery) as PromiseLike<unknown> | undefined;
       if (typeof result?.then !== "function") this.#finish(work);
@@ -225,9 +235,11 @@ export class Consumer extends Stream {
 
   #finish(work: Work, failed?: { error: unknown }): void {
     const { delivery } = work;
-    if (!this.#running.delete(work)) return; // it was given up
+    if (!this.#running.delete(work)) return; // the handler has timed out, or the member has stopped waiting
+
     if (this.#stopping) this.changed.wake();
     this.#schedule();
+
     if (work.lease === "lost") return;
     if (failed) this.#fail(delivery, failed.error);
     else this.#settlements.add(Op.ack, delivery);
@@ -237,15 +249,19 @@ export class Consumer extends Stream {
     const reason = textOf(error);
     const delay = error instanceof Retry ? error.delay : undefined;
     this.#settlements.add(error instanceof Reject ? Op.reject : Op.nack, delivery, reason, delay);
+
     if (error instanceof Retry || error instanceof Reject) return;
     const code = error instanceof WaxwingError && error.code === "handler_timeout" ? error.code : "handler_failed";
-    this.link.warn(new WaxwingError(code, `${this.#where(delivery)}: ${reason}`, { cause: error }));
+    this.link.warn(new WaxwingError(code, `${this.#describe(delivery)}: ${reason}`, { cause: error }));
   }
 
+  /** Extends the leases of running handlers, and aborts those that have timed out or may have lost their lease. */
   #watchLeases(): void {
     const now = performance.now();
-    const extend = this.accepted && now - this.#extendedAt >= this.#ackWait / 4 && !this.#settlements.congested;
+    const due = now - this.#extendedAt >= this.#ackWait / 4;
+    const extend = this.accepted && due && !this.#settlements.congested;
     if (extend) this.#extendedAt = now;
+
     for (const work of this.#running) {
       if (now - work.started > this.#handlerTimeout) {
         const error = new WaxwingError(
@@ -256,33 +272,42 @@ export class Consumer extends Stream {
         work.delivery.abort(error);
         continue;
       }
+
       const unconfirmed = now - Math.max(work.started, this.#confirmedAt) > Math.max(this.#ackWait, rejoinMs);
-      if (unconfirmed || (!this.accepted && now - this.#detachedAt > rejoinMs)) {
-        this.#lose(work, "doubted", "the lease could not be extended in time");
+      const detachedTooLong = !this.accepted && now - this.#detachedAt > rejoinMs;
+      if (unconfirmed || detachedTooLong) {
+        this.#lose(work, "uncertain", "the lease could not be extended in time");
       }
+
+      // An uncertain lease is extended too, because the broker may still keep the record for this member.
       if (extend && work.lease !== "lost") this.#settlements.add(Op.extend, work.delivery);
     }
+
     this.#settle();
   }
 
-  #lose(work: Work, lease: "doubted" | "lost", why: string): void {
+  /** Downgrades a lease. Only the first downgrade warns and aborts the handler. */
+  #lose(work: Work, lease: "uncertain" | "lost", why: string): void {
     const first = work.lease === "held";
     if (work.lease !== "lost") work.lease = lease;
     if (!first) return;
-    const error = new WaxwingError("lease_lost", `${this.#where(work.delivery)}: ${why}; another member may get it`);
+
+    const error = new WaxwingError("lease_lost", `${this.#describe(work.delivery)}: ${why}; another member may get it`);
     this.link.warn(error);
     work.delivery.abort(error);
   }
 
+  /** Sends the waiting settlements, in as many frames as may be in flight. */
   #settle(): void {
     while (this.accepted) {
       const items = this.#settlements.next();
       if (!items) return;
       this.connection?.ask<[number, number[]]>([Kind.settle, this.id, items.map((item) => item.fields)], (answer) => {
-        if (!this.#settlements.inFlight(items)) return;
+        if (!this.#settlements.inFlight(items)) return; // they were queued again or dropped meanwhile
         if (answer instanceof WaxwingError && (answer.transient || answer.outcome === "unknown")) {
           return this.onRefused(answer);
         }
+
         this.#settlements.answered(items);
         if (answer instanceof WaxwingError) this.link.warn(failure(`${this.what}: records will come again`, answer));
         else this.#onSettled(items, answer[1]);
@@ -292,26 +317,34 @@ export class Consumer extends Stream {
     }
   }
 
+  /** Handles SETTLED. `stale` lists the records that the broker has refused, numbered through all items. */
   #onSettled(items: Settlement[], stale: number[]): void {
     this.#confirmedAt = performance.now();
     if (stale.length === 0) return;
+
     const numbers = new Set(stale);
     let number = 0;
     for (const { first, fields } of items) {
       const [op, , , count] = fields;
       let late = 0;
-      for (let i = 0; i < count; i++) if (numbers.has(number++)) late++;
+      for (let i = 0; i < count; i++) {
+        if (numbers.has(number)) late++;
+        number++;
+      }
       if (late === 0) continue;
+
       if (op === Op.extend) {
-        for (const work of this.#running) if (work.delivery === first) this.#lose(work, "lost", "the lease has ended");
+        for (const work of this.#running) {
+          if (work.delivery === first) this.#lose(work, "lost", "the lease has ended");
+        }
       } else {
         const text = `${late} of ${count} records were settled after their lease; does a handler block the event loop?`;
-        this.link.warn(new WaxwingError("lease_lost", `${this.#where(first)}: ${text}`));
+        this.link.warn(new WaxwingError("lease_lost", `${this.#describe(first)}: ${text}`));
       }
     }
   }
 
-  #where({ topic, partition, offset, attempt }: Delivery): string {
+  #describe({ topic, partition, offset, attempt }: Delivery): string {
     return `${this.what}: ${topic}/${partition}@${offset}, attempt ${attempt}`;
   }
 
@@ -324,20 +357,27 @@ export class Consumer extends Stream {
   async #stop(): Promise<void> {
     await this.changed.within(this.#grace, () => this.#running.size === 0);
     this.#giveUp(stopped());
+
+    // The last settlements and the UNSUBSCRIBE share one deadline.
     let left = false;
     const deadline = performance.now() + leaveMs;
     await this.changed.within(leaveMs, () => this.#settlements.empty || this.ended !== undefined);
+
     const id = this.id;
     this.#leave(() => {
       left = true;
       this.changed.wake();
     });
     await this.changed.within(Math.max(deadline - performance.now(), 0), () => left || !this.connection);
+
     if (id === this.id) this.detach(); // otherwise it has joined again meanwhile, and must leave again
     this.end(stopped());
   }
 
-  /** Records that the member leaves without naming them return to the group, and their delivery does not count. */
+  /**
+   * Aborts the running handlers. Their records are then not listed as held when the member leaves, so they return to
+   * the group and their delivery does not count.
+   */
   #giveUp(reason: WaxwingError): void {
     const running = [...this.#running];
     this.#running.clear();
@@ -346,6 +386,7 @@ export class Consumer extends Stream {
 
   override end(error: WaxwingError): void {
     if (this.ended) return;
+
     clearInterval(this.#timer);
     this.#giveUp(error);
     if (!this.#settlements.empty) this.link.warn(failure(`${this.what}: handled records may come again`, error));

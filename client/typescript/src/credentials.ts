@@ -2,10 +2,11 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from "node:tls";
 import { textOf } from "./errors.js";
-import { type Target, wrong } from "./options.js";
+import { optionsError, type Target } from "./options.js";
 
 /** One consistent set of certificate, key and roots. */
 export interface Credentials {
+  /** The PEM text of certificate and roots, to detect a change. */
   text: string;
   context: SecureContext;
   trustDomain: string | undefined;
@@ -19,13 +20,16 @@ export function loadCredentials(target: Target, current?: Credentials): Credenti
     const cert = read("certificate", target.cert, target.certFile);
     const ca = read("CA certificate", target.ca, target.caFile);
     if (current?.text === cert + ca) return current;
+
     const leaf = parse("certificate", cert);
     parse("CA certificate", ca);
     const context = createSecureContext({ cert, key: readKey(target, leaf), ca, minVersion: "TLSv1.3" });
+
+    // By default the brokers must be in the client's own trust domain.
     const own = /^spiffe:\/\/([^/]+)/.exec(spiffeIds(leaf.subjectAltName)[0] ?? "")?.[1];
     return { text: cert + ca, context, trustDomain: target.trustDomain || own, tickets: new Map() };
   } catch (error) {
-    throw wrong(`load certificates: ${textOf(error)}`);
+    throw optionsError(`load certificates: ${textOf(error)}`);
   }
 }
 
@@ -40,13 +44,15 @@ function parse(what: string, pem: string): X509Certificate {
   throw new Error(`the ${what} is not PEM text; the options for file names are certFile, keyFile and caFile`);
 }
 
-/** During a renewal, the key of the certificate may still be in KEY.new. */
+/** Returns the private key that belongs to the certificate. During a renewal it may still be in KEY.new. */
 function readKey({ key, keyFile, keyMode }: Target, leaf: X509Certificate): string {
   const renewing = !key && keyFile && existsSync(`${keyFile}.new`);
   for (const file of renewing ? [`${keyFile}.new`, keyFile] : [key ? undefined : keyFile]) {
-    if (file && keyMode !== "any" && process.platform !== "win32" && statSync(file).mode & 0o007) {
+    const mustBePrivate = keyMode !== "any" && process.platform !== "win32";
+    if (file && mustBePrivate && statSync(file).mode & 0o007) {
       throw new Error(`all users can read the private key; run 'chmod 600 ${file}', or set WAXWING_KEY_MODE=any`);
     }
+
     const pem = read("private key", key, file);
     if (leaf.checkPrivateKey(createPrivateKey(pem))) return pem;
   }
@@ -64,16 +70,22 @@ export function checkBroker(name: string, cert: PeerCertificate, trustDomain: st
   const mismatch = name.startsWith("cn:") ? checkCommonName(name.slice(3), cert) : checkHost(name, cert);
   const ids = spiffeIds(cert.subjectaltname);
   if (mismatch || ids.length === 0) return mismatch;
+
+  // Several IDs never match, because the pattern allows no space.
   const domain = /^spiffe:\/\/([a-z0-9._-]+)\/broker\/(?!\.\.?$)[\w.-]+$/.exec(ids.join(" "))?.[1];
   if (domain && domain === (trustDomain ?? domain)) return undefined;
   return new Error(`the server is ${ids.join(" and ")}, not spiffe://${trustDomain ?? "TRUST-DOMAIN"}/broker/NODE`);
 }
 
-/** Node would also accept the host as the common name, which the CA may not have checked. */
+/**
+ * Checks the host against the alternative names. Node would also accept it as the common name, which the CA may not
+ * have checked.
+ */
 function checkHost(host: string, cert: PeerCertificate): Error | undefined {
   return checkServerIdentity(host, { ...cert, subject: { ...cert.subject, CN: "" } });
 }
 
+/** Checks a server name `cn:PATTERN`, which may begin with `*`. The certificate must have no other names. */
 function checkCommonName(pattern: string, cert: PeerCertificate): Error | undefined {
   const name = cert.subjectaltname || typeof cert.subject.CN !== "string" ? "" : cert.subject.CN;
   const suffix = pattern.replace(/^\*/, "");

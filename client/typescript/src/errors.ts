@@ -23,7 +23,7 @@ export type Code =
   | "options"
   | "tls";
 
-/** What became of a write that failed. `rejected`: it will never appear. `unknown`: it may appear once, or never. */
+/** The outcome of a failed write. `rejected`: it will never appear. `unknown`: it may appear once, or never. */
 export type Outcome = "rejected" | "unknown";
 
 const transientCodes: Code[] = [
@@ -86,11 +86,12 @@ export function brokerError(number: number, text: string, details: Details): Wax
   return advised(brokerCodes[number - 1] ?? `code_${number}`, text, details);
 }
 
+/** Makes an error whose message ends with the advice for its code, if there is any. */
 export function advised(code: Code, text: string, details: Details): WaxwingError {
   return new WaxwingError(code, advice[code] ? `${text}; ${advice[code]}` : text, details);
 }
 
-/** Says which call an error has ended, and with which outcome. Any other error than ours is a wrong argument. */
+/** Adds the name of the failed call and its outcome to an error. Foreign errors count as invalid arguments. */
 export function failure(what: string, error: unknown, outcome?: Outcome): WaxwingError {
   const ours = error instanceof WaxwingError ? error : new WaxwingError("invalid", textOf(error), { cause: error });
   const note = outcome === "unknown" ? " (it may or may not have happened)" : "";
@@ -111,7 +112,7 @@ export class Retry extends Error {
 
   constructor(reason: string, options: { delay: number }) {
     super(reason);
-    this.delay = whole("delay", options.delay, 0, 365 * 86_400_000);
+    this.delay = checkInteger("delay", options.delay, 0, 365 * 86_400_000);
   }
 }
 
@@ -120,8 +121,8 @@ export class Reject extends Error {
   override readonly name = "Reject";
 }
 
-/** Checks a number of the caller. */
-export function whole(name: string, value: number, min = 0, max = Number.MAX_SAFE_INTEGER): number {
+/** Returns a caller's number, or throws if it is not a whole number within the range. */
+export function checkInteger(name: string, value: number, min = 0, max = Number.MAX_SAFE_INTEGER): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
   throw new WaxwingError("invalid", `${name} is ${value}; it must be a whole number from ${min} to ${max}`);
 }

@@ -10,7 +10,11 @@ import { backoff, type CallOptions, Condition, checkTimeout, Wait } from "./wait
 import { type Event, EventType, type Fence, Kind, type Request } from "./wire.js";
 
 const reloadTicks = 2000 / tickMs;
-const frozenMs = 30_000; // a running process pings sooner; a firewall may have forgotten the connection by now
+/**
+ * A running process pings sooner than this, so a longer silence means that the process was frozen. A firewall may have
+ * forgotten the connection meanwhile.
+ */
+const frozenMs = 30_000;
 const fencesMax = 32;
 
 /** Only a person can fix these, so calls do not wait for their timeout. */
@@ -33,17 +37,18 @@ export class Link {
   reason: WaxwingError | undefined;
   closed: WaxwingError | undefined;
   identity = "";
+  /** Until this time the broker throttles publishes, so they do not time out. */
   throttledUntil = 0;
   readonly #options: ClientOptions;
   readonly #users = new Set<User>();
-  readonly #open = new Set<Connection>(); // also those that are being opened or replaced
+  readonly #open = new Set<Connection>(); // includes connections that are being opened or replaced
   readonly #connected = new Condition();
   readonly #fences = new Map<string, Fence>();
   #target: Target | undefined;
   #credentials: Credentials | undefined;
   #dialing: Connection | undefined;
   #connecting = false;
-  #next = 0; // the server whose turn it is
+  #nextServer = 0; // the index of the server to try next
   #failures = 0;
   #ticker: NodeJS.Timeout | undefined;
   #ticks = 0;
@@ -59,11 +64,13 @@ export class Link {
     queueMicrotask(() => report(warning));
   }
 
+  /** Keeps the link connected and the process alive, until the user is released. */
   hold(user: User): void {
     if (this.closed) throw this.closed;
     if (this.#users.size === 0 && this.connection && Date.now() - this.connection.heardAt > frozenMs) {
       this.connection.close(new WaxwingError("connection", "the process was frozen"));
     }
+
     this.#users.add(user);
     this.#ticker ??= setInterval(() => this.#tick(), tickMs);
     this.#ticker.ref();
@@ -75,7 +82,7 @@ export class Link {
     if (this.#users.size === 0) this.#ticker?.unref();
   }
 
-  /** Runs a call within its limits. If it is a write, its errors have an outcome. */
+  /** Runs a call with its timeout and signal. If it is a write, its errors have an outcome. */
   async run<T>(what: string, write: boolean, options: CallOptions, call: (wait: Wait) => Promise<T>): Promise<T> {
     let wait: Wait | undefined;
     try {
@@ -83,7 +90,8 @@ export class Link {
       this.hold(wait);
       return await call(wait);
     } catch (error) {
-      throw failure(what, error, !write ? undefined : wait?.uncertain ? "unknown" : "rejected");
+      const outcome = wait?.uncertain ? "unknown" : "rejected";
+      throw failure(what, error, write ? outcome : undefined);
     } finally {
       wait?.dispose();
       if (wait) this.release(wait);
@@ -102,14 +110,21 @@ export class Link {
   async ask<T>(wait: Wait, request: Request, once = false): Promise<T> {
     for (let failures = 0; ; failures++) {
       const connection = await this.connected(wait);
+
+      // While the request is in flight, a timeout or an abort leaves its outcome unknown. A definite answer clears that
+      // for this attempt, but not for earlier ones.
       const before = wait.uncertain;
       const answer = await wait.until<Answer<T>>((resolve) => {
         connection.ask(request, resolve);
         wait.uncertain = true;
       });
+
       wait.uncertain = before || (answer instanceof WaxwingError && answer.outcome === "unknown");
       if (!(answer instanceof WaxwingError)) return answer;
-      if (answer.outcome === "unknown" ? once : !answer.transient) throw answer;
+
+      const final = answer.outcome === "unknown" ? once : !answer.transient;
+      if (final) throw answer;
+
       wait.reason = answer;
       await wait.sleep(backoff(failures));
     }
@@ -122,8 +137,9 @@ export class Link {
     for (const connection of this.#open) connection.close(error);
   }
 
+  /** Handles a frame that is not the answer to a request. `throttled` is repeated about once a second. */
   onFrame(connection: Connection, kind: number, fields: unknown[]): void {
-    if (kind === Kind.fence) this.#learn(fields as Fence);
+    if (kind === Kind.fence) this.#keepFence(fields as Fence);
     else if (kind !== Kind.event) this.streams.get(fields[0] as number)?.onFrame(connection, kind, fields);
     else if (fields[0] === EventType.throttled) this.throttledUntil = performance.now() + 3000;
     else this.streams.get(fields[1] as number)?.onEvent(connection, fields as Event);
@@ -132,9 +148,12 @@ export class Link {
   onEnd(connection: Connection, error: WaxwingError): void {
     this.#open.delete(connection);
     if (connection !== this.connection) return;
+
     this.connection = undefined;
     this.reason = failure(`connection to ${connection.server}`, error);
-    this.#next++;
+    this.#nextServer++;
+
+    // An idle client reconnects at its next use.
     if (this.#users.size === 0 || this.closed) return;
     this.warn(this.reason);
     for (const user of this.#users) user.onLost?.(connection);
@@ -147,18 +166,23 @@ export class Link {
       if (replaced && connection.idle) connection.close(new WaxwingError("closed", "the connection was replaced"));
       else connection.tick(this.streams.size > 0);
     }
+
     for (const user of this.#users) user.onTick?.();
-    if (++this.#ticks % reloadTicks === 0 && this.connection) {
+
+    this.#ticks++;
+    if (this.#ticks % reloadTicks === 0 && this.connection) {
+      // The back-off is reset here and not on connecting, so it keeps growing if connections end at once.
       this.#failures = 0;
       if (this.#reload() !== this.connection.credentials) void this.#connect();
     }
+
     if (this.#open.size + this.#users.size === 0) {
       clearInterval(this.#ticker);
       this.#ticker = undefined;
     }
   }
 
-  /** If the files are bad, the last good ones stay in use. */
+  /** Reads the certificate files again. If they are bad, the last good ones stay in use. */
   #reload(): Credentials {
     try {
       this.#target ??= resolveTarget(this.#options);
@@ -179,19 +203,30 @@ export class Link {
   async #connect(): Promise<void> {
     if (this.#connecting) return;
     this.#connecting = true;
+
     do {
-      await (this.#failures++ > 0 ? sleep(backoff(this.#failures - 2), null, { ref: false }) : null);
+      const failures = this.#failures;
+      this.#failures++;
+      await (failures > 0 ? sleep(backoff(failures - 1), null, { ref: false }) : null);
+
       const errors = await this.#tryAll().catch((error) => [failure("settings", error)]);
       if (errors.length === 0 || this.closed) continue;
-      // A client that has been connected outlasts TLS errors: its certificate may be about to be renewed.
-      const hopeless = !this.identity && errors.every((error) => error.code === "tls");
-      const final = errors.find((error) => hopeless || finalCodes.includes(error.code));
+
+      // TLS errors are final only if the client has never been connected. Otherwise a renewal may repair them.
+      const tlsNeverWorked = !this.identity && errors.every((error) => error.code === "tls");
+      const final = errors.find((error) => tlsNeverWorked || finalCodes.includes(error.code));
       const problem = final ?? new WaxwingError("connection", errors.map((error) => error.message).join("; "));
-      if (final && !this.connection) for (const user of [...this.#users]) user.end(final);
-      else this.#warnOnce(problem);
+
+      // While the old connection works, a refused renewal is only a warning.
+      if (final && !this.connection) {
+        for (const user of [...this.#users]) user.end(final);
+      } else {
+        this.#warnOnce(problem);
+      }
       if (!this.connection) this.reason = problem;
       this.#connected.wake();
     } while (!this.connection && this.#users.size > 0 && !this.closed);
+
     this.#connecting = false;
   }
 
@@ -200,8 +235,9 @@ export class Link {
     const credentials = this.#reload();
     const { servers, serverName } = this.#target as Target;
     const errors: WaxwingError[] = [];
-    for (let left = servers.length; left > 0; left--, this.#next++) {
-      const server = servers[this.#next % servers.length] as Server;
+
+    for (let left = servers.length; left > 0; left--, this.#nextServer++) {
+      const server = servers[this.#nextServer % servers.length] as Server;
       try {
         await this.#tryServer(server, serverName || server.host, credentials);
         return [];
@@ -219,6 +255,7 @@ export class Link {
       throw new WaxwingError("connection", textOf(cause), { cause });
     });
     addresses.push(...addresses.splice(0, Math.random() * addresses.length));
+
     let problem: WaxwingError | undefined;
     for (const { address } of addresses) {
       if (this.closed) throw this.closed;
@@ -231,17 +268,24 @@ export class Link {
     throw problem;
   }
 
+  /** Waits for WELCOME, checks that the client can use this broker, and makes the connection the current one. */
   async #adopt(connection: Connection): Promise<void> {
     this.#open.add(connection);
     this.#dialing = connection;
     try {
       const [, , , , , identity, , , , , features, , , , replacedBy, fences] = await connection.welcome;
       if (!features.includes("plain")) throw new WaxwingError("unsupported", "the broker is too old; upgrade it");
-      for (const fence of fences ?? []) this.#learn(fence);
-      const by = replacedBy || (await this.#presentFence(connection));
-      if (by)
-        throw new WaxwingError("no_quorum", `this cluster is fenced; connect to cluster ${by}, which replaces it`);
+
+      for (const fence of fences ?? []) this.#keepFence(fence);
+      const successor = replacedBy || (await this.#presentFence(connection));
+      if (successor) {
+        throw new WaxwingError(
+          "no_quorum",
+          `this cluster is fenced; connect to cluster ${successor}, which replaces it`,
+        );
+      }
       if (connection.ended) throw connection.ended;
+
       this.identity = identity;
     } catch (error) {
       connection.close(failure("connect", error));
@@ -249,6 +293,7 @@ export class Link {
     } finally {
       this.#dialing = undefined;
     }
+
     this.connection = connection;
     this.reason = undefined;
     this.#lastProblem = "";
@@ -256,7 +301,8 @@ export class Link {
     this.#connected.wake();
   }
 
-  #learn(fence: Fence): void {
+  /** Keeps a FENCE statement, to present it to the replaced cluster. At the limit, the oldest is dropped. */
+  #keepFence(fence: Fence): void {
     this.#fences.set(fence[0], fence);
     if (this.#fences.size > fencesMax) this.#fences.delete(this.#fences.keys().next().value as string);
   }
@@ -265,6 +311,7 @@ export class Link {
   async #presentFence(connection: Connection): Promise<string | undefined> {
     const fence = this.#fences.get(connection.cluster);
     if (!fence) return undefined;
+
     const answer = await new Promise((resolve) => connection.ask([Kind.fence, ...fence], resolve));
     if (!(answer instanceof WaxwingError)) return fence[1];
     if (answer.code === "invalid" || answer.code === "conflict") return undefined;

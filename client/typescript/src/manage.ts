@@ -32,7 +32,7 @@ export interface TopicInfo extends TopicSettings {
   createdBy: string;
   records: number;
   bytes: number;
-  /** Of the records that only the bucket has. They do not count in `bytes`. */
+  /** The size of the records that are only in the bucket. It is not part of `bytes`. */
   tieredBytes: number;
   /** The first readable offset of each partition, and the one that the next record gets. */
   offsets: { partition: number; low: number; next: number }[];
@@ -101,6 +101,7 @@ function specOf(settings: object): object {
   return Object.fromEntries(Object.entries(settings).map(([name, value]) => [snake(name), value]));
 }
 
+/** Converts an answer to the given shape: keys get their camel case names, and missing values their defaults. */
 function fill(shape: unknown, value: unknown): unknown {
   if (Array.isArray(shape)) return ((value ?? []) as unknown[]).map((item) => fill(shape[0], item));
   if (typeof shape !== "object" || shape === null) return value ?? shape;
@@ -109,7 +110,8 @@ function fill(shape: unknown, value: unknown): unknown {
 }
 
 function manage<T>(link: Link, what: string, options: CallOptions, shape: T, kind: number, keys: object): Promise<T> {
-  return link.run(what, kind === Kind.topicCreate || kind === Kind.groupCreate, options, async (wait) => {
+  const write = kind === Kind.topicCreate || kind === Kind.groupCreate;
+  return link.run(what, write, options, async (wait) => {
     const [answer] = await link.ask<[{ info: unknown }]>(wait, [kind, keys]);
     return fill(shape, answer.info) as T;
   });
@@ -152,9 +154,11 @@ export class Groups {
     );
     const [start, value] = startOf(from);
     const keys = { name, spec: specOf({ ...settings, filterHeaders: filters }), start, value };
+
     try {
       return await manage(this.#link, `create group ${name}`, { signal, timeout }, groupShape, Kind.groupCreate, keys);
     } catch (error) {
+      // Unlike TOPIC_CREATE, GROUP_CREATE has no key `if_not_exists`.
       if (ifMissing && (error as { code: string }).code === "exists") return this.describe(name, { signal, timeout });
       throw error;
     }

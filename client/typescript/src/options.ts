@@ -3,7 +3,7 @@ import { homedir } from "node:os";
 import { dirname, join, resolve as resolvePath } from "node:path";
 import { textOf, WaxwingError } from "./errors.js";
 
-/** What is missing comes from the variables of the command `waxwing`, and then from its context. */
+/** A missing option comes from the WAXWING_ variables, or else from the context of the command `waxwing`. */
 export interface ClientOptions {
   /** HOST:PORT of the nodes. Default: WAXWING_SERVER. */
   servers?: readonly string[] | string | undefined;
@@ -17,7 +17,7 @@ export interface ClientOptions {
   ca?: string | Buffer | undefined;
   /** The name in the broker's certificate. Default: WAXWING_SERVER_NAME, or the host that is dialed. */
   serverName?: string | undefined;
-  /** Of the brokers. Default: WAXWING_SERVER_TRUST_DOMAIN, or that of the client. */
+  /** The brokers' trust domain. Default: WAXWING_SERVER_TRUST_DOMAIN, or the client's own. */
   trustDomain?: string | undefined;
   /** `any` accepts a key file that all users can read. Default: WAXWING_KEY_MODE, or `private`. */
   keyMode?: "private" | "any" | undefined;
@@ -41,44 +41,56 @@ export type Target = Omit<ClientOptions, "servers"> & { servers: Server[] };
 type Setting = "cert" | "key" | "ca" | "server_name" | "server_trust_domain" | "key_mode" | "workload_api";
 type Context = { servers?: string[] } & { [name in Setting]?: string };
 
-export function resolveTarget(o: ClientOptions): Target {
+/** Fills in missing options from the environment and the context, and checks the result. */
+export function resolveTarget(options: ClientOptions): Target {
   // Complete options are not mixed with settings that were meant for other brokers.
-  const complete = o.servers && (o.cert || o.certFile) && (o.key || o.keyFile) && (o.ca || o.caFile) && !o.context;
+  const hasCredentials =
+    (options.cert || options.certFile) && (options.key || options.keyFile) && (options.ca || options.caFile);
+  const complete = options.servers && hasCredentials && !options.context;
   const env = complete ? {} : process.env;
-  const context = complete ? {} : readContext(o.context || env.WAXWING_CONTEXT);
+  const context = complete ? {} : readContext(options.context || env.WAXWING_CONTEXT);
   const setting = (name: Setting) => env[`WAXWING_${name.toUpperCase()}`] || context[name];
-  const servers = String(o.servers || env.WAXWING_SERVER || context.servers || "");
-  const keyMode = o.keyMode || setting("key_mode") || "private";
-  if (!servers) throw wrong("no servers; set WAXWING_SERVER, or select a context with 'waxwing context use NAME'");
-  if (keyMode !== "private" && keyMode !== "any") throw wrong(`key mode "${keyMode}": use private or any`);
+
+  const servers = String(options.servers || env.WAXWING_SERVER || context.servers || "");
+  const keyMode = options.keyMode || setting("key_mode") || "private";
+  if (!servers) {
+    throw optionsError("no servers; set WAXWING_SERVER, or select a context with 'waxwing context use NAME'");
+  }
+  if (keyMode !== "private" && keyMode !== "any") throw optionsError(`key mode "${keyMode}": use private or any`);
+
   const fromApi = env.WAXWING_WORKLOAD_API || (context.workload_api && !env.WAXWING_CERT);
-  if (fromApi && !o.cert && !o.certFile) {
-    throw wrong("this client cannot use the SPIFFE Workload API; let spiffe-helper write files, and name those");
+  if (fromApi && !options.cert && !options.certFile) {
+    throw optionsError("this client cannot use the SPIFFE Workload API; let spiffe-helper write files, and name those");
   }
-  const keyFile = o.keyFile || setting("key");
-  if (!o.key && keyFile && /^[A-Za-z0-9+/=\s]{64,}$/.test(keyFile) && !existsSync(keyFile)) {
-    throw wrong("the key is neither a file nor PEM text; if it is base64, decode it"); // do not show it
+
+  // A private key in base64 would be taken for a file name, and the error about that file would reveal the key.
+  const keyFile = options.keyFile || setting("key");
+  if (!options.key && keyFile && /^[A-Za-z0-9+/=\s]{64,}$/.test(keyFile) && !existsSync(keyFile)) {
+    throw optionsError("the key is neither a file nor PEM text; if it is base64, decode it");
   }
-  const [certFile, caFile] = [o.certFile || setting("cert"), o.caFile || setting("ca")];
+
+  // A setting for a file may hold the PEM text itself.
+  const certFile = options.certFile || setting("cert");
+  const caFile = options.caFile || setting("ca");
   const pem = (name: string | undefined) => (name?.includes("-----BEGIN") ? name : undefined);
   return {
-    ...o,
+    ...options,
     servers: servers.split(",").map(parseServer),
     certFile,
     keyFile,
     caFile,
-    cert: o.cert || pem(certFile),
-    key: o.key || pem(keyFile),
-    ca: o.ca || pem(caFile),
-    serverName: o.serverName || setting("server_name"),
-    trustDomain: o.trustDomain || setting("server_trust_domain"),
+    cert: options.cert || pem(certFile),
+    key: options.key || pem(keyFile),
+    ca: options.ca || pem(caFile),
+    serverName: options.serverName || setting("server_name"),
+    trustDomain: options.trustDomain || setting("server_trust_domain"),
     keyMode,
   };
 }
 
 function parseServer(text: string): Server {
   const [, host = text.trim(), port = "7420"] = /^(\[.*\]|[^:]*):(\d+)$/.exec(text.trim()) ?? [];
-  if (!host || host.includes("/") || Number(port) > 65535) throw wrong(`the server "${text}" is not HOST:PORT`);
+  if (!host || host.includes("/") || Number(port) > 65535) throw optionsError(`the server "${text}" is not HOST:PORT`);
   return { host: host.replace(/^\[|\]$/g, ""), port: Number(port) };
 }
 
@@ -90,12 +102,15 @@ function readContext(name: string | undefined): Context {
     all = JSON.parse(readFileSync(file, "utf8"));
   } catch (error) {
     const missing = !file || (error as NodeJS.ErrnoException).code === "ENOENT"; // a user may have no home
-    if (!missing) throw wrong(`${file}: ${textOf(error)}; correct or remove the file`);
+    if (!missing) throw optionsError(`${file}: ${textOf(error)}; correct or remove the file`);
   }
-  if (all.version !== 1) throw wrong(`${file} has format version ${all.version}; this client knows 1`);
+  if (all.version !== 1) throw optionsError(`${file} has format version ${all.version}; this client knows 1`);
+
   const chosen = name || all.current;
   const context = chosen ? all.contexts?.[chosen] : {};
-  if (!context) throw wrong(`context "${chosen}" does not exist; see: waxwing context ls`);
+  if (!context) throw optionsError(`context "${chosen}" does not exist; see: waxwing context ls`);
+
+  // File names in a context are relative to the folder of contexts.json.
   for (const key of ["cert", "key", "ca"] as const) {
     if (context[key]) context[key] = resolvePath(dirname(file), context[key]);
   }
@@ -108,6 +123,6 @@ function userConfigDir(): string {
   return process.env.XDG_CONFIG_HOME || join(homedir(), ".config");
 }
 
-export function wrong(text: string): WaxwingError {
+export function optionsError(text: string): WaxwingError {
   return new WaxwingError("options", text);
 }

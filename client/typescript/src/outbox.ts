@@ -2,9 +2,9 @@ import { writeSync } from "node:fs";
 import { WaxwingError } from "./errors.js";
 import { Condition } from "./wait.js";
 
-const recordOverhead = 400; // about what the objects and the promise of a record take
+const recordOverhead = 400; // the approximate bytes of a record's objects and promise
 
-/** Publishes without an outcome, of all clients of this thread. */
+/** The number of publishes without an outcome, in all clients of this thread. */
 let unsent = 0;
 let watchesExit = false;
 
@@ -21,32 +21,38 @@ export class Outbox {
   readonly changed = new Condition();
   count = 0;
   #bytes = 0;
-  readonly #most: number;
+  readonly #bytesMax: number;
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
   }
 
-  get crowded(): boolean {
-    return this.#bytes > this.#most / 2;
+  get overHalfFull(): boolean {
+    return this.#bytes > this.#bytesMax / 2;
   }
 
   add(bytes: number): void {
-    if (this.count > 0 && this.#bytes + bytes + recordOverhead > this.#most) {
+    // An empty outbox takes any record, so that a record above the limit can still be published.
+    if (this.count > 0 && this.#bytes + bytes + recordOverhead > this.#bytesMax) {
       const text = `${this.count} publishes wait for the broker; await client.drain() in between, or raise bufferBytes`;
       throw new WaxwingError("buffer_full", text);
     }
+
     if (!watchesExit) process.once("exit", reportUnsent);
     watchesExit = true;
+
     this.#bytes += bytes + recordOverhead;
     this.count++;
     unsent++;
   }
 
   remove(bytes: number): void {
-    const crowded = this.crowded;
+    const wasOverHalfFull = this.overHalfFull;
     this.#bytes -= bytes + recordOverhead;
     unsent--;
-    if (--this.count === 0 || crowded !== this.crowded) this.changed.wake();
+    this.count--;
+
+    // Client.close waits for an empty outbox, and Client.drain for one that is at most half full.
+    if (this.count === 0 || wasOverHalfFull !== this.overHalfFull) this.changed.wake();
   }
 }

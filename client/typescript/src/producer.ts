@@ -30,10 +30,10 @@ export interface Outgoing {
 interface Pending {
   record: Outgoing;
   deadline: number;
-  /** It is in a batch, which may reach the log. */
+  /** The record is in a batch, which may reach the log. */
   sent: boolean;
-  /** Its batch was refused for the sake of some record, so it goes in a batch of at most this many. */
-  company: number;
+  /** The most records that this record's batch may have. It is halved while a bad record is being isolated. */
+  batchRecordsMax: number;
   done: boolean;
   resolve(ack: Ack): void;
   reject(error: WaxwingError): void;
@@ -56,14 +56,16 @@ interface Batch {
 class Topic {
   readonly name: string;
   readonly queue = new Queue<Pending>();
-  /** At most one for each partition. The next ones are made when all of these have their outcome. */
+  /** At most one batch for each partition. The next batches are made when all of these have their outcome. */
   readonly batches = new Set<Batch>();
+  /** The epoch and sequence of each partition's next batch. A partition without an entry starts a new epoch. */
   readonly numbers = new Map<number, { epoch: number; sequence: number }>();
   incarnation = 0;
   partitions = 0;
+  /** After this time, the incarnation and the number of partitions must be resolved again. */
   knownUntil = 0;
   resolving = false;
-  turn = Math.floor(Math.random() * 2 ** 30); // for records without a key
+  keylessCounter = Math.floor(Math.random() * 2 ** 30); // picks the partition for records without a key
   failures = 0;
   pausedUntil = 0;
   reason: WaxwingError | undefined;
@@ -75,11 +77,11 @@ class Topic {
 
 /** How long the number of partitions of a topic is trusted. */
 export const topicKnownMs = 30_000;
-const roundBytes = 1 << 20;
+const roundBytes = 1 << 20; // the most bytes in all batches of one topic together
 const frameBatchesMax = 1024;
-const batchOverhead = 320; // its fields, with the longest name
+const batchOverhead = 320; // bytes for the other fields of a batch, with the longest topic name
 
-export function sharedProducer(): WaxwingError {
+export function sharedProducerError(): WaxwingError {
   return new WaxwingError("fenced", "another process has used this client's producer ID; publish the record again", {
     transient: true,
   });
@@ -93,11 +95,14 @@ export function partitionOf(record: Outgoing, partitions: number, keyless: numbe
 export class Producer implements User {
   readonly #link: Link;
   readonly #outbox: Outbox;
+  /** Ordered by when they were last resolved, oldest first. */
   readonly #topics = new Map<string, Topic>();
+  /** The topics that have queued records or batches. */
   readonly #busy = new Set<Topic>();
   #id: Buffer | undefined; // made at the first use, so that a snapshot of the process does not contain it
   #epoch = 0;
   #scheduled = false;
+  /** When onTick must next look for records that have timed out or were aborted. */
   #sweepAt = Infinity;
 
   constructor(link: Link, outbox: Outbox) {
@@ -105,34 +110,48 @@ export class Producer implements User {
     this.#outbox = outbox;
   }
 
-  /** Throws if it does not take the record. */
+  /** Queues a record. If the record cannot be queued, it throws at once instead of returning a promise. */
   publish(name: string, record: Outgoing, { signal, timeout = this.#link.timeout }: CallOptions): Promise<Ack> {
     if (signal?.aborted) throw aborted(signal);
     if (this.#link.closed) throw this.#link.closed;
+
     const deadline = performance.now() + checkTimeout("timeout", timeout);
     const topic = this.#topics.get(name) ?? this.#addTopic(name);
     this.#outbox.add(record.bytes.length);
+
     if (this.#busy.size === 0) this.#link.hold(this);
     this.#busy.add(topic);
     this.#sweepAt = Math.min(this.#sweepAt, deadline);
     this.#schedule();
+
     return new Promise((resolve, reject) => {
-      const company = Infinity;
-      const p: Pending = { record, deadline, sent: false, company, done: false, resolve, reject, unwatch: undefined };
-      topic.queue.push(p);
+      const pending: Pending = {
+        record,
+        deadline,
+        sent: false,
+        batchRecordsMax: Infinity,
+        done: false,
+        resolve,
+        reject,
+        unwatch: undefined,
+      };
+      topic.queue.push(pending);
+
       if (!signal) return;
-      p.unwatch = onAbort(signal, () => {
-        this.#fail(topic, p, aborted(signal));
+      pending.unwatch = onAbort(signal, () => {
+        this.#fail(topic, pending, aborted(signal));
         this.#sweepAt = 0;
       });
     });
   }
 
   #addTopic(name: string): Topic {
+    // Forget idle topics whose lookup has expired, so that the map does not grow without limit.
     for (const old of this.#topics.values()) {
       if (this.#busy.has(old) || old.knownUntil > performance.now()) break;
       this.#topics.delete(old.name);
     }
+
     const topic = new Topic(name);
     this.#topics.set(name, topic);
     return topic;
@@ -147,30 +166,33 @@ export class Producer implements User {
     const now = performance.now();
     if (now >= this.#sweepAt && now >= this.#link.throttledUntil) {
       this.#sweepAt = Infinity;
-      this.#sweep((topic, p) => {
-        if (p.deadline <= now) this.#fail(topic, p, timedOut(this.#link.reason ?? topic.reason));
-        else this.#sweepAt = Math.min(this.#sweepAt, p.deadline);
+      this.#sweep((topic, pending) => {
+        if (pending.deadline <= now) this.#fail(topic, pending, timedOut(this.#link.reason ?? topic.reason));
+        else this.#sweepAt = Math.min(this.#sweepAt, pending.deadline);
       });
     }
     this.#schedule();
   }
 
   end(error: WaxwingError): void {
-    this.#sweep((topic, p) => this.#fail(topic, p, error));
+    this.#sweep((topic, pending) => this.#fail(topic, pending, error));
   }
 
   /** Visits the open records, and then forgets those that are done. */
-  #sweep(visit: (topic: Topic, p: Pending) => void): void {
+  #sweep(visit: (topic: Topic, pending: Pending) => void): void {
     for (const topic of this.#busy) {
-      const open = (p: Pending) => {
-        if (!p.done) visit(topic, p);
-        return !p.done;
+      const open = (pending: Pending) => {
+        if (!pending.done) visit(topic, pending);
+        return !pending.done;
       };
       topic.queue.keep(open);
+
       for (const batch of topic.batches) {
         if (batch.records.filter(open).length > 0) continue;
         topic.batches.delete(batch);
-        topic.numbers.delete(batch.partition); // the next epoch keeps it from arriving after later records
+
+        // The dropped batch may still be on its way. A new epoch keeps it from being stored after later records.
+        topic.numbers.delete(batch.partition);
       }
       this.#releaseIfIdle(topic);
     }
@@ -192,36 +214,49 @@ export class Producer implements User {
     });
   }
 
+  /** Makes the next batches of each busy topic, and sends all batches that are not in flight, in few frames. */
   #send(connection: Connection): void {
     const [frameBytes, , , , windowBytes] = connection.limits;
     const now = performance.now();
     let frame: Batch[] = [];
     let bytes = 0;
+
     for (const topic of [...this.#busy]) {
+      // Stay well below the window: beyond it the broker stops reading, and other requests would wait too.
       if (connection.unansweredBytes + bytes >= windowBytes / 2) break;
       if (topic.pausedUntil > now || topic.resolving) continue;
+
       if (topic.batches.size === 0 && topic.queue.length > 0) {
         if (topic.knownUntil > now) this.#makeBatches(topic, connection);
         else this.#resolve(topic, connection);
-        this.#busy.delete(topic); // the others go first next time
+
+        // Move the topic to the end, so that the others go first next time.
+        this.#busy.delete(topic);
         this.#busy.add(topic);
       }
+
       for (const batch of topic.batches) {
         if (batch.inFlight) continue;
+
+        // A frame has only one producer ID. A retried batch may still have an older ID than the others.
         const size = batch.blob.length + batchOverhead;
         const full = frame.length === frameBatchesMax || bytes + size > frameBytes;
         if (frame[0] && (full || frame[0].producer !== batch.producer)) {
           this.#sendFrame(connection, frame);
-          [frame, bytes] = [[], 0];
+          frame = [];
+          bytes = 0;
         }
+
         frame.push(batch);
         bytes += size;
       }
       this.#releaseIfIdle(topic);
     }
+
     if (frame.length > 0) this.#sendFrame(connection, frame);
   }
 
+  /** Asks the broker for the topic's incarnation and number of partitions. The broker may create the topic. */
   #resolve(topic: Topic, connection: Connection): void {
     topic.resolving = true;
     connection.ask<Resolved>([Kind.topicResolve, [topic.name], true, linearizable], (answer) => {
@@ -230,43 +265,57 @@ export class Producer implements User {
         [topic.incarnation, topic.partitions] = answer[1][0];
         topic.knownUntil = performance.now() + topicKnownMs;
         topic.numbers.clear(); // after a long pause, the broker may have forgotten the producer
-        if (this.#topics.get(topic.name) === topic && this.#topics.delete(topic.name)) {
-          this.#topics.set(topic.name, topic); // the oldest stays first
+
+        // Move the topic to the end of the map, because #addTopic expects the oldest first.
+        if (this.#topics.get(topic.name) === topic) {
+          this.#topics.delete(topic.name);
+          this.#topics.set(topic.name, topic);
         }
       } else if (answer.transient || answer.outcome === "unknown") {
         this.#pause(topic, answer);
       } else {
-        for (let p = topic.queue.shift(); p; p = topic.queue.shift()) this.#fail(topic, p, answer);
+        for (let pending = topic.queue.shift(); pending; pending = topic.queue.shift()) {
+          this.#fail(topic, pending, answer);
+        }
       }
       this.#schedule();
     });
   }
 
+  /** Takes records from the topic's queue, and makes one numbered batch for each of their partitions. */
   #makeBatches(topic: Topic, { limits }: Connection): void {
     const lists = new Map<number, Pending[]>();
-    let room = Math.min(roundBytes, limits[1]);
-    let most = limits[3];
+    const [, batchBytes, , batchRecords] = limits;
+    let room = Math.min(roundBytes, batchBytes);
+    let recordsMax = batchRecords;
     let count = 0;
-    topic.turn++;
-    for (let p = topic.queue.shift(); p; p = topic.queue.shift()) {
-      const refusal = tooLarge(p.record.bytes, limits);
-      if (refusal) this.#fail(topic, p, refusal);
-      if (p.done) continue;
-      room -= p.record.bytes.length;
-      most = Math.min(most, p.company);
-      if (count > 0 && (room < 0 || count >= most)) {
-        topic.queue.unshift(p);
+    topic.keylessCounter++;
+
+    for (let pending = topic.queue.shift(); pending; pending = topic.queue.shift()) {
+      const refusal = tooLarge(pending.record.bytes, limits);
+      if (refusal) this.#fail(topic, pending, refusal);
+      if (pending.done) continue;
+
+      // The first record is always taken, so that a large one cannot block the queue.
+      room -= pending.record.bytes.length;
+      recordsMax = Math.min(recordsMax, pending.batchRecordsMax);
+      if (count > 0 && (room < 0 || count >= recordsMax)) {
+        topic.queue.unshift(pending);
         break;
       }
-      const partition = partitionOf(p.record, topic.partitions, topic.turn);
-      if (!lists.get(partition)?.push(p)) lists.set(partition, [p]);
-      p.sent = true;
+
+      const partition = partitionOf(pending.record, topic.partitions, topic.keylessCounter);
+      const list = lists.get(partition);
+      if (list) list.push(pending);
+      else lists.set(partition, [pending]);
+      pending.sent = true;
       count++;
     }
+
     this.#id ??= randomBytes(16);
     for (const [partition, records] of lists) {
       const numbers = topic.numbers.get(partition) ?? { epoch: ++this.#epoch, sequence: 0 };
-      const blob = Buffer.concat(records.map((p) => p.record.bytes));
+      const blob = Buffer.concat(records.map((pending) => pending.record.bytes));
       const producer = this.#id;
       topic.batches.add({ topic, partition, producer, ...numbers, records, blob, inFlight: false, uncertain: false });
       topic.numbers.set(partition, { epoch: numbers.epoch, sequence: numbers.sequence + records.length });
@@ -277,19 +326,27 @@ export class Producer implements User {
     const fields = batches.map((batch) => {
       const { topic, partition, epoch, sequence, records, blob } = batch;
       batch.inFlight = true;
+
+      // The second sequence is the field `acked`: no earlier batch of this partition will be repeated.
       return [topic.name, partition, topic.incarnation, epoch, sequence, sequence, false, 0, records.length, blob];
     });
+
     connection.ask<Published>([Kind.publish, batches[0]?.producer, false, fields], (answer) => {
+      // An ERROR applies to all batches. PUBLISHED has a result for each, and its errors name their batch.
       const results: Answer<Stored>[] = answer instanceof WaxwingError ? batches.map(() => answer) : answer[1];
-      if (!(answer instanceof WaxwingError)) for (const error of answer[2]) results[error[7] ?? 0] = errorOf(error);
+      if (!(answer instanceof WaxwingError)) {
+        for (const error of answer[2]) results[error[7] ?? 0] = errorOf(error);
+      }
+
       for (const [i, batch] of batches.entries()) {
         const result = results[i] as Answer<Stored>;
         batch.inFlight = false;
-        if (!batch.topic.batches.has(batch)) continue;
+        if (!batch.topic.batches.has(batch)) continue; // all its records have timed out or were aborted
         if (result instanceof WaxwingError) this.#onFailed(batch, result);
         else this.#onStored(batch, result);
         this.#releaseIfIdle(batch.topic);
       }
+
       if (this.#busy.size > 0) this.#schedule();
     });
   }
@@ -297,46 +354,60 @@ export class Producer implements User {
   #onStored(batch: Batch, [, first, timestamp, duplicate]: Stored): void {
     const { topic, partition, records } = batch;
     topic.batches.delete(batch);
+
+    // If no earlier attempt can have been stored, a copy of this process has used these numbers for other records.
     if (duplicate && !batch.uncertain) {
       this.#changeId(batch);
-      for (const p of records) this.#fail(topic, p, sharedProducer(), "rejected");
+      for (const pending of records) this.#fail(topic, pending, sharedProducerError(), "rejected");
       return;
     }
+
     topic.failures = 0;
     topic.reason = undefined;
+
     let offset = first;
-    for (const p of records) {
-      if (this.#finish(p)) p.resolve({ topic: topic.name, partition, offset, timestamp, duplicate: false });
+    for (const pending of records) {
+      if (this.#finish(pending)) pending.resolve({ topic: topic.name, partition, offset, timestamp, duplicate: false });
       offset++;
     }
   }
 
+  /** Retries a failed batch as it is, queues its records again, or fails them. See "Producers" in PROTOCOL.md. */
   #onFailed(batch: Batch, error: WaxwingError): void {
     const { topic, records } = batch;
     batch.uncertain ||= error.outcome === "unknown";
     if (error.transient || error.outcome === "unknown") {
       this.#pause(topic, error);
+
+      // The batch may be in the log. It stays as it is, so that the broker can recognise the retry as a duplicate.
       if (batch.uncertain) return;
     }
+
     topic.batches.delete(batch);
     topic.numbers.delete(batch.partition);
-    // With a missing partition, too, the topic may have changed.
+
+    // `not_found` may mean a missing partition, so the topic is resolved again in that case too.
     if (error.code === "recreated" || error.code === "not_found") topic.knownUntil = 0;
     if (error.code === "fenced" || error.code === "sequence") this.#changeId(batch);
     const renumber = error.code === "recreated" || error.code === "fenced" || error.code === "sequence";
+
     // One bad record must not fail the records of other callers: halving the batch finds it.
     const halve = records.length > 1 && (error.code === "invalid" || error.code === "too_large");
-    if (batch.uncertain || !(error.transient || renumber || halve)) {
-      for (const p of records) this.#fail(topic, p, error, batch.uncertain ? "unknown" : "rejected");
+    const requeue = error.transient || renumber || halve;
+    if (batch.uncertain || !requeue) {
+      for (const pending of records) this.#fail(topic, pending, error, batch.uncertain ? "unknown" : "rejected");
       return;
     }
-    for (const p of records.reverse()) {
-      p.sent = false;
-      if (halve) p.company = Math.ceil(records.length / 2);
-      topic.queue.unshift(p);
+
+    // The records are certainly not stored. They return to the front of the queue, in their order.
+    for (const pending of records.reverse()) {
+      pending.sent = false;
+      if (halve) pending.batchRecordsMax = Math.ceil(records.length / 2);
+      topic.queue.unshift(pending);
     }
   }
 
+  /** Gives up the producer ID of a batch, unless that has already happened. The next batch makes a new ID. */
   #changeId({ producer }: Batch): void {
     if (producer !== this.#id) return;
     this.#id = undefined;
@@ -349,15 +420,21 @@ export class Producer implements User {
     if (topic.pausedUntil <= now) topic.pausedUntil = now + backoff(topic.failures++, 1000);
   }
 
-  #finish(p: Pending): boolean {
-    if (p.done) return false;
-    p.done = true;
-    p.unwatch?.();
-    this.#outbox.remove(p.record.bytes.length);
+  /** Marks a record as done and frees its room in the outbox. Returns false if it was already done. */
+  #finish(pending: Pending): boolean {
+    if (pending.done) return false;
+    pending.done = true;
+    pending.unwatch?.();
+    this.#outbox.remove(pending.record.bytes.length);
     return true;
   }
 
-  #fail(topic: Topic, p: Pending, error: WaxwingError, outcome: Outcome = p.sent ? "unknown" : "rejected"): void {
-    if (this.#finish(p)) p.reject(failure(`publish to ${topic.name}`, error, outcome));
+  #fail(
+    topic: Topic,
+    pending: Pending,
+    error: WaxwingError,
+    outcome: Outcome = pending.sent ? "unknown" : "rejected",
+  ): void {
+    if (this.#finish(pending)) pending.reject(failure(`publish to ${topic.name}`, error, outcome));
   }
 }

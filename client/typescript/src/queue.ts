@@ -1,4 +1,4 @@
-/** First in, first out. Array.shift copies a long array at each call. */
+/** A first-in, first-out queue of two stacks. A plain array would be slow: Array.shift copies a long array. */
 export class Queue<T> {
   #in: T[] = [];
   #out: T[] = []; // the oldest item last
@@ -16,7 +16,11 @@ export class Queue<T> {
   }
 
   shift(): T | undefined {
-    if (this.#out.length === 0 && this.#in.length > 0) [this.#in, this.#out] = [this.#out, this.#in.reverse()];
+    if (this.#out.length === 0 && this.#in.length > 0) {
+      const empty = this.#out;
+      this.#out = this.#in.reverse();
+      this.#in = empty;
+    }
     return this.#out.pop();
   }
 

@@ -1,5 +1,5 @@
 import { isUint8Array } from "node:util/types";
-import { WaxwingError, whole } from "./errors.js";
+import { checkInteger, WaxwingError } from "./errors.js";
 import { decoder, encode, type Limits, type RecordFields, type Run } from "./wire.js";
 
 /** Text is sent as UTF-8. `null` differs from an empty value: as a body it says that the key was deleted. */
@@ -32,9 +32,9 @@ export function encodeRecord(body: Bytes, options: RecordOptions, key = bytesOf(
     key,
     headers ? flatten(headers) : null,
     bytesOf("body", body),
-    ttl === undefined ? null : whole("ttl", ttl, 1, 9_223_372_036_854),
+    ttl === undefined ? null : checkInteger("ttl", ttl, 1, 9_223_372_036_854),
   ];
-  if (eventTime !== undefined) record.push(whole("eventTime", eventTime, Number.MIN_SAFE_INTEGER));
+  if (eventTime !== undefined) record.push(checkInteger("eventTime", eventTime, Number.MIN_SAFE_INTEGER));
   return encode(record);
 }
 
@@ -58,11 +58,12 @@ export function hashKey(key: Uint8Array): number {
   let word = 0;
   for (let i = 0; i < key.length; i++) {
     word |= (key[i] as number) << (8 * (i & 3));
-    if ((i & 3) < 3) continue;
+    if ((i & 3) < 3) continue; // the word does not have its four bytes yet
     word = Math.imul(word, m);
     hash = Math.imul(hash, m) ^ Math.imul(word ^ (word >>> 24), m);
     word = 0;
   }
+
   if (key.length & 3) hash = Math.imul(hash ^ word, m);
   hash = Math.imul(hash ^ (hash >>> 13), m);
   return (hash ^ (hash >>> 15)) & 0x7fffffff;
@@ -88,6 +89,7 @@ export class Received {
     for (let i = 0; headers && i < headers.length; i += 2) {
       this.headers.push([headers[i] as string, bufferOf(headers[i + 1] as Uint8Array | null)]);
     }
+
     this.key = bufferOf(record[0]);
     this.body = bufferOf(record[2]);
     this.ttl = record[3] ?? undefined;
@@ -123,7 +125,7 @@ export interface Origin {
   attempts: number;
 }
 
-/** A position from which a subscription can continue. It survives JSON. */
+/** A position from which a subscription can continue. It can be stored as JSON. */
 export interface Cursor {
   topic: string;
   partition: number;
@@ -149,6 +151,7 @@ export class Message extends Received {
     this.#incarnation = run[2];
     this.offset = run[4] + index;
     this.timestamp = run[7];
+
     if (run[11][0]) {
       const [topic, partition, offset, timestamp, publisher, , reason, attempts] = run[11][0];
       this.origin = { topic, partition, offset, timestamp, publisher, reason, attempts };
@@ -163,6 +166,8 @@ export class Message extends Received {
 
 export function recordsOf(run: Run): RecordFields[] {
   const records = [...decoder.decodeMulti(run[12])] as RecordFields[];
+
+  // There may be more records than the count, which a subscription with stopAtEnd lowers.
   if (records.length >= run[5]) return records;
   throw new WaxwingError("malformed", `a run of ${run[5]} records has ${records.length}`);
 }

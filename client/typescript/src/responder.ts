@@ -1,6 +1,6 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import type { Connection } from "./connection.js";
-import { failure, textOf, WaxwingError, whole } from "./errors.js";
+import { checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { type Bytes, encodeRecord, Received, type RecordOptions, tooLarge } from "./record.js";
 import { checkHandler, Stream, stopped } from "./stream.js";
@@ -54,7 +54,7 @@ export class Answerer extends Stream implements Responder {
     checkOptions(options, ["concurrency", "signal", "grace"]);
     this.#pattern = pattern;
     this.#handler = handler;
-    this.#concurrency = whole("concurrency", options.concurrency ?? 64, 1, 10_000);
+    this.#concurrency = checkInteger("concurrency", options.concurrency ?? 64, 1, 10_000);
     this.#grace = checkTimeout("grace", options.grace ?? 5000);
   }
 
@@ -64,10 +64,13 @@ export class Answerer extends Stream implements Responder {
 
   override onConnected(connection: Connection): void {
     if (this.#stopping) return;
+
     const { connection: old, id } = this;
     super.onConnected(connection);
     if (!old || old.ended) return;
-    // Calls that are on their way over the replaced connection still get their answers.
+
+    // Calls that are on their way over the replaced connection still get their answers. The old registration stays, and
+    // keeps its connection open, until the new connection has answered a ping sent behind RESPOND.
     this.link.streams.set(id, this);
     old.calls++;
     connection.ask([Kind.ping, 0], () => {
@@ -78,10 +81,12 @@ export class Answerer extends Stream implements Responder {
 
   onFrame(connection: Connection, kind: number, fields: unknown[]): void {
     if (kind !== Kind.call) return;
+
     const [, id, topic, timeout, publisher, , , record] = fields as CallFields;
     const controller = new AbortController();
     const received = new Received(decoder.decode(record) as RecordFields, publisher);
     const timer = setTimeout(() => controller.abort(timedOut(undefined)), timeout).unref();
+
     this.#running.add(controller);
     connection.calls++;
     void this.#handle(Object.assign(received, { topic, signal: controller.signal }), connection).then((answer) => {
@@ -110,6 +115,7 @@ export class Answerer extends Stream implements Responder {
   #answer(connection: Connection, id: number, answer: Buffer | string, done: () => void): void {
     const fields = typeof answer === "string" ? [true, answer, Buffer.alloc(0)] : [false, "", answer];
     connection.ask([Kind.answer, id, ...fields], (result) => {
+      // If the broker refuses the reply, the request is still open. Tell the caller the reason instead.
       const stillOpen = result instanceof WaxwingError && (result.code === "invalid" || result.code === "too_large");
       if (stillOpen && typeof answer !== "string") this.#answer(connection, id, textOf(result), done);
       else done();
@@ -128,6 +134,7 @@ export class Answerer extends Stream implements Responder {
       this.changed.wake();
     });
     this.detach();
+
     await this.changed.within(this.#grace, () => left && this.#running.size === 0);
     this.end(stopped());
   }

@@ -11,6 +11,9 @@ export interface Settlement {
   ];
 }
 
+/** Indexes into the fields of a settlement. */
+const Field = { op: 0, id: 1, offset: 2, count: 3, attempt: 4 } as const;
+
 const framesMax = 4;
 const frameItemsMax = 1000;
 const frameRecordsMax = 10_000;
@@ -24,30 +27,39 @@ export class Settlements {
     return this.#waiting.length + this.#sent.size === 0;
   }
 
+  /** No frame can be sent and an extension is already waiting, so more extensions would only pile up. */
   get congested(): boolean {
-    return this.#sent.size === framesMax && this.#waiting.some((item) => item.fields[0] === Op.extend);
+    return this.#sent.size === framesMax && this.#waiting.some((item) => item.fields[Field.op] === Op.extend);
   }
 
   add(op: number, first: Delivery, reason = "", delay?: number): void {
     const { partitionId, offset, attempt } = first;
     const last = this.#waiting.at(-1)?.fields;
-    const follows = last && last[1] === partitionId && last[2] + last[3] === offset && last[4] === attempt;
-    if (follows && op === Op.ack && last[0] === op && last[3] < frameRecordsMax) last[3]++;
-    else
-      this.#waiting.push({
-        first,
-        fields: [op, partitionId, offset, 1, attempt, delay !== undefined, delay ?? 0, reason],
-      });
+    if (last && op === Op.ack) {
+      const follows = last[Field.id] === partitionId && last[Field.offset] + last[Field.count] === offset;
+      const sameKind = last[Field.op] === op && last[Field.attempt] === attempt;
+      if (follows && sameKind && last[Field.count] < frameRecordsMax) {
+        last[Field.count]++;
+        return;
+      }
+    }
+
+    this.#waiting.push({
+      first,
+      fields: [op, partitionId, offset, 1, attempt, delay !== undefined, delay ?? 0, reason],
+    });
   }
 
   /** Takes the items of the next frame, if one may be sent. */
   next(): Settlement[] | undefined {
     if (this.#waiting.length === 0 || this.#sent.size === framesMax) return undefined;
+
     let records = 0;
     const end = this.#waiting.findIndex(({ fields }, i) => {
-      records += fields[3];
+      records += fields[Field.count];
       return i === frameItemsMax || records > frameRecordsMax;
     });
+
     const items = this.#waiting.splice(0, end < 0 ? Infinity : end);
     this.#sent.add(items);
     return items;
@@ -61,7 +73,7 @@ export class Settlements {
     this.#sent.delete(items);
   }
 
-  /** Settling twice is harmless. */
+  /** Queues the unanswered settlements again, without the extensions. Settling twice is harmless. */
   sendAgain(): void {
     this.#waiting = this.#final();
     this.#sent.clear();
@@ -72,13 +84,15 @@ export class Settlements {
     this.#sent.clear();
   }
 
+  /** Lists the records whose settlement the broker has not confirmed, so the member still holds them. */
   held(): number[][] {
     return this.#final().flatMap(({ fields: [, id, offset, length, attempt] }) =>
       Array.from({ length }, (_, i) => [id, offset + i, attempt]),
     );
   }
 
+  /** Returns the sent and waiting settlements that end a delivery. */
   #final(): Settlement[] {
-    return [...this.#sent, this.#waiting].flat().filter((item) => item.fields[0] !== Op.extend);
+    return [...this.#sent, this.#waiting].flat().filter((item) => item.fields[Field.op] !== Op.extend);
   }
 }

@@ -10,16 +10,18 @@ const warnAfter = 30; // refusals in a row: about 10 s, longer than an election
 
 let lastId = 0;
 
-/** What subscriptions, group members and responders share: they register again over each new connection. */
+/** The base of subscriptions, group members and responders, which register again over each new connection. */
 export abstract class Stream implements User {
   readonly link: Link;
   readonly what: string;
   readonly changed = new Condition();
-  /** Each registration has its own, so that late frames of an earlier one find no stream. */
+  /** Each registration has its own ID, so that late frames of an earlier registration find no stream. */
   id = 0;
   connection: Connection | undefined;
+  /** The broker has accepted the current registration. */
   accepted = false;
   ended: WaxwingError | undefined;
+  /** The broker has accepted a registration at least once. */
   protected opened = false;
   #failures = 0;
   #retry: NodeJS.Timeout | undefined;
@@ -46,6 +48,7 @@ export abstract class Stream implements User {
         this.link.hold(this);
         this.#renumber();
         if (this.link.connection) this.onConnected(this.link.connection);
+
         while (!this.opened) {
           await this.link.connected(wait);
           if (this.ended) throw this.ended;
@@ -57,6 +60,7 @@ export abstract class Stream implements User {
         throw error;
       }
     });
+
     if (options.signal?.aborted) void this.stop();
     else if (options.signal && !this.ended) this.#unwatch = onAbort(options.signal, () => void this.stop());
   }
@@ -71,13 +75,17 @@ export abstract class Stream implements User {
     this.detach();
     this.#renumber();
     this.connection = connection;
+
     const id = this.id;
     const request = this.register(connection);
-    if (this.ended) return;
+    if (this.ended) return; // register may have ended the stream
+
     connection.ask<unknown[]>(request, (answer) => {
-      if (id !== this.id || this.connection !== connection) return;
+      if (id !== this.id || this.connection !== connection) return; // it answers an earlier registration
       if (answer instanceof WaxwingError) return this.onRefused(answer);
-      this.accepted = this.opened = true;
+
+      this.accepted = true;
+      this.opened = true;
       this.#failures = 0;
       this.onAccepted(answer);
       this.changed.wake();
@@ -99,13 +107,16 @@ export abstract class Stream implements User {
     if (connection === this.connection && event[0] === EventType.subClosed) this.onRefused(errorOfEvent(event));
   }
 
+  /** Registers again after a pause if `again` is set, and otherwise ends the stream. */
   protected onRefused(error: WaxwingError, again = error.transient || error.outcome === "unknown"): void {
     if (!again) this.end(error);
     if (this.ended) return;
+
     this.unsubscribe();
     this.detach();
     this.#reason = error;
     if (this.#failures === warnAfter) this.link.warn(failure(`${this.what}: still trying`, error));
+
     this.#retry = setTimeout(
       () => this.link.connection && this.onConnected(this.link.connection),
       backoff(this.#failures++, 500),
@@ -119,6 +130,7 @@ export abstract class Stream implements User {
 
   end(error: WaxwingError): void {
     if (this.ended) return;
+
     this.ended = error;
     this.unsubscribe();
     this.detach();
@@ -135,7 +147,7 @@ export abstract class Stream implements User {
   }
 }
 
-/** Otherwise every record would fail, or be acknowledged although no line of the handler has run. */
+/** Refuses a handler that would fail every record, or acknowledge it without running, as a generator would. */
 export function checkHandler(handler: unknown): void {
   if (typeof handler === "function" && !isGeneratorFunction(handler)) return;
   throw new WaxwingError("invalid", "the handler must be a function, and not a generator");

@@ -1,5 +1,5 @@
 import type { Connection } from "./connection.js";
-import { failure, WaxwingError, whole } from "./errors.js";
+import { checkInteger, failure, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
 import { type Cursor, Message, recordsOf } from "./record.js";
@@ -15,10 +15,10 @@ export function startOf(from: Start): [start: number, value: number] {
   if (from === "latest") return [0, 0];
   if (from === "earliest") return [1, 0];
   if (typeof from === "object" && from !== null && Object.keys(from).length === 1) {
-    if ("offset" in from) return [2, whole("offset", from.offset)];
-    if ("time" in from) return [3, whole("time", Number(from.time))];
-    if ("last" in from) return [4, whole("last", from.last)];
-    if ("ago" in from) return [5, whole("ago", from.ago)];
+    if ("offset" in from) return [2, checkInteger("offset", from.offset)];
+    if ("time" in from) return [3, checkInteger("time", Number(from.time))];
+    if ("last" in from) return [4, checkInteger("last", from.last)];
+    if ("ago" in from) return [5, checkInteger("ago", from.ago)];
   }
   throw new WaxwingError("invalid", 'from must be "latest", "earliest", { offset }, { time }, { last } or { ago }');
 }
@@ -34,7 +34,7 @@ export interface SubscribeOptions {
   stopAtEnd?: boolean | undefined;
   /** Closes the subscription. */
   signal?: AbortSignal | undefined;
-  /** Is told when records will not come: `trimmed`, `recreated`, `denied`, `limit`. Without it, reading throws. */
+  /** Called when records will not come: `trimmed`, `recreated`, `denied`, `limit`. Without it, reading throws. */
   onGap?: ((gap: WaxwingError) => void) | undefined;
 }
 
@@ -55,18 +55,22 @@ export class Subscriber extends Stream implements Subscription {
   readonly #patterns: readonly string[];
   readonly #options: SubscribeOptions;
   readonly #start: [number, number];
-  /** What was received, by partition. */
+  /** The position after the last received record of each partition. */
   readonly #cursors = new Map<string, Position>();
   /** With stopAtEnd: the partitions that have not reached their end. */
   #ends: Map<string, number> | undefined;
-  /** A number follows the runs of a frame, and is its cost in bytes. */
+  /** Runs and gaps, in the order of arrival. After the runs of each frame comes a number: its cost in bytes. */
   readonly #queue = new Queue<Run | WaxwingError | number>();
   #run: Run | undefined;
   #records: RecordFields[] = [];
   #index = 0;
+  /** The bytes that wait in the queue. */
   #buffered = 0;
+  /** The bytes that the broker may still send. */
   #credit = 0;
+  /** The records received since credit was last sent. */
   #spentRecords = 0;
+  /** The cluster's ID. It is undefined until the first registration is accepted. */
   #cluster: string | undefined;
 
   constructor(link: Link, patterns: readonly string[], options: SubscribeOptions) {
@@ -75,21 +79,23 @@ export class Subscriber extends Stream implements Subscription {
     this.#patterns = patterns;
     this.#options = options;
     this.#start = startOf(options.from ?? "latest");
-    whole("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
+    checkInteger("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
     for (const { topic, partition, incarnation, offset } of options.cursors ?? []) {
-      this.#advance([[topic, partition, incarnation, whole("the offset of a cursor", offset)]]);
+      this.#advance([[topic, partition, incarnation, checkInteger("the offset of a cursor", offset)]]);
     }
   }
 
   protected register({ cluster }: Connection): Request {
-    if ((this.#cluster ?? cluster) !== cluster) {
+    if (this.#cluster !== undefined && this.#cluster !== cluster) {
       this.end(new WaxwingError("wrong_cluster", "the cluster was replaced, and offsets may differ; subscribe again"));
     }
+
     const { partition } = this.#options;
     // Partitions without a cursor were created since the start, so none of their records may be skipped.
     const start = this.#cluster === undefined ? this.#start : startOf("earliest");
     this.#credit = Math.max(windowBytes - this.#buffered, 0);
     this.#spentRecords = 0;
+
     const fields = [...start, this.#credit, windowRecords, [...this.#cursors.values()], linearizable];
     return [Kind.subscribe, this.id, this.#patterns, ...fields, partition !== undefined, partition ?? 0];
   }
@@ -98,13 +104,16 @@ export class Subscriber extends Stream implements Subscription {
     const positions = assignments as Position[];
     if (this.#cluster === undefined) {
       // The broker's events about the caller's cursors would come too late for stopAtEnd.
-      const incarnations = new Map(positions.map((p) => [p[0], p[2]]));
+      const incarnations = new Map(positions.map(([topic, , incarnation]) => [topic, incarnation]));
       for (const [topic, , incarnation] of this.#cursors.values()) {
         if (incarnation !== incarnations.get(topic)) this.#onDeleted(topic, incarnation);
       }
-      if (this.#options.stopAtEnd) this.#ends = new Map(positions.map((p) => [keyOf(p[0], p[1]), p[4] ?? 0]));
+      if (this.#options.stopAtEnd) {
+        this.#ends = new Map(positions.map(([topic, partition, , , end]) => [keyOf(topic, partition), end ?? 0]));
+      }
     }
     this.#cluster = this.connection?.cluster;
+
     // A cursor that exists stays, so that the event about a gap or a deleted topic survives another reconnect.
     this.#advance(positions.map((p) => this.#cursors.get(keyOf(p[0], p[1])) ?? p));
     this.#grant();
@@ -112,20 +121,25 @@ export class Subscriber extends Stream implements Subscription {
 
   onFrame(connection: Connection, kind: number, fields: unknown[]): void {
     if (connection !== this.connection || kind !== Kind.records) return;
+
     const [, bytes, records, runs, positions] = fields as Records;
     for (const run of runs) {
+      // With stopAtEnd, lower the run's count (field 5) so that, from its offset (field 4), it stops at the end.
       const end = this.#ends ? (this.#ends.get(keyOf(run[0], run[1])) ?? 0) : Infinity;
       run[5] = Math.min(run[5], end - run[4]);
       if (run[5] > 0) this.#queue.push(run);
     }
+
     this.#queue.push(bytes);
     this.#buffered += bytes;
     this.#credit -= bytes;
     this.#spentRecords += records;
+
     this.#advance(positions);
     this.changed.wake();
   }
 
+  /** Moves the cursors. With stopAtEnd, it ends the subscription once no partition is left to read. */
   #advance(positions: Position[]): void {
     for (const [topic, partition, incarnation, next] of positions) {
       const key = keyOf(topic, partition);
@@ -137,6 +151,7 @@ export class Subscriber extends Stream implements Subscription {
 
   override onEvent(connection: Connection, event: Event): void {
     if (connection !== this.connection) return;
+
     const [type, , topic, partition, value, , text] = event;
     const cursor = this.#cursors.get(keyOf(topic, partition));
     if (type === EventType.assigned && cursor?.[2] !== value) {
@@ -152,8 +167,9 @@ export class Subscriber extends Stream implements Subscription {
     } else if (type === EventType.limited) {
       this.#queue.push(new WaxwingError("limit", `${value} new partitions are left out: ${text}`));
     }
+
     super.onEvent(connection, event);
-    this.#advance([]);
+    this.#advance([]); // the event may have removed the last partition that stopAtEnd waits for
     this.changed.wake();
   }
 
@@ -161,6 +177,7 @@ export class Subscriber extends Stream implements Subscription {
     if (this.#forget(topic, incarnation)) this.#queue.push(new WaxwingError("recreated", `topic ${topic} was deleted`));
   }
 
+  /** Drops the cursors of a topic, or of one incarnation of it. Returns whether there were any. */
   #forget(topic: string, incarnation?: number): boolean {
     const before = this.#cursors.size;
     for (const [key, cursor] of this.#cursors) {
@@ -171,9 +188,11 @@ export class Subscriber extends Stream implements Subscription {
     return this.#cursors.size < before;
   }
 
+  /** Sends new credit once half of the window is free, in bytes or in records. */
   #grant(): void {
     const bytes = windowBytes - this.#buffered - this.#credit;
     if (!this.accepted || (bytes < windowBytes / 2 && this.#spentRecords < windowRecords / 2)) return;
+
     this.connection?.tell([Kind.credit, this.id, Math.max(bytes, 0), this.#spentRecords]);
     this.#credit += Math.max(bytes, 0);
     this.#spentRecords = 0;
@@ -184,6 +203,7 @@ export class Subscriber extends Stream implements Subscription {
     while (!this.#run || this.#index === this.#run[5]) {
       const item = this.#queue.shift();
       if (item === undefined) return undefined;
+
       if (typeof item === "number") {
         this.#buffered -= item;
         this.#grant();
@@ -191,20 +211,30 @@ export class Subscriber extends Stream implements Subscription {
         if (!this.#options.onGap) throw failure(this.what, item);
         this.#options.onGap(item);
       } else {
-        [this.#run, this.#records, this.#index] = [item, recordsOf(item), 0];
+        this.#records = recordsOf(item);
+        this.#run = item;
+        this.#index = 0;
       }
     }
-    return new Message(this.#records[this.#index] as RecordFields, this.#run, this.#index++);
+
+    const index = this.#index;
+    this.#index++;
+    return new Message(this.#records[index] as RecordFields, this.#run, index);
   }
 
   async read({ signal, timeout = Infinity }: CallOptions = {}): Promise<Message | undefined> {
     if (signal?.aborted) throw failure(this.what, aborted(signal));
+
     let wait: Wait | undefined;
     try {
       for (;;) {
         const message = this.#take();
         if (message) return message;
-        if (this.ended) return void (await this.done());
+        if (this.ended) {
+          await this.done(); // throws unless the subscription has ended normally
+          return undefined;
+        }
+
         wait ??= new Wait(timeout, signal);
         await wait.on(this.changed);
       }
@@ -223,6 +253,7 @@ export class Subscriber extends Stream implements Subscription {
         const value = this.#take() ?? (await this.read());
         return value ? { value } : finish();
       } catch (error) {
+        // `for await` does not call `return` when `next` throws.
         await this.stop();
         throw error;
       }

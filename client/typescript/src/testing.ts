@@ -15,9 +15,9 @@ export interface BrokerOptions {
 export interface Broker extends AsyncDisposable {
   /** For `new Client`. */
   options: { servers: string[]; certFile: string; keyFile: string; caFile: string };
-  /** The same as variables, for other processes. */
+  /** The same settings as environment variables, for other processes. */
   env: Record<"WAXWING_SERVER" | "WAXWING_CERT" | "WAXWING_KEY" | "WAXWING_CA" | "WAXWING_CONFIG_DIR", string>;
-  /** Has the data and the CA. */
+  /** The folder with the broker's data and the CA. */
   dir: string;
   nodes: { id: string; pid: number; client: string; https: string; kafka: string }[];
   /** Ends the broker, and removes its folder. */
@@ -33,10 +33,14 @@ export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Pr
   const program = binary || process.env.WAXWING_BINARY || "waxwing";
   const dir = mkdtempSync(join(tmpdir(), "waxwing-"));
   const args = ["dev", "-o", "json", "--no-context", "--dir", dir, "--listen", "127.0.0.1:0", "--nodes", `${nodes}`];
+
+  // The user's WAXWING_ variables must not configure this broker.
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("WAXWING_"));
   const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], env: Object.fromEntries(inherited) });
   const kill = () => child.kill();
   process.once("exit", kill);
+
+  // Keep the end of the log, to explain a failed start.
   let log = "";
   child.stderr.on("data", (text) => {
     log = (log + text).slice(-4000);
@@ -45,18 +49,22 @@ export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Pr
     child.on("error", (error) => resolve(`${error.message}; install waxwing, or set WAXWING_BINARY`));
     child.on("close", () => resolve(log));
   });
+
   const stop = async () => {
     process.off("exit", kill);
     kill();
     await ended;
     rmSync(dir, { recursive: true, force: true });
   };
+
+  // The broker prints one line of JSON when it is ready. Killing a broker that hangs ends the wait for that line.
   const timer = setTimeout(kill, startMs);
   try {
     const line = await new Promise<string>((resolve, reject) => {
       createInterface(child.stdout).once("line", resolve);
       void ended.then((why) => reject(new Error(`start ${program} dev: ${why}`)));
     });
+
     const { servers, cert, key, ca, nodes } = JSON.parse(line) as Ready;
     const files = { WAXWING_CERT: cert, WAXWING_KEY: key, WAXWING_CA: ca };
     const env = { WAXWING_SERVER: servers.join(), ...files, WAXWING_CONFIG_DIR: dir };

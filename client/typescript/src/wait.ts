@@ -1,5 +1,5 @@
 import { clearTimeout, setTimeout } from "node:timers";
-import { WaxwingError, whole } from "./errors.js";
+import { checkInteger, WaxwingError } from "./errors.js";
 
 export interface CallOptions {
   /** Ends the call with the code `aborted`. A write that was sent may still happen. */
@@ -10,7 +10,10 @@ export interface CallOptions {
 
 const watchers = new WeakMap<AbortSignal, Set<() => void>>();
 
-/** Calls back until the returned function is called. Any number of calls share one listener of their signal. */
+/**
+ * Calls `callback` when the signal aborts, unless the returned function is called first. All callbacks of a signal
+ * share one listener.
+ */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   const set = watchers.get(signal) ?? new Set();
   if (!watchers.has(signal)) {
@@ -19,6 +22,7 @@ export function onAbort(signal: AbortSignal, callback: () => void): () => void {
       for (const watcher of set) watcher();
     });
   }
+
   set.add(callback);
   return () => set.delete(callback);
 }
@@ -45,10 +49,10 @@ export function checkOptions<T extends object>(options: T, names: readonly (keyo
 export const callOptions = ["signal", "timeout"] as const;
 
 export function checkTimeout(name: string, ms: number): number {
-  return ms === Infinity ? ms : whole(name, Math.ceil(ms), 0, 2 ** 31 - 1);
+  return ms === Infinity ? ms : checkInteger(name, Math.ceil(ms), 0, 2 ** 31 - 1);
 }
 
-/** The pause after so many failures: from 50 ms to `most`, with jitter. */
+/** Returns the pause before a retry: from 50 ms, doubled for each failure up to `most`, with jitter. */
 export function backoff(failures: number, most = 2000): number {
   return Math.min(50 * 2 ** failures, most) * (0.5 + Math.random() / 2);
 }
@@ -77,7 +81,7 @@ export class Wait {
     this.#interrupt?.(error);
   }
 
-  /** Waits until `start` has called back. */
+  /** Waits until `start` has called back. It rejects if the call times out or is aborted first. */
   until<T>(start: (resolve: (value: T) => void) => void): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.ended) return reject(this.ended);
@@ -123,10 +127,13 @@ export class Condition {
 
   wakeOne(): void {
     const [first] = this.waiters;
-    if (first && this.waiters.delete(first)) first();
+    if (!first) return;
+
+    this.waiters.delete(first);
+    first();
   }
 
-  /** Waits for a test to pass, and says whether it has in time. */
+  /** Waits until `test` passes, checking it at each `wake`. Returns false after the timeout. */
   async within(timeout: number, test: () => boolean): Promise<boolean> {
     const wait = new Wait(timeout);
     while (!test() && !wait.ended) await wait.on(this).catch(() => {});

@@ -16,7 +16,7 @@ export const EventType = {
   extended: 13,
 } as const;
 
-/** As `after`, it asks for an answer that shows every acknowledged change. */
+/** As the field `after` of a request, it asks for an answer that shows every acknowledged change. */
 export const linearizable = Number.MAX_SAFE_INTEGER;
 
 export type Request = [kind: number, ...fields: unknown[]];
@@ -58,7 +58,7 @@ export type RecordFields = [
 ];
 
 const encoder = new Encoder({ ignoreUndefined: true });
-/** @internal Its types need those of a browser. */
+/** @internal It is left out of the declarations, because its type depends on the types of a browser. */
 export const decoder = new Decoder();
 
 /** Encodes a value behind `room` bytes that the caller fills. */

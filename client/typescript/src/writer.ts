@@ -1,8 +1,8 @@
 import { createHash, randomBytes } from "node:crypto";
-import { WaxwingError, whole } from "./errors.js";
+import { checkInteger, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import type { Outbox } from "./outbox.js";
-import { type Ack, type Outgoing, partitionOf, sharedProducer, topicKnownMs } from "./producer.js";
+import { type Ack, type Outgoing, partitionOf, sharedProducerError, topicKnownMs } from "./producer.js";
 import { hashKey } from "./record.js";
 import { type CallOptions, Condition, type Wait } from "./wait.js";
 import { Kind, linearizable, type Published, type Resolved, type Stored } from "./wire.js";
@@ -25,13 +25,14 @@ type Layout = [incarnation: number, partitions: number];
 
 const producersMax = 16;
 const topicsMax = 1024;
-const none = Buffer.alloc(16);
+const none = Buffer.alloc(16); // as a key or a digest, it means that there is no idempotency key
 
 /** Makes the writes that need a request of their own: atomic, scheduled, or with an idempotency key. */
 export class Writer {
   readonly #link: Link;
   readonly #outbox: Outbox;
   readonly #topics = new Map<string, { layout: Layout; until: number }>();
+  /** The producer IDs that no request is using, each with its last epoch. */
   readonly #idle: { id: Buffer; epoch: number }[] = [];
   readonly #freed = new Condition();
   #inUse = 0;
@@ -41,34 +42,45 @@ export class Writer {
     this.#outbox = outbox;
   }
 
+  /** Stores all records or none, and returns their acks in the order of `parts`. */
   atomic(parts: Part[], options: CallOptions): Promise<Ack[]> {
     return this.#write(parts, options, async (wait) => {
+      // Make one batch for each partition. The records of a topic that have no key all go to one random partition.
       const keyless = randomBytes(4).readUInt32BE();
       const batches = new Map<string, { incarnation: number; partition: number; parts: [Part, ...Part[]] }>();
       for (const part of parts) {
         const [incarnation, partitions] = await this.#layout(wait, part.topic);
         const partition = partitionOf(part, partitions, keyless);
         const batch = batches.get(`${partition} ${part.topic}`);
-        if (part.expectOffset !== undefined && partitions > 1 && (part.partition ?? part.hash) === undefined) {
+
+        // The protocol has one expected offset for a batch: that of its first record.
+        const anyPartition = part.partition === undefined && part.hash === undefined;
+        if (part.expectOffset !== undefined && partitions > 1 && anyPartition) {
           throw new WaxwingError("invalid", "expectOffset needs a key or a partition");
         }
         if (part.expectOffset !== undefined && batch) {
           throw new WaxwingError("invalid", "only the first record of a partition can expect an offset");
         }
+
         if (batch) batch.parts.push(part);
         else batches.set(`${partition} ${part.topic}`, { incarnation, partition, parts: [part] });
       }
-      const stored = await this.#numbered(wait, 1, async (id, epoch) => {
+
+      const stored = await this.#withProducerId(wait, 1, async (id, epoch) => {
         const fields = [...batches.values()].map(({ incarnation, partition, parts }) => {
           const [{ topic, expectOffset }] = parts;
-          const expect = [expectOffset !== undefined, whole("expectOffset", expectOffset ?? 0)];
+          const expect = [expectOffset !== undefined, checkInteger("expectOffset", expectOffset ?? 0)];
           const blob = Buffer.concat(parts.map((part) => part.bytes));
           return [topic, partition, incarnation, epoch, 0, 0, ...expect, parts.length, blob];
         });
         const [, stored] = await this.#link.ask<Published>(wait, [Kind.publish, id, true, fields]);
-        if (stored[0]?.[3] && !wait.uncertain) throw sharedProducer();
+
+        // Without a retry, a duplicate means that a copy of this process has used the same numbers.
+        const duplicate = stored[0]?.[3];
+        if (duplicate && !wait.uncertain) throw sharedProducerError();
         return stored;
       });
+
       const acks = new Map<Part, Ack>();
       for (const [i, { partition, parts }] of [...batches.values()].entries()) {
         const [, first, timestamp] = stored[i] as Stored;
@@ -90,9 +102,13 @@ export class Writer {
       const digest = digestOf(`${topic} ${part.partition ?? -1}`, bytes);
       const [incarnation, partitions] = await this.#layout(wait, topic);
       const first = partitionOf(part, partitions, key.readUInt32BE());
-      const [, duplicate, timestamp, memo, [offset]] = await this.#link.ask<
-        [number, boolean, number, number, [number]]
-      >(wait, [Kind.plainPublish, topic, incarnation, key, digest, memoOf(partitions, first), [[first, 1, bytes]]]);
+
+      type PlainPublished = [applied: number, duplicate: boolean, time: number, memo: number, offsets: [number]];
+      const fields = [topic, incarnation, key, digest, memoOf(partitions, first), [[first, 1, bytes]]];
+      const answer = await this.#link.ask<PlainPublished>(wait, [Kind.plainPublish, ...fields]);
+      const [, duplicate, timestamp, memo, [offset]] = answer;
+
+      // The topic may have grown since the first call. The memo has the number of partitions at that time.
       const partition = partitionOf(part, Math.floor(memo / 2 ** 32) || 1, key.readUInt32BE());
       return { topic, partition, offset, timestamp, duplicate: duplicate && !wait.uncertain };
     });
@@ -105,17 +121,19 @@ export class Writer {
       const digest = key === none ? none : digestOf(`"${topic}" due ${at} ${delay} in ${part.partition ?? -1}`, bytes);
       const [incarnation, partitions] = await this.#layout(wait, topic);
       const partition = partitionOf(part, partitions, hashKey(key === none ? randomBytes(4) : key));
+
       // With a key, a duplicate is a success. So a copy of this process must not use this epoch for another key.
-      return this.#numbered(wait, 1 + key.readUInt32BE(), async (producer, epoch) => {
+      return this.#withProducerId(wait, 1 + key.readUInt32BE(), async (producer, epoch) => {
         const fields = [topic, partition, incarnation, at, delay, producer, epoch, 0, key, digest, bytes];
         const [id, due, repeat] = await this.#link.ask<[number, number, boolean]>(wait, [Kind.schedule, ...fields]);
         const duplicate = repeat && !wait.uncertain;
-        if (duplicate && key === none) throw sharedProducer();
+        if (duplicate && key === none) throw sharedProducerError();
         return { id, topic, due, duplicate };
       });
     });
   }
 
+  /** Runs a write and counts it in the outbox. If a cached topic was out of date, it tries once more. */
   #write<T>(parts: Part[], options: CallOptions, write: (wait: Wait) => Promise<T>): Promise<T> {
     const bytes = parts.reduce((sum, part) => sum + part.bytes.length, 0);
     const topics = [...new Set(parts.map((part) => part.topic))];
@@ -125,7 +143,7 @@ export class Writer {
         return await write(wait).catch((error) => {
           if (error.code !== "recreated" && error.code !== "not_found") throw error;
           for (const topic of topics) this.#topics.delete(topic);
-          if (wait.uncertain) throw error;
+          if (wait.uncertain) throw error; // the first attempt may be stored
           return write(wait);
         });
       } finally {
@@ -137,6 +155,7 @@ export class Writer {
   async #layout(wait: Wait, topic: string): Promise<Layout> {
     const known = this.#topics.get(topic);
     if (known && known.until > performance.now()) return known.layout;
+
     try {
       const [, [layout]] = await this.#link.ask<Resolved>(wait, [Kind.topicResolve, [topic], true, linearizable]);
       if (this.#topics.size >= topicsMax) this.#topics.clear();
@@ -148,13 +167,14 @@ export class Writer {
   }
 
   /** Lends a producer ID to one request. Each request has its own epoch, so its sequences begin at 0. */
-  async #numbered<T>(wait: Wait, epochs: number, write: (id: Buffer, epoch: number) => Promise<T>): Promise<T> {
+  async #withProducerId<T>(wait: Wait, epochs: number, write: (id: Buffer, epoch: number) => Promise<T>): Promise<T> {
     try {
       while (this.#inUse >= producersMax) await wait.on(this.#freed);
     } catch (error) {
-      this.#freed.wakeOne(); // it may have been this call's turn
+      this.#freed.wakeOne(); // this call may have used up a wake-up, so pass it on
       throw error;
     }
+
     const producer = this.#idle.pop() ?? { id: randomBytes(16), epoch: 0 };
     this.#inUse++;
     try {
@@ -164,6 +184,7 @@ export class Writer {
       if ((error as WaxwingError).code === "fenced") producer.id = randomBytes(16);
       throw error;
     } finally {
+      // An ID is dropped well before its epoch exceeds the safe integers.
       if (producer.epoch < 2 ** 52) this.#idle.push(producer);
       this.#inUse--;
       this.#freed.wakeOne();
@@ -176,7 +197,7 @@ function digestOf(label: string, content: string | Buffer): Buffer {
 }
 
 function keyOf(label: string, key: string): Buffer {
-  whole("the length of idempotencyKey", Buffer.byteLength(key), 1, 255);
+  checkInteger("the length of idempotencyKey", Buffer.byteLength(key), 1, 255);
   return digestOf(label, key);
 }
 
@@ -184,6 +205,7 @@ function keyOf(label: string, key: string): Buffer {
 function memoOf(partitions: number, partition: number): number {
   const shape = Buffer.from([0, 0, 0, 0, 0, 0, 0, 1]);
   shape.writeUInt32BE(partition);
+
   let crc = -1;
   for (const byte of shape) {
     crc ^= byte;
