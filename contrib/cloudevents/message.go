@@ -32,8 +32,8 @@ type Message struct {
 	format  format.Format // only in structured mode
 }
 
-// NewMessage reads a record; [binding.ToEvent] makes an event of the result. If the record is no event, the encoding
-// is unknown. If a header repeats, its first value counts.
+// NewMessage reads a record; [binding.ToEvent] turns the result into an event. If the record is not an event, the
+// encoding is unknown. If a header repeats, its first value counts.
 func NewMessage(r client.Record) *Message {
 	if f := format.Lookup(r.Headers.Get(contentTypeHeader)); f != nil {
 		return &Message{record: r, format: f}
@@ -90,11 +90,14 @@ func (m *Message) readHeader(header string, w binding.BinaryWriter) error {
 	if header == contentTypeHeader {
 		return w.SetAttribute(m.GetAttribute(spec.DataContentType))
 	}
+
+	// The SDK ignores the case of a name, but a group's filters do not. So only lower-case names count.
 	name, ok := strings.CutPrefix(header, headerPrefix)
-	switch a := m.version.Attribute(name); {
-	case !ok || name != strings.ToLower(name): // the SDK ignores case, but the filters of a group do not
+	if !ok || name != strings.ToLower(name) {
 		return nil
-	case a != nil:
+	}
+
+	if a := m.version.Attribute(name); a != nil {
 		return w.SetAttribute(a, m.header(header))
 	}
 	return w.SetExtension(name, m.header(header))

@@ -20,7 +20,8 @@ type Options struct {
 	Topic string
 	// Group is the consumer group to receive from. It must exist. Leave it empty to only send.
 	Group string
-	// Window is that of [client.ConsumeOptions]. It also limits how many events the SDK handles at once.
+
+	// Window is passed to [client.ConsumeOptions]. It also limits how many events the SDK handles at once.
 	Window int
 }
 
@@ -32,7 +33,7 @@ type Protocol struct {
 
 	endOnce sync.Once
 	ended   chan struct{} // closed when receiving has ended
-	err     error         // the reason; nil after Close
+	err     error         // why receiving has ended; nil after Close
 }
 
 // Open returns a protocol that uses c, and joins the group if there is one.
@@ -41,6 +42,7 @@ func Open(ctx context.Context, c *client.Client, opts Options) (*Protocol, error
 	if opts.Group == "" {
 		return p, nil
 	}
+
 	var err error
 	if p.consumer, err = c.OpenConsumer(ctx, opts.Group, client.ConsumeOptions{Window: opts.Window}); err != nil {
 		return nil, err
@@ -81,16 +83,19 @@ func (p *Protocol) Receive(ctx context.Context) (binding.Message, error) {
 	return nil, p.end(err)
 }
 
-// end keeps the first reason for OpenInbound, and returns the error for Receive.
+// end marks receiving as ended, and keeps the first reason for OpenInbound. It returns the error for Receive: that
+// reason at the first call, and otherwise io.EOF.
 func (p *Protocol) end(reason error) (err error) {
 	p.endOnce.Do(func() {
-		p.err, err = reason, reason
+		p.err = reason
+		err = reason
 		close(p.ended)
 	})
 	return cmp.Or(err, io.EOF)
 }
 
-// OpenInbound waits until ctx or receiving ends. So the SDK's StartReceiver returns errors such as a lost right.
+// OpenInbound waits until ctx or receiving ends. It lets the SDK's StartReceiver return the error that has ended the
+// membership, such as a revoked permission.
 func (p *Protocol) OpenInbound(ctx context.Context) error {
 	select {
 	case <-p.ended:

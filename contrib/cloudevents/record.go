@@ -16,8 +16,8 @@ import (
 
 const keyExtension = "partitionkey"
 
-// NewRecord encodes a message; [binding.ToMessage] makes one of an event. ctx chooses the mode, as for [binding.Write].
-// An event without data has an empty body, so it is no tombstone. An invalid event is an error.
+// NewRecord encodes a message; [binding.ToMessage] turns an event into a message. ctx chooses the mode, as for
+// [binding.Write]. An event without data gets an empty body, so it is not a tombstone. An invalid event is an error.
 func NewRecord(ctx context.Context, m binding.Message, transformers ...binding.Transformer) (client.Record, error) {
 	w := &recordWriter{client.Record{Body: []byte{}}}
 	_, err := binding.Write(ctx, m, w, w, transformers...)
@@ -77,6 +77,7 @@ func (w *recordWriter) setHeader(name string, value any) error {
 		w.Headers.Del(name)
 		return nil
 	}
+
 	text, err := types.Format(value)
 	if err != nil {
 		return fmt.Errorf("header %q: %w", name, err)

@@ -19,7 +19,7 @@ import (
 
 // SubscriptionOptions change how messages are received.
 type SubscriptionOptions struct {
-	// Window is that of [client.ConsumeOptions].
+	// Window is passed to [client.ConsumeOptions].
 	Window int
 }
 
@@ -48,12 +48,16 @@ func (s *subscription) join(ctx context.Context) error {
 	if s.consumer.Load() != nil {
 		return nil
 	}
-	k, err := s.client.OpenConsumer(ctx, s.group, client.ConsumeOptions{Window: s.opts.Window})
+
+	consumer, err := s.client.OpenConsumer(ctx, s.group, client.ConsumeOptions{Window: s.opts.Window})
 	if err != nil {
 		return err
 	}
-	if !s.consumer.CompareAndSwap(nil, k) || s.closed.Load() {
-		return k.Close()
+
+	// If another join was faster, or Close has already looked for a consumer, nobody else would close this one.
+	stored := s.consumer.CompareAndSwap(nil, consumer)
+	if !stored || s.closed.Load() {
+		return consumer.Close()
 	}
 	return nil
 }
@@ -62,6 +66,7 @@ func (s *subscription) ReceiveBatch(ctx context.Context, n int) ([]*driver.Messa
 	if err := s.join(ctx); err != nil {
 		return nil, err
 	}
+
 	deliveries, err := s.consumer.Load().Fetch(ctx, n, receiveWait)
 	var messages []*driver.Message
 	for _, d := range deliveries {
@@ -109,8 +114,8 @@ func (*subscription) IsRetryable(err error) bool { return client.Retryable(err) 
 
 func (s *subscription) Close() error {
 	s.closed.Store(true)
-	if k := s.consumer.Load(); k != nil {
-		return k.Close()
+	if consumer := s.consumer.Load(); consumer != nil {
+		return consumer.Close()
 	}
 	return nil
 }

@@ -23,7 +23,8 @@ const sendsMax = 4096
 
 // OpenTopic returns a topic. It does not contact the broker. Send returns when the message is durable.
 func OpenTopic(c *client.Client, name string, opts TopicOptions) *pubsub.Topic {
-	// The messages of a batch would share one error, even if some were stored. So only the client makes batches.
+	// In a batch of package pubsub, all messages would share one error, even if some were stored. So batching is left to
+	// the client.
 	return pubsub.NewTopic(newTopic(c, name, opts), &batcher.Options{MaxBatchSize: 1, MaxHandlers: sendsMax})
 }
 
@@ -53,6 +54,7 @@ func (t *topic) send(ctx context.Context, m *driver.Message) error {
 			return err
 		}
 	}
+
 	ack, err := t.client.Publish(ctx, t.name, r)
 	if err != nil || m.AfterSend == nil {
 		return err
@@ -62,9 +64,10 @@ func (t *topic) send(ctx context.Context, m *driver.Message) error {
 
 func (t *topic) recordOf(m *driver.Message) client.Record {
 	r := client.Record{Body: m.Body}
-	if r.Body == nil { // would be a tombstone
+	if r.Body == nil { // a nil body would be a tombstone
 		r.Body = []byte{}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(m.Metadata)) {
 		r.Headers = append(r.Headers, client.Header{Name: name, Value: []byte(m.Metadata[name])})
 	}
@@ -74,7 +77,8 @@ func (t *topic) recordOf(m *driver.Message) client.Record {
 	return r
 }
 
-// IsRetryable is always false. The client has retried already, and only its own retries cannot store a record twice.
+// IsRetryable is always false. The client has already retried, and a retry by package pubsub could store the record
+// twice.
 func (*topic) IsRetryable(error) bool { return false }
 
 func (*topic) Close() error { return nil }

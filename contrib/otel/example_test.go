@@ -42,7 +42,8 @@ func Example() {
 		stop()
 		return nil
 	})
-	if err := c.Consume(consuming, "billing", client.ConsumeOptions{}, handler); consuming.Err() == nil {
+	err = c.Consume(consuming, "billing", client.ConsumeOptions{}, handler)
+	if consuming.Err() == nil {
 		panic(err)
 	}
 

@@ -28,6 +28,7 @@ func (t *Tracer) Process(ctx context.Context, m *client.Message, fn func(context
 		trace.WithSpanKind(trace.SpanKindConsumer), trace.WithLinks(links...), trace.WithAttributes(attributes...),
 		trace.WithAttributes(append(position(m.Partition, m.Offset), PublisherKey.String(m.Publisher))...))
 	defer span.End()
+
 	err := fn(ctx)
 	if err != nil {
 		setError(span, err)
@@ -38,10 +39,14 @@ func (t *Tracer) Process(ctx context.Context, m *client.Message, fn func(context
 // extract returns the parent of a process span, and the link to the send span if the headers name one.
 func (t *Tracer) extract(ctx context.Context, headers client.Headers) (_ context.Context, links []trace.Link) {
 	own := trace.SpanFromContext(ctx)
+
+	// Hide the caller's span during the extraction. Otherwise a record without a trace context would link to it.
 	ctx = t.propagator.Extract(trace.ContextWithSpanContext(ctx, trace.SpanContext{}), &headers)
 	if link := trace.LinkFromContext(ctx); link.SpanContext.IsValid() {
 		links = append(links, link)
 	}
+
+	// If the caller has a span, that is the parent instead of the send span.
 	if own.SpanContext().IsValid() {
 		ctx = trace.ContextWithSpan(ctx, own)
 	}

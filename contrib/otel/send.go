@@ -27,6 +27,8 @@ func (t *Tracer) Publish(ctx context.Context, c *client.Client, topic string, r 
 //	end(future.Wait(ctx))
 func (t *Tracer) StartSend(ctx context.Context, topic string, r *client.Record) (end func(client.Ack, error)) {
 	ctx, span := t.start(ctx, semconv.MessagingOperationTypeSend, topic, trace.WithSpanKind(trace.SpanKindProducer))
+
+	// A forwarded record may carry an older trace context, and Inject does not overwrite every one of its headers.
 	if span.SpanContext().IsValid() {
 		for _, name := range t.propagator.Fields() {
 			r.Headers.Del(name)

@@ -19,7 +19,7 @@ import (
 const (
 	OffsetKey    = attribute.Key("messaging.waxwing.offset")
 	PublisherKey = attribute.Key("messaging.waxwing.publisher") // the verified identity
-	AttemptKey   = attribute.Key("messaging.waxwing.attempt")   // of a delivery, from 1
+	AttemptKey   = attribute.Key("messaging.waxwing.attempt")   // the number of the delivery, from 1
 )
 
 const scope = "github.com/waxwing-mq/waxwing/contrib/otel"

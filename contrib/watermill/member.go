@@ -18,8 +18,8 @@ func (s *Subscriber) openMember(ctx context.Context, topic string) (reader, erro
 	if err := s.ensureGroup(ctx, topic); err != nil {
 		return nil, err
 	}
-	k, err := s.client.OpenConsumer(ctx, s.groupOf(topic), client.ConsumeOptions{Window: s.opts.Window})
-	return member{k}, err
+	consumer, err := s.client.OpenConsumer(ctx, s.groupOf(topic), client.ConsumeOptions{Window: s.opts.Window})
+	return member{consumer}, err
 }
 
 func (s *Subscriber) groupOf(topic string) string { return s.opts.Group + "." + topic }
@@ -45,6 +45,8 @@ func (s *Subscriber) createGroup(ctx context.Context, topic string) (client.Grou
 	if !errors.Is(err, client.ErrNotFound) {
 		return info, err
 	}
+
+	// The group's topic is missing. Create it and try again.
 	if _, _, err := s.client.Topics().CreateIfMissing(ctx, topic, client.TopicSpec{}); err != nil {
 		return info, err
 	}
@@ -67,7 +69,7 @@ func (m member) deliverNext(ctx context.Context, out chan<- *message.Message) er
 		d.Ack()
 	case ctx.Err() == nil:
 		d.Nack()
-	default: // Close returns the record
+	default: // the subscription is ending, so this delivery does not count as an attempt
 		d.Release()
 	}
 

@@ -27,9 +27,10 @@ func FromContext(ctx context.Context) *client.Message {
 
 func recordOf(m *message.Message) client.Record {
 	r := client.Record{Body: m.Payload}
-	if r.Body == nil { // would be a tombstone
+	if r.Body == nil { // a nil body would be a tombstone
 		r.Body = []byte{}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(m.Metadata)) {
 		r.Headers = append(r.Headers, client.Header{Name: name, Value: []byte(m.Metadata[name])})
 	}
@@ -43,6 +44,7 @@ func messageOf(ctx context.Context, r *client.Message) *message.Message {
 	if id == "" {
 		id = fmt.Sprintf("%s/%d/%d/%d", r.Topic, r.Incarnation, r.Partition, r.Offset)
 	}
+
 	m := message.NewMessageWithContext(context.WithValue(ctx, recordKey{}, r), id, bytes.Clone(r.Body))
 	for _, h := range slices.Backward(r.Headers) { // the first value of a name counts
 		m.Metadata[h.Name] = string(h.Value)
@@ -68,5 +70,8 @@ func deliver(ctx context.Context, r *client.Message, out chan<- *message.Message
 	case <-m.Nacked():
 	case <-ctx.Done():
 	}
-	return !m.Nack() // Nack fails after an Ack, so an Ack just before Close counts
+
+	// Nack returns false if the message is already acknowledged. So an Ack counts even if ctx has ended at the same time.
+	nacked := m.Nack()
+	return !nacked
 }

@@ -21,7 +21,8 @@ type SubscriberOptions struct {
 	Group string
 	// GroupSpec holds the settings of the groups that the subscriber creates. Its Topics are ignored.
 	GroupSpec client.GroupSpec
-	// Window is that of [client.ConsumeOptions].
+
+	// Window is passed to [client.ConsumeOptions].
 	Window int
 	// From says where to start. Default: a new group at the earliest record, other subscriptions at the latest.
 	From client.Start
@@ -38,7 +39,7 @@ type Subscriber struct {
 	closed chan struct{}
 	loops  sync.WaitGroup
 
-	mu  sync.Mutex // orders the start of loops and Close
+	mu  sync.Mutex // makes sure that no loop starts after Close
 	err error      // the first error from closing a reader; guarded by mu
 }
 
@@ -80,7 +81,8 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	}
 
 	out := make(chan *message.Message)
-	if !s.start(ctx, func(ctx context.Context) { s.readLoop(ctx, topic, r, out) }) {
+	started := s.start(ctx, func(ctx context.Context) { s.readLoop(ctx, topic, r, out) })
+	if !started {
 		return nil, errors.Join(fmt.Errorf("subscribe to %q: the subscriber is %w", topic, client.ErrClosed), r.Close())
 	}
 	return out, nil
@@ -113,6 +115,7 @@ func (s *Subscriber) start(ctx context.Context, loop func(context.Context)) bool
 
 func (s *Subscriber) readLoop(ctx context.Context, topic string, r reader, out chan<- *message.Message) {
 	defer close(out)
+
 	var err error
 	for err == nil {
 		err = r.deliverNext(ctx, out)
@@ -144,6 +147,7 @@ func (s *Subscriber) Close() error {
 		close(s.closed)
 	}
 	s.mu.Unlock()
+
 	s.loops.Wait()
 	return s.err // no loop runs any more
 }

@@ -94,12 +94,21 @@ func (r *release) writeTarGz(name, folder string, files []file) error {
 	})
 }
 
+// writeArchive writes the .tar.gz of one platform: the program, its manual pages, completions and licences, and for
+// Linux the files for systemd.
 func (r *release) writeArchive(b binary) error {
 	files, err := readTree(r.share())
-	program, programErr := os.ReadFile(b.path)
+	if err != nil {
+		return err
+	}
+
+	program, err := os.ReadFile(b.path)
+	if err != nil {
+		return err
+	}
 	files = append(files, file{name: "waxwing", data: program, mode: 0o755},
 		file{name: noticesName, data: notices(b.modules)})
-	err = cmp.Or(err, programErr)
+
 	names := []string{"LICENSE", "README.md"}
 	if b.os == "linux" {
 		names = append(names, "deploy/package/waxwing.service", "deploy/package/waxwing.yaml", "deploy/package/policy.yaml",
@@ -107,13 +116,11 @@ func (r *release) writeArchive(b binary) error {
 	}
 
 	for _, name := range names {
-		text, readErr := os.ReadFile(name)
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
 		files = append(files, file{name: path.Base(name), data: text})
-		err = cmp.Or(err, readErr)
-	}
-
-	if err != nil {
-		return err
 	}
 
 	name := r.path(b.os, b.arch)
@@ -133,6 +140,7 @@ func (r *release) writeChart() error {
 	return r.writeTarGz(filepath.Join(r.out, "waxwing-"+r.version+".tgz"), "waxwing/", files)
 }
 
+// writePackages writes the .deb and the .rpm of a Linux platform.
 func (r *release) writePackages(b binary) error {
 	if b.os != "linux" {
 		return nil
@@ -146,13 +154,16 @@ func (r *release) writePackages(b binary) error {
 			return err
 		}
 
-		info, infoErr := config.Get(format)
+		info, err := config.Get(format)
+		if err != nil {
+			return err
+		}
 		packager, err := nfpm.Get(format)
-		if err = cmp.Or(infoErr, err); err != nil {
+		if err != nil {
 			return err
 		}
 
-		info.MTime = r.time
+		info.MTime = r.time // the commit's time keeps the package reproducible
 		write := func(w io.Writer) error { return packager.Package(nfpm.WithDefaults(info), w) }
 		if err := create(r.path(b.os, b.arch+"."+format), write); err != nil {
 			return err

@@ -38,6 +38,7 @@ func (r *release) writeImage(binaries []binary) error {
 		return err
 	}
 
+	// containerd reads the image's name from its own annotation; the other one is the OCI standard.
 	name := "localhost/waxwing:" + r.version
 	names := map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
 	if err := dir.AppendIndex(mutate.AppendManifests(empty.Index, images...), layout.WithAnnotations(names)); err != nil {
@@ -51,7 +52,7 @@ func (r *release) writeImage(binaries []binary) error {
 	return create(r.path("image.oci.tar"), func(w io.Writer) error { return r.writeTar(w, "", files) })
 }
 
-// image has the same content as that of deploy/docker/release.Dockerfile.
+// image builds the image of one platform. It has the same content as deploy/docker/release.Dockerfile produces.
 func (r *release) image(b binary) (v1.Image, error) {
 	program, err := os.ReadFile(b.path)
 	licence, licenceErr := os.ReadFile("LICENSE")
@@ -61,7 +62,9 @@ func (r *release) image(b binary) (v1.Image, error) {
 
 	files := []file{{name: "waxwing", data: program, mode: 0o755}, {name: "LICENSE", data: licence},
 		{name: noticesName, data: notices(b.modules)}}
-	for _, folder := range []string{"ca/", "data/", "pki/", "tmp/"} { // a Docker volume takes over the owner
+
+	// A new Docker volume inherits the owner of its mount point, so these folders belong to the image's user.
+	for _, folder := range []string{"ca/", "data/", "pki/", "tmp/"} {
 		files = append(files, file{name: folder, mode: 0o755, owner: 65532})
 	}
 

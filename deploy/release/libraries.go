@@ -17,11 +17,13 @@ var libraries = map[string]struct{ dir, script string }{
 		cp target/waxwing-kafka.jar "$OUT/waxwing-kafka-$VERSION.jar"`},
 }
 
+// writeLibrary builds a client library from a copy of its tracked files, into which the release's version is written.
 func (r *release) writeLibrary(name string) error {
 	library, ok := libraries[name]
 	if !ok {
 		return fmt.Errorf("there is no library %q; choose among python, npm and java", name)
 	}
+
 	files, err := readTracked(r.version, library.dir)
 	licence, licenceErr := os.ReadFile("LICENSE")
 	out, outErr := filepath.Abs(r.out)
@@ -35,6 +37,7 @@ func (r *release) writeLibrary(name string) error {
 		return err
 	}
 
+	// The fixed time, time zone and umask keep the files reproducible.
 	env := []string{"OUT=" + out, "VERSION=" + r.version, "TZ=UTC", fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()),
 		"DIR=" + filepath.Join(r.work, library.dir)}
 	if _, err := output(env, "sh", "-ec", `umask 022; cd "$DIR"; `+library.script); err != nil {

@@ -1,4 +1,5 @@
-// Command release builds everything that users install; docs/operations/install.md lists the files. `make release` runs it.
+// Command release builds everything that users install; docs/operations/install.md lists the files. `make release` runs
+// it.
 //
 // The same commit and the same version of Go give the same bytes: all times are that of the commit, and nothing depends
 // on the folder, the umask or the machine. It is a module of its own, so that its libraries stay out of the broker.
@@ -29,11 +30,12 @@ func main() {
 
 	switch {
 	case err != nil:
-	case flag.Arg(0) == "version": // sets it in the sources
+	case flag.Arg(0) == "version": // writes the version into the sources
 		err = setVersion(*version)
-	case flag.Arg(0) == "notices": // prints those of this platform
+	case flag.Arg(0) == "notices": // prints the third-party notices for this platform
 		var modules []module
-		if modules, err = new(release).linkedModules("", ""); err == nil {
+		modules, err = new(release).linkedModules("", "")
+		if err == nil {
 			_, err = os.Stdout.Write(notices(modules))
 		}
 	default:
@@ -47,8 +49,8 @@ func main() {
 }
 
 type release struct {
-	version   string // semantic, without the v
-	time      time.Time
+	version   string    // semantic, without the v
+	time      time.Time // the commit's time, which all files get
 	out, work string
 }
 
@@ -56,15 +58,18 @@ type release struct {
 type binary struct {
 	os, arch, path string
 	modules        []module
-	notices        string // the path of their text
+	notices        string // the path of the file with the modules' notices
 }
 
 var semantic = regexp.MustCompile(`^v?(\d+\.\d+\.\d+(-(alpha|beta|rc)\.?\d+)?)$`)
 
+// run builds a whole release into the folder out.
 func run(out, version string, platforms, libraries []string) error {
+	// The checksums cover the whole folder, so an old file would become part of the release.
 	if old, _ := os.ReadDir(out); len(old) > 0 {
 		return fmt.Errorf("%s is not empty; remove it, or choose another folder", out)
 	}
+
 	commit, err := output(nil, "git", "log", "-1", "--format=%ct %H")
 	if err != nil {
 		return err
@@ -74,10 +79,13 @@ func run(out, version string, platforms, libraries []string) error {
 	if err != nil {
 		return err
 	}
+
+	// Without a valid version, this is a development build that is named after its commit.
 	r := &release{version: fmt.Sprintf("0.0.0-dev.%d.g%.8s", unix, hash), time: time.Unix(unix, 0).UTC(), out: out}
 	if m := semantic.FindStringSubmatch(version); m != nil {
 		r.version = m[1]
 	}
+
 	if r.work, err = os.MkdirTemp("", "release"); err != nil {
 		return err
 	}
@@ -108,18 +116,20 @@ func run(out, version string, platforms, libraries []string) error {
 			return fmt.Errorf("%s/%s: %w", b.os, b.arch, err)
 		}
 	}
+
 	for _, name := range libraries {
 		if err := r.writeLibrary(name); err != nil {
 			return err
 		}
 	}
+
 	if err := errors.Join(r.writeImage(binaries), r.writeChart()); err != nil {
 		return err
 	}
 	return r.writeChecksums()
 }
 
-// output runs a program with some more variables.
+// output runs a program with additional environment variables, and returns its standard output.
 func output(env []string, program string, args ...string) ([]byte, error) {
 	c := exec.Command(program, args...)
 	c.Env = append(os.Environ(), env...)
@@ -138,6 +148,7 @@ func (r *release) goCommand(goos, arch string, args ...string) ([]byte, error) {
 		fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix())}, "go", args...)
 }
 
+// build compiles and scans the program for one platform, and collects its third-party notices.
 func (r *release) build(platform string) (binary, error) {
 	goos, arch, _ := strings.Cut(platform, "/")
 	path := filepath.Join(r.work, goos+"-"+arch)
@@ -197,6 +208,7 @@ func (r *release) writeChecksums() error {
 	if err != nil {
 		return err
 	}
+
 	var sums []byte
 	for _, f := range files {
 		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(f.data), f.name)

@@ -15,17 +15,17 @@ import (
 	"github.com/google/licensecheck"
 )
 
-// module is somebody else's code in a binary.
+// module is a third-party module that is linked into a binary.
 type module struct {
 	path, version string
 	licences      []string // SPDX identifiers
-	notices       []file   // named from the module's root
+	notices       []file   // their names are relative to the module's root
 }
 
 var noticeName = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([._-].*)?$`)
 
-// linkedModules returns the modules of the binary for a platform, by path. Each has the notices in the folders from its
-// linked packages up to its root. A module without a known licence is an error.
+// linkedModules returns the modules that are linked into the binary for a platform, sorted by path. A module without a
+// known licence is an error.
 func (r *release) linkedModules(goos, arch string) ([]module, error) {
 	list, err := r.goCommand(goos, arch, "list", "-deps", "-json=Dir,Module", "./cmd/waxwing")
 	goEnv, goErr := output(nil, "go", "env", "GOROOT", "GOVERSION")
@@ -49,18 +49,23 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 			return nil, err
 		}
 
-		of := p.Module
-		if of.Main {
+		owner := p.Module
+		if owner.Main {
 			continue
-		} else if of.Path == "" {
-			of.Path, of.Version, of.Dir = "stdlib", strings.TrimPrefix(goVersion, "go"), goRoot
+		}
+		if owner.Path == "" { // packages of the standard library have no module
+			owner.Path = "stdlib"
+			owner.Version = strings.TrimPrefix(goVersion, "go")
+			owner.Dir = goRoot
 		}
 
-		m := cmp.Or(modules[of.Path], &module{path: of.Path, version: of.Version})
-		modules[of.Path] = m
-		for dir := p.Dir; !seen[dir] && strings.HasPrefix(dir, of.Dir); dir = filepath.Dir(dir) {
+		m := cmp.Or(modules[owner.Path], &module{path: owner.Path, version: owner.Version})
+		modules[owner.Path] = m
+
+		// A subfolder may have a licence of its own, so search every folder from the package up to the module's root.
+		for dir := p.Dir; !seen[dir] && strings.HasPrefix(dir, owner.Dir); dir = filepath.Dir(dir) {
 			seen[dir] = true
-			if err := m.addNotices(of.Dir, dir); err != nil {
+			if err := m.addNotices(owner.Dir, dir); err != nil {
 				return nil, err
 			}
 		}
@@ -80,6 +85,7 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 	return sorted, nil
 }
 
+// addNotices adds the licence and notice files of one folder, and the licences that their texts contain.
 func (m *module) addNotices(root, dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -43,7 +43,7 @@ func withVersion(name string, text []byte, version string) ([]byte, error) {
 	return text, nil
 }
 
-// readTracked returns the files in git that match the paths, with a version.
+// readTracked returns the files that git tracks below the paths, with the given version written into their content.
 func readTracked(version string, paths ...string) (files []file, _ error) {
 	names, err := output(nil, "git", append([]string{"ls-files", "--"}, paths...)...)
 	if err != nil {

@@ -27,8 +27,11 @@ func run(ctx context.Context, args []string, getenv func(string) string, stdout 
 	if err != nil {
 		return err
 	}
+
+	// The report is printed after an error too, because it shows how far the run got.
 	report, err := publish.Run(ctx, cfg)
-	if encodeErr := json.NewEncoder(stdout).Encode(report); err == nil {
+	encodeErr := json.NewEncoder(stdout).Encode(report)
+	if err == nil {
 		err = encodeErr
 	}
 	return err

@@ -29,13 +29,15 @@ func ParseConfig(args []string, getenv func(string) string) (Config, error) {
 	fs.StringVar(&cfg.CAFile, "ca", getenv("WAXWING_CA"), "roots the broker must chain to, PEM `file`")
 	fs.StringVar(&cfg.ServerName, "server-name", getenv("WAXWING_SERVER_NAME"),
 		"host name in the broker's certificate (default: the server's)")
+
 	fs.StringVar(&cfg.Topic, "topic", getenv("ORDERS_TOPIC"), "topic to read (default: orders)")
-	count, _ := strconv.Atoi(getenv("ORDERS_COUNT")) // not a number: the default
+	count, _ := strconv.Atoi(getenv("ORDERS_COUNT")) // anything but a number gives 0, the default
 	fs.IntVar(&cfg.Count, "count", count, "how many orders to wait for (default: all that are there now)")
 	fs.StringVar(&cfg.Publisher, "publisher", getenv("ORDERS_PUBLISHER"),
 		"identity that must have published every order")
 	fs.StringVar(&cfg.Checksum, "checksum", getenv("ORDERS_CHECKSUM"),
 		"checksum that the orders must have, as the orders service reports it")
+
 	if err := fs.Parse(args); err != nil {
 		return cfg, err
 	}

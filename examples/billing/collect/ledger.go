@@ -19,19 +19,19 @@ type order struct {
 // there, and offsets must be consecutive.
 type ledger struct {
 	publisher  string // "" until the first order, unless one is required
-	partitions map[uint32]place
+	partitions map[uint32]position
 	sums       map[int][sha256.Size]byte // by order number
 	cents      int
 }
 
-// place is the position in a partition.
-type place struct {
+// position holds the offset and the order number of a partition's latest record.
+type position struct {
 	offset int64
 	number int
 }
 
 func newLedger(publisher string) *ledger {
-	return &ledger{publisher: publisher, partitions: make(map[uint32]place), sums: make(map[int][sha256.Size]byte)}
+	return &ledger{publisher: publisher, partitions: make(map[uint32]position), sums: make(map[int][sha256.Size]byte)}
 }
 
 func (l *ledger) add(m *client.Message) error {
@@ -40,6 +40,7 @@ func (l *ledger) add(m *client.Message) error {
 	if err := json.Unmarshal(m.Body, &o); err != nil {
 		return fmt.Errorf("%s: not an order: %w", at, err)
 	}
+
 	if l.publisher == "" {
 		l.publisher = m.Publisher
 	}
@@ -61,7 +62,7 @@ func (l *ledger) add(m *client.Message) error {
 
 func (l *ledger) inOrder(m *client.Message, o order) error {
 	last, begun := l.partitions[m.Partition]
-	l.partitions[m.Partition] = place{m.Offset, o.Number}
+	l.partitions[m.Partition] = position{m.Offset, o.Number}
 	switch {
 	case !begun:
 		return nil

@@ -39,11 +39,14 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	start := time.Now()
 	err = collect(ctx, c, cfg, &report)
 	report.DurationMs = time.Since(start).Milliseconds()
+
 	welcome := c.Welcome()
 	report.Identity = welcome.Identity
 	report.Node = welcome.Node
 	report.Resumed = welcome.Resumed
-	if closeErr := c.Close(ctx); err == nil {
+
+	closeErr := c.Close(ctx)
+	if err == nil {
 		err = closeErr
 	}
 	return report, err
@@ -93,6 +96,7 @@ func (l *ledger) close(cfg Config, report *Report) error {
 	if err != nil {
 		return err
 	}
+
 	report.Checksum = sum
 	if cfg.Checksum != "" && cfg.Checksum != sum {
 		return fmt.Errorf("the orders have checksum %s, expected %s", sum, cfg.Checksum)

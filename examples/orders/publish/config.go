@@ -27,9 +27,11 @@ func ParseConfig(args []string, getenv func(string) string) (Config, error) {
 	fs.StringVar(&cfg.CAFile, "ca", getenv("WAXWING_CA"), "roots the broker must chain to, PEM `file`")
 	fs.StringVar(&cfg.ServerName, "server-name", getenv("WAXWING_SERVER_NAME"),
 		"host name in the broker's certificate (default: the server's)")
+
 	fs.StringVar(&cfg.Topic, "topic", getenv("ORDERS_TOPIC"), "topic to publish to (default: orders)")
-	count, _ := strconv.Atoi(getenv("ORDERS_COUNT")) // not a number: the default
+	count, _ := strconv.Atoi(getenv("ORDERS_COUNT")) // anything but a number gives 0, the default
 	fs.IntVar(&cfg.Count, "count", count, "how many orders (default: 1000)")
+
 	if err := fs.Parse(args); err != nil {
 		return cfg, err
 	}

@@ -30,6 +30,8 @@ const inFlight = 8192
 func Run(ctx context.Context, cfg Config) (Report, error) {
 	cfg = cfg.withDefaults()
 	report := Report{Topic: cfg.Topic, FirstOffset: -1, LastOffset: -1}
+
+	// The channel counts the connections. OnEvent runs in another goroutine.
 	connections := make(chan struct{}, 1024)
 	c, err := client.Dial(ctx, client.Options{
 		Servers: cfg.Servers, ServerName: cfg.ServerName,
@@ -48,11 +50,14 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	start := time.Now()
 	err = publishAll(ctx, c, cfg, &report)
 	report.DurationMs = time.Since(start).Milliseconds()
+
 	welcome := c.Welcome()
 	report.Identity = welcome.Identity
 	report.Node = welcome.Node
 	report.Resumed = welcome.Resumed
-	if closeErr := c.Close(ctx); err == nil {
+
+	closeErr := c.Close(ctx)
+	if err == nil {
 		err = closeErr
 	}
 
@@ -73,20 +78,22 @@ func publishAll(ctx context.Context, c *client.Client, cfg Config, report *Repor
 			return err
 		}
 
-		waiting = append(waiting, pending{body, c.PublishAsync(ctx, cfg.Topic,
-			client.Record{Key: []byte(order.Customer), Body: body})})
+		future := c.PublishAsync(ctx, cfg.Topic, client.Record{Key: []byte(order.Customer), Body: body})
+		waiting = append(waiting, pending{body, future})
 		if len(waiting) < inFlight {
 			continue
 		}
 
+		// Wait only for the older half, so that the newer half keeps the connection busy.
 		half := waiting[:inFlight/2]
-		if err := settle(ctx, half, sum, report); err != nil {
+		if err := awaitAcks(ctx, half, sum, report); err != nil {
 			return err
 		}
-		waiting = waiting[:copy(waiting, waiting[len(half):])]
+		left := copy(waiting, waiting[len(half):])
+		waiting = waiting[:left]
 	}
 
-	return settle(ctx, waiting, sum, report)
+	return awaitAcks(ctx, waiting, sum, report)
 }
 
 // pending is an unacknowledged order.
@@ -95,8 +102,8 @@ type pending struct {
 	future *client.Future
 }
 
-// settle waits for acknowledgements and counts them.
-func settle(ctx context.Context, waiting []pending, sum checksum, report *Report) error {
+// awaitAcks waits for acknowledgements and counts them.
+func awaitAcks(ctx context.Context, waiting []pending, sum checksum, report *Report) error {
 	for _, p := range waiting {
 		ack, err := p.future.Wait(ctx)
 		if err != nil {
