@@ -2,14 +2,15 @@ package bench
 
 import "context"
 
-// Broker is what the scenarios that publish and read need from a broker. Besides Waxwing, the module bench/peers has
-// those of other makers.
+// Broker is the interface through which scenarios publish and read. This package implements it for Waxwing, and the
+// module bench/peers for other brokers.
 type Broker interface {
 	Dial(ctx context.Context) (Conn, error)
 	// CreateGroup creates a group that starts at the first record of the run's topics.
 	CreateGroup(ctx context.Context, name string) error
-	// Pause pauses or resumes a group, and returns how many records nobody has acknowledged. If members get nothing
-	// before their first Fetch, it need only count.
+
+	// Pause pauses or resumes a group, and returns the number of unacknowledged records. A broker that delivers nothing
+	// before a member's first Fetch need not really pause.
 	Pause(ctx context.Context, group string, paused bool) (unsettled uint64, err error)
 }
 

@@ -11,7 +11,8 @@ import (
 
 // ParseResults parses a result in JSON, or the raw results of a report. file names the text in errors.
 func ParseResults(file string, text []byte) (list []*Result, err error) {
-	if text = bytes.TrimSpace(text); bytes.HasPrefix(text, []byte("[")) {
+	text = bytes.TrimSpace(text)
+	if bytes.HasPrefix(text, []byte("[")) {
 		err = json.Unmarshal(text, &list)
 	} else {
 		list = []*Result{new(Result)}
@@ -89,7 +90,9 @@ func (r *Result) comparableTo(other *Result) bool {
 func compare(r *Result, row string, a, b *spread) Comparison {
 	c := Comparison{Scenario: r.title(), Payload: r.Conditions.Payload, Row: row, Figure: a.Name, Unit: a.Unit,
 		A: a.Spread, B: b.Spread}
-	c.Ratio, c.MinRatio, c.MaxRatio = ratio(b.Median, a.Median), ratio(b.Min, a.Max), ratio(b.Max, a.Min)
+	c.Ratio = ratio(b.Median, a.Median)
+	c.MinRatio = ratio(b.Min, a.Max)
+	c.MaxRatio = ratio(b.Max, a.Min)
 	return c
 }
 
@@ -115,13 +118,13 @@ func WriteComparison(w io.Writer, a, b []*Result, list []Comparison) error {
 			spread = [2]string{number(c.MinRatio), number(c.MaxRatio)}
 		}
 
-		of := "-"
+		medianRatio := "-"
 		if c.A.Median != 0 {
-			of = number(c.Ratio)
+			medianRatio = number(c.Ratio)
 		}
 
 		fmt.Fprintf(t, "%s %s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", c.Scenario, c.Payload, c.Row, c.Figure, c.Unit,
-			number(c.A.Median), number(c.B.Median), of, spread[0], spread[1])
+			number(c.A.Median), number(c.B.Median), medianRatio, spread[0], spread[1])
 	}
 
 	return t.Flush()
@@ -133,6 +136,8 @@ func differences(a, b []*Result) (lines []string) {
 		if j := slices.IndexFunc(b, ra.comparableTo); j >= 0 {
 			la := ra.Conditions.lines()
 			lb := b[j].Conditions.lines()
+
+			// The lists may differ in their number of notes. Padding both lets the loop reach the end of the longer one.
 			none := slices.Repeat([][2]string{{"note", "none"}}, max(len(la)-len(lb), len(lb)-len(la)))
 			la = append(la, none...)
 			lb = append(lb, none...)

@@ -51,9 +51,10 @@ type Conditions struct {
 	Seed       uint64  `json:"seed"`
 }
 
-// conditions collects the conditions of a run. Without c, what only the broker knows is left to the caller of Run.
+// conditions collects the conditions of a run. c is nil for a broker other than Waxwing; the caller of Run then fills
+// in its version, durability and TLS settings.
 func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (Conditions, error) {
-	k := Conditions{
+	cond := Conditions{
 		Target: t.Name, Commit: commit(""), SameMachine: t.SameMachine, Notes: t.Notes,
 		Cores: runtime.NumCPU(), CPU: firstOf("/proc/cpuinfo", "model name"), Load: loadAverage(), Kernel: kernel(),
 		Go:    runtime.Version(),
@@ -62,11 +63,11 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 		Measured: o.Duration.String(), Warmup: o.Warmup.String(),
 	}
 	if o.grouped() {
-		k.Hold = o.Hold
+		cond.Hold = o.Hold
 	}
 
 	if o.Messages > 0 {
-		k.Measured = fmt.Sprintf("%d messages", o.Messages)
+		cond.Measured = fmt.Sprintf("%d messages", o.Messages)
 	}
 
 	content := string(o.Payload)
@@ -76,37 +77,40 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 		content += ", never compressed"
 	}
 
-	k.Payload = fmt.Sprintf("%d B %s", o.Size, content)
+	cond.Payload = fmt.Sprintf("%d B %s", o.Size, content)
 	if d := o.SizeDist.String(); d != "fixed" {
-		k.Payload = fmt.Sprintf("%s around %d B, %s", d, o.Size, content)
+		cond.Payload = fmt.Sprintf("%s around %d B, %s", d, o.Size, content)
 	}
 
-	k.Loop = "closed: the next record is sent when the window has room"
+	cond.Loop = "closed: the next record is sent when the window has room"
 	if o.openLoop() {
-		k.Loop = fmt.Sprintf("open: %g records a second, latency from when each was due", o.Rate)
+		cond.Loop = fmt.Sprintf("open: %g records a second, latency from when each was due", o.Rate)
 	}
+
 	if c == nil {
-		return k, nil
+		return cond, nil
 	}
 
 	state, _ := c.ConnectionState()
-	k.SetTLS(state)
+	cond.SetTLS(state)
 	if o.sequential() { // the measured connections use other TLS settings than this one
-		k.Group = groupsOf(o.Kex)
+		cond.Group = groupsOf(o.Kex)
 	}
 
-	k.Broker = c.Welcome().Broker
-	k.Batch = cmp.Or(k.Batch, client.DefaultBatchBytes)
-	k.Commit = commit(k.Broker)
-	return k, k.ask(ctx, c)
+	cond.Broker = c.Welcome().Broker
+	cond.Batch = cmp.Or(cond.Batch, client.DefaultBatchBytes)
+	cond.Commit = commit(cond.Broker)
+	return cond, cond.readDurability(ctx, c)
 }
 
 // SetTLS notes the settings of a connection.
 func (c *Conditions) SetTLS(s tls.ConnectionState) {
-	c.TLS, c.Cipher, c.Group = tls.VersionName(s.Version), tls.CipherSuiteName(s.CipherSuite), s.CurveID.String()
+	c.TLS = tls.VersionName(s.Version)
+	c.Cipher = tls.CipherSuiteName(s.CipherSuite)
+	c.Group = s.CurveID.String()
 }
 
-// groupsOf returns the TLS groups of the key exchanges. Each row is named after its own.
+// groupsOf lists the TLS groups of all measured key exchanges. The name of a row says which one it has used.
 func groupsOf(list []tlsbench.Kex) string {
 	var names []string
 	for _, k := range list {
@@ -115,12 +119,12 @@ func groupsOf(list []tlsbench.Kex) string {
 	return strings.Join(names, " and ")
 }
 
-// ask reads the number of voting nodes, if the identity has the right.
-func (k *Conditions) ask(ctx context.Context, c *client.Client) error {
-	info, err := c.Cluster().Status(ctx)
+// readDurability sets Nodes and Durability from the number of voting nodes, if the identity has the right to ask.
+func (c *Conditions) readDurability(ctx context.Context, admin *client.Client) error {
+	info, err := admin.Cluster().Status(ctx)
 	switch {
 	case errors.Is(err, client.ErrDenied):
-		k.Durability = "fsynced on a majority before it is acknowledged; how many nodes there are this identity may not " +
+		c.Durability = "fsynced on a majority before it is acknowledged; how many nodes there are this identity may not " +
 			"ask (right observe)"
 		return nil
 	case err != nil:
@@ -129,12 +133,12 @@ func (k *Conditions) ask(ctx context.Context, c *client.Client) error {
 
 	for _, m := range info.Members {
 		if m.Voter {
-			k.Nodes++
+			c.Nodes++
 		}
 	}
 
-	k.Nodes = max(k.Nodes, 1)
-	k.Durability = fmt.Sprintf("fsynced on %d of %d before it is acknowledged", k.Nodes/2+1, k.Nodes)
+	c.Nodes = max(c.Nodes, 1)
+	c.Durability = fmt.Sprintf("fsynced on %d of %d before it is acknowledged", c.Nodes/2+1, c.Nodes)
 	return nil
 }
 

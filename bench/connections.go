@@ -55,40 +55,42 @@ const idleSteps = 5
 
 // runIdle opens the connections, measures their memory, and kills a node if it can.
 func runIdle(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
-	d := &idleClients{job: j, recorder: newRecorder()}
-	defer d.closeAll(ctx)
+	clients := &idleClients{job: j, recorder: newRecorder()}
+	defer clients.closeAll(ctx)
 
-	victim, err := d.nodeToKill(ctx)
+	victim, err := clients.nodeToKill(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	if victim != nil { // its clients should resume their TLS sessions on the others
-		if err := d.awaitTickets(interrupted, d.target.Client.Servers); err != nil {
+		if err := clients.awaitTickets(interrupted, clients.target.Client.Servers); err != nil {
 			return nil, err
 		}
 	}
 
-	row, err := d.open(ctx, interrupted, victim)
+	row, err := clients.open(ctx, interrupted, victim)
 	if err != nil {
 		return nil, err
 	}
 
 	run := &RunResult{Rows: []Row{row}}
 	if victim != nil && interrupted.Err() == nil {
-		return run, d.reconnectStorm(ctx, interrupted, victim, run)
+		return run, clients.reconnectStorm(ctx, interrupted, victim, run)
 	}
 	return run, nil
 }
 
-// open opens the connections in steps and measures their memory. If a node can be killed, all clients start there.
+// open opens the connections in steps, and measures the brokers' memory after each step. If there is a victim, all
+// clients connect to it, so that killing it makes them all reconnect.
 func (c *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row, error) {
+	// A broker in this process shares its memory with the clients, so it cannot be measured.
 	withMemory := len(c.target.Nodes) > 0 && !c.target.OneProcess
 	var opened []float64
 	var samples []memoryUse
 	var took time.Duration
 	for step := range idleSteps + 1 {
-		if step > 0 {
+		if step > 0 { // step 0 measures the memory without these connections
 			began := time.Now()
 			if err := c.openTo(interrupted, c.o.Conns*step/idleSteps, victim); err != nil {
 				return Row{}, err
@@ -101,13 +103,13 @@ func (c *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 		}
 
 		c.o.progress("measuring the memory of %d connections", len(c.clients))
-		w, err := c.measureMemory(ctx, interrupted)
+		use, err := c.measureMemory(ctx, interrupted)
 		if err != nil {
 			return Row{}, err
 		}
 
 		opened = append(opened, float64(len(c.clients)))
-		samples = append(samples, w)
+		samples = append(samples, use)
 	}
 
 	if len(c.clients) == 0 {
@@ -132,6 +134,7 @@ func (c *idleClients) openTo(interrupted context.Context, count int, victim *Nod
 	first := len(c.clients)
 	list := make([]*idleClient, count-first)
 	slots := make(chan struct{}, openAtOnce)
+
 	errs := inParallel(list, func(i int, _ *idleClient) (err error) {
 		slots <- struct{}{}
 		defer func() { <-slots }()
@@ -145,6 +148,7 @@ func (c *idleClients) openTo(interrupted context.Context, count int, victim *Nod
 		c.recorder.record(time.Since(began))
 		return err
 	})
+
 	for _, idleClient := range list {
 		if idleClient != nil {
 			c.clients = append(c.clients, idleClient)
@@ -168,39 +172,39 @@ func (c *idleClients) serversFor(n int, victim *Node) []string {
 }
 
 // dialIdle opens one connection to the first server that accepts it.
-func (d *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClient, error) {
-	c := &idleClient{reconnects: make(chan reconnect, 16)} // more than the reconnects of a run
-	o := d.target.Client
+func (c *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClient, error) {
+	idle := &idleClient{reconnects: make(chan reconnect, 16)} // more than the reconnects of a run
+	o := c.target.Client
 	o.Servers = servers
-	o.StayOnServer = true
+	o.StayOnServer = true // no second connection to the leader
 	o.Name = "waxwing bench"
 
 	o.OnEvent = func(e client.Event) {
 		if e, ok := e.(*client.ConnectedEvent); ok {
-			c.mu.Lock()
-			c.server = e.Server
-			c.mu.Unlock()
+			idle.mu.Lock()
+			idle.server = e.Server
+			idle.mu.Unlock()
 			select {
-			case c.reconnects <- reconnect{time.Now(), e.Resumed}:
+			case idle.reconnects <- reconnect{time.Now(), e.Resumed}:
 			default:
 			}
 		}
 	}
 
 	var err error
-	if c.conn, err = client.Dial(ctx, o); err != nil {
+	if idle.conn, err = client.Dial(ctx, o); err != nil {
 		return nil, err
 	}
 
 	select {
-	case <-c.reconnects: // the first connection is not a reconnect
-		return c, nil
+	case <-idle.reconnects: // the first connection is not a reconnect
+		return idle, nil
 	case <-ctx.Done():
-		return c, context.Cause(ctx)
+		return idle, context.Cause(ctx)
 	}
 }
 
-// nodeToKill returns a node that can be killed: not the leader, and the others have a majority. nil = none.
+// nodeToKill returns a follower that can be killed without losing the majority, or nil if there is none.
 func (c *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
 	if len(c.target.Nodes) < 3 {
 		return nil, nil
@@ -222,6 +226,7 @@ func (c *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
 // reconnectStorm kills a node and waits until its clients have reconnected, while a probe publishes. It adds its
 // figures to the run.
 func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *Node, run *RunResult) error {
+	// First measure the probe's latency without a storm, for comparison.
 	c.o.progress("publishing, nobody is killed")
 	quiet, err := c.withProbe(ctx, run, "publish of others before", func() error {
 		tick.Pause(interrupted, c.o.Duration)
@@ -231,19 +236,20 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 		return err
 	}
 
-	theirs := c.connectedTo(victim.Addr)
+	affected := c.connectedTo(victim.Addr)
 	resumed := 0
 	during, err := c.withProbe(ctx, run, "publish of others during", func() (err error) {
-		c.o.progress("killing %s, which has %d connections", victim.ID, len(theirs))
+		c.o.progress("killing %s, which has %d connections", victim.ID, len(affected))
 		killed := time.Now()
 		victim.Kill()
-		resumed, err = c.awaitReconnects(interrupted, theirs, killed)
+		resumed, err = c.awaitReconnects(interrupted, affected, killed)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
+	// The next run needs the whole cluster again.
 	if victim.Restart != nil {
 		if err := victim.Restart(ctx); err != nil {
 			return err
@@ -252,10 +258,11 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 
 	h := c.recorder.take()
 	row := Row{Name: "storm", histograms: map[string]*hdrhistogram.Histogram{"storm": h}}
-	row.Figures = append(row.Figures, Figure{"clients of the killed node", "connections", float64(len(theirs))})
+	row.Figures = append(row.Figures, Figure{"clients of the killed node", "connections", float64(len(affected))})
 	row.Figures = append(row.Figures, latencyFigures("back after", h)...)
-	row.Figures = append(row.Figures, Figure{"share resumed, client", "of 1", ratio(resumed, len(theirs))})
-	row.Figures = append(append(row.Figures, quiet...), during...)
+	row.Figures = append(row.Figures, Figure{"share resumed, client", "of 1", ratio(resumed, len(affected))})
+	row.Figures = append(row.Figures, quiet...)
+	row.Figures = append(row.Figures, during...)
 	run.Rows = append(run.Rows, row)
 	return nil
 }
@@ -274,9 +281,9 @@ func (c *idleClients) withProbe(ctx context.Context, run *RunResult, what string
 		return nil, err
 	}
 
-	for _, theirs := range r.Runs {
-		run.Verified.add(theirs.Verified)
-		for _, f := range theirs.Rows[0].Figures {
+	for _, probeRun := range r.Runs {
+		run.Verified.add(probeRun.Verified)
+		for _, f := range probeRun.Rows[0].Figures {
 			if rest, ok := strings.CutPrefix(f.Name, "publish "); ok && f.Unit == "ms" {
 				latencies = append(latencies, Figure{what + " " + rest, f.Unit, f.Value})
 			}
@@ -301,17 +308,17 @@ func (c *idleClients) connectedTo(server string) (list []*idleClient) {
 // awaitReconnects waits until all clients have reconnected and returns how many resumed their TLS sessions.
 func (c *idleClients) awaitReconnects(interrupted context.Context, list []*idleClient, killed time.Time) (resumed int,
 	err error) {
-	patience := time.After(c.o.ReadTimeout)
+	timeout := time.After(c.o.ReadTimeout)
 	for _, idleClient := range list {
 		select {
-		case b := <-idleClient.reconnects:
-			c.recorder.record(b.at.Sub(killed))
-			if b.resumed {
+		case event := <-idleClient.reconnects:
+			c.recorder.record(event.at.Sub(killed))
+			if event.resumed {
 				resumed++
 			}
 		case <-interrupted.Done():
 			return resumed, context.Cause(interrupted)
-		case <-patience:
+		case <-timeout:
 			return resumed, fmt.Errorf("after %v not all clients of the killed node are back", c.o.ReadTimeout)
 		}
 	}
@@ -320,8 +327,8 @@ func (c *idleClients) awaitReconnects(interrupted context.Context, list []*idleC
 }
 
 // closeAll closes all idle clients at once.
-func (d *idleClients) closeAll(ctx context.Context) {
+func (c *idleClients) closeAll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	_ = inParallel(d.clients, func(_ int, c *idleClient) error { return c.conn.Close(ctx) }) // nothing is in flight
+	_ = inParallel(c.clients, func(_ int, idle *idleClient) error { return idle.conn.Close(ctx) }) // nothing is in flight
 }

@@ -42,8 +42,8 @@ type phaseCost struct {
 	client time.Duration
 	server time.Duration // of all nodes
 	memory uint64        // of all nodes: peak, or current resident memory if the peak is not known
-	peak   bool
-	known  bool // server and memory are known
+	peak   bool          // memory is the peak
+	known  bool          // server and memory are known
 }
 
 // stop returns the usage since startMeter.

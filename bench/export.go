@@ -48,8 +48,10 @@ func hyphenated(text string) string {
 
 // WriteCSV writes one line for each figure, after the conditions as comments.
 func (r *Result) WriteCSV(w io.Writer) error {
-	for _, line := range append([][2]string{{"bench", string(r.Scenario)}}, append(r.headLines(),
-		[2]string{"verified", r.verdict()})...) {
+	head := [][2]string{{"bench", string(r.Scenario)}}
+	head = append(head, r.headLines()...)
+	head = append(head, [2]string{"verified", r.verdict()})
+	for _, line := range head {
 		if _, err := fmt.Fprintf(w, "# %s: %s\n", line[0], line[1]); err != nil {
 			return err
 		}

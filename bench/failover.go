@@ -22,7 +22,7 @@ const killAfter = time.Second
 type ackGap struct {
 	mu      sync.Mutex
 	last    time.Time     // Guarded by mu. The latest acknowledgement.
-	since   time.Time     // Guarded by mu. Ignores gaps that end before; zero = none
+	since   time.Time     // Guarded by mu. Gaps that end before this time are ignored.
 	longest time.Duration // Guarded by mu.
 }
 
@@ -60,16 +60,19 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 		recorders = append(recorders, p.recorder)
 	}
 
+	// A phase with a duration of 0 would never end.
 	if _, err := j.publish(ctx, &phase{duration: max(j.o.Warmup, 1)}); err != nil {
 		return nil, err
 	}
 
-	takeHistograms(recorders) // discards those of the warm-up
+	takeHistograms(recorders) // discards the latencies of the warm-up
+
 	leader, err := j.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
 
+	// The bench can kill only nodes that it has started. Without a victim, killLeader asks the user.
 	var victim *Node
 	for i := range j.target.Nodes {
 		if n := &j.target.Nodes[i]; n.ID == leader && n.Kill != nil {
@@ -105,6 +108,7 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 		}
 	}
 
+	// The next run needs the whole cluster again.
 	if victim != nil && victim.Restart != nil {
 		if err := victim.Restart(ctx); err != nil {
 			return nil, err
@@ -140,14 +144,15 @@ func (j *job) failoverRow(h *hdrhistogram.Histogram, took time.Duration) Row {
 	most := time.Duration(0)
 	least := j.publishers[0].gap.length()
 	for _, p := range j.publishers {
-		most, least = max(most, p.gap.length()), min(least, p.gap.length())
+		most = max(most, p.gap.length())
+		least = min(least, p.gap.length())
 	}
 
-	row.Figures = append(row.Figures, Figure{"published", "messages", float64(h.TotalCount())}, Figure{"publish rate",
-		"messages/s", float64(h.TotalCount()) / took.Seconds()},
-		Figure{"without acknowledgement, most", "ms", millis(int64(most))}, Figure{"without acknowledgement, least",
-			"ms", millis(int64(least))})
-
+	row.Figures = append(row.Figures,
+		Figure{"published", "messages", float64(h.TotalCount())},
+		Figure{"publish rate", "messages/s", float64(h.TotalCount()) / took.Seconds()},
+		Figure{"without acknowledgement, most", "ms", millis(int64(most))},
+		Figure{"without acknowledgement, least", "ms", millis(int64(least))})
 	row.Figures = append(row.Figures, latencyFigures("publish", h)...)
 	return row
 }

@@ -23,15 +23,18 @@ func runFlow(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 	if err := f.connect(ctx, interrupted); err != nil {
 		return nil, errors.Join(err, f.closeReaders())
 	}
+
 	row, err := f.measure(ctx, interrupted)
 	if err = errors.Join(err, f.closeReaders()); err != nil {
 		return nil, err
 	}
+
 	v, err := f.verify(ctx)
 	return &RunResult{Rows: []Row{row}, Verified: v}, err
 }
 
-// connect connects subscribers and publishers. Subscribers come first, because they must not miss a record.
+// connect connects the publishers, and then the subscribers, whose verifiers need the number of the publishers'
+// streams. Nothing is published yet.
 func (f *flow) connect(ctx, interrupted context.Context) error {
 	if err := f.addPublishers(interrupted, f.o.Conns); err != nil {
 		return err
@@ -42,7 +45,7 @@ func (f *flow) connect(ctx, interrupted context.Context) error {
 	}
 
 	if f.o.Scenario == Pub {
-		return nil
+		return nil // the records are read back after the measurement
 	}
 	if f.o.Group {
 		return f.connectGroup(ctx, interrupted)
@@ -77,7 +80,9 @@ func (f *flow) connectGroup(ctx, interrupted context.Context) error {
 	if f.workload, err = f.newGroupWorkload(ctx, newRecorder()); err != nil {
 		return err
 	}
-	f.readers, f.received = []*reader{f.workload.reader}, []*recorder{f.workload.recorder}
+
+	f.readers = []*reader{f.workload.reader}
+	f.received = []*recorder{f.workload.recorder}
 	err = f.workload.join(ctx, conns)
 	f.workload.start(ctx)
 	return err
@@ -96,9 +101,10 @@ func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 	}
 
 	for _, list := range [][]*recorder{f.published, f.received} {
-		takeHistograms(list) // discards those of the warm-up
+		takeHistograms(list) // discards the latencies of the warm-up
 	}
 
+	// The readers' counters include the warm-up, so only their growth counts.
 	before, beforeBytes := f.delivered()
 	used, err := startMeter(ctx, f.target)
 	if err != nil {
@@ -125,16 +131,20 @@ func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 	acks := takeHistograms(f.published)
 	arrivals := takeHistograms(f.received)
 	after, afterBytes := f.delivered()
+
 	row := Row{Name: string(f.o.Scenario), histograms: map[string]*hdrhistogram.Histogram{"publish": acks}}
 	n := uint64(acks.TotalCount())
-	row.Figures = append(row.Figures, Figure{"published", "messages", float64(n)}, Figure{"publish rate", "messages/s",
-		float64(n) / took.Seconds()})
+	row.Figures = append(row.Figures,
+		Figure{"published", "messages", float64(n)},
+		Figure{"publish rate", "messages/s", float64(n) / took.Seconds()})
 	if len(f.readers) > 0 {
 		row.histograms["deliver"] = arrivals
-		whole := (f.lastDelivery() - began).Seconds()
+
+		// Readers may lag behind the publishers, so their rate counts the time until the last delivery.
+		seconds := (f.lastDelivery() - began).Seconds()
 		row.Figures = append(row.Figures, Figure{"delivered", "messages", float64(after - before)},
-			Figure{"delivery rate", "messages/s", float64(after-before) / whole},
-			Figure{"delivery throughput", "MB/s", float64(afterBytes-beforeBytes) / 1e6 / whole})
+			Figure{"delivery rate", "messages/s", float64(after-before) / seconds},
+			Figure{"delivery throughput", "MB/s", float64(afterBytes-beforeBytes) / 1e6 / seconds})
 	}
 
 	if f.workload != nil {
@@ -156,6 +166,7 @@ func (f *flow) phase(ctx context.Context, ph *phase) (took time.Duration, err er
 		return took, f.workload.finish(ctx, f.acknowledged(), f.o.ReadTimeout)
 	}
 
+	// Every phase so far has ended with one marker in each stream.
 	for _, r := range f.readers {
 		if err := r.awaitMarkers(ctx, f.phases*uint64(f.streams), f.o.ReadTimeout); err != nil {
 			return 0, err
@@ -167,7 +178,8 @@ func (f *flow) phase(ctx context.Context, ph *phase) (took time.Duration, err er
 // delivered returns how many records all readers have received.
 func (f *flow) delivered() (records, bytes uint64) {
 	for _, r := range f.readers {
-		records, bytes = records+r.got.Load(), bytes+r.bytes.Load()
+		records += r.got.Load()
+		bytes += r.bytes.Load()
 	}
 	return records, bytes
 }

@@ -16,10 +16,12 @@ func runGroup(ctx context.Context, j *job, interrupted context.Context) (*RunRes
 	if err != nil {
 		return nil, err
 	}
+
 	got, cost, err := j.measurePasses(ctx, interrupted, r.groupPasses)
 	if err != nil {
 		return nil, err
 	}
+
 	redelivered := []Figure{{"redelivered", "messages", float64(r.verified.Redelivered)}}
 	row := Row{Name: string(Group), Figures: slices.Concat(got.figures("consumed", "consume"), redelivered, cost)}
 	return &RunResult{Rows: []Row{row}, Verified: r.verified}, nil
@@ -38,22 +40,24 @@ func (r *retainedRun) groupPasses(ctx, interrupted context.Context, d time.Durat
 
 // groupPass lets a new group consume everything once. The group is paused until all members have joined.
 func (r *retainedRun) groupPass(ctx context.Context, sum *passTotals) error {
-	c, err := r.newGroupWorkload(ctx, nil)
+	w, err := r.newGroupWorkload(ctx, nil)
 	if err != nil {
 		return err
 	}
-	if _, err = c.pause(ctx, true); err == nil {
-		err = c.join(ctx, r.conns)
+
+	_, err = w.pause(ctx, true)
+	if err == nil {
+		err = w.join(ctx, r.conns)
 	}
 	if err == nil {
-		err = c.consume(ctx, sum)
+		err = w.consume(ctx, sum)
 	}
 
-	if err = errors.Join(err, c.close()); err != nil {
+	if err = errors.Join(err, w.close()); err != nil {
 		return err
 	}
 
-	v, err := c.verify(ctx, r.acknowledged())
+	v, err := w.verify(ctx, r.acknowledged())
 	r.verified.add(v)
 	return err
 }

@@ -29,35 +29,36 @@ const quietAfter = 500 * time.Millisecond
 
 // newGroupWorkload creates a group that starts at the first record of all topics.
 func (j *job) newGroupWorkload(ctx context.Context, latencies *recorder) (*groupWorkload, error) {
-	c := &groupWorkload{reader: newReader(newVerifier(j.run, j.streams), j.epoch), run: j,
+	w := &groupWorkload{reader: newReader(newVerifier(j.run, j.streams), j.epoch), run: j,
 		group: fmt.Sprintf("%s%016x.group%d", topicPrefix, j.run, len(j.groups))}
-	c.verifier.shared = true
-	c.recorder = latencies
-	c.stop = c.closeMembers
-	if err := j.broker.CreateGroup(ctx, c.group); err != nil {
-		return nil, fmt.Errorf("make group %s: %w", c.group, err)
+	w.verifier.shared = true
+	w.recorder = latencies
+	w.stop = w.closeMembers
+
+	if err := j.broker.CreateGroup(ctx, w.group); err != nil {
+		return nil, fmt.Errorf("make group %s: %w", w.group, err)
 	}
-	j.groups = append(j.groups, c.group)
-	return c, nil
+	j.groups = append(j.groups, w.group)
+	return w, nil
 }
 
 // join adds a member on each connection. After an error, close ends those that joined.
 func (w *groupWorkload) join(ctx context.Context, conns []Conn) error {
 	for _, conn := range conns {
-		k, err := conn.Join(ctx, w.group, w.run.o.Hold)
+		member, err := conn.Join(ctx, w.group, w.run.o.Hold)
 		if err != nil {
 			return err
 		}
-		w.members = append(w.members, k)
+		w.members = append(w.members, member)
 	}
 	return nil
 }
 
 // start lets the members fetch.
 func (w *groupWorkload) start(ctx context.Context) {
-	for _, k := range w.members {
+	for _, member := range w.members {
 		w.working.Go(func() {
-			if err := w.consumeLoop(ctx, k); !errors.Is(err, io.EOF) {
+			if err := w.consumeLoop(ctx, member); !errors.Is(err, io.EOF) {
 				w.end(fmt.Errorf("consume: %w", err))
 			}
 		})
@@ -66,19 +67,22 @@ func (w *groupWorkload) start(ctx context.Context) {
 
 // consumeLoop checks and acknowledges the records of a member until it ends. It counts them last, so that a waiter
 // that then flushes also waits for these acknowledgements.
-func (w *groupWorkload) consumeLoop(ctx context.Context, k Member) (err error) {
-	for list := []Delivery(nil); ; {
-		if list, err = k.Fetch(ctx, list[:0]); err != nil {
+func (w *groupWorkload) consumeLoop(ctx context.Context, member Member) (err error) {
+	var list []Delivery
+	for {
+		list, err = member.Fetch(ctx, list[:0])
+		if err != nil {
 			return err
 		}
 
 		n := w.checkAll(list)
-		if err := k.Ack(ctx); err != nil {
+		if err := member.Ack(ctx); err != nil {
 			return err
 		}
 
 		w.mu.Lock()
-		w.notify(w.acked.Add(n))
+		acked := w.acked.Add(n)
+		w.notify(acked)
 		w.mu.Unlock()
 	}
 }
@@ -87,6 +91,7 @@ func (w *groupWorkload) consumeLoop(ctx context.Context, k Member) (err error) {
 func (w *groupWorkload) checkAll(list []Delivery) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	seen := &w.verifier.seen
 	before := seen.Received + seen.Corrupt
 	for _, d := range list {
@@ -111,13 +116,14 @@ func (w *groupWorkload) received() Verification {
 }
 
 // finish waits until all published records have arrived and every acknowledgement is on disk on a majority.
-func (w *groupWorkload) finish(ctx context.Context, published []uint64, patience time.Duration) error {
+func (w *groupWorkload) finish(ctx context.Context, published []uint64, idleTimeout time.Duration) error {
 	var count uint64
 	for _, n := range published {
 		count += n
 	}
 
-	for began := time.Since(w.epoch); ; {
+	began := time.Since(w.epoch)
+	for {
 		if err := w.awaitMarkers(ctx, count, quietAfter); err != nil {
 			return err
 		}
@@ -125,23 +131,26 @@ func (w *groupWorkload) finish(ctx context.Context, published []uint64, patience
 			break
 		}
 
+		// Nothing has arrived for a while. Resuming the running group only serves to ask how many records are left.
 		left, err := w.pause(ctx, false)
 		if err != nil {
 			return err
 		}
 
-		// the missing records are lost
-		if left == 0 || time.Since(w.epoch)-max(began, time.Duration(w.last.Load())) > patience {
+		// Stop waiting if no more records will come. The verification then counts the missing ones as lost.
+		lastProgress := max(began, time.Duration(w.last.Load()))
+		if left == 0 || time.Since(w.epoch)-lastProgress > idleTimeout {
 			break
 		}
 	}
 
-	for _, k := range w.members {
-		if err := k.Flush(ctx); err != nil {
+	for _, member := range w.members {
+		if err := member.Flush(ctx); err != nil {
 			return err
 		}
 	}
 
+	// A group's work ends when its acknowledgements are durable, so the measured time includes the flush.
 	w.last.Store(int64(time.Since(w.epoch)))
 	return nil
 }
@@ -149,8 +158,8 @@ func (w *groupWorkload) finish(ctx context.Context, published []uint64, patience
 // closeMembers closes all members.
 func (w *groupWorkload) closeMembers() error {
 	var errs []error
-	for _, k := range w.members {
-		errs = append(errs, k.Close())
+	for _, member := range w.members {
+		errs = append(errs, member.Close())
 	}
 	w.working.Wait()
 	w.end(nil)

@@ -53,17 +53,17 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 
-	for _, w := range modes {
+	for _, mode := range modes {
 		if interrupted.Err() != nil {
 			break
 		}
 
-		rows, err := r.measure(ctx, w)
-		if interrupted.Err() != nil && limitOf(err) != "" {
+		rows, err := r.measure(ctx, mode)
+		if interrupted.Err() != nil && limitOf(err) != "" { // the interrupt has ended a wait at a limit
 			break
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", w.name, err)
+			return nil, fmt.Errorf("%s: %w", mode.name, err)
 		}
 		if interrupted.Err() == nil { // an interrupted mode is not compared
 			r.rows = append(r.rows, rows...)
@@ -79,7 +79,7 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 	return &RunResult{Rows: r.rows, Verified: v}, err
 }
 
-// modes lists the modes to measure, and starts the baseline server if the target has one.
+// modes lists the modes to measure, and starts the baseline server if the target has one. stop ends that server.
 func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode, stop func() error, err error) {
 	leader, all, err := r.servers(interrupted)
 	if err != nil {
@@ -90,7 +90,8 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 	stop = func() error { return nil }
 	bare := r.o.Scenario == Handshake && !r.o.Brief // also measure connections without a record
 	if r.target.StartBaseline != nil && bare {
-		if baseline, r.baselineUsage, stop, err = r.target.StartBaseline(ctx); err != nil {
+		baseline, r.baselineUsage, stop, err = r.target.StartBaseline(ctx)
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -103,14 +104,18 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 			add := func(job, what string, servers []string, baseline string) {
 				list = append(list, reuseMode{modeName(what, kex, reuse), kex, reuse, job, servers, baseline})
 			}
+
 			add(jobPublish, "publish", leader, "")
 			if !bare {
 				continue
 			}
+
+			// A kept connection makes no handshakes, so without a record there would be nothing to measure.
 			if reuse != tlsbench.Conn {
 				add(jobConnect, "connect", leader, baseline)
 			}
 
+			// Using the servers in turn presents each ticket to a node that has not issued it.
 			if reuse == tlsbench.Ticket && len(all) > 1 {
 				add(jobConnect, "connect, other node,", all, "")
 			}
@@ -139,15 +144,15 @@ func (r *handshakeRun) servers(ctx context.Context) (leader, all []string, err e
 	}
 
 	all = clientconfig.SplitServers(strings.Join(r.target.Client.Servers, ",")) // adds missing ports
-	l, err := dialWithinLimits(r.job, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[0]) })
+	conn, err := dialWithinLimits(r.job, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[0]) })
 	if err != nil {
 		return nil, nil, err
 	}
-	defer l.Close()
+	defer conn.Close()
 
 	leader = all[:1]
 	for i := range all {
-		if all[i] == l.Welcome.Leader {
+		if all[i] == conn.Welcome.Leader {
 			leader = all[i : i+1]
 		}
 	}
@@ -183,14 +188,16 @@ func (j *job) awaitTickets(ctx context.Context, all []string) error {
 	}
 
 	j.o.progress("waiting until nodes share their ticket keys")
+
+	// Two full rounds over the nodes must resume without a miss.
 	for resumed, n := 0, 0; resumed < 2*len(all); n++ {
-		l, err := dialWithinLimits(j, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[n%len(all)]) })
+		conn, err := dialWithinLimits(j, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[n%len(all)]) })
 		if err != nil {
 			return err
 		}
 
-		l.Close()
-		if l.Resumed {
+		conn.Close()
+		if conn.Resumed {
 			resumed++
 			continue
 		}
@@ -220,23 +227,27 @@ func (o *Options) turns() int {
 }
 
 // measure measures one mode, alternating with its baseline if it has one.
-func (r *handshakeRun) measure(ctx context.Context, w reuseMode) (rows []Row, err error) {
-	l, err := r.warmUp(ctx, w)
+func (r *handshakeRun) measure(ctx context.Context, mode reuseMode) (rows []Row, err error) {
+	m, err := r.warmUp(ctx, mode)
 	if err != nil {
 		return nil, err
 	}
-	defer l.close()
+	defer m.close()
 
-	if w.baseline == "" {
-		if err := l.run(ctx, 1); err != nil {
+	if mode.baseline == "" {
+		if err := m.run(ctx, 1); err != nil {
 			return nil, err
 		}
-		return []Row{l.row(nil)}, nil
+		return []Row{m.row(nil)}, nil
 	}
 
-	baseline, err := r.warmUp(ctx, reuseMode{"bare TLS" + strings.TrimPrefix(w.name, w.job), w.kex, w.reuse,
-		jobBaseline,
-		[]string{w.baseline}, ""})
+	baseline, err := r.warmUp(ctx, reuseMode{
+		name:    "bare TLS" + strings.TrimPrefix(mode.name, mode.job),
+		kex:     mode.kex,
+		reuse:   mode.reuse,
+		job:     jobBaseline,
+		servers: []string{mode.baseline},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -244,9 +255,9 @@ func (r *handshakeRun) measure(ctx context.Context, w reuseMode) (rows []Row, er
 
 	turns := r.o.turns()
 	for range turns {
-		if err := errors.Join(baseline.run(ctx, turns), l.run(ctx, turns)); err != nil {
+		if err := errors.Join(baseline.run(ctx, turns), m.run(ctx, turns)); err != nil {
 			return nil, err
 		}
 	}
-	return []Row{baseline.row(nil), l.row(baseline)}, nil
+	return []Row{baseline.row(nil), m.row(baseline)}, nil
 }

@@ -28,7 +28,8 @@ func handshakesOf(registry *prometheus.Registry) func(context.Context) (full, re
 				if f.GetName() != "waxwing_handshakes_total" {
 					continue
 				}
-				if n := uint64(m.GetCounter().GetValue()); m.GetLabel()[0].GetValue() == "full" {
+				n := uint64(m.GetCounter().GetValue())
+				if m.GetLabel()[0].GetValue() == "full" {
 					full = n
 				} else {
 					resumed = n

@@ -16,8 +16,8 @@ import (
 type job struct {
 	o      *Options
 	target *Target
-	run    uint64 // in every stamp
-	epoch  time.Time
+	run    uint64          // a random ID of the run, which every payload carries
+	epoch  time.Time       // when the run began; times in payloads count from here
 	stop   <-chan struct{} // closed when the run should end early
 
 	broker     Broker
@@ -27,7 +27,7 @@ type job struct {
 	groups     []string
 	publishers []*publisher
 	streams    int
-	phases     uint64 // published so far
+	phases     uint64 // the number of phases published so far
 }
 
 // closeTimeout limits how long a connection may take to close.
@@ -40,6 +40,8 @@ const deleteTimeout = 100 * time.Millisecond
 func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, err error) {
 	j := &job{o: o, target: t, run: rand.Uint64(), epoch: time.Now(), stop: interrupted.Done()}
 	prefix := fmt.Sprintf("%s%016x.", topicPrefix, j.run)
+
+	// Another broker brings its own topic, so there is nothing to create.
 	if t.Other != nil {
 		j.broker = t.Other
 		j.topics = []string{prefix + "0"}
@@ -141,6 +143,8 @@ func (j *job) publish(ctx context.Context, ph *phase) (took time.Duration, err e
 		return p.publish(ctx, ph.newPacer(i, len(j.publishers)))
 	})
 	took = time.Since(ph.begin)
+
+	// The markers tell readers that the phase is complete. They are not part of the measured time.
 	if cmp.Or(errs...) == nil {
 		errs = inParallel(j.publishers, func(_ int, p *publisher) error { return p.publishMarkers(ctx, j.epoch) })
 		j.phases++
@@ -178,11 +182,12 @@ func (j *job) readBack(ctx context.Context, acknowledged []uint64) (Verification
 
 // close deletes groups and topics, and closes the connections.
 func (j *job) close(ctx context.Context) error {
+	// Clean up even if ctx has been cancelled.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx),
 		closeTimeout+time.Duration(len(j.topics))*deleteTimeout)
 	defer cancel()
 
-	if j.admin == nil { // the other broker is thrown away
+	if j.admin == nil { // another broker's data is removed by the caller that has started it
 		j.groups, j.topics = nil, nil
 	}
 

@@ -25,7 +25,8 @@ type jobMix struct {
 	longShare   float64
 }
 
-// jobMixes has the one with the fewest jobs first, because each group reads the topic from its start.
+// jobMixes is ordered by the number of jobs, fewest first. All mixes share one topic that each group reads from its
+// start, so a mix can only add records.
 var jobMixes = []jobMix{
 	{name: "jobs of 1 s", short: time.Second},
 	{name: "jobs of 10 ms, 1 % of 5 s", short: 10 * time.Millisecond, long: 5 * time.Second, longShare: 0.01},
@@ -46,6 +47,8 @@ func (m jobMix) lengths(o *Options) []time.Duration {
 	return list
 }
 
+// runJobs measures one row for each mix. The ideal queue gets the measured lengths of the jobs, so that inexact sleeps
+// do not count against the broker.
 func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
 	workers, err := j.dialMany(interrupted, j.o.Members)
 	if err != nil {
@@ -74,9 +77,13 @@ func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 		}
 
 		ideal := idealTime(r.took, len(workers))
-		result.Rows = append(result.Rows, Row{Name: mix.name, Figures: []Figure{{"jobs", "messages", float64(len(r.took))},
-			{"all done", "s", took.Seconds()}, {"ideal queue", "s", ideal.Seconds()},
-			{"time over ideal", "ratio", took.Seconds() / ideal.Seconds()}, {"run again", "messages", float64(r.again)}}})
+		result.Rows = append(result.Rows, Row{Name: mix.name, Figures: []Figure{
+			{"jobs", "messages", float64(len(r.took))},
+			{"all done", "s", took.Seconds()},
+			{"ideal queue", "s", ideal.Seconds()},
+			{"time over ideal", "ratio", took.Seconds() / ideal.Seconds()},
+			{"run again", "messages", float64(r.again)},
+		}})
 		result.Verified.add(Verification{Expected: uint64(len(r.took)), Received: r.done, Lost: uint64(len(r.took)) - r.done,
 			Redelivered: r.again, Unsettled: unsettled})
 	}
@@ -104,7 +111,7 @@ type jobsRun struct {
 	done, again uint64          // Guarded by mu.
 }
 
-// publish adds the records from a number on.
+// publish publishes the jobs from number from on, one window at a time. Earlier mixes have published the others.
 func (r *jobsRun) publish(ctx context.Context, from int) error {
 	for ; from < len(r.lengths); from += r.o.Window {
 		var futures []Future
@@ -122,14 +129,16 @@ func (r *jobsRun) publish(ctx context.Context, from int) error {
 	return nil
 }
 
-// work lets a new group do all jobs, and returns how long that has taken. It gives up after ReadTimeout without one.
+// work lets a new group do all jobs, and returns how long that has taken. It gives up if no job finishes for
+// ReadTimeout; the remaining jobs then count as lost.
 func (r *jobsRun) work(ctx context.Context, workers []Conn) (time.Duration, error) {
 	group := fmt.Sprintf("%s%016x.group%d", topicPrefix, r.run, len(r.groups))
 	if err := r.broker.CreateGroup(ctx, group); err != nil {
 		return 0, fmt.Errorf("make group %s: %w", group, err)
 	}
-
 	r.groups = append(r.groups, group)
+
+	// Deferred calls run in reverse order, so the workers are stopped before they are awaited.
 	var working sync.WaitGroup
 	defer working.Wait()
 
@@ -141,7 +150,8 @@ func (r *jobsRun) work(ctx context.Context, workers []Conn) (time.Duration, erro
 		working.Go(func() { stop(r.runWorker(ctx, c, group)) })
 	}
 
-	for before := uint64(0); ; {
+	var before uint64
+	for {
 		select {
 		case <-r.ended:
 			return time.Since(began), nil
@@ -183,19 +193,28 @@ func (r *jobsRun) runWorker(ctx context.Context, c Conn, group string) error {
 		})
 	}
 
-	k, err := c.Join(ctx, group, r.o.Hold)
+	member, err := c.Join(ctx, group, r.o.Hold)
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = k.Close() })()
 
-	for list := []Delivery(nil); err == nil && ctx.Err() == nil; {
-		if list, err = k.Fetch(ctx, list[:0]); err == nil {
-			for _, d := range list {
-				r.do(ctx, d.Body)
-			}
-			err = k.Ack(context.WithoutCancel(ctx))
+	// Closing the member ends a Fetch that does not watch ctx.
+	stopClosing := context.AfterFunc(ctx, func() { _ = member.Close() })
+	defer stopClosing()
+
+	var list []Delivery
+	for err == nil && ctx.Err() == nil {
+		list, err = member.Fetch(ctx, list[:0])
+		if err != nil {
+			break
 		}
+
+		for _, d := range list {
+			r.do(ctx, d.Body)
+		}
+
+		// The last job ends ctx, and must still be acknowledged.
+		err = member.Ack(context.WithoutCancel(ctx))
 	}
 
 	if errors.Is(err, io.EOF) {

@@ -84,8 +84,9 @@ func dialWithinLimits[C any](j *job, reached *limitsReached, dial func() (C, err
 			reached.add(limit)
 		}
 
-		passes := limit == connectRateLimit || limit == handshakeLimit && try < limitTries
-		if !passes {
+		// Waiting helps only with limits on the rate. A closed handshake may have another cause, so those retries end.
+		retry := limit == connectRateLimit || limit == handshakeLimit && try < limitTries
+		if !retry {
 			return conn, err
 		}
 
@@ -97,7 +98,8 @@ func dialWithinLimits[C any](j *job, reached *limitsReached, dial func() (C, err
 	}
 }
 
-// watchQuotas asks the brokers whether a quota slows down what the scenario measures. stop returns those that did.
+// watchQuotas keeps asking the brokers whether a quota throttles the measured traffic. stop returns the names of the
+// quotas that did.
 func (j *job) watchQuotas(ctx context.Context) (stop func() []string) {
 	// A sequential run is left out because its connections notice a quota themselves, for each row.
 	scenario := j.o.Scenario
@@ -132,7 +134,7 @@ func (j *job) watchQuotas(ctx context.Context) (stop func() []string) {
 	})
 	return func() []string {
 		stopAsking()
-		ask(ctx)
+		ask(ctx) // the run may be shorter than quotaEvery
 		return reached.list()
 	}
 }

@@ -14,12 +14,12 @@ import (
 )
 
 // handshakeCounts counts what the workers of a phase did.
-type handshakeCounts struct {
-	connections, resumed, resumedThere atomic.Uint64 // resumedThere: as the broker reports in WELCOME
-	messages                           atomic.Uint64
-	sent, received                     atomic.Int64
-	recorder                           *recorder
-	limits                             limitsReached
+type handshakeCounts struct { // resumedAtBroker is what WELCOME reports
+	connections, resumed, resumedAtBroker atomic.Uint64 // resumedAtBroker: as the broker reports in WELCOME
+	messages                              atomic.Uint64
+	sent, received                        atomic.Int64
+	recorder                              *recorder
+	limits                                limitsReached
 }
 
 // handshakeWorker is a worker with one connection at a time.
@@ -31,7 +31,7 @@ type handshakeWorker struct {
 	producer tlsbench.Producer
 	stream   uint32
 	payloads *payloadSource
-	turn     int
+	turn     int // counts the connections, to use the servers in turn
 }
 
 // measurement measures one mode, in one or several intervals.
@@ -42,45 +42,47 @@ type measurement struct {
 	got           *handshakeCounts
 	took          time.Duration
 	cost          phaseCost
-	full, resumed uint64 // as the brokers' metrics count
+	full, resumed uint64 // handshakes, according to the brokers' metrics
 }
 
 // warmUp connects the workers and runs the warm-up.
-func (r *handshakeRun) warmUp(ctx context.Context, w reuseMode) (*measurement, error) {
-	l := &measurement{handshakeRun: r, mode: w, got: &handshakeCounts{recorder: newRecorder()}}
+func (r *handshakeRun) warmUp(ctx context.Context, mode reuseMode) (*measurement, error) {
+	m := &measurement{handshakeRun: r, mode: mode, got: &handshakeCounts{recorder: newRecorder()}}
 	var err error
-	if l.workers, err = r.workers(w); err != nil {
+	if m.workers, err = r.workers(mode); err != nil {
 		return nil, err
 	}
 
-	r.o.progress("%s: warm-up", w.name)
+	r.o.progress("%s: warm-up", mode.name)
 	warm := &handshakeCounts{recorder: newRecorder()}
-	for _, s := range l.workers { // at least one each: it obtains the ticket, or the connection to keep
-		if err := s.work(ctx, warm, time.Now()); err != nil {
-			l.close()
+
+	// Even without a warm-up, each worker runs once to obtain its ticket, or the connection that it keeps.
+	for _, worker := range m.workers {
+		if err := worker.work(ctx, warm, time.Now()); err != nil {
+			m.close()
 			return nil, err
 		}
 	}
 
 	if r.o.Warmup > 0 {
-		if _, err := r.runWorkers(ctx, l.workers, warm, &phase{duration: r.o.Warmup}); err != nil {
-			l.close()
+		if _, err := r.runWorkers(ctx, m.workers, warm, &phase{duration: r.o.Warmup}); err != nil {
+			m.close()
 			return nil, err
 		}
 	}
-	return l, nil
+	return m, nil
 }
 
 func (m *measurement) close() {
-	for _, s := range m.workers {
-		if s.conn != nil {
-			s.conn.Close()
+	for _, worker := range m.workers {
+		if worker.conn != nil {
+			worker.conn.Close()
 		}
 	}
 }
 
-// run measures one interval.
-func (m *measurement) run(ctx context.Context, of int) error {
+// run measures one of several equal intervals, and adds its costs to the totals.
+func (m *measurement) run(ctx context.Context, intervals int) error {
 	usage, err := m.meter(ctx, m.mode)
 	if err != nil {
 		return err
@@ -91,7 +93,9 @@ func (m *measurement) run(ctx context.Context, of int) error {
 		return err
 	}
 
-	ph := &phase{duration: m.o.Duration / time.Duration(of), messages: (m.o.Messages + uint64(of) - 1) / uint64(of)}
+	// The messages are rounded up, because 0 would mean that only the duration counts.
+	messages := (m.o.Messages + uint64(intervals) - 1) / uint64(intervals)
+	ph := &phase{duration: m.o.Duration / time.Duration(intervals), messages: messages}
 	done := m.o.every(func() {
 		m.o.progress("%s: %d connections, %d messages", m.mode.name, m.got.connections.Load(), m.got.messages.Load())
 	})
@@ -115,14 +119,14 @@ func (m *measurement) run(ctx context.Context, of int) error {
 	m.cost.client += cost.client
 	m.cost.server += cost.server
 	m.cost.known = cost.known
-	m.full = m.full + fullAfter - full
-	m.resumed = m.resumed + resumedAfter - resumed
+	m.full += fullAfter - full
+	m.resumed += resumedAfter - resumed
 	return nil
 }
 
 // meter returns the meter of the brokers or of the baseline server.
-func (r *handshakeRun) meter(ctx context.Context, w reuseMode) (*meter, error) {
-	if w.job == jobBaseline {
+func (r *handshakeRun) meter(ctx context.Context, mode reuseMode) (*meter, error) {
+	if mode.job == jobBaseline {
 		t := *r.target
 		t.Nodes = []Node{{ID: "baseline", Usage: r.baselineUsage}}
 		return startMeter(ctx, &t)
@@ -132,35 +136,36 @@ func (r *handshakeRun) meter(ctx context.Context, w reuseMode) (*meter, error) {
 
 // counters returns the handshakes that all brokers have counted; zeros for the baseline, or if the metrics cannot be
 // read.
-func (r *handshakeRun) counters(ctx context.Context, w reuseMode) (full, resumed uint64, err error) {
+func (r *handshakeRun) counters(ctx context.Context, mode reuseMode) (full, resumed uint64, err error) {
 	for _, n := range r.target.Nodes {
-		if n.Handshakes == nil || w.job == jobBaseline {
+		if n.Handshakes == nil || mode.job == jobBaseline {
 			continue
 		}
 		f, re, err := n.Handshakes(ctx)
 		if err != nil {
 			return 0, 0, err
 		}
-		full, resumed = full+f, resumed+re
+		full += f
+		resumed += re
 	}
 	return full, resumed, nil
 }
 
 // workers creates one worker for each concurrent connection.
-func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
-	first, err := tlsbench.NewDialer(r.target.Client, w.kex, w.reuse == tlsbench.Ticket)
+func (r *handshakeRun) workers(mode reuseMode) ([]*handshakeWorker, error) {
+	first, err := tlsbench.NewDialer(r.target.Client, mode.kex, mode.reuse == tlsbench.Ticket)
 	if err != nil {
 		return nil, err
 	}
 
 	var list []*handshakeWorker
 	for n := range r.o.Conns {
-		s := &handshakeWorker{handshakeRun: r, mode: w, dialer: first.Clone(), stream: uint32(r.streams),
+		worker := &handshakeWorker{handshakeRun: r, mode: mode, dialer: first.Clone(), stream: uint32(r.streams),
 			payloads: newPayloadSource(r.o.Seed, uint64(n), r.o), producer: tlsbench.Producer{Topic: r.topics[0]}}
-		rand.Read(s.producer.ID[:]) // never fails
+		rand.Read(worker.producer.ID[:]) // never fails
 		r.streams++
 		r.acked = append(r.acked, 0)
-		list = append(list, s)
+		list = append(list, worker)
 	}
 
 	return list, nil
@@ -170,10 +175,10 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 func (r *handshakeRun) runWorkers(ctx context.Context, workers []*handshakeWorker, got *handshakeCounts,
 	ph *phase) (time.Duration, error) {
 	r.begin(ph, len(workers))
-	errs := inParallel(workers, func(i int, s *handshakeWorker) error {
-		t := ph.newPacer(i, len(workers))
-		for due, ok := t.next(ctx); ok; due, ok = t.next(ctx) {
-			if err := s.work(ctx, got, due); err != nil {
+	errs := inParallel(workers, func(i int, worker *handshakeWorker) error {
+		pace := ph.newPacer(i, len(workers))
+		for due, ok := pace.next(ctx); ok; due, ok = pace.next(ctx) {
+			if err := worker.work(ctx, got, due); err != nil {
 				ph.failed.Store(true)
 				return err
 			}
@@ -199,26 +204,29 @@ func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 		unsent = append(unsent, w.producer.Next(w.payloads.next(&st)))
 	}
 
-	l := w.conn
-	if l == nil {
+	conn := w.conn
+	if conn == nil {
+		// The record is sent together with HELLO, as client.DialPublish does.
 		var err error
-		if l, err = w.connect(ctx, got, unsent); err != nil { // the record leaves with HELLO, as with client.DialPublish
+		conn, err = w.connect(ctx, got, unsent)
+		if err != nil {
 			return err
 		}
 
 		unsent = nil
 		if w.mode.reuse == tlsbench.Conn {
-			w.conn = l
+			w.conn = conn
 		} else {
-			defer l.Close()
+			defer conn.Close()
 		}
 	}
 
 	if w.mode.job == jobPublish {
-		if err := l.Publish(unsent...); err != nil {
+		// If the record was sent with HELLO, this only waits for its acknowledgement.
+		if err := conn.Publish(unsent...); err != nil {
 			return err
 		}
-		if l.Throttled {
+		if conn.Throttled {
 			got.limits.add(publishQuota)
 		}
 		w.acked[w.stream]++
@@ -229,15 +237,15 @@ func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 	return nil
 }
 
-// connect opens the next connection and counts it.
+// connect opens the next connection and counts it. It sends the messages in behind right after HELLO.
 func (w *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
-	behind []protocol.Message) (l *tlsbench.Connection, err error) {
+	behind []protocol.Message) (conn *tlsbench.Connection, err error) {
 	addr := w.mode.servers[w.turn%len(w.mode.servers)]
 	w.turn++
 	if w.mode.job == jobBaseline {
-		l, err = w.dialer.DialBaseline(ctx, addr)
+		conn, err = w.dialer.DialBaseline(ctx, addr)
 	} else {
-		l, err = dialWithinLimits(w.job, &got.limits, func() (*tlsbench.Connection, error) {
+		conn, err = dialWithinLimits(w.job, &got.limits, func() (*tlsbench.Connection, error) {
 			return w.dialer.Dial(ctx, addr, behind...)
 		})
 	}
@@ -247,18 +255,18 @@ func (w *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
 	}
 
 	got.connections.Add(1)
-	got.sent.Add(l.Sent)
-	got.received.Add(l.Received)
-	if l.Resumed {
+	got.sent.Add(conn.Sent)
+	got.received.Add(conn.Received)
+	if conn.Resumed {
 		got.resumed.Add(1)
 	}
-	if l.Welcome.Resumed {
-		got.resumedThere.Add(1)
+	if conn.Welcome.Resumed {
+		got.resumedAtBroker.Add(1)
 	}
-	return l, nil
+	return conn, nil
 }
 
-// row returns the figures of a mode. baseline is the baseline to compare with; nil = none.
+// row returns the figures of a mode. If baseline is not nil, it adds the ratios to that plain TLS server.
 func (m *measurement) row(baseline *measurement) Row {
 	h := m.got.recorder.take()
 	n := m.got.connections.Load()
@@ -266,6 +274,7 @@ func (m *measurement) row(baseline *measurement) Row {
 	row := Row{Name: m.mode.name, histograms: map[string]*hdrhistogram.Histogram{m.mode.name: h}}
 	row.CappedBy = m.got.limits.list()
 	add := func(name, unit string, value float64) { row.Figures = append(row.Figures, Figure{name, unit, value}) }
+
 	if m.mode.job == jobPublish {
 		add("published", "messages", float64(messages))
 		add("message rate", "messages/s", float64(messages)/m.took.Seconds())
@@ -274,6 +283,8 @@ func (m *measurement) row(baseline *measurement) Row {
 	add("handshakes", "connections", float64(n))
 	add("handshake rate", "handshakes/s", m.rate())
 	row.Figures = append(row.Figures, latencyFigures("latency", h)...)
+
+	// Both sides of a bare key exchange run in this process, and nothing is sent.
 	if m.mode.job == jobExchange {
 		add("CPU of client and server", "us/handshake", micros(m.cost.client, max(n, 1)))
 		return row
@@ -282,6 +293,7 @@ func (m *measurement) row(baseline *measurement) Row {
 		add(roundTrips, "round trips", float64(h.ValueAtQuantile(50))/float64(trip))
 	}
 
+	// A kept connection makes no handshakes, so its CPU time is shown per message.
 	per, unit := n, "us/handshake"
 	if m.mode.reuse == tlsbench.Conn {
 		per, unit = messages, "us/message"
@@ -289,7 +301,7 @@ func (m *measurement) row(baseline *measurement) Row {
 
 	switch {
 	case per == 0:
-	case m.target.OneProcess && m.mode.job != jobBaseline:
+	case m.target.OneProcess && m.mode.job != jobBaseline: // the baseline server always has its own process
 		add("CPU of client and server", unit, micros(m.cost.client, per))
 	default:
 		add("client CPU", unit, micros(m.cost.client, per))
@@ -329,7 +341,7 @@ func (m *measurement) shares(n uint64) []Figure {
 	if m.mode.job == jobBaseline {
 		return figures
 	}
-	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", ratio(m.got.resumedThere.Load(), n)})
+	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", ratio(m.got.resumedAtBroker.Load(), n)})
 	if m.full+m.resumed > 0 {
 		figures = append(figures, Figure{"share resumed, metrics", "of 1", ratio(m.resumed, m.full+m.resumed)},
 			Figure{"full, metrics", "handshakes", float64(m.full)}, Figure{"resumed, metrics", "handshakes",

@@ -47,7 +47,9 @@ type Options struct {
 	Hold  int  // unacknowledged records of a member of a group
 
 	Kex []tlsbench.Kex // for Handshake: key exchanges to measure
-	// for Handshake: modes to measure. With Pub and Latency, each record then waits for the one before
+
+	// Reuse lists the modes that Handshake measures. If it is set together with Kex for Pub or Latency, each record waits
+	// for the one before it.
 	Reuse []tlsbench.Reuse
 	Brief bool // for Handshake: measure only what Result.WriteSummary shows
 
@@ -95,8 +97,7 @@ func Defaults(s Scenario) Options {
 		o.Duration = 2 * time.Second
 		o.Warmup = 500 * time.Millisecond
 		o.Kex = []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519}
-		o.Reuse = []tlsbench.Reuse{tlsbench.None,
-			tlsbench.Ticket, tlsbench.Conn}
+		o.Reuse = []tlsbench.Reuse{tlsbench.None, tlsbench.Ticket, tlsbench.Conn}
 	}
 
 	return o
@@ -133,8 +134,12 @@ func (o *Options) Check() error {
 		payloadBytesMax)
 	need(o.Rate >= 0 && o.Rate <= 1e9, "rate %g: use 0 (as fast as possible) to 1e9 a second", o.Rate)
 	need(o.Scenario != Latency || o.Rate > 0, "rate: latency is measured at a fixed rate; give one above zero")
-	need(o.Topics >= 1 && o.Partitions >= 1 && o.Topics <= streamsMax && o.Partitions <= 4096 &&
-		int64(o.Topics)*int64(o.Partitions)*int64(o.Conns) <= streamsMax,
+
+	// Each connection has a stream to every partition.
+	topicsValid := o.Topics >= 1 && o.Topics <= streamsMax
+	partitionsValid := o.Partitions >= 1 && o.Partitions <= 4096
+	streams := int64(o.Topics) * int64(o.Partitions) * int64(o.Conns)
+	need(topicsValid && partitionsValid && streams <= streamsMax,
 		"topics %d x partitions %d x conns %d: at least 1 each, at most 4096 partitions and %d in all", o.Topics,
 		o.Partitions, o.Conns, streamsMax)
 
@@ -158,9 +163,10 @@ func (o *Options) prompt(format string, values ...any) {
 	o.Prompt(fmt.Sprintf(format, values...))
 }
 
-// sequential reports whether a connection sends one record at a time, with the TLS connections of package handshake.
+// sequential reports whether a connection sends one record at a time, with the TLS connections of package tlsbench.
 func (o *Options) sequential() bool {
-	return o.Scenario == Handshake || (o.Scenario == Pub || o.Scenario == Latency) && len(o.Kex) > 0 && len(o.Reuse) > 0
+	hasModes := len(o.Kex) > 0 && len(o.Reuse) > 0
+	return o.Scenario == Handshake || (o.Scenario == Pub || o.Scenario == Latency) && hasModes
 }
 
 // grouped reports whether the readers are members of a group.

@@ -46,7 +46,7 @@ func sumOf(body []byte) uint32 {
 	return crc32.Update(crc32.Update(0, castagnoli, body[:36]), castagnoli, body[stampBytes:])
 }
 
-// readStamp reads and checks a header; false = the payload is corrupt.
+// readStamp reads and checks a header. It returns false if the payload is corrupt.
 func readStamp(body []byte) (stamp, bool) {
 	if len(body) < stampBytes || binary.BigEndian.Uint32(body[32:]) != uint32(len(body)) ||
 		binary.BigEndian.Uint32(body[36:]) != sumOf(body) {
@@ -58,8 +58,8 @@ func readStamp(body []byte) (stamp, bool) {
 	}, true
 }
 
-// contentBytes is the size of the content that payloads are cut from, which costs the client little. They are cut one
-// after the other, so no two records of a batch share any part of it.
+// contentBytes is the size of the generated content. Payloads are copied from it, which costs the client little CPU.
+// They are consecutive slices, so the records of a batch do not repeat each other, which would favour compression.
 const contentBytes = 1 << 20
 
 // payloadSource creates payloads. One goroutine uses it.
@@ -73,16 +73,17 @@ type payloadSource struct {
 }
 
 func newPayloadSource(seed, stream uint64, o *Options) *payloadSource {
-	f := &payloadSource{rng: rand.New(rand.NewPCG(seed, stream)), sizes: o.SizeDist, size: o.Size}
-	f.body = make([]byte, f.sizes.max(o.Size))
-	f.content = o.Payload.generate(f.rng, contentBytes+len(f.body))
-	return f
+	source := &payloadSource{rng: rand.New(rand.NewPCG(seed, stream)), sizes: o.SizeDist, size: o.Size}
+	source.body = make([]byte, source.sizes.max(o.Size))
+	source.content = o.Payload.generate(source.rng, contentBytes+len(source.body))
+	return source
 }
 
 // next returns the next payload. It is valid until the next call.
-func (f *payloadSource) next(s *stamp) []byte {
-	body := f.body[:f.sizes.draw(f.rng, f.size)]
-	f.from = (f.from + copy(body[stampBytes:], f.content[f.from:])) % contentBytes
-	s.put(body)
+func (p *payloadSource) next(header *stamp) []byte {
+	body := p.body[:p.sizes.draw(p.rng, p.size)]
+	copied := copy(body[stampBytes:], p.content[p.from:])
+	p.from = (p.from + copied) % contentBytes
+	header.put(body)
 	return body
 }

@@ -15,8 +15,8 @@ type phase struct {
 	every    time.Duration // between two records of one publisher; 0 = closed loop
 	stop     <-chan struct{}
 
-	begun  atomic.Uint64
-	failed atomic.Bool // a publisher has failed, so the others stop
+	begun  atomic.Uint64 // records that the publishers have claimed, if messages is set
+	failed atomic.Bool   // a publisher has failed, so the others stop
 }
 
 // pacer tells one publisher when to send. One goroutine uses it.
@@ -27,18 +27,25 @@ type pacer struct {
 	timer  *time.Timer
 }
 
-func (p *phase) newPacer(publisher, of int) *pacer {
-	t := &pacer{phase: p, timer: time.NewTimer(time.Hour)}
-	t.offset = p.every / time.Duration(of) * time.Duration(publisher)
-	return t
+func (p *phase) newPacer(publisher, publishers int) *pacer {
+	pace := &pacer{phase: p, timer: time.NewTimer(time.Hour)}
+	pace.offset = p.every / time.Duration(publishers) * time.Duration(publisher)
+	return pace
 }
 
-// next waits until the next record is due and returns that time; false = the phase has ended.
+// next waits until the next record is due, and returns that time. It returns false once the phase has ended.
 func (p *pacer) next(ctx context.Context) (time.Time, bool) {
-	if p.failed.Load() || p.messages > 0 && p.begun.Add(1) > p.messages {
+	if p.failed.Load() {
 		return time.Time{}, false
 	}
+	if p.messages > 0 {
+		begun := p.begun.Add(1)
+		if begun > p.messages {
+			return time.Time{}, false
+		}
+	}
 
+	// In an open loop the schedule is fixed. A late record keeps its due time, so a stall counts as latency.
 	now := time.Now()
 	due := now
 	if p.every > 0 {
@@ -57,6 +64,7 @@ func (p *pacer) next(ctx context.Context) (time.Time, bool) {
 		}
 	}
 
+	// Check for a stop whether or not there was a wait.
 	select {
 	case <-p.stop:
 		return time.Time{}, false

@@ -30,10 +30,13 @@ func plotLatency(title string, all map[string]*hdrhistogram.Histogram) chart.Cha
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		line := chart.Line{Name: name}
 		h := all[name]
+
+		// x is the number of nines of the percentile, in 20 steps for each. The line ends where the samples run out.
 		for step := range int(20*math.Log10(float64(h.TotalCount()))) + 1 {
 			x := float64(step) / 20
 			ns := max(h.ValueAtQuantile(100-100*math.Pow(10, -x)), h.Min(), latencyMin)
-			line.Points, c.X.Max = append(line.Points, chart.Point{X: x, Y: millis(ns)}), max(c.X.Max, math.Ceil(x))
+			line.Points = append(line.Points, chart.Point{X: x, Y: millis(ns)})
+			c.X.Max = max(c.X.Max, math.Ceil(x))
 		}
 		c.Lines = append(c.Lines, line)
 	}
@@ -71,6 +74,7 @@ func plotSizes(title, unit string, results []*Result, value func(size float64, r
 	for _, s := range []Scenario{Pub, Sub} {
 		line := chart.Line{Name: string(s)}
 		for _, r := range results {
+			// A result has its payload size only as text. A distribution of sizes does not parse, and is left out.
 			var size float64
 			if _, err := fmt.Sscanf(r.Conditions.Payload, "%g B", &size); err != nil || r.Scenario != s {
 				continue
@@ -91,7 +95,7 @@ func plotSizes(title, unit string, results []*Result, value func(size float64, r
 	return c
 }
 
-// plotRows draws a bar for each row that has the figure.
+// plotRows draws a bar for each row that has the figure. Kept connections make no handshakes, and are left out.
 func plotRows(title string, r *Result, figure string) chart.Chart {
 	var names []string
 	var values []float64

@@ -24,6 +24,7 @@ func (r *Result) WriteTable(w io.Writer) error {
 		return err
 	}
 
+	// Handshake has many rows with the same figures, so it gets one line for each row.
 	rows := r.spreads()
 	if r.Scenario == Handshake {
 		return writeMatrix(w, rows, handshakeColumns)
@@ -104,7 +105,7 @@ func (r *Result) verdict() string {
 	}
 
 	text := fmt.Sprintf("all of %d records came once, in order, unchanged", v.Expected)
-	if r.Conditions.Hold > 0 {
+	if r.Conditions.Hold > 0 { // a group promises neither order nor a single delivery
 		text = fmt.Sprintf("all of %d records came unchanged and were acknowledged; %d deliveries were not the first of "+
 			"their record", v.Expected, v.Redelivered)
 	}

@@ -25,7 +25,7 @@ type stream struct {
 	id        uint32
 	topic     string
 	partition uint32
-	flying    chan inFlight
+	pending   chan inFlight
 
 	next uint64 // Owned by publishLoop.
 
@@ -40,75 +40,77 @@ type inFlight struct {
 }
 
 // publish publishes the records of a phase and returns once all are acknowledged. If ctx ends, it returns at once.
-func (p *publisher) publish(ctx context.Context, t *pacer) error {
-	return p.collectDuring(ctx, t, func() { p.publishLoop(ctx, t) })
+func (p *publisher) publish(ctx context.Context, pace *pacer) error {
+	return p.collectDuring(ctx, pace, func() { p.publishLoop(ctx, pace) })
 }
 
 // collectDuring collects the acknowledgements of the records that send sends, and returns once all have arrived.
-func (p *publisher) collectDuring(ctx context.Context, t *pacer, send func()) error {
+func (p *publisher) collectDuring(ctx context.Context, pace *pacer, send func()) error {
 	var collecting sync.WaitGroup
 	room := max(1, cap(p.slots)/len(p.streams))
 	errs := make([]error, len(p.streams))
 	for i, s := range p.streams {
-		s.flying = make(chan inFlight, room)
-		collecting.Go(func() { errs[i] = p.collectLoop(ctx, t, s) })
+		s.pending = make(chan inFlight, room)
+		collecting.Go(func() { errs[i] = p.collectLoop(ctx, pace, s) })
 	}
 
 	send()
 	for _, s := range p.streams {
-		close(s.flying)
+		close(s.pending)
 	}
 
 	collecting.Wait()
 	return errors.Join(errs...)
 }
 
-func (p *publisher) publishLoop(ctx context.Context, t *pacer) {
+// publishLoop sends records to the streams in turn. A closed loop waits for room in the window before a record's clock
+// starts. An open loop waits after that, so that a full window counts as latency.
+func (p *publisher) publishLoop(ctx context.Context, pace *pacer) {
 	for i := 0; ; i++ {
-		if !t.open() && !p.acquireSlot(ctx, t) {
+		if !pace.openLoop() && !p.acquireSlot(ctx, pace) {
 			break
 		}
 
-		due, ok := t.next(ctx)
+		due, ok := pace.next(ctx)
 		if !ok {
-			if !t.open() {
+			if !pace.openLoop() {
 				<-p.slots // release the slot just taken
 			}
 			break
 		}
 
-		if t.open() && !p.acquireSlot(ctx, t) { // after the due time is fixed, so that waiting here counts as latency
+		if pace.openLoop() && !p.acquireSlot(ctx, pace) {
 			break
 		}
-		p.send(ctx, t, p.streams[i%len(p.streams)], due, kindData)
+		p.send(ctx, pace, p.streams[i%len(p.streams)], due, kindData)
 	}
 }
 
-// open reports whether the phase has an open loop.
-func (p *phase) open() bool { return p.every > 0 }
+// openLoop reports whether the phase has an open loop.
+func (p *phase) openLoop() bool { return p.every > 0 }
 
 // acquireSlot waits until another record may be in flight.
-func (p *publisher) acquireSlot(ctx context.Context, t *pacer) bool {
+func (p *publisher) acquireSlot(ctx context.Context, pace *pacer) bool {
 	select {
 	case p.slots <- struct{}{}:
 		return true
 	case <-ctx.Done():
 		return false
-	case <-t.stop:
+	case <-pace.stop:
 		return false
 	}
 }
 
-func (p *publisher) send(ctx context.Context, t *pacer, s *stream, due time.Time, kind uint8) {
-	st := stamp{run: p.run, stream: s.id, kind: kind, number: s.next, due: int64(due.Sub(t.epoch))}
+func (p *publisher) send(ctx context.Context, pace *pacer, s *stream, due time.Time, kind uint8) {
+	st := stamp{run: p.run, stream: s.id, kind: kind, number: s.next, due: int64(due.Sub(pace.epoch))}
 	s.next++
 	f := p.conn.Publish(ctx, s.topic, s.partition, p.payloads.next(&st))
-	s.flying <- inFlight{f, due, kind == kindMarker} // collectLoop receives until the channel is closed
+	s.pending <- inFlight{f, due, kind == kindMarker} // collectLoop receives until the channel is closed
 }
 
 // collectLoop waits for the acknowledgements of a stream, and returns the first error.
-func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) (first error) {
-	for f := range s.flying {
+func (p *publisher) collectLoop(ctx context.Context, pace *pacer, s *stream) (first error) {
+	for f := range s.pending {
 		err := f.future.Wait(ctx)
 		if err == nil {
 			s.acked++
@@ -120,9 +122,10 @@ func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) (first
 			}
 		} else if first == nil {
 			first = fmt.Errorf("publish: %w", err)
-			t.failed.Store(true)
+			pace.failed.Store(true)
 		}
 
+		// Markers take no slot.
 		if !f.marker {
 			<-p.slots
 		}
@@ -132,10 +135,10 @@ func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) (first
 
 // publishMarkers publishes a marker as the last record of each stream.
 func (p *publisher) publishMarkers(ctx context.Context, epoch time.Time) error {
-	t := (&phase{epoch: epoch, begin: time.Now()}).newPacer(0, 1)
-	return p.collectDuring(ctx, t, func() {
+	pace := (&phase{epoch: epoch, begin: time.Now()}).newPacer(0, 1)
+	return p.collectDuring(ctx, pace, func() {
 		for _, s := range p.streams {
-			p.send(ctx, t, s, time.Now(), kindMarker)
+			p.send(ctx, pace, s, time.Now(), kindMarker)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 // reader verifies the records of one subscription or of one group. For a subscription, readLoop owns the verifier until
 // it has ended; for a group, groupWorkload.mu guards it.
 type reader struct {
-	sub      Subscription // nil = of a group
+	sub      Subscription // nil for the reader of a group
 	stop     func() error // closes the subscription or the members
 	epoch    time.Time
 	verifier *verifier
@@ -21,7 +21,7 @@ type reader struct {
 	got     atomic.Uint64 // expected records, without markers
 	bytes   atomic.Uint64
 	last    atomic.Int64 // when the latest record arrived, nanoseconds since epoch
-	markers chan uint64  // markers so far (for a group: records); keeps the newest number
+	markers chan uint64  // holds the latest count of markers, or of acknowledged records for a group
 	ended   chan struct{}
 	err     error // valid once ended is closed
 }
@@ -69,9 +69,9 @@ func (r *reader) notify(n uint64) {
 	r.markers <- n
 }
 
-// check verifies a record and reports whether it is a marker. again = the broker has marked it as redelivered.
-func (r *reader) check(body []byte, again bool) (marker bool) {
-	s, ok := r.verifier.check(body, again)
+// check verifies a record and reports whether it is a marker. redelivered is the broker's flag.
+func (r *reader) check(body []byte, redelivered bool) (marker bool) {
+	s, ok := r.verifier.check(body, redelivered)
 	if !ok {
 		return false
 	}
@@ -90,13 +90,14 @@ func (r *reader) check(body []byte, again bool) (marker bool) {
 	return false
 }
 
-// awaitMarkers waits for a number of markers: records before them have then arrived or are lost. It gives up when
-// nothing has arrived for the time of patience; the missing records then count as lost.
-func (r *reader) awaitMarkers(ctx context.Context, count uint64, patience time.Duration) error {
-	timer := time.NewTimer(patience)
+// awaitMarkers waits for a number of markers. The records before them have then arrived, or are lost. If nothing
+// arrives for idleTimeout, it returns nil too, and the verification counts the missing records as lost.
+func (r *reader) awaitMarkers(ctx context.Context, count uint64, idleTimeout time.Duration) error {
+	timer := time.NewTimer(idleTimeout)
 	defer timer.Stop()
 
-	for before := r.got.Load(); ; {
+	before := r.got.Load()
+	for {
 		select {
 		case n := <-r.markers:
 			if n >= count {
@@ -115,7 +116,7 @@ func (r *reader) awaitMarkers(ctx context.Context, count uint64, patience time.D
 				return nil
 			}
 			before = now
-			timer.Reset(patience)
+			timer.Reset(idleTimeout)
 		}
 	}
 }

@@ -30,9 +30,10 @@ var reportSizes = []int{64, 256, 1024, 4096, 16384}
 // reportRecords is how many records of each size are read, unless they take too much space.
 const reportRecords = 200_000
 
-// Plan lists the measurements of a report. base sets durations and repetitions, and also: Messages, the records that
-// Sub and Group find (0 = 200,000 or 128 MiB, whichever is less); Conns, the connections that Connections opens; Kex,
-// the key exchanges of Handshake.
+// Plan lists the measurements of a report. base sets their durations and repetitions, and also:
+//   - Messages: how many records Sub and Group read, by default 200,000. Sub reads at most 128 MiB.
+//   - Conns: how many connections Connections opens.
+//   - Kex: the key exchanges of Handshake.
 func Plan(base Options, nodes int) (list []Options) {
 	add := func(s Scenario, change func(*Options)) {
 		o := Defaults(s)
@@ -63,13 +64,21 @@ func Plan(base Options, nodes int) (list []Options) {
 	}
 
 	for _, members := range []int{1, 8} {
-		add(Group, func(o *Options) { o.Members, o.Messages = members, cmp.Or(base.Messages, reportRecords) })
+		add(Group, func(o *Options) {
+			o.Members = members
+			o.Messages = cmp.Or(base.Messages, reportRecords)
+		})
 	}
 
-	add(E2E, func(o *Options) { o.Group, o.Conns, o.Members = true, 8, 8 })
+	add(E2E, func(o *Options) {
+		o.Group = true
+		o.Conns = 8
+		o.Members = 8
+	})
 	add(Handshake, func(o *Options) { o.Kex = base.Kex })
 	add(Connections, func(o *Options) { o.Conns = base.Conns })
 	if nodes > 1 {
+		// The run must go on after the leader is killed.
 		add(Failover, func(o *Options) { o.Duration = max(o.Duration, 2*killAfter) })
 	}
 	return list

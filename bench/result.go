@@ -31,7 +31,8 @@ type Row struct {
 	Name    string   `json:"name"`
 	Figures []Figure `json:"figures"`
 
-	// CappedBy names the limits of the brokers that were reached. The figures then show the limit, not the brokers.
+	// CappedBy names the configured limits that were reached. The figures then show such a limit, and not how fast the
+	// brokers are.
 	CappedBy []string `json:"capped_by,omitempty"`
 
 	histograms map[string]*hdrhistogram.Histogram // by kind

@@ -20,10 +20,12 @@ func runRetained(ctx context.Context, j *job, interrupted context.Context) (*Run
 	if err != nil {
 		return nil, err
 	}
+
 	got, cost, err := j.measurePasses(ctx, interrupted, r.passes)
 	if err != nil {
 		return nil, err
 	}
+
 	row := Row{Name: string(Sub), Figures: append(got.figures("read", "read"), cost...)}
 	return &RunResult{Rows: []Row{row}, Verified: r.verified}, nil
 }
@@ -34,11 +36,13 @@ func (j *job) retain(ctx, interrupted context.Context, readers int) (*retainedRu
 	if err := j.addPublishers(interrupted, 1); err != nil {
 		return nil, err
 	}
+
 	j.o.progress("publishing %d records to read", amount)
 	_, err := j.publish(ctx, &phase{messages: amount})
 	if err = cmp.Or(err, context.Cause(interrupted)); err != nil {
 		return nil, err
 	}
+
 	conns, err := j.dialMany(interrupted, readers)
 	return &retainedRun{job: j, conns: conns}, err
 }
@@ -123,6 +127,7 @@ func (j *job) readAll(ctx context.Context, c Conn, acknowledged []uint64) (recor
 	if err != nil {
 		return 0, 0, v, err
 	}
+
 	reader.readLoop(ctx)
 	if err := reader.close(); err != nil {
 		return 0, 0, v, err

@@ -23,10 +23,13 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 		return nil, fmt.Errorf("there is no scenario %q", o.Scenario)
 	}
 	if o.Scenario != Handshake && o.sequential() {
-		do, o.Window = runHandshake, 1
+		do = runHandshake
+		o.Window = 1
 	}
 
 	r := &Result{Version: resultVersion, Scenario: o.Scenario, Began: time.Now()}
+
+	// The connections outlive ctx, so that an interrupted run can still verify its records.
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 
@@ -44,6 +47,7 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 		}
 
 		if err != nil {
+			// After an interrupt, errors are expected and the earlier runs still count. A failed verification is never hidden.
 			if ctx.Err() != nil && !errors.As(err, new(*VerificationError)) {
 				break
 			}
@@ -73,6 +77,7 @@ func runOnce(ctx, interrupted context.Context, t *Target, o *Options, r *Result,
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, j.close(ctx)) }()
+
 	if len(r.Runs) == 0 {
 		if r.Conditions, err = conditions(ctx, j.admin, t, o); err != nil {
 			return nil, err

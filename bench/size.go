@@ -28,7 +28,8 @@ func ParseSizeDist(text string) (SizeDist, error) {
 	case kind == "uniform":
 		low, high, _ := strings.Cut(rest, "-")
 		var a, b units.Size
-		if a.Set(low) == nil && b.Set(high) == nil && stampBytes <= a && a <= b && b <= payloadBytesMax {
+		parsed := a.Set(low) == nil && b.Set(high) == nil
+		if parsed && stampBytes <= a && a <= b && b <= payloadBytesMax {
 			return SizeDist{"uniform", int(a), int(b)}, nil
 		}
 	}

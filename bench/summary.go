@@ -15,27 +15,30 @@ var reuseNames = map[tlsbench.Reuse]string{tlsbench.None: "full handshake for ea
 var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
 	{"server CPU", "broker CPU us"}}
 
-// WriteSummary writes what reuse is worth according to a result of Handshake: a row for each way to publish, and one
-// sentence. It does so for each key exchange. The lines fit 100 columns, unless the verification has failed or a
-// limit was reached.
+// WriteSummary shows how much faster resumed sessions and kept connections are, from a result of Handshake. For each
+// key exchange it writes a row for each way to publish, and one sentence. The lines fit 100 columns, unless the
+// verification has failed or a limit was reached.
 func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	rows := map[string]*spreadRow{}
 	for _, row := range r.spreads() {
 		rows[row.name] = row
 	}
+
 	fmt.Fprintf(t, "Target: %s\n\n", r.Conditions.Target)
 	for _, kex := range exchanges {
 		fmt.Fprintf(t, "%d clients, key exchange %s", r.Conditions.Conns, kex)
 		for _, c := range summaryColumns {
 			fmt.Fprintf(t, "\t%13s", c[1])
 		}
+
 		rates := map[tlsbench.Reuse]float64{}
 		for _, reuse := range []tlsbench.Reuse{tlsbench.None, tlsbench.Ticket, tlsbench.Conn} {
 			row := rows[modeName(jobPublish, kex, reuse)]
 			if row == nil {
 				continue
 			}
+
 			fmt.Fprintf(t, "\n%s", reuseNames[reuse])
 			for _, c := range summaryColumns {
 				fmt.Fprintf(t, "\t%13s", row.cell(c[0]))
@@ -48,14 +51,15 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 			}
 			rates[reuse] = row.find("message rate").Median
 		}
-		fmt.Fprintf(t, "\n\n%s", worth(rates))
+		fmt.Fprintf(t, "\n\n%s", describeSpeedup(rates))
 	}
+
 	fmt.Fprintf(t, "Verified: %s\n", strings.ReplaceAll(r.verdict(), "; ", ";\n"))
 	return t.Flush()
 }
 
-// worth compares the rates with that of full handshakes; "" if there is nothing to compare.
-func worth(rates map[tlsbench.Reuse]float64) string {
+// describeSpeedup compares the rates with that of full handshakes. It returns "" if there is nothing to compare.
+func describeSpeedup(rates map[tlsbench.Reuse]float64) string {
 	full := rates[tlsbench.None]
 	resumed := rates[tlsbench.Ticket]
 	kept := rates[tlsbench.Conn]

@@ -226,7 +226,8 @@ func (l sustainedLoad) publish(ctx context.Context, b *testing.B, c *client.Clie
 	random, r := randomBodies(), client.Record{Body: make([]byte, recordBytes)}
 	for n := 0; ctx.Err() == nil; n++ {
 		due := time.Since(t.begin)
-		if now := due; l.rate > 0 {
+		if l.rate > 0 {
+			now := due
 			due = time.Duration(n) * (time.Second / time.Duration(l.rate))
 			time.Sleep(due - now)
 		}

@@ -22,13 +22,16 @@ type Target struct {
 	OneProcess  bool           // the broker runs in this process
 	Notes       []string       // how the brokers differ from the defaults
 	ClientDelay time.Duration  // the round trip that Client.Dialer adds to connections; 0 = none
-	// Other is measured instead of Waxwing; nil = Client counts. It has one empty topic with one partition, whatever
-	// name a run gives it, and serves one run of Pub, Sub, E2E, Latency, Fanout, Group or Jobs.
+
+	// Other, if it is set, is measured instead of Waxwing. It has one empty topic with one partition, whatever name a run
+	// gives it, and serves one run of Pub, Sub, E2E, Latency, Fanout, Group or Jobs.
 	Other Broker
-	// StartBaseline starts handshake.ServeBaseline with a broker's certificate in its own process; nil = there is no
-	// such certificate.
+
+	// StartBaseline starts tlsbench.ServeBaseline with a broker's certificate, in its own process. It is nil if no such
+	// certificate is available.
 	StartBaseline func(context.Context) (addr string, usage func(context.Context) (Usage, error), stop func() error,
 		err error)
+
 	// StartProbe runs Pub at a fixed rate in its own process, so that this process's load does not delay it. stop ends
 	// it and returns its result. It is set if a Node can be killed.
 	StartProbe func(ctx context.Context, every time.Duration) (stop func(context.Context) (*Result, error), err error)
@@ -45,7 +48,8 @@ type Node struct {
 	TrimMemory func(context.Context) (inUse uint64, err error)
 	// Handshakes returns the handshakes since the broker started; may be nil.
 	Handshakes func(context.Context) (full, resumed uint64, err error)
-	// Kill kills its process like kill -9; nil = the bench did not start it.
+
+	// Kill kills the broker's process like kill -9. It is nil unless the bench has started the broker.
 	Kill func()
 	// Restart starts a killed broker again on its data and returns when it serves; may be nil.
 	Restart func(context.Context) error

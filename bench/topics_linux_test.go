@@ -162,7 +162,8 @@ func (l *topicLoad) publishOver(b *testing.B, conn, records int) {
 			}
 		}
 
-		if n := l.sent + i; i < records {
+		if i < records {
+			n := l.sent + i
 			copy(body, random[n%(len(random)/recordBytes)*recordBytes:])
 			body[0] = byte(conn)
 			binary.BigEndian.PutUint32(body[1:], uint32(n))

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Verification says what happened to the records of a run. Any number but Received above zero means a bug in the
-// broker, the client or this package.
+// Verification says what happened to the records of a run. A record that is lost, duplicated, reordered, corrupt or
+// unsettled means a bug in the broker, the client or this package.
 type Verification struct {
 	Expected   uint64 `json:"expected"` // acknowledged records, counted once for each reader
 	Received   uint64 `json:"received"` // each counted once
@@ -16,8 +16,8 @@ type Verification struct {
 	Reordered  uint64 `json:"reordered"`
 	Corrupt    uint64 `json:"damaged"` // changed, or not from this run
 
-	// Of consumer groups.
-	Unsettled   uint64 `json:"unsettled,omitempty"`   // acknowledged by a member, but not settled in the end
+	// These apply only to consumer groups.
+	Unsettled   uint64 `json:"unsettled,omitempty"`
 	Redelivered uint64 `json:"redelivered,omitempty"` // repeated deliveries, which are allowed
 }
 
@@ -82,14 +82,14 @@ func newVerifier(run uint64, streams int) *verifier {
 	return &verifier{run: run, streams: make([]streamProgress, streams)}
 }
 
-// check checks a payload; false = it was not expected. again = the broker has marked it as redelivered.
-func (v *verifier) check(body []byte, again bool) (stamp, bool) {
+// check counts a payload, and returns false if it is corrupt or a duplicate. redelivered is the broker's flag.
+func (v *verifier) check(body []byte, redelivered bool) (stamp, bool) {
 	s, ok := readStamp(body)
 	if !ok || s.run != v.run || int64(s.stream) >= int64(len(v.streams)) {
 		v.seen.Corrupt++
 		return s, false
 	}
-	if again {
+	if redelivered {
 		v.seen.Redelivered++
 	}
 
@@ -98,6 +98,7 @@ func (v *verifier) check(body []byte, again bool) (stamp, bool) {
 	case s.number == seen.next:
 		seen.next++
 	case s.number > seen.next:
+		// The skipped records may still come. Those that do not are counted as lost by finish.
 		seen.missing = append(seen.missing, numberRange{seen.next, s.number})
 		seen.next = s.number + 1
 	case seen.markLate(s.number):
@@ -116,7 +117,7 @@ func (v *verifier) check(body []byte, again bool) (stamp, bool) {
 	return s, true
 }
 
-// markLate removes a late record from the missing ones; false = it had already arrived.
+// markLate removes a late record from the missing ones. It returns false if the record had already arrived.
 func (s *streamProgress) markLate(number uint64) bool {
 	for i, m := range s.missing {
 		if number < m.from || number >= m.to {
@@ -138,7 +139,9 @@ func (s *streamProgress) markLate(number uint64) bool {
 
 // finish compares the arrived records with the acknowledged ones of each stream.
 func (v *verifier) finish(acknowledged []uint64) Verification {
-	if v.shared { // the second delivery of a record may be checked before the first
+	// Each redelivery excuses one duplicate. They are matched only now, because the second delivery of a record may be
+	// checked before the first.
+	if v.shared {
 		v.seen.Duplicated -= min(v.seen.Duplicated, v.seen.Redelivered)
 	}
 

@@ -12,15 +12,16 @@ import (
 )
 
 // contender is a system in a comparison. Each job gets fresh servers, so that no system pays for another's data or
-// background work. Only a JVM needs minutes to reach its speed: with Kafka's protocol, each job gets a fresh topic.
+// background work. Systems with Kafka's protocol are the exception, because a JVM needs minutes to reach its speed.
+// Their servers keep running, and each job gets a fresh topic.
 type contender struct {
 	kind
 	settings *settings
 	dir      string
 
-	running *servers // nil = stopped
-	system  system
-	undelay func() // may be nil
+	running   *servers // nil = stopped
+	system    system
+	stopDelay func() // ends the added delay between the nodes; may be nil
 }
 
 // do runs a job once.
@@ -38,6 +39,7 @@ func (c *contender) do(ctx context.Context, j job) (r *bench.Result, err error) 
 		r, err = c.measure(ctx, j)
 	}
 
+	// Servers with Kafka's protocol stay up for the next job, unless this one has failed.
 	if err == nil && c.kafka {
 		err = c.system.renew(ctx, nil)
 	} else {
@@ -60,7 +62,7 @@ func (c *contender) launch(ctx context.Context) (err error) {
 		if c.nodes == 1 || c.kafka {
 			return errors.New("-delay is for three nodes of Waxwing with its own client, or of NATS")
 		}
-		if c.undelay, err = launch.Delay(delay).Separate(c.running.nodes); err != nil {
+		if c.stopDelay, err = launch.Delay(delay).Separate(c.running.nodes); err != nil {
 			return err
 		}
 	}
@@ -71,16 +73,17 @@ func (c *contender) launch(ctx context.Context) (err error) {
 
 // stop ends the servers, and removes their data.
 func (c *contender) stop() error {
-	if c.undelay != nil {
-		c.undelay()
+	if c.stopDelay != nil {
+		c.stopDelay()
 	}
 	if c.running != nil {
 		c.running.stop()
 	}
-	c.running, c.undelay = nil, nil
+	c.running, c.stopDelay = nil, nil
 	return os.RemoveAll(c.dir)
 }
 
+// measure runs a job on the running servers, and adds the conditions that package bench cannot know.
 func (c *contender) measure(ctx context.Context, j job) (*bench.Result, error) {
 	target := &bench.Target{Name: c.name, Client: c.system.client, Other: c.system.other, Nodes: c.running.measured(),
 		Own: true, SameMachine: true}
@@ -94,7 +97,7 @@ func (c *contender) measure(ctx context.Context, j job) (*bench.Result, error) {
 	}
 
 	r.Conditions.Durability = c.durability
-	if j.scenario != bench.Jobs { // that has a row for each mix
+	if j.scenario != bench.Jobs { // Jobs names its rows after their mixes
 		r.Runs[0].Rows[0].Name = j.name
 	}
 

@@ -6,8 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 )
 
-// inFlight is how many records a publishing connection keeps in flight: as many of 256 bytes as Waxwing's client does
-// with its 64 batches. 512 made NATS a third slower.
+// inFlight is how many records a publishing connection keeps in flight. Waxwing's client holds that many records of 256
+// bytes in its 64 batches. With only 512, NATS was a third slower.
 const inFlight = 16384
 
 // job is what every system is asked to do.
@@ -52,7 +52,8 @@ func (j job) options(s *settings, k kind) bench.Options {
 	o.Warmup = 0
 	o.Size = s.size
 	o.DisableCompression = !s.compress
-	o.Partitions, o.Payload = s.partitions, bench.Content(s.payload)
+	o.Partitions = s.partitions
+	o.Payload = bench.Content(s.payload)
 
 	switch {
 	case j.scenario == bench.Jobs:

@@ -91,7 +91,7 @@ func (k *kafkaServers) renew(ctx context.Context, j *job) error {
 
 		k.runs++
 		k.topic = fmt.Sprint("peers-", k.runs)
-		k.lingers = j.window > 1 && j.scenario != bench.Latency
+		k.lingers = j.window > 1 && j.scenario != bench.Latency // lingering would only delay single records
 		if _, err := a.CreateTopic(ctx, int32(k.with.partitions), -1, k.configs, k.topic); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (k *kafkaServers) Dial(context.Context) (bench.Conn, error) {
 type kafkaConn struct {
 	servers *kafkaServers
 	client  *kgo.Client
-	left    int64
+	left    int64 // records until the subscription ends
 	fetched *kgo.FetchesRecordIter
 }
 
@@ -150,7 +150,7 @@ func (c *kafkaConn) Publish(ctx context.Context, _ string, partition uint32, bod
 func (f kafkaFuture) Wait(ctx context.Context) error {
 	select {
 	case err := <-f:
-		f <- err
+		f <- err // so that Wait can be called again
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -180,7 +180,8 @@ func (r kafkaReader) Next(ctx context.Context) ([]byte, error) {
 		fetches := r.client.PollFetches(ctx)
 		if fetches.IsClientClosed() {
 			return nil, io.EOF
-		} else if err := fetches.Err(); err != nil {
+		}
+		if err := fetches.Err(); err != nil {
 			return nil, err
 		}
 		r.fetched = fetches.RecordIter()

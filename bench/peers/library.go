@@ -27,7 +27,7 @@ type library struct {
 	language, name string
 	start          func(context.Context, *settings, *servers) (system, error)
 	need           string // a shell command that fails on a machine that cannot run it
-	lacking        string // what to do then
+	advice         string // the advice to print if that command fails
 }
 
 const (
@@ -39,7 +39,7 @@ const (
 	libraryWait = 10 * time.Minute // for all jobs of a library
 )
 
-// libraries has Waxwing's first in each language.
+// libraries lists Waxwing's library first in each language. writeLibraries relies on that.
 var libraries = []library{
 	{"python", "waxwing-mq", startWaxwing, fmt.Sprintf(hasPython, 11), fmt.Sprintf(getPython, 11)},
 	{"python", "nats-py", natsKind(true, false), fmt.Sprintf(hasPython, 11), fmt.Sprintf(getPython, 11)},
@@ -59,7 +59,7 @@ var programs = map[string][]string{
 
 func (l library) check(ctx context.Context) error {
 	if exec.CommandContext(ctx, "sh", "-c", l.need).Run() != nil {
-		return fmt.Errorf("%s for %s is LEFT OUT: %s", l.name, l.language, l.lacking)
+		return fmt.Errorf("%s for %s is LEFT OUT: %s", l.name, l.language, l.advice)
 	}
 	return nil
 }
@@ -88,6 +88,7 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 			continue
 		}
 
+		// One call installs all libraries of a language, so it is made only for the first, which is Waxwing's.
 		if l.name == libraries[0].name {
 			if text, err := exec.CommandContext(ctx, "libraries/install", l.language).CombinedOutput(); err != nil {
 				return fmt.Errorf("install the libraries for %s (run this in bench/peers): %w\n%s", l.language, err, text)
@@ -100,7 +101,9 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 		return errors.New("this machine has none of the languages that -languages names")
 	}
 
-	results := make([][][]timing, len(chosen)) // by library, round and job
+	// The libraries take turns in each round, so that other load on the machine affects them alike. The results are
+	// indexed by library, round and job.
+	results := make([][][]timing, len(chosen))
 	for round := range s.rounds {
 		for i, l := range chosen {
 			fmt.Fprintf(log, "round %d of %d: %s for %s\n", round+1, s.rounds, l.name, l.language)
@@ -115,7 +118,7 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 	return writeLibraries(stdout, chosen, results)
 }
 
-// do runs the jobs once.
+// do starts fresh servers, runs the library's program once, and returns the timing that it prints for each job.
 func (l library) do(ctx context.Context, s *settings, dir string, log io.Writer) (timings []timing, err error) {
 	ctx, cancel := context.WithTimeout(ctx, libraryWait)
 	defer cancel()

@@ -30,6 +30,7 @@ func main() {
 	if name := os.Getenv(serverEnv); name != "" {
 		exit(serveNATS(name))
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
@@ -62,6 +63,7 @@ type settings struct {
 	binary     string
 }
 
+// languageFlags are the flags that may be combined with -languages.
 const languageFlags = "languages rounds records slow size delay scratch waxwing"
 
 func (s *settings) parse(args []string, stderr io.Writer) (err error) {
@@ -71,6 +73,7 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
 	f.Uint64Var(&s.slow, "slow", 2_000, "records of each publisher that sends one at a time")
 	f.Var((*units.Duration)(&s.delay), "delay", "add this round trip between the nodes, such as 10ms")
+
 	s.steady = 5 * time.Second
 	s.warmup = 2 * time.Minute
 	s.size = 256
@@ -81,6 +84,7 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	f.StringVar(&s.payload, "payload", string(bench.Random), "what bodies have: random, json or logs")
 	f.BoolVar(&s.compress, "compress", false, "the clients of Waxwing and Kafka compress with zstd")
 	f.IntVar(&s.partitions, "partitions", 1, "of the topic, for Waxwing and Kafka")
+
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
@@ -88,6 +92,7 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 		"compare the libraries of Waxwing and NATS for python, node or both, in place of -systems and -jobs")
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
+
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -165,6 +170,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if s.languages != "" {
 		return s.compareLibraries(ctx, dir, stdout, stderr)
 	}
+
+	// All systems must do the same jobs, so one with Kafka's protocol removes the group jobs for all.
 	if slices.ContainsFunc(chosen, func(k kind) bool { return k.kafka }) && slices.ContainsFunc(jobs, job.shares) {
 		jobs = slices.DeleteFunc(jobs, job.shares)
 		missing = append(missing, fmt.Sprint("jobs with members are LEFT OUT: ", errKafkaGroups))
@@ -187,6 +194,7 @@ func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs 
 		all[i] = &contender{kind: k, settings: s, dir: filepath.Join(dir, fmt.Sprint(i))}
 		defer all[i].stop()
 
+		// A JVM needs minutes to reach its speed. Waxwing gets the same warm-up when it speaks Kafka's protocol.
 		for until := time.Now().Add(s.warmup); k.kafka && len(jobs) > 0 && time.Now().Before(until); {
 			fmt.Fprintf(log, "warming up %s\n", k.name)
 			for _, j := range jobs {
@@ -197,6 +205,7 @@ func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs 
 		}
 	}
 
+	// The systems take turns at each job, so that other load on the machine affects them alike.
 	for round := range s.rounds {
 		for n, j := range jobs {
 			for i, c := range all {
@@ -204,7 +213,9 @@ func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs 
 				r, err := c.do(ctx, j)
 				if err != nil {
 					return nil, err
-				} else if round == 0 {
+				}
+
+				if round == 0 {
 					results[i] = append(results[i], r)
 				} else {
 					results[i][n].Runs = append(results[i][n].Runs, r.Runs...)

@@ -28,19 +28,19 @@ const (
 	readMax    = 4096 // records that a subscriber asks for at once
 )
 
-// natsServers is one nats-server process, or three: this program again, which embeds it.
+// natsServers is one or three nats-server processes. Each is a copy of this program, which embeds the server.
 type natsServers struct {
 	*servers
-	fast   bool
+	fast   bool        // publish in fast batches
 	leader launch.Node // of the stream
 	admin  *natsConn   // ends with the servers
 }
 
-func natsKind(always, fast bool) func(context.Context, *settings, *servers) (system, error) {
+func natsKind(syncAlways, fast bool) func(context.Context, *settings, *servers) (system, error) {
 	return func(ctx context.Context, _ *settings, s *servers) (system, error) {
 		n := &natsServers{servers: s, fast: fast}
 		for _, node := range s.nodes {
-			if err := n.start(node, always); err != nil {
+			if err := n.start(node, syncAlways); err != nil {
 				return system{}, err
 			}
 		}
@@ -54,12 +54,12 @@ func natsKind(always, fast bool) func(context.Context, *settings, *servers) (sys
 	}
 }
 
-func (n *natsServers) start(node launch.Node, always bool) error {
+func (n *natsServers) start(node launch.Node, syncAlways bool) error {
 	if err := n.site.IssueNode(node); err != nil {
 		return err
 	}
 	text, err := json.Marshal(natsConfig{Node: node, All: n.nodes, Dir: n.site.File(node.ID),
-		Files: n.site.FilesOf(node.ID), Always: always})
+		Files: n.site.FilesOf(node.ID), Always: syncAlways})
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (n *natsServers) createStream(ctx context.Context) error {
 			return err
 		}
 
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // until then it may not answer
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // without a meta leader, no answer may come
 		defer cancel()
 
 		stream, err := n.admin.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: streamName,
@@ -135,7 +135,7 @@ func (n *natsServers) dial() (*natsConn, error) {
 		return nil, err
 	}
 
-	// The bench limits what is in flight, and adds a marker.
+	// The bench itself limits the records in flight, and adds a marker. The library's limit must be above that.
 	js, err := jetstream.New(c, jetstream.WithPublishAsyncMaxPending(2*inFlight),
 		jetstream.WithPublishAsyncTimeout(startWait))
 	if err != nil {
@@ -168,7 +168,7 @@ func (n *natsServers) Pause(ctx context.Context, group string, _ bool) (uint64, 
 type natsConn struct {
 	c    *nats.Conn
 	js   jetstream.JetStream
-	fast pipeline // used if it can send
+	fast pipeline // used only if its send function is set
 }
 
 func (c *natsConn) unsettled(ctx context.Context, group string) (uint64, error) {
@@ -190,7 +190,7 @@ func (c *natsConn) Publish(ctx context.Context, topic string, partition uint32, 
 
 type natsFuture struct {
 	future jetstream.PubAckFuture
-	err    error // it was not sent
+	err    error // why the record could not be sent
 }
 
 func (f *natsFuture) Wait(ctx context.Context) error {
@@ -319,7 +319,7 @@ func (m *natsMember) Fetch(_ context.Context, list []bench.Delivery) (_ []bench.
 
 func (m *natsMember) Ack(context.Context) error { return m.fetched.Ack() }
 
-// Flush asks until nothing is left, because acknowledgements have no answer.
+// Flush polls until no record is unsettled, because NATS does not answer these acknowledgements.
 func (m *natsMember) Flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()

@@ -28,7 +28,7 @@ type natsConfig struct {
 	Always bool // sync_interval: always
 }
 
-// serveNATS is one server, until it is killed.
+// serveNATS runs one nats-server until it gets a signal. text is a natsConfig in JSON.
 func serveNATS(text string) error {
 	var c natsConfig
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
@@ -44,6 +44,7 @@ func serveNATS(text string) error {
 		JetStream: true, StoreDir: c.Dir, SyncAlways: c.Always,
 		TLS: true, TLSVerify: true, TLSConfig: tlsConfig, TLSTimeout: 10, TLSHandshakeFirst: true}
 	if len(c.All) > 1 {
+		// With -delay, the server listens behind a relay, and advertises the relay's address to the others.
 		o.Cluster = server.ClusterOpts{Name: "peers", Host: "127.0.0.1", Port: port(cmp.Or(c.Node.BehindRelay, c.Node.Peer)),
 			Advertise: c.Node.Peer, TLSConfig: tlsConfig, TLSTimeout: 10}
 		for _, n := range c.All {

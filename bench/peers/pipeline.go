@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 )
 
-// pipeline publishes for a client that sends several records and waits for them together. What comes meanwhile is sent
-// next, so no record waits for others to come.
+// pipeline publishes for a client that sends several records and waits for them together. Records that arrive meanwhile
+// form the next batch, so no record waits for a batch to fill.
 type pipeline struct {
 	send func(context.Context, [][]byte) error
 
@@ -47,13 +47,17 @@ func (p *pipeline) Publish(ctx context.Context, _ string, _ uint32, body []byte)
 func (p *pipeline) sendLoop(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for ; len(p.queue) > 0; p.queue = p.queue[1:] {
+	for len(p.queue) > 0 {
 		b := p.queue[0]
 		b.taken = true
+
+		// The batch stays in the queue while it is sent, so that Publish starts no second loop.
 		p.mu.Unlock()
 		b.err = p.send(ctx, b.bodies)
 		close(b.done)
 		p.mu.Lock()
+
+		p.queue = p.queue[1:]
 	}
 }
 

@@ -38,6 +38,7 @@ func startRedis(ctx context.Context, _ *settings, s *servers) (system, error) {
 		return system{}, err
 	}
 
+	// Redis fsyncs every write, as Waxwing does. Snapshots and rewrites of its log are turned off.
 	f := s.site.FilesOf(node.ID)
 	args := []string{"--bind", "127.0.0.1", "--port", "0", "--tls-port", fmt.Sprint(port(node.Client)),
 		"--dir", s.site.Dir,
@@ -160,7 +161,7 @@ func (c *redisConn) Subscribe(ctx context.Context, toEnd bool) (_ bench.Subscrip
 
 type redisSubscription struct {
 	redisReader
-	last string // id
+	last string // the ID of the last record read
 	left int64
 }
 
@@ -211,5 +212,5 @@ func (m *redisMember) Ack(ctx context.Context) error {
 	return m.c.XAck(ctx, streamName, m.args.Group, ids...).Err()
 }
 
-// Flush has nothing to wait for: Ack has the answer.
+// Flush has nothing to do, because Ack already waits for the server's answer.
 func (m *redisMember) Flush(context.Context) error { return nil }

@@ -17,10 +17,11 @@ type system struct {
 	other   bench.Broker   // nil = Waxwing
 	client  client.Options // of Waxwing
 	version string         // of another broker
-	address string         // where that serves; "" = the first node's client address
+	address string         // the other broker's address; if empty, the first node's client address
 	leader  string         // the client address of the node that leads, for Waxwing and NATS
 
-	// renew gives the next job an empty topic, or with nil only removes the last. Kafka's protocol has it.
+	// renew gives the next job an empty topic. With a nil job it only removes the last topic. It is set only for systems
+	// with Kafka's protocol.
 	renew func(context.Context, *job) error
 }
 
@@ -30,7 +31,7 @@ type kind struct {
 	durability string
 	nodes      int
 	kafka      bool // its client is franz-go
-	prefetch   int  // of a worker with real jobs; 0 = it needs none
+	prefetch   int  // records that a worker fetches ahead in "real jobs"; 0 keeps the default
 	start      func(context.Context, *settings, *servers) (system, error)
 	need       func() error // says what this machine lacks; nil = no requirements
 }
