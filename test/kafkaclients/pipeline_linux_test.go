@@ -133,7 +133,8 @@ func (p *pipeline) readLoop(sub *client.Subscription) map[string][]history.Recor
 			p.Errorf("the native client reads: %v", err)
 			break
 		}
-		if name := partitionName(m.Topic, int32(m.Partition)); string(m.Body) != lastValue {
+		if string(m.Body) != lastValue {
+			name := partitionName(m.Topic, int32(m.Partition))
 			read[name] = append(read[name], history.Record{Offset: m.Offset, Value: string(m.Body)})
 		} else {
 			open--
@@ -191,7 +192,8 @@ func (p *pipeline) finish() *history.Pipeline {
 			p.await(r, "it read the last record", func() bool { return r.hasRead(partition, last) })
 		}
 		for _, e := range r.all(driver.Read) {
-			if name := partitionName(r.job.Topic, e.Partition); string(e.Value) != lastValue {
+			if string(e.Value) != lastValue {
+				name := partitionName(r.job.Topic, e.Partition)
 				read[name] = append(read[name], history.Record{Offset: e.Offset, Value: string(e.Value)})
 			}
 		}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestRestore archives an encrypted cluster, and restores it as docs/operations/kubernetes.md says. No attempt may start nodes of
-// the old cluster beside the new one.
+// TestRestore archives an encrypted cluster, and restores it as docs/operations/kubernetes.md says. No attempt may
+// start nodes of the old cluster beside the new one.
 func TestRestore(t *testing.T) {
 	c := startCluster(t)
 	if c == nil {

@@ -85,7 +85,8 @@ func BenchmarkPublishWithArchive(b *testing.B) {
 		nodesBefore, serverBefore := cpuSeconds(b, nodes...), cpuSeconds(b, store.Process)
 		seconds = s.flood("load", *records).Seconds()
 		server = cpuSeconds(b, store.Process) - serverBefore
-		if end := time.Now(); url != "" {
+		if url != "" {
+			end := time.Now()
 			s.awaitArchived()
 			add("behind-s", time.Since(end).Seconds())
 			add("s3-cpu-s", (cpuSeconds(b, store.Process)-serverBefore)/millions)

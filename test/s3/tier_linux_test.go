@@ -347,7 +347,8 @@ func BenchmarkPublishWithTier(b *testing.B) {
 		s.flood("load", 80_000) // warms up
 		seconds = s.flood("load", *records).Seconds()
 		m.add(name+"-records/s", float64(*records)/seconds)
-		if end := time.Now(); spec.Tiered {
+		if spec.Tiered {
+			end := time.Now()
 			info, err := c.Topics().Get(b.Context(), "load")
 			must(b, err)
 			m.add("moved-part", float64(info.TieredBytes)/float64(info.TieredBytes+info.Bytes))

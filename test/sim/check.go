@@ -72,8 +72,8 @@ func (n *node) read(id topic.PartitionID, p *modelPart) error {
 			continue
 		}
 		got := n.find(id, max(want.Base, p.low))
-		if got == nil || got.Base != want.Base || got.Count != want.Count || got.TimeMs != want.TimeMs ||
-			!slices.Equal(got.Raw, want.Raw) {
+		sameHeader := got != nil && got.Base == want.Base && got.Count == want.Count && got.TimeMs == want.TimeMs
+		if !sameHeader || !slices.Equal(got.Raw, want.Raw) {
 			return fmt.Errorf("partition %d: the batch at %d is lost or changed", id, want.Base)
 		}
 	}

@@ -50,7 +50,12 @@ func (n *node) crash() error {
 
 // start is what storage and cluster do when they are opened. A follower may replay only a part of its log for now.
 func (n *node) start() error {
-	n.list, n.waiting, n.parts, n.seal, n.compaction = nil, nil, map[topic.PartitionID]*part{}, nil, nil
+	n.list = nil
+	n.waiting = nil
+	n.parts = map[topic.PartitionID]*part{}
+	n.seal = nil
+	n.compaction = nil
+
 	n.resolve()
 	if err := errors.Join(n.fit(), n.restore()); err != nil {
 		return err

@@ -138,9 +138,10 @@ func (c *checker) latest(key string, ops []history.Op) {
 			}
 		}
 
-		if len(o.Records) == 0 && last != nil && !slices.ContainsFunc(tombstones, func(t history.Op) bool {
+		mayHaveDeleted := func(t history.Op) bool {
 			return t.Call < o.Return && (t.Outcome == history.Unknown || t.Offset >= last.Offset)
-		}) {
+		}
+		if len(o.Records) == 0 && last != nil && !slices.ContainsFunc(tombstones, mayHaveDeleted) {
 			c.violation(history.Lost, key, last.Offset, "%s found no value after %v", o.Client, last)
 		}
 	}

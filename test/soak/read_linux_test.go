@@ -97,7 +97,8 @@ func (l *load) readNode(ctx context.Context, id string) (Logs, error) {
 
 	logs := Logs{}
 	for _, line := range lines {
-		if partition := line.partition(); line.Event == "" {
+		partition := line.partition()
+		if line.Event == "" {
 			logs[partition] = append(logs[partition], line.record())
 		} else {
 			delete(logs, partition)

@@ -56,7 +56,11 @@ func (r *GroupRecorder) Begin(member string, kind GroupKind) (end func(o Outcome
 	return func(o Outcome, offset int64, attempt uint64) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		e.Outcome, e.Offset, e.Attempt, e.Return = o, offset, attempt, int64(time.Since(r.start))
+
+		e.Outcome = o
+		e.Offset = offset
+		e.Attempt = attempt
+		e.Return = int64(time.Since(r.start))
 		r.events = append(r.events, e)
 	}
 }
@@ -157,8 +161,9 @@ func (c *groupCheck) record(at int64, events []*GroupEvent) {
 // That member got it before the settlement, was connected, was within its ack wait, and had not settled it.
 func (c *groupCheck) counted(at int64, e *GroupEvent, events []*GroupEvent) {
 	for _, d := range events {
-		if d.Kind != Delivered || d.Member == e.Member || d.Attempt <= e.Attempt || d.Call == d.Return ||
-			d.Return >= e.Call || e.Return >= d.Return+c.ackWait {
+		laterToAnother := d.Kind == Delivered && d.Member != e.Member && d.Attempt > e.Attempt
+		withinLease := d.Call != d.Return && d.Return < e.Call && e.Return < d.Return+c.ackWait
+		if !laterToAnother || !withinLease {
 			continue
 		}
 

@@ -119,7 +119,10 @@ var model = porcupine.Model{
 	Step: func(state, input, _ any) (bool, any) { return step(state.(*prefix), input.(Op)) },
 	Equal: func(a, b any) bool {
 		x, y := a.(*prefix), b.(*prefix)
-		return x == y || x != nil && y != nil && x.length == y.length && x.sum == y.sum
+		if x == nil || y == nil {
+			return x == y
+		}
+		return x.length == y.length && x.sum == y.sum
 	},
 	DescribeOperation: func(input, _ any) string { o := input.(Op); return o.String() },
 }

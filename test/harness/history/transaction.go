@@ -115,7 +115,9 @@ func (c *pipelineCheck) records(reader string, partitions map[string][]Record) m
 			if !known {
 				c.at[r.Value] = r.Offset
 			}
-			read[r.Value], c.committed[t.Name], last = true, t, r.Offset
+			read[r.Value] = true
+			c.committed[t.Name] = t
+			last = r.Offset
 		}
 	}
 

@@ -20,8 +20,8 @@ func Current() int {
 	return n
 }
 
-// Need skips t unless this run's lane is at least n. rows are the IDs in docs/internals/tests.md that the test covers; the skip
-// message names them.
+// Need skips t unless this run's lane is at least n. rows are the IDs in docs/internals/tests.md that the test covers;
+// the skip message names them.
 func Need(t testing.TB, n int, rows string) {
 	t.Helper()
 	if Current() < n {

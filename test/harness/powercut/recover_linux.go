@@ -32,8 +32,9 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 		if c.Adopted {
 			return
 		}
-		if discarded := disk.Discard(); err == nil {
-			err = discarded
+		discardErr := disk.Discard()
+		if err == nil {
+			err = discardErr
 		}
 	}()
 

@@ -118,7 +118,8 @@ func (s *side) repeat(st step) {
 
 func (s *side) init(st step) {
 	p, e := s.producer(st)
-	if id := s.prefix + st.options["id"]; st.has("id") {
+	if st.has("id") {
+		id := s.prefix + st.options["id"]
 		p.transaction = cmp.Or(s.transactions[id], &transaction{id: id, written: map[string]bool{}})
 		s.transactions[id] = p.transaction
 	}
