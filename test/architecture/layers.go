@@ -11,105 +11,64 @@ const Module = "github.com/waxwing-mq/waxwing"
 // component is a folder tree in one layer. A component may import components on
 // lower layers, never one on its own layer, except itself.
 type component struct {
-	path  string  // folder below the module root; the longest match wins
-	layer float64 // a part of a component may lie between two layers
+	path  string // folder below the module root; the longest match wins
+	layer int    // index in layers
 }
 
-// components gives each component its layer. Most of internal/... is below everything else.
-var components = []component{
-	{"protocol/topic", 0},
-	{"internal/codec", 0},
-	{"internal/bucket", 0},
-	{"protocol", 1},
-	{"protocol/batch", 0.5},
-	{"identity", 1},
-	{"internal/lineage", 0},
-	{"internal/renew", 1.5},
-	{"internal/tlsmetrics", 1.5},
-	{"cmd/internal/tlstrace", 1.5},
-	{"internal/kafkaprobe", 1.5},
-	{"internal/uiproxy", 4},
-	{"internal/snapshot", 1},
-	{"storage/plan", 1.5},
-	{"internal/position", 1.5},
-	{"internal/recordjson", 0.7},
-	{"internal/setting", 1.6},
-	{"internal/state", 2},
-	{"storage", 2},
-	{"internal/policy", 2},
-	{"internal/audit", 2},
-	{"internal/archive", 2.1},
-	{"internal/tier", 2.15},
-	{"cluster", 3},
-	{"cluster/peer", 2},
-	{"cluster/leader", 2.1},
-	{"cluster/internal/raftlog", 2.2},
-	{"cluster/internal/propose", 2.5},
-	{"cluster/datadir", 2.4},
-	{"cluster/internal/raftnode", 2.6},
-	{"cluster/internal/transport", 2.7},
-	{"cluster/internal/logtime", 2.7},
-	{"cluster/internal/control", 2.8},
-	{"cluster/internal/divergence", 2.8},
-	{"cluster/internal/ticketkey", 2.8},
-	{"cluster/internal/readindex", 2.8},
-	{"cluster/internal/cleaner", 2.7},
-	{"cluster/internal/retention", 2.8},
-	{"cluster/internal/doubt", 2.8},
-	{"cluster/internal/archiver", 2.9},
-	{"cluster/internal/offloader", 2.9},
-	{"cluster/internal/leadership", 2.9},
-	{"cluster/internal/membership", 2.95},
-	{"cluster/internal/segmentsync", 2.7},
-	{"cluster/recovery", 3.5},
-	{"client", 3},
-	{"identity/workload", 3}, // not below client, which must not depend on grpc-go
-	{"broker/internal/apierror", 3.1},
-	{"broker/internal/quota", 3.1},
-	{"broker/internal/readbudget", 3.1},
-	{"broker/internal/authz", 3.2},
-	{"broker/internal/group", 3.3},
-	{"broker/internal/kafkagroup", 3.3},
-	{"broker/internal/issuer", 3.3},
-	{"broker/internal/activity", 3.4},
-	{"broker/internal/session", 3.5},
-	{"broker/internal/kafkasession", 3.55},
-	{"broker/internal/manage", 3.6},
-	{"broker/internal/reqreply", 3.6},
-	{"broker/internal/schedule", 3.6},
-	{"broker", 4},
-	{"broker/internal/mux", 4.5},
-	{"examples", 4},
-	{"broker/internal/web", 5},
-	{"broker/internal/kafka", 5},
-	{"internal/tlsbench", 5},
-	{"broker/node", 6},
-	{"waxwingtest", 6},
-	{"bench", 7},
-	{"cmd", 8},
-	{"test", 9},
-	{"test/harness/history", 9.5},
-	{"test/harness/powercut/cmd", 10},
-	{"test/harness/report", 10},
-	{"internal/launch", 4},
-	{"internal/btree", -1},
-	{"internal/chart", -1},
-	{"internal/durable", -1},
-	{"internal/failpoint", -1},
-	{"internal/format", -1},
-	{"internal/guard", -1},
-	{"internal/keyring", -1},
-	{"internal/pagecache", -1},
-	{"internal/prefetch", -1},
-	{"internal/principal", -1},
-	{"internal/offsetmap", -1},
-	{"internal/stdlog", -1},
-	{"internal/tick", -1},
-	{"internal/toolchain", -1},
-	{"internal/units", -1},
-	{"internal/accept", 1.5},
-	{"internal/background", -0.5},
-	{"internal/clientconfig", -0.5},
+// layers lists the components of each layer, from the bottom to the top.
+var layers = [][]string{
+	// Small libraries.
+	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
+		"internal/keyring", "internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap",
+		"internal/stdlog", "internal/tick", "internal/toolchain", "internal/units"},
+	{"internal/background", "internal/clientconfig"},
+
+	// Formats and identity.
+	{"protocol/topic", "internal/codec", "internal/bucket", "internal/lineage"},
+	{"protocol/batch"},
+	{"internal/recordjson"},
+	{"protocol", "identity", "internal/snapshot"},
+	{"internal/renew", "internal/tlsmetrics", "internal/kafkaprobe", "cmd/internal/tlstrace", "storage/plan", "internal/position",
+		"internal/accept"},
+	{"internal/setting"},
+
+	// The state and its storage.
+	{"internal/state", "storage", "internal/policy", "internal/audit", "cluster/peer"},
+	{"internal/archive", "cluster/leader"},
+	{"internal/tier"},
+
+	// Replication, and the client. identity/workload is not below client, which must not depend on grpc-go.
+	{"cluster/internal/raftlog"},
+	{"cluster/datadir"},
+	{"cluster/internal/propose"},
+	{"cluster/internal/raftnode"},
+	{"cluster/internal/transport", "cluster/internal/logtime", "cluster/internal/cleaner",
+		"cluster/internal/segmentsync"},
+	{"cluster/internal/control", "cluster/internal/divergence", "cluster/internal/ticketkey",
+		"cluster/internal/readindex", "cluster/internal/retention", "cluster/internal/doubt"},
+	{"cluster/internal/archiver", "cluster/internal/offloader", "cluster/internal/leadership"},
+	{"cluster/internal/membership"},
+	{"cluster", "client", "identity/workload"},
+
+	// The broker.
+	{"broker/internal/apierror", "broker/internal/quota", "broker/internal/readbudget"},
+	{"broker/internal/authz"},
+	{"broker/internal/group", "broker/internal/kafkagroup", "broker/internal/issuer"},
+	{"broker/internal/activity"},
+	{"cluster/recovery", "broker/internal/session"},
+	{"broker/internal/kafkasession"},
+	{"broker/internal/manage", "broker/internal/reqreply", "broker/internal/schedule"},
+	{"internal/uiproxy", "broker", "examples", "internal/launch"},
+	{"broker/internal/mux"},
+	{"broker/internal/web", "broker/internal/kafka", "internal/tlsbench"},
+	{"broker/node", "waxwingtest"},
+
+	// Programs and tests.
+	{"bench"},
+	{"cmd"},
+	{"test"},
+	{"test/harness/history"},
+	{"test/harness/powercut/cmd", "test/harness/report"},
 }
 
 // owner says that only the named components may import a dependency.
@@ -193,13 +152,16 @@ var vague = []string{"util", "utils", "common", "helper", "helpers", "types", "m
 
 // componentOf finds the component of a folder.
 func componentOf(dir string) (component, bool) {
-	best, found := component{}, false
-	for _, r := range components {
-		if within(dir, r.path) && (!found || len(r.path) > len(best.path)) {
-			best, found = r, true
+	var best component
+	for layer, paths := range layers {
+		for _, path := range paths {
+			if within(dir, path) && len(path) > len(best.path) {
+				best = component{path, layer}
+			}
 		}
 	}
-	return best, found
+
+	return best, best.path != ""
 }
 
 // within reports whether path is root or below it.
