@@ -132,7 +132,7 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 		at = leaf.NotAfter // verify the chain as of the leaf's last valid moment
 	}
 
-	// The node may have had a separate server certificate, so only the usage clientAuth is required.
+	// The node may have had a separate server certificate, so only the usage "client authentication" is required.
 	roots := trust{roots: CertPool(t.Roots...), usages: usageRules{nodesAreClients: true}}
 	chains, err := roots.verify(s.chain, peerUsages, at)
 	if err != nil {

@@ -88,7 +88,7 @@ type Options struct {
 	Issuers     []Issuer // identities that each issuer may certify; empty = all
 
 	// ServerCertFile and ServerKeyFile are a separate certificate that clients see, which may be from any CA. If they are
-	// empty, clients see CertFile. If they are set, node certificates need only the usage clientAuth.
+	// empty, clients see CertFile. If they are set, node certificates need only the usage "client authentication".
 	ServerCertFile, ServerKeyFile string
 
 	ClientUsageOptional bool // accept clients without an extended key usage, or with "any"

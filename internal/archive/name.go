@@ -97,7 +97,8 @@ const indexMax = 1 << 63
 
 // Name returns the name of the object.
 func (b Base) Name(cluster string) string {
-	return BasePrefix(cluster) + fmt.Sprintf(numbersFormat, b.Index, b.From, b.TimeMs, b.Fingerprint) + WriterSuffix(b.Writer)
+	return BasePrefix(cluster) + fmt.Sprintf(numbersFormat, b.Index, b.From, b.TimeMs, b.Fingerprint) +
+		WriterSuffix(b.Writer)
 }
 
 // ParseBase is the inverse of Base.Name, so the result has no segments. ok is false for any other name.

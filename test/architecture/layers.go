@@ -28,7 +28,8 @@ var layers = [][]string{
 	{"protocol/batch"},
 	{"internal/recordjson"},
 	{"protocol", "identity", "internal/snapshot"},
-	{"internal/renew", "internal/tlsmetrics", "internal/kafkaprobe", "cmd/internal/tlstrace", "storage/plan", "internal/position",
+	{"internal/renew", "internal/tlsmetrics", "internal/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
+		"internal/position",
 		"internal/accept"},
 	{"internal/setting"},
 
@@ -77,8 +78,8 @@ type owner struct {
 	by      []string
 }
 
-// owners is the last column of the table in docs/internals/design.md section 1. Tests are free to use a dependency as an oracle,
-// so only non-test files must follow it.
+// owners is the last column of the table in docs/internals/design.md section 1. Tests are free to use a dependency as
+// an oracle, so only non-test files must follow it.
 var owners = []owner{
 	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},
 	{imports: "github.com/spf13/pflag", by: []string{"cmd"}},

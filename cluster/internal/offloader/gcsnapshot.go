@@ -96,7 +96,8 @@ func (t *term) addGCSnapshot(ctx context.Context) error {
 	}
 
 	s := w.View.Tiering()
-	_, err = t.propose(ctx, state.Encode(&state.ChangeGCSnapshots{ID: s.ID, Add: snapshot, Forget: leastUseful(s.GCSnapshots)}))
+	_, err = t.propose(ctx, state.Encode(&state.ChangeGCSnapshots{ID: s.ID, Add: snapshot,
+		Forget: leastUseful(s.GCSnapshots)}))
 	return err
 }
 

@@ -275,7 +275,8 @@ func (s TieredSite) AwaitSwept(others ...string) {
 	s.Until("the garbage to go", func() bool {
 		view := s.View()
 		names, snapshots := s.Stored(append(others, view.ClusterID())...)
-		return slices.Equal(names, s.Needed(view)) && snapshots <= len(view.Tiering().GCSnapshots)+1 && s.TierStatus().Error == ""
+		return slices.Equal(names, s.Needed(view)) && snapshots <= len(view.Tiering().GCSnapshots)+1 &&
+			s.TierStatus().Error == ""
 	})
 }
 

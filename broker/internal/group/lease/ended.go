@@ -57,7 +57,8 @@ func (t *Table) Leave(now time.Time, m Member) []Ended {
 
 // Crash is like Leave, for a member that has lost its connection and has not come back.
 func (t *Table) Crash(now time.Time, m Member) []Ended {
-	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m }, func(h *heldRecord) bool { return t.blame(h, true) })
+	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m },
+		func(h *heldRecord) bool { return t.blame(h, true) })
 }
 
 // isOnly reports whether the member cannot have been working on another record.

@@ -90,7 +90,8 @@ func (t *Table) RequireScan(id topic.PartitionID, count int) {
 func (t *Table) Skip(r Record, count uint32) {
 	end := r.Offset + topic.Offset(count)
 	if p := t.partitions[r.Partition]; p != nil && p.next >= r.Offset {
-		p.unscannedReplays = slices.DeleteFunc(p.unscannedReplays, func(at topic.Offset) bool { return at >= r.Offset && at < end })
+		p.unscannedReplays = slices.DeleteFunc(p.unscannedReplays,
+			func(at topic.Offset) bool { return at >= r.Offset && at < end })
 		t.advance(p, end)
 		p.moveTo(&t.ready)
 	}
@@ -105,7 +106,8 @@ func (t *Table) AddScanned(r Record, scanned []Scanned) {
 	}
 
 	// Replays lie below p.next, where takeNew does not look, so they are queued here.
-	for len(p.unscannedReplays) > 0 && p.unscannedReplays[0] >= r.Offset && p.unscannedReplays[0] < r.Offset+topic.Offset(len(scanned)) {
+	for len(p.unscannedReplays) > 0 && p.unscannedReplays[0] >= r.Offset &&
+		p.unscannedReplays[0] < r.Offset+topic.Offset(len(scanned)) {
 		at := p.unscannedReplays[0]
 		p.unscannedReplays = p.unscannedReplays[1:]
 		orderKey := scanned[at-r.Offset].Key

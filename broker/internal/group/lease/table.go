@@ -261,7 +261,8 @@ func (t *Table) Leases() iter.Seq[Lease] {
 // record is leased.
 func (t *Table) Register(now time.Time, m Member, r Record, attempt uint64, started bool) {
 	if t.heldAt(r) == nil {
-		t.hold(r, heldRecord{holder: t.holderOf(m), attempt: attempt, since: now, until: now.Add(t.ackWait), started: started})
+		t.hold(r, heldRecord{holder: t.holderOf(m), attempt: attempt, since: now, until: now.Add(t.ackWait),
+			started: started})
 	}
 }
 

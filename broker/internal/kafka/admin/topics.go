@@ -185,7 +185,8 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 }
 
 // addPartitionsRequest checks that a topic can get more partitions, and returns the request for it.
-func addPartitionsRequest(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic) (*protocol.TopicAlter, error) {
+func addPartitionsRequest(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic) (*protocol.TopicAlter,
+	error) {
 	t, err := l.managed(asked.Topic)
 	if err != nil {
 		return nil, err
