@@ -56,7 +56,7 @@ func (r *Reconnector) Wake() { tick.Wake(r.wake) }
 // Run keeps the link open until ctx ends.
 func (r *Reconnector) Run(ctx context.Context) {
 	o := &r.options
-	pause := o.PauseMin
+	backoff := tick.Backoff{Min: o.PauseMin, Max: o.PauseMax}
 	for ctx.Err() == nil {
 		to := o.Target()
 		if to == (Node{}) {
@@ -69,7 +69,7 @@ func (r *Reconnector) Run(ctx context.Context) {
 
 		// A link that was closed for a new target has not failed, so the new target is dialed at once.
 		if ctx.Err() != nil || o.Target() != to {
-			pause = o.PauseMin
+			backoff.Reset()
 			continue
 		}
 		if o.Failed != nil {
@@ -78,13 +78,11 @@ func (r *Reconnector) Run(ctx context.Context) {
 
 		// The back-off grows only while attempts fail quickly.
 		if time.Since(began) > linkTimeout {
-			pause = o.PauseMin
+			backoff.Reset()
 		}
 
-		if r.await(ctx, time.After(pause)) {
-			pause = o.PauseMin
-		} else {
-			pause = min(2*pause, o.PauseMax)
+		if r.await(ctx, time.After(backoff.Next())) {
+			backoff.Reset()
 		}
 	}
 }

@@ -38,7 +38,8 @@ func IfDue(ctx context.Context, certFile string, renew func(context.Context) err
 // back-off from 1 s to 30 s, or within 1 s if another process has locked the folder. failed gets each error that
 // differs from the one before.
 func Run(ctx context.Context, certFile string, renew func(context.Context) error, failed func(error)) {
-	retry, reported := retryMin, ""
+	backoff := tick.Backoff{Min: retryMin, Max: retryMax}
+	reported := ""
 	for {
 		left, err := IfDue(ctx, certFile, renew)
 		if err != nil && ctx.Err() == nil && err.Error() != reported && !errors.Is(err, ErrBusy) {
@@ -47,14 +48,14 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 		}
 
 		if left > 0 {
-			retry, reported = retryMin, ""
+			backoff.Reset()
+			reported = ""
 		} else if errors.Is(err, ErrBusy) {
 			// The certificates in a folder are often due together, and must take turns.
 			left = rand.N(retryMin)
 		} else {
 			// Back off after a success, too: if the clock is wrong, the new certificate may be due at once.
-			left = retry
-			retry = min(2*retry, retryMax)
+			left = backoff.Next()
 		}
 
 		if !tick.Pause(ctx, min(left, checkInterval)) {

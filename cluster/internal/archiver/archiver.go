@@ -172,10 +172,11 @@ func needsSurvey(err error) bool {
 
 // retry repeats a step until it succeeds, the bucket needs a survey, or ctx ends.
 func (a *Archiver) retry(ctx context.Context, job background.Job, pauseMax time.Duration, step func() error) error {
-	for pause := retryMin; ; pause = min(2*pause, pauseMax) {
+	backoff := tick.Backoff{Min: retryMin, Max: pauseMax}
+	for {
 		err := step()
 		a.problems.Report(ctx, job, err)
-		if err == nil || needsSurvey(err) || !tick.Pause(ctx, pause) {
+		if err == nil || needsSurvey(err) || !tick.Pause(ctx, backoff.Next()) {
 			return err
 		}
 	}

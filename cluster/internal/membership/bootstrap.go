@@ -49,7 +49,8 @@ func NewBootstrapper(o Options, join *JoinList, links *peer.Links, disk string) 
 
 // Run tries to begin a cluster until this node has a log, or has met a node that has one.
 func (b *Bootstrapper) Run(ctx context.Context) {
-	logged, pause := "", bootstrapPause
+	logged := ""
+	backoff := tick.Backoff{Min: bootstrapPause, Max: bootstrapPauseMax}
 	for b.join.Bootstrap(b.options.Node) != "" {
 		if err := b.try(ctx); err != nil && ctx.Err() == nil && err.Error() != logged {
 			logged = err.Error()
@@ -60,10 +61,9 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 			b.options.Logger.Log(ctx, level, "the cluster has not begun here", "waiting_for", err)
 		}
 
-		if !tick.Pause(ctx, pause) {
+		if !tick.Pause(ctx, backoff.Next()) {
 			return
 		}
-		pause = min(2*pause, bootstrapPauseMax)
 	}
 }
 

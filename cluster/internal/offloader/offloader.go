@@ -126,16 +126,16 @@ func (o *Offloader) Lead(ctx context.Context) {
 	defer tick.Start(ctx, o.heartbeatLoop)()
 
 	t := &term{Offloader: o}
-	pause, retry := pollEvery, retryMin
+	pause := pollEvery
+	backoff := tick.Backoff{Min: retryMin, Max: retryMax}
 	for tick.Pause(ctx, pause) {
 		var failed bool
 		pause, failed = t.step(ctx)
 		if failed {
-			pause = retry
-			retry = min(2*retry, retryMax)
+			pause = backoff.Next()
 			o.mayFree.Store(false)
 		} else {
-			retry = retryMin
+			backoff.Reset()
 		}
 	}
 }

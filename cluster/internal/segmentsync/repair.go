@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -45,13 +46,13 @@ func (r *Repairer) Run(ctx context.Context) {
 	defer timer.Stop()
 
 	compared := time.Now()
-	pause := repairPause
+	backoff := tick.Backoff{Min: repairPause, Max: repairPauseMax}
 	for {
 		select {
 		case <-timer.C:
 		case <-r.log.RepairSignal(): // new damage: try at once, and report it anew
 			r.reported = false
-			pause = repairPause
+			backoff.Reset()
 		case <-ctx.Done():
 			return
 		}
@@ -68,8 +69,7 @@ func (r *Repairer) Run(ctx context.Context) {
 		// Sleep until the next comparison, or for the back-off if damage remains.
 		wait := r.options.CompareEvery - time.Since(compared)
 		if r.needed() {
-			wait = min(wait, pause)
-			pause = min(2*pause, repairPauseMax)
+			wait = min(wait, backoff.Next())
 		}
 		timer.Reset(max(wait, 0))
 	}
