@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
@@ -196,7 +197,7 @@ func (a *Authority) saveIssuing() error {
 	if err := WriteFile(a.path(CertFile), a.chainPEM(), 0o644); err != nil {
 		return err
 	}
-	if err := os.Rename(pending, identity.ResolveLinks(a.path(KeyFile))); err != nil {
+	if err := durable.Rename(pending, identity.ResolveLinks(a.path(KeyFile))); err != nil {
 		return err
 	}
 
@@ -301,7 +302,7 @@ func WriteFile(name string, text []byte, mode os.FileMode) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), name)
+	return durable.Rename(f.Name(), name)
 }
 
 // TLS is the certificate for use in this process.

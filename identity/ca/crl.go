@@ -110,6 +110,11 @@ func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)
 	}
 
+	if a.issuing == nil {
+		return nil, 0, fmt.Errorf("%s cannot be checked without the certificate of its CA: copy that to %s from a node's "+
+			"certificate file, where it follows the node's own", CRLFile, a.path(CertFile))
+	}
+
 	// During a rotation, the newest list is still that of the former CA.
 	if err := list.CheckSignatureFrom(a.issuing); err != nil && !a.signedByFormer(list) {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)

@@ -170,6 +170,11 @@ func (a *Authority) rotate(o Rotation) error {
 		after = a.issuing.NotBefore
 	}
 
+	// The new CA will sign these entries again, so check them before anything is changed.
+	if _, _, err := a.readCRL(); err != nil {
+		return err
+	}
+
 	// A theft applies to all former CAs. If one was reported stolen before, the earlier time counts.
 	for i := range a.former {
 		a.former[i].Stolen = earlier(a.former[i].Stolen, o.Stolen)

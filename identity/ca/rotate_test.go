@@ -70,6 +70,23 @@ func TestRevocationListSurvivesRotation(t *testing.T) {
 	}
 }
 
+func TestARotationThatCannotCheckTheRevocationListChangesNothing(t *testing.T) {
+	dir := t.TempDir()
+	old := must(ca.Init(dir, "example.org"))
+	revoked := must(old.Issue(ca.Request{Name: "a"}))
+	certFile := filepath.Join(dir, ca.CertFile)
+	if err := errors.Join(old.Revoke(revoked.Leaf.SerialNumber), os.Remove(certFile)); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := ca.Rotate(dir, ca.Rotation{}); err == nil {
+		t.Error("the list of an unknown CA is signed again")
+	}
+	if _, err := os.Stat(certFile); err == nil {
+		t.Error("the failed rotation has saved a new CA")
+	}
+}
+
 func TestFormerCAsOfAnIssuerFileCannotBeEdited(t *testing.T) {
 	dir, passphrase := t.TempDir(), []byte("twelve characters")
 	forged := must(must(ca.Init(dir, "example.org")).Issue(ca.Request{Name: "admin"}))
