@@ -129,7 +129,7 @@ type trust struct {
 // usageRules are the settings that let a leaf have fewer extended key usages.
 type usageRules struct {
 	optionalForClients bool // a client may have no extended key usage, or "any"
-	nodesAreClients    bool // nodes need only "client authentication", because they show clients a separate server certificate
+	nodesAreClients    bool // nodes need no server usage, because they show clients a separate server certificate
 }
 
 // verify returns the chains from presented to the roots that are valid at the time now. It does the cheap checks first,

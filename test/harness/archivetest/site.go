@@ -2,6 +2,7 @@ package archivetest
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // Keep is how far back the archive of a site can restore. A base is thus due after 15 s.
@@ -148,13 +150,15 @@ func (s *Site) Status() *protocol.ArchiveStatus {
 // Await lets virtual time pass until ok accepts the status of the archive.
 func (s *Site) Await(what string, ok func(*protocol.ArchiveStatus) bool) *protocol.ArchiveStatus {
 	s.T.Helper()
-	for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
-		if status := s.Status(); ok(status) {
-			return status
+	var status *protocol.ArchiveStatus
+	poll.Until(s.T, what, 500*time.Millisecond, poll.Timeout, func() error {
+		status = s.Status()
+		if !ok(status) {
+			return fmt.Errorf("the status is %+v", status)
 		}
-	}
-	s.T.Fatalf("waited for %s; the status is %+v", what, s.Status())
-	return nil
+		return nil
+	})
+	return status
 }
 
 // AwaitComplete waits until the status says that all is well, and proves it from the bucket.

@@ -24,6 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // SweptWithin is Keep, two intervals between GC snapshots, and two between bases. Deleted records leave
@@ -200,12 +201,13 @@ func (s TieredSite) TierStatus() protocol.TierStatus {
 // Until lets virtual time pass until ok returns true.
 func (s TieredSite) Until(what string, ok func() bool) {
 	s.T.Helper()
-	for end := time.Now().Add(2 * SweptWithin); !ok(); synctest.Wait() {
-		time.Sleep(time.Second)
-		if time.Now().After(end) {
-			s.T.Fatalf("waited for %s; the tier has %+v, and the archive %+v", what, s.TierStatus(), s.Status())
+	poll.Until(s.T, what, time.Second, 2*SweptWithin, func() error {
+		synctest.Wait()
+		if !ok() {
+			return fmt.Errorf("the tier has %+v, and the archive %+v", s.TierStatus(), s.Status())
 		}
-	}
+		return nil
+	})
 }
 
 // AwaitMoved waits until all records of the topics are in the bucket.
