@@ -30,7 +30,8 @@ func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, err
 		// With AcceptFenced, a fenced cluster is the last resort: try the other servers first, and this one again at
 		// the end. A connection that has carried the first record is kept, because its answer comes there.
 		untriedLeft := i < len(servers)-1-fenced
-		if err == nil && s.welcome.ReplacedBy != "" && first == nil && untriedLeft {
+		carriedRecord := first != nil && !first.withheld
+		if err == nil && s.welcome.ReplacedBy != "" && !carriedRecord && untriedLeft {
 			s.conn.Close()
 			servers = append(servers, server)
 			fenced++
