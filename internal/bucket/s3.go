@@ -260,7 +260,8 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 
 		deleted = o.VersionID
 		err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: deleted})
-		if status(err) != 0 && s.isLocked(ctx, s.prefix+name, deleted, o.LastModified) {
+		refused := status(err) != 0 && status(err) != http.StatusNotFound
+		if refused && s.isLocked(ctx, s.prefix+name, deleted, o.LastModified) {
 			return ErrLocked
 		}
 
@@ -279,7 +280,8 @@ func (s *s3) isLocked(ctx context.Context, key, version string, stored time.Time
 	const clockSkewMax = 15 * time.Minute
 
 	_, until, err := s.client.GetObjectRetention(ctx, s.bucket, key, version)
-	if err != nil || until == nil {
+	noRetention := err == nil && until == nil || status(err) == http.StatusNotFound || status(err) == http.StatusBadRequest
+	if noRetention {
 		// Some stores, such as versitygw, enforce the bucket's default retention without noting it at the object.
 		until = s.endOfDefaultRetention(ctx, stored)
 	}
