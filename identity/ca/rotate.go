@@ -133,8 +133,8 @@ type Rotation struct {
 	Stolen      time.Time // when the keys of the issuing CAs so far may have been stolen; zero = no theft
 }
 
-// Rotate replaces the issuing CA of a folder. It needs only the root's key and roots.crt, and removes no root. After a
-// crash it can be repeated.
+// Rotate replaces the issuing CA of a folder. It needs the root's key and roots.crt, and ca.crt only to check a
+// revocation list or to note a theft. It removes no root. After a crash it can be repeated.
 func Rotate(dir string, o Rotation) (*Authority, error) {
 	a := &Authority{dir: dir}
 	if err := a.rotate(o); err != nil {
