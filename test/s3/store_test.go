@@ -62,9 +62,11 @@ func startStore(t testing.TB) *store {
 		return conn.Close()
 	})
 
-	// SeaweedFS holds the first conditional upload for about 15 s, which is longer than a broker waits.
+	// After its start, SeaweedFS holds uploads to a second bucket for 15 s, which is longer than some tests wait.
 	s := &store{Process: p, endpoint: "http://" + address}
-	s.call(t, "PUT", s.newBucket(t, "plain")+"/first", strings.Repeat("x", 1000), "If-None-Match", "*")
+	for range 2 {
+		s.call(t, "PUT", s.newBucket(t, "plain")+"/first", strings.Repeat("x", 1000))
+	}
 	return s
 }
 
