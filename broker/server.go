@@ -91,7 +91,7 @@ func New(o Options) (*Server, error) {
 		Audit:       o.Audit,
 	}
 	n.Reads = session.NewReadBudget(o.Limits, o.Registerer)
-	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
+	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64 // the cache of decompressed batches
 
 	s := &Server{
 		node:            n,
@@ -174,6 +174,9 @@ func (s *Server) Run(ctx context.Context) error {
 	leader := leadership{announced: s.leader()}
 	s.followLeader(&leader)
 	s.node.Authority.Sync()
+
+	// A fence is a signed notice that a cluster was replaced. Clients get new fences, and are sent away if this cluster is
+	// fenced.
 	var fences fencing
 	s.followFences(&fences)
 	work.Go(func() { schedule.New(s.node).Run(ctx) })
@@ -188,8 +191,8 @@ func (s *Server) Run(ctx context.Context) error {
 			s.node.Authority.Expire()
 			s.checkAuthority(&leader)
 		case <-servingCheck.C:
-			s.checkAuthority(&leader)
-			s.node.EndIfStalled()
+			s.checkAuthority(&leader) // This disconnects clients if the leader has not confirmed the policy lately.
+			s.node.EndIfStalled()     // This disconnects them while the disk hangs.
 		case <-changed:
 			s.node.Authority.Sync()
 			s.followLeader(&leader)

@@ -124,17 +124,18 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	// ctx limits only the start. The parts run until Stop, which ends them in the right order.
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	n.cancel = cancel
-	if o.Source == nil {
+	if o.Source == nil { // A Source comes from a test, and its files are not watched.
 		n.run("certificates", func() error { return n.identity.Run(background) })
 	}
 
 	n.registerMetrics(background)
-	n.serveHTTPS(background)
+	n.serveHTTPS(background) // Health and metrics must answer during the replay, which may take long.
 	if err := n.startStore(ctx, background); err != nil {
 		return nil, err
 	}
 
-	// The broker exists before the replay, so that a node without a majority can still report its status.
+	// The broker exists before the replay, so that a node without a majority can still report its status. It accepts
+	// clients when accept is called, or on its own if the start takes long.
 	accept, err := n.openBroker(background)
 	if err != nil {
 		return nil, err
@@ -153,7 +154,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 
-	tick.Wake(n.checkCA)
+	tick.Wake(n.checkCA) // If the node renews its certificate, it now checks for a new CA.
+
+	// The memory limit goes into the replicated state, because the cluster's limits depend on it.
 	if err := n.registerMemory(ctx); err != nil {
 		return nil, err
 	}
@@ -221,7 +224,8 @@ func (n *Node) serveHTTPS(background context.Context) {
 	n.run("https", func() error { return n.web.Serve(background, n.listeners.https) })
 }
 
-// startStore opens storage and replica, and starts their background work.
+// startStore opens storage and replica, and starts their background work. ctx limits the start, and background the
+// work. It also starts the renewal of the node's certificate.
 func (n *Node) startStore(ctx, background context.Context) (err error) {
 	storageOptions := n.options.Storage
 	storageOptions.Replicated = n.options.Peers != nil
@@ -410,7 +414,7 @@ func (n *Node) stop(ctx context.Context) error {
 	if n.broker != nil {
 		errs = append(errs, n.broker.Shutdown(ctx))
 	}
-	if n.refuser != nil {
+	if n.refuser != nil { // It tells other nodes that this one runs alone.
 		errs = append(errs, n.refuser.Shutdown(ctx))
 	}
 

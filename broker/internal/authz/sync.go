@@ -27,8 +27,9 @@ func (a *Authority) syncLocked() {
 	a.options.Synced(view)
 }
 
-// CatchUp is Sync if the state holds something that is not in force yet. Call it between reading records and sending
-// them: if changed is true, the right to them may have ended, and it must be checked again.
+// CatchUp puts in force the policy and the revocations that this node has applied, if they are not in force yet. It
+// does not ask the leader. Call it between reading records and sending them: if changed is true, the right to them may
+// have ended, and it must be checked again.
 func (a *Authority) CatchUp() (changed bool) {
 	view := a.options.Replica.View()
 	upToDate := a.Policy().Version() >= view.Policy().Version && a.revoked.Load() >= view.RevocationVersion()

@@ -29,7 +29,8 @@ type candidate struct {
 }
 
 // assignLocked gives members equal shares of the records that are ready, up to the number that wants returns for each.
-// The member that has waited longest comes first.
+// The member that has waited longest comes first. A member gets less if it may not read the records, or if the group is
+// short of memory for leases.
 func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m *member, active int) int) {
 	source := c.source(view)
 	if c.table.Ready(now, 1, source) == 0 {

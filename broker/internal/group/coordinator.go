@@ -102,8 +102,8 @@ func (c *coordinator) closeLocked(fail *apierror.Error) {
 	c.signal()
 }
 
-// join registers a member with the records that it already holds. A member of the same name is replaced: it has
-// reconnected.
+// join registers a member with the records that it already holds, and starts the loop if necessary. A member of the
+// same name has reconnected and is replaced, unless its epoch is higher than that of m.
 func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.Error {
 	view := c.options.Replica.View()
 	subject := c.options.Authority.Policy().For(string(m.Principal))
@@ -135,7 +135,7 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 
 	// Restore the leases that the member claims, as far as the memory allows. The list comes from the client, so each
 	// claim must be permitted and plausible. A record whose claim is ignored is simply delivered again.
-	_, room := c.share(0)
+	_, room := c.share(0) // Charging nothing only asks how much memory is left.
 	now := time.Now()
 	before := c.table.RecordBytes()
 	for _, claim := range records {
@@ -150,6 +150,7 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 			continue
 		}
 
+		// Plausible means that this coordinator has leased the record to the member, or that an earlier leader may have.
 		r := lease.Record{Partition: id, Offset: at}
 		if !c.table.WasLeased(m.Name, r, claim.Attempt) && !c.mayInherit(now, g, r, claim.Attempt) {
 			continue
@@ -343,7 +344,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	}
 	if fail != nil || c.closed != nil {
 		c.closeLocked(fail)
-		c.share(-c.charged)
+		c.share(-c.charged) // Give the coordinator's memory back.
 		c.mu.Unlock()
 		return time.Time{}, false
 	}
@@ -372,7 +373,8 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 
 	c.recallOverdueLocked(now)
 
-	// Other members may have died together with the one that left suspects, so all must show that they are alive.
+	// A suspect is a record that may have crashed its member. Other members may have died together with that one, so they
+	// must show that they are alive by answering a recall.
 	if slices.ContainsFunc(slices.Concat(lost, expired), func(e lease.Ended) bool { return e.Suspect }) {
 		c.recallAllLocked(now)
 	}
@@ -406,7 +408,8 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	c.chargeLocked(len(watch.waiters)) // again, for the new leases
 	c.mu.Unlock()
 
-	// The rest proposes commands and reads records. Both can wait, and both take the lock themselves.
+	// The rest proposes commands and reads records. Both can wait, and both take the lock themselves. settleSkipped
+	// acknowledges the records that no member will get, such as filtered and expired ones.
 	c.endDeliveries(lost, causeLost)
 	c.endDeliveries(expired, causeLate)
 	if needsScan {

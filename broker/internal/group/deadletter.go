@@ -232,9 +232,10 @@ func (p *pendingProposals) finish(fail *apierror.Error, index uint64) {
 	}
 }
 
-// fill copies a dead record into s.DeadLetter. If the record cannot be copied, fill leaves the dead letter without a
-// target and returns nil, which parks the record in its topic. It returns an error only if a later try can succeed:
-// when the node is short of resources, or the record must first come from the bucket.
+// fill copies a dead record into s.DeadLetter. If the record cannot be copied, or the dead-letter topic is missing or
+// over its storage quota, fill leaves the dead letter without a target and returns nil. That parks the record: it stays
+// in its own topic, and is listed as dead. fill returns an error only if a later try can succeed: when the node is
+// short of resources, or the record must first come from the bucket.
 func (w *deadLetterWriter) fill(s *state.Settlement) error {
 	part, ok := w.view.Partition(s.Partition)
 	if w.target == nil || !ok {

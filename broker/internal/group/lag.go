@@ -122,8 +122,9 @@ func (r *LagReader) Kafka(o *state.CommittedOffset) Lag {
 	return r.measure(lagPosition{partition: o.Partition}, &state.Cursor{AckFloor: o.Offset})
 }
 
-// measure returns the lag from a cursor to the end of a partition. It counts the first records exactly, continuing the
-// remembered scan of that position, and estimates the rest from offsets.
+// measure returns the lag from a cursor to the end of a partition, or to its first open transaction. If the first
+// records are on disk and the reader's limits allow, it counts them exactly, continuing the remembered scan of that
+// position. It estimates the rest from offsets.
 func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
 	p, _ := r.view.Partition(position.partition)
 	end := r.view.Stable(position.partition)
@@ -205,7 +206,8 @@ func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, curs
 	return err == nil && scan.next > from
 }
 
-// count adds the records of a batch to a scan. It unpacks them only if the header does not tell which are readable.
+// count adds to a scan those records of a batch that are readable: not settled, expired or filtered out. It unpacks
+// them only if the batch has a TTL or the group has filters. g may be nil.
 func (r *LagReader) count(b *batch.Batch, scan *lagScan, g *state.Group, cursor *state.Cursor) (err error) {
 	var filters []protocol.HeaderFilter
 	if g != nil {

@@ -34,7 +34,8 @@ func (c *Coordinators) localLeases(g *state.Group) (result protocol.GroupMembers
 		return result
 	}
 
-	// A group without members can still have detached leases. Creating its coordinator restores them.
+	// A group without members can still have detached leases, which take requests leave behind. coordinatorOf creates the
+	// coordinator if necessary, which restores them.
 	coord := c.coordinatorOf(g)
 	if coord == nil {
 		return result

@@ -85,10 +85,11 @@ func (c *coordinator) nextUnscannedLocked(now time.Time, view *state.View, ahead
 	return r, false
 }
 
-// lookAhead scans the records from r on, and passes the results to the table. It waits for memory and for the disk, but
-// not for the bucket. It returns when the loop should try again; zero means that a signal will wake the loop.
+// lookAhead scans the records from r on, and tells the table their order keys and which of them no member should get.
+// It waits for memory and for the disk, but not for the bucket. It returns when the loop should try again; zero means
+// that a signal will wake the loop.
 func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record) (nextRun time.Time) {
-	ahead.cancel(c.options.Store)
+	ahead.cancel(c.options.Store) // Remove the waiter that the previous call may have left.
 
 	memory, closed := c.reserveRead(readbudget.ReadBytes(lookaheadBytes, c.options.Replica.View().LargestBatch()))
 	if closed != nil {
@@ -120,6 +121,7 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 		return time.Time{}
 	}
 
+	// A long gap that compaction has left is passed in one step, instead of scan by scan.
 	if err == nil && c.skipRemoved(buf, r) {
 		return time.Time{}
 	}
@@ -133,7 +135,7 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 		c.options.Logger.Error("records of a group cannot be read", "group", c.name, "partition", r.Partition, "offset",
 			r.Offset, "error", err)
 		if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
-			c.reportCorrupt(r.Partition)
+			c.reportCorrupt(r.Partition) // This ends the members that hold nothing and may read the partition.
 		}
 		return time.Now().Add(lookaheadRetry)
 	}
@@ -273,8 +275,9 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 		}
 	}
 
-	// A partition is leased in the order of its offsets, so a record would hold up a later one with a lower rank. Each
-	// record therefore takes the lowest rank that follows it. Records without a key keep rank 0.
+	// The rank orders records of different partitions by their append time. A partition is leased in the order of its
+	// offsets, so a record would hold up a later one with a lower rank. Each record therefore takes the lowest rank that
+	// follows it. Records without a key keep rank 0.
 	lowest := int64(math.MaxInt64)
 	for i := len(scanned) - 1; i >= 0; i-- {
 		if scanned[i].Rank > 0 {

@@ -119,8 +119,9 @@ func (c *settleCheck) addSettlement(s *protocol.Settlement) (stale []uint64) {
 	return stale
 }
 
-// addRecord checks one record of a settlement, and adds it to the items to propose. It returns false if the
-// settlement is stale.
+// addRecord checks one record of a settlement, and adds it to the items to propose. An extension only changes the
+// table, and a record that is settled already adds no item. addRecord returns false if the settlement is stale, which
+// means that the member can no longer settle this delivery.
 func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *state.Cursor) bool {
 	over := s.Attempt <= cursor.Attempt(r.Offset).Count // The state has counted this delivery as failed.
 	switch {
@@ -139,6 +140,7 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 	case lease.Stale:
 		return false
 	case lease.Settled:
+		// The member may be repeating a settlement that is proposed, but not committed yet.
 		if c.table.IsSettling(c.holder, r, s.Attempt) {
 			c.repeats = append(c.repeats, delivery{r, s.Attempt})
 		}

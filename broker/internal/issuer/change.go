@@ -69,6 +69,7 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 	theft := issuingCA.Stolen()
 	genuine := theft.IsZero() || who.Role != identity.RoleBroker && known.SinceMs < theft.UnixMilli()
 	if recorded && genuine || old.Equal(i.options.Identity.Leaf()) {
+		// Adopt returns a copy of the CA that accepts the old certificate's issuers, for this renewal only.
 		issuingCA = issuingCA.Adopt(presented[1:]...)
 	}
 

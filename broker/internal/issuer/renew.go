@@ -27,7 +27,8 @@ func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate,
 	return i.answer(m, signed.chain), nil
 }
 
-// renew issues the next certificate of a lineage. The requester has proved that it has the key of presented[0].
+// renew issues the certificate that follows presented[0]. The requester has proved that it has that certificate's key.
+// Only a node is renewed without a quorum. If renew returns a certificate with an error, it must not be handed out.
 func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn policy.Connection,
 	csr []byte) (*issued, *apierror.Error) {
 	id, err := i.options.Identity.Renewable(presented)
@@ -45,7 +46,8 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 
 	signed.command.Previous = Describe(id.Principal, presented[0])
 
-	// Nodes need no right in the policy, so for a node only a missing quorum can set fail.
+	// catchUp asks the leader, and waits until this node has the latest policy and revocations. Nodes need no right in the
+	// policy, so for a node only a missing quorum can set fail.
 	authority, fail := i.catchUp(ctx)
 	var version cluster.AuthVersion
 	if fail == nil {

@@ -128,7 +128,8 @@ func (c *conn) refuseLarge(h header, e *exchange, unread int64, why error) error
 }
 
 // read reads the body of a request, decodes it and starts its handler. Each step reserves its memory before it
-// allocates. An error ends the connection.
+// allocates. An error ends the connection. A request that is too large gets an answer instead, if its kind has an error
+// code for the whole request.
 func (c *conn) read(h header, e *exchange) error {
 	call, err := c.lookUp(h)
 	if err != nil {

@@ -45,6 +45,8 @@ func (g *group) advance(ctx context.Context) {
 
 	g.notBefore = time.Time{}
 	late := !time.Now().Before(g.deadline)
+
+	// A member has joined if its request is waiting for the answer. A static member is one with an instance id.
 	awaited := func(m *member) bool { return m.waiting == nil && (!late || m.InstanceID == "") }
 	if g.phase != PreparingRebalance || slices.ContainsFunc(g.members, awaited) {
 		return

@@ -48,8 +48,8 @@ func (f *fetching) attempt() (hadRoom bool) {
 	return buf != nil
 }
 
-// readPart sets the offsets of a part, and encodes as many of its records as fit. If buf is nil, the budget has no
-// room, and no records are read.
+// readPart sets the offsets of a part, which is one partition of the fetch, and encodes as many of its records as fit.
+// If buf is nil, the budget has no room, and no records are read.
 func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror.Error {
 	partition, fail := readablePartition(f.caller.Node, t, p.Partition)
 	if fail != nil {
@@ -146,7 +146,8 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 	return true, nil
 }
 
-// encodeBatch encodes the unexpired records of f.batch from p.next on, and reports whether all of them fit.
+// encodeBatch encodes the unexpired records of f.batch from p.next on, and reports whether all of them fit. It advances
+// p.next past each record that it encodes.
 func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *apierror.Error) {
 	b, r := &f.batch, &f.record
 	size := batch.UnpackedLen(b.Records)
@@ -155,7 +156,7 @@ func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *api
 		// The batch is expected to fit, so this client needs it only once, and a temporary buffer is enough.
 		buf := unpackBuffers.Get().(*[]byte)
 		defer unpackBuffers.Put(buf)
-		fail = f.reader.Corrupt(b.UnpackInto(buf))
+		fail = f.reader.Corrupt(b.UnpackInto(buf)) // Corrupt returns nil for a nil error.
 	case p.next > p.Offset:
 		// The part has advanced already. Leave the whole batch to the next fetch, instead of unpacking it twice.
 		return false, nil
@@ -169,7 +170,7 @@ func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *api
 		return false, fail
 	}
 
-	records := f.names.Records(b.Records)
+	records := f.names.Records(b.Records) // f.names is a buffer that saves an allocation for each header name.
 	offsets := b.Offsets()
 	for records.Next(r) {
 		at, limit := offsets.Next(), maxBytes
@@ -177,7 +178,7 @@ func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *api
 			continue
 		}
 
-		// The first record ignores the limit, or a large record would block the client for ever.
+		// The first record of the whole fetch ignores the limit, or a large record would block the client for ever.
 		if f.cost.records == 0 {
 			limit = math.MaxInt
 		}

@@ -60,7 +60,8 @@ func Produce(a *session.Access, b *ProduceBatch, done func(Produced)) {
 
 // produce waits for the rate limits, and proposes the batch. It either returns an error or has done called.
 func produce(c *session.Caller, right session.Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
-	// Wait for the topic's backlog before taking Unpacking, so that batches for other topics do not wait behind this one.
+	// PaceBacklog slows the client down while the topic's compaction or tiering is behind. It comes before the identity's
+	// Unpacking semaphore, so that batches for other topics do not wait behind this one.
 	if c.PaceBacklog(topic.Name(b.Topic), b.Received) != nil {
 		return apierror.ErrShutdown
 	}
@@ -82,6 +83,9 @@ func produce(c *session.Caller, right session.Right, b *ProduceBatch, done func(
 	if !b.Compress {
 		return b.propose(c, right, done)
 	}
+
+	// admit limits the work of unpacking: it waits for the identity's rate, and refuses the batch if earlier ones of the
+	// request have grown too much.
 	if fail := b.Request.admit(c); fail != nil {
 		return fail
 	}
@@ -115,7 +119,8 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 		return fail
 	}
 
-	// CodeStale comes from the automatic creation of the topic, which is worth another try.
+	// check may create the topic. That fails with CodeStale if the leader has a newer policy or revocation list. This node
+	// has caught up by then, so another try can succeed.
 	cmd, fail := b.check(c, p, right, auth)
 	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < session.StaleTries; tries++ {
 		auth = n.Authority.Version()

@@ -33,8 +33,8 @@ func (t ReadableTopic) AwaitSearch() *apierror.Error {
 }
 
 // Search returns the offset and the timestamp of the first record that the caller can read and whose timestamp is at
-// least ms; see batch.Meta.Timestamp. Both are -1 if there is none. uncommitted is as in a Fetch. It waits for
-// the bucket until ctx ends.
+// least ms; see batch.Meta.Timestamp. Both are -1 if there is none. uncommitted is as in a Fetch. It waits for the
+// bucket until ctx ends. If ms is LargestTimestamp, it finds the record with the largest timestamp instead.
 func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncommitted bool) (offset, timeMs int64,
 	_ *apierror.Error) {
 	p, fail := t.Partition(index)
@@ -50,7 +50,7 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 
 	// A search for a time has one lower bound. A search for the largest timestamp tries the maximum of each span as its
 	// bound, the highest first, because a high bound skips most segments and batches. It needs a lower bound only if the
-	// records above have expired, were aborted or are hidden.
+	// records above have expired, were aborted, or are dead letters from a topic that the caller may not read.
 	spans := t.caller.Node.Store.TimeSpans(p.ID)
 	bounds := []int64{max(ms, 0)}
 	if !s.first {

@@ -226,7 +226,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 	var checkedIndex uint64
 
 	for range tick.Every(ctx, abortEvery) {
-		n.Authority.CatchUp()
+		n.Authority.CatchUp() // Put the policy that this node has applied in force.
 		version := n.Authority.Version()
 		view := n.Replica.View()
 		nowMs := n.Replica.LogTimeMs()

@@ -86,7 +86,8 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		records: group.RecordReader{Log: c.Node.Store, View: view, By: string(c.Peer.Principal)},
 		answer:  &protocol.DeadRecords{}, recordsMax: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
 
-	// Hidden depends on the patterns alone, so it does not reveal whether a forbidden topic or a dead record exists.
+	// Hidden tells the client that the list may be incomplete, because it may not consume all of the group's topics. It
+	// depends on the patterns alone, so it does not reveal whether a forbidden topic or a dead record exists.
 	for _, text := range g.Spec.Topics {
 		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
 			page.answer.Hidden = true
@@ -135,7 +136,8 @@ func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) 
 	return ids
 }
 
-// addPartition adds a partition's dead records, and reports whether the page is full.
+// addPartition adds a partition's dead records, unless the caller may not consume its topic. full says that the page
+// ends here, either at a limit or before a record that cannot be read.
 func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID, from topic.Offset) (full bool,
 	fail *apierror.Error) {
 	part, _ := p.view.Partition(id)
@@ -175,7 +177,8 @@ func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID,
 }
 
 // addDeadLetters adds the group's unsettled dead letters in one partition of the dead-letter topic, and reports whether
-// the page is full. Other groups and publishers may use the topic too, so it has to scan and filter.
+// the page is full. Other groups and publishers may use the topic too, so it has to scan and filter. The page also ends
+// after deadScanBytes, even if it is empty, and before a read that fails.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *apierror.Error) {
 	p.node.Store.Prefetch(p.records.By, p.upcoming)
@@ -206,7 +209,8 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			}
 			from = b.End()
 
-			// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it.
+			// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it. Hides is true if the
+			// caller may not consume the topic that the record came from.
 			ofThisGroup := group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID
 			if ofThisGroup && !cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
 				p.deadLetters = rest // for upcoming

@@ -14,7 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// AlterGroup changes settings of a group. They apply to its members immediately.
+// AlterGroup changes settings of a group. They apply to its members immediately. It may create the dead-letter topic,
+// which stays even if the change then fails.
 func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 	m *protocol.GroupAlter) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ResetGroup moves a group to another position, or returns what such a move would change.
+// ResetGroup moves a native or Kafka group to another position, and returns the moves. With m.Dry it only plans them.
 func ResetGroup(c *session.Caller, auth cluster.AuthVersion,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)

@@ -13,7 +13,8 @@ import (
 )
 
 // Revoke adds or removes an entry of the revocation list. Before it adds one, it asks all nodes for the effect. Unless
-// it is forced, it refuses an entry that would lock out the caller or leave the cluster without a majority.
+// it is forced, it refuses an entry that would lock out the caller or leave the cluster without a majority. A dry run
+// only reports the effect.
 func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *apierror.Error) {
 	entry, err := state.RevocationOf(&m.Entry)
 	sinceMs := max(m.Since.UnixMilli(), 0)
@@ -45,6 +46,8 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	before := c.Node.Replica.View()
 	voters := c.Node.Replica.Voters()
 	question := &protocol.PeerSeen{Entry: m.Entry, Descendants: m.Descendants, Since: m.Since}
+
+	// Each call of next adds the reply of another node to answer. It returns false when none is left.
 	answer, next := c.Node.Seen(c.Context(), question)
 	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
 

@@ -53,7 +53,8 @@ type openSnapshot struct {
 	offset uint64    // Guarded by mu. Where the next part starts.
 }
 
-// Open starts a new segment, and opens a snapshot of everything before it.
+// Open starts a new segment, and opens a snapshot of everything before it. It refuses if some records are only in the
+// bucket, unless m.WithoutTier accepts that the snapshot lacks them.
 func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *apierror.Error) {
 	c := s.caller
 

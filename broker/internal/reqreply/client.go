@@ -35,7 +35,7 @@ func (rt *Router) Client(c *session.Caller) *Client {
 	return &Client{router: rt, caller: c}
 }
 
-// Request passes a request to a responder on this node or, if there is none, on another node. It only waits for the
+// Request passes a request to a responder on this node or, if none here is free, on another node. It only waits for the
 // publish quota.
 func (c *Client) Request(id uint64, m *protocol.Request) error {
 	if err := c.caller.PacePublish(len(m.Record)); err != nil {
@@ -52,7 +52,8 @@ func (c *Client) Request(id uint64, m *protocol.Request) error {
 // request checks a request, and gives it to a responder or to another node. If it returns nil, the requester gets its
 // answer later, through reply. After an error no responder has the request.
 func (c *Client) request(id uint64, m *protocol.Request) *apierror.Error {
-	// The version is read before the right is checked, so it is never newer than the policy that allowed the request.
+	// CatchUp puts the policy that this node has applied in force, without asking the leader. The version is read before
+	// the right is checked, so it is never newer than the policy that allowed the request.
 	c.router.node.Authority.CatchUp()
 	authVersion := c.router.node.Authority.Version()
 

@@ -144,7 +144,8 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 }
 
 // forwardRequest gives a request to another node that has responders for it. localFail says why no responder on this
-// node took the request, and is returned if no other node has responders either.
+// node took the request, and is returned if no other node has responders either. If other nodes have responders but
+// their links are full, the error says that they are busy. After nil, the outcome goes to request.done.
 func (rt *Router) forwardRequest(request *pendingRequest, localFail *apierror.Error) *apierror.Error {
 	rt.mu.Lock()
 	entry, busy := rt.peerResponders.Pick(request.topic, func(requester *peerRequester) Availability {

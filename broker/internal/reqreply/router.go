@@ -147,7 +147,8 @@ func (c *Client) Answer(id uint64, m *protocol.Answer) error {
 	return nil
 }
 
-// acceptAnswer passes a responder's answer on to the requester. The error is for the responder.
+// acceptAnswer passes a responder's answer on to the requester. If the answer is late or the responder has lost its
+// right, the requester gets an error instead. The returned error is for the responder.
 func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 	// An invalid answer leaves the request open, so that the responder can answer again.
 	if fail := c.checkAnswer(m); fail != nil {
@@ -170,7 +171,8 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 
 	assigned.timer.Stop()
 
-	// The deadline decides, even if the timer has not fired yet.
+	// The deadline decides, even if the timer has not fired yet. failReply uses up the callback, so takeDone then returns
+	// nil.
 	if !time.Now().Before(assigned.until) {
 		c.router.failReply(assigned.awaitedReply, replyTimeout())
 	}
@@ -180,7 +182,8 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 		return apierror.Rejected(protocol.CodeTimeout, "the answer is too late: the requester is no longer waiting")
 	}
 
-	// The responder may have lost its right while it worked on the request.
+	// The responder may have lost its right while it worked on the request. CatchUp puts the policy that this node has
+	// applied in force, without asking the leader.
 	c.router.node.Authority.CatchUp()
 	d := c.caller.Subject().Decide(policy.Consume, assigned.topic)
 	if !d.Allow {

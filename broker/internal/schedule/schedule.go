@@ -116,8 +116,9 @@ func (d *Deliverer) requeueStale(ctx context.Context) {
 	}
 }
 
-// dueCommand returns the command for a due record. If its publisher has lost the right to publish or is revoked, the
-// record is held back, and the publisher and admins can still see it.
+// dueCommand returns the command that publishes a due record. If the record cannot be read, or its publisher has lost
+// the right to publish or is revoked, the command postpones it by postponeFor instead. The record then stays on the
+// schedule, where the publisher and admins can see it.
 func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64) []byte {
 	target, _ := view.Partition(r.Target) // deleting a topic takes its records off the schedule
 	postpone := func(reason string) []byte {

@@ -111,8 +111,8 @@ func (b *Budget) takeLocked(n int) bool {
 	return true
 }
 
-// Acquire waits for n bytes. It returns ErrBudget after the budget's waiting time, and at once if n exceeds the
-// budget.
+// Acquire waits for n bytes and reserves them, unless ctx ends first. It returns ErrBudget after the budget's waiting
+// time, if it has one, and at once if n exceeds the whole budget.
 func (b *Budget) Acquire(ctx context.Context, n int) error {
 	if n > b.max {
 		return ErrBudget

@@ -15,7 +15,8 @@ import (
 
 // register adds a caller, or returns the limit that is reached.
 func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *apierror.Error) {
-	// A node without a valid policy cannot tell who has no right, so it calls nobody unprivileged.
+	// Clients without any right (unprivileged) share a small part of the connection limit, while nodes and admins (exempt)
+	// may exceed it a little. A node without a valid policy cannot tell who has no right, so it calls nobody unprivileged.
 	subject := n.Authority.Policy().For(string(peer.Principal))
 	unprivileged := peer.Role == identity.RoleClient && n.Authority.Valid() && !subject.HasAnyRight()
 	exempt := peer.Role == identity.RoleBroker || subject.Has(policy.Admin).Allow

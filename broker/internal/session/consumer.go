@@ -98,6 +98,7 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 	member.buffers = m.Buffers
 	member.registeredUntil = time.Now()
 
+	// attach may write to the raft log: it makes queue topics keep their records until this group has settled them.
 	if fail := member.attach(c); fail != nil {
 		return nil, fail
 	}
@@ -167,6 +168,8 @@ func (c *consumer) runOnce() *apierror.Error {
 	if fail := c.register(); fail != nil {
 		return fail
 	}
+
+	// A new policy or new topics may add queues that must keep records for the group. Otherwise attach does nothing.
 	if fail := c.attach(c.caller); fail != nil {
 		return fail
 	}
@@ -211,7 +214,8 @@ func (c *consumer) runOnce() *apierror.Error {
 			return fail
 		}
 
-		// One read may not cover the whole lease. The rest goes back to the front of the queue.
+		// One read may not cover the whole lease. The rest goes back to the front of the queue, unless it is in the bucket
+		// and does not arrive soon: then awaitDownload returns it to the coordinator.
 		c.awaitDownload(&leased, registration)
 		c.putBack(leased, registration)
 	}
@@ -331,7 +335,9 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
 			break
 		}
-		if c.reader.Hides(&b.Meta) { // Another member may have the right to this dead letter.
+
+		// A dead letter is hidden from a caller that may not consume its original topic. Another member may have that right.
+		if c.reader.Hides(&b.Meta) {
 			giveBack(uint32(b.End()-leased.Offset), refusedDelay)
 			continue
 		}
@@ -340,7 +346,7 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 			break
 		}
 		unpacked += len(b.Records)
-		fail = c.reader.Corrupt(c.send(&part, &b, leased))
+		fail = c.reader.Corrupt(c.send(&part, &b, leased)) // Corrupt returns nil for a nil error.
 		if fail != nil {
 			break
 		}

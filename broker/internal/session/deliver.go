@@ -102,7 +102,8 @@ type delivery struct {
 }
 
 // serve fills one frame from the partitions that have records, sends it, and reports whether any partition was ready.
-// It reads each partition at most once, so that the partition's events and records keep their order.
+// It reads each partition at most once, so that the partition's events and records keep their order. A large batch can
+// cause a second frame.
 func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error) {
 	var d delivery
 	*buffer = (*buffer)[:0]
@@ -127,7 +128,9 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 			continue
 		}
 		if fail != nil {
-			s.send(&d) // The parts that were read before are intact.
+			// The parts that were read before are intact. onReadError turns a deleted topic or trimmed records into an event,
+			// and then returns nil.
+			s.send(&d)
 			return true, s.onReadError(cur, fail)
 		}
 
@@ -141,6 +144,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 			d = delivery{}
 		}
 
+		// Such a client gets runs of plain records instead of stored batches.
 		if s.caller.ReadsPlain {
 			before := d.runs
 			if fail := d.runs.add(&s.reader, cur, &part); fail != nil {

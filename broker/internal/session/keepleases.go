@@ -25,7 +25,8 @@ func (c *Caller) KeepLeases() (again time.Duration) {
 	return again
 }
 
-// keepLeases is KeepLeases for one member. The coordinator gets ordinary extensions, and checks them as usual.
+// keepLeases is KeepLeases for one member. The coordinator gets ordinary extensions, and checks them as usual. It
+// returns how soon to call it again.
 func (c *consumer) keepLeases() (again time.Duration) {
 	ackWait := c.ackWait()
 	again = max(ackWait/8, 10*time.Millisecond)
@@ -41,8 +42,8 @@ func (c *consumer) keepLeases() (again time.Duration) {
 	}
 	c.keepAfter = now.Add(again)
 
-	// Extend a lease only after a quarter of its time: an extension marks the record as started, and such a record is
-	// never recalled.
+	// Extend a lease only after a quarter of its time: an extension marks the record as started, and the coordinator never
+	// asks for such a record back to give it to another member.
 	var due []protocol.Settlement
 	for p, h := range c.held.All() {
 		if h.prolonged < prolongMax && h.until.Sub(now) < ackWait-ackWait/4 {

@@ -105,7 +105,7 @@ func (l *Limits) Check() error {
 	return errors.Join(errs...)
 }
 
-// Problems lists the invalid limits, in key order.
+// Problems lists the limits that are out of range, and then those that contradict each other.
 func (l *Limits) Problems() []LimitProblem {
 	var problems []LimitProblem
 	for _, v := range []struct {

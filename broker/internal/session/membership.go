@@ -65,6 +65,7 @@ func (c *consumer) register() *apierror.Error {
 		return ended
 	}
 
+	// This may close the whole connection, so that the client can keep its records by registering through another node.
 	c.endIfLeaderUnreachable()
 	if wait := time.Until(c.registerAfter); wait > 0 {
 		time.AfterFunc(wait, c.Signal)

@@ -35,7 +35,8 @@ type Metrics struct {
 	CallSeconds    prometheus.Histogram
 }
 
-// NewMetrics makes the metrics of a node and registers them. r may be nil.
+// NewMetrics makes the metrics of a node and registers them. r may be nil. Delivered and DeliveredBytes count what is
+// sent to subscriptions, group members, take requests and Kafka fetches alike.
 func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 	auto := promauto.With(r)
 	counter := func(name, help string) prometheus.Counter {

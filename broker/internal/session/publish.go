@@ -70,7 +70,8 @@ func (c recordCount) countPublished(m *Metrics) {
 	m.PublishedBytes.Add(float64(c.bytes))
 }
 
-// check returns the command for the batches that pass all checks. The error of a single batch is kept in its target. A
+// check returns the command for the batches that pass all checks. It also creates missing topics that an auto_create
+// rule covers, and waits for them. Each batch has an entry in p.targets, which keeps its topic or its own error. A
 // returned error refuses all batches.
 func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *apierror.Error) {
 	c := p.caller
@@ -237,6 +238,8 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 	command func(cluster.AuthVersion) ([]byte, *apierror.Error),
 	answer func(*state.Result, uint64, *apierror.Error) (protocol.Message, *apierror.Error)) error {
 	c := p.caller
+
+	// A topic has a publish limit while its compaction or tiering is behind.
 	for i := range m.Batches {
 		if b := &m.Batches[i]; c.Node.Store.Scheduler().PublishLimit(b.Topic) > 0 {
 			bytes := min(batch.UnpackedLen(b.Records), c.Node.Limits.FrameBytes())
@@ -259,8 +262,9 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 		return err
 	}
 
-	// Check the rights only now, because the policy may have changed during the waits. CodeStale comes from the automatic
-	// creation of a topic, which is worth another try.
+	// Check the rights only now, because the policy may have changed during the waits. command may create a topic, which
+	// fails with CodeStale if the leader has a newer policy or revocation list. This node has caught up by then, so
+	// another try can succeed.
 	authVersion := c.Node.Authority.Version()
 	cmd, fail := command(authVersion)
 	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {

@@ -81,6 +81,8 @@ func clampCredit(n uint64) int64 { return int64(min(n, math.MaxInt64/4)) }
 // its positions. All other partitions start where m.Start says.
 func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 	view := s.caller.Node.Replica.View()
+
+	// A client that comes from another node may name topics or offsets that this node has not applied yet.
 	if s.ahead(view, m.Cursors) {
 		if !s.caller.Node.Replica.IsLeader() {
 			return apierror.New(protocol.CodeNotCaughtUp,

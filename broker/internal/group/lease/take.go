@@ -32,8 +32,9 @@ type takeCall struct {
 	ranges []Range
 }
 
-// Take leases up to taker.Room records to a member, and returns them. Failed records come first, then returned and
-// unblocked ones, then new ones. If failed records have had more than their share of time, they come last.
+// Take leases up to taker.Room records to a member, and returns them. Failed records come first, then those that were
+// given back or have waited for an earlier record of their key, then new ones. If failed records have had more than
+// their share of time, they come last, unless only one record may be in flight.
 func (t *Table) Take(now time.Time, taker Taker, src Source) []Range {
 	t.now = now
 	if t.maxInFlight > 0 {
@@ -43,6 +44,8 @@ func (t *Table) Take(now time.Time, taker Taker, src Source) []Range {
 	call := takeCall{Table: t, Taker: taker, src: src, holder: t.holderOf(taker.Name)}
 	defer t.dropIfEmpty(call.holder)
 
+	// The member works on a suspect, a record that may have crashed an earlier member. It gets nothing else meanwhile, so
+	// that another crash can be blamed on that record.
 	if call.holder.isolatedUntil.After(now) {
 		return nil
 	}

@@ -53,7 +53,8 @@ var (
 )
 
 // alterAll changes the configs of topics, and returns one result for each resource. baseConfigs returns the configs to
-// which the edits are applied: the topic's current ones, or none if the request replaces them all.
+// which the edits are applied: the topic's current ones, or none if the request replaces them all. With validateOnly,
+// the changes are only checked.
 func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly bool,
 	baseConfigs func(configTable, protocol.TopicSpec) configs) (errs []error) {
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
@@ -63,7 +64,7 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 			return errNotTopic
 		}
 
-		t, err := l.managed(asked.ResourceName)
+		t, err := l.namedLatest(asked.ResourceName)
 		err = cmp.Or(repeated(asked), err)
 		if err != nil {
 			return err

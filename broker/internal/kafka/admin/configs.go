@@ -64,6 +64,13 @@ func messageBytes(c *session.Access) int64 { return int64(c.RecordBytes()) + 12 
 // configTable lists the configs of topics.
 type configTable []topicConfig
 
+// newConfigTable lists the topic configs that Kafka clients can read and set. Some defaults depend on this node's
+// limits and on the size of the cluster. The last two arguments of number are the default and the minimum, and the
+// first value of a choice is its default.
+//
+// The odd numbers come from Kafka. For retention, -1 means no limit, and -2 in local.retention.* means "the same as
+// retention.*". MaxInt32-8 is the largest array that Java can safely allocate. 14 is the minimum of segment.bytes in
+// older versions of Kafka: the overhead of one record in its first format.
 func newConfigTable(c *session.Access) configTable {
 	const long, integer = kmsg.ConfigTypeLong, kmsg.ConfigTypeInt
 	const text, flag = kmsg.ConfigTypeString, kmsg.ConfigTypeBoolean

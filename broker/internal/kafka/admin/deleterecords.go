@@ -28,7 +28,7 @@ func deleteRecords(ctx context.Context, r *api.Request, q *kmsg.DeleteRecordsReq
 // request that would delete nothing is not passed on, and appears in neither the raft log nor the audit log.
 func purge(ctx context.Context, r *api.Request, l *lookup,
 	asked *kmsg.DeleteRecordsRequestTopic) []kmsg.DeleteRecordsResponseTopicPartition {
-	t, err := l.managed(asked.Topic)
+	t, err := l.namedLatest(asked.Topic)
 	if err == nil && t.Spec.Compact && !newConfigTable(l.caller).read(t.Spec).deletes() {
 		err = errOnlyCompacted
 	}

@@ -28,11 +28,11 @@ var errManyOthers = api.Errorf(api.InvalidRequest, "a request can ask %d times f
 	othersMax)
 
 // describeConfigs returns the configs of topics and brokers. Each answer is far larger than its question, so identical
-// questions are answered once, and similar ones are limited by othersMax.
+// questions are answered once. Questions for a broker, or for a topic that was named before, are limited by othersMax.
 func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsRequest,
 	a *kmsg.DescribeConfigsResponse) {
 	if r.ReserveEntries(resourceEntries*len(q.Resources)) != nil {
-		return
+		return // The session has ended during the wait for memory.
 	}
 
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())

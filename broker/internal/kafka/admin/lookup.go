@@ -54,8 +54,9 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 	return nil, cmp.Or(err, errUnknownTopic)
 }
 
-// managed is like named, for a topic that the caller wants to change. It fails if the node cannot catch up.
-func (l *lookup) managed(text string) (*state.Topic, error) {
+// namedLatest is like named, but fails if the node cannot catch up with the leader, so that no change is based on an
+// outdated topic. It checks no further right.
+func (l *lookup) namedLatest(text string) (*state.Topic, error) {
 	if err := l.catchUp(); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,8 @@ type found struct {
 }
 
 // metadata describes brokers and topics. It first catches up with the leader, so that a topic that was created on one
-// node is found on the next. If that fails, the node answers from the state that it has.
+// node is found on the next. If that fails, the node answers from the state that it has. A named topic that is missing
+// is created, if the request and the policy allow that.
 func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	l := &lookup{caller: r.Caller()}
 	l.catchUp()
@@ -56,7 +57,7 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 	partition := describeBrokers(r, a)
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
 	for i, f := range list {
-		r.Explain(api.Code(f.err), f.err)
+		r.Explain(api.Code(f.err), f.err) // This keeps the reason for the log: the answer has only a code.
 		a.Topics[i] = f.describe(partition)
 		if f.err == nil && q.IncludeTopicAuthorizedOperations {
 			a.Topics[i].AuthorizedOperations = api.TopicOperations(l.caller, string(f.topic.Name))

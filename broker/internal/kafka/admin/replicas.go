@@ -57,7 +57,7 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 	l := &lookup{caller: r.Caller()}
 	repeated := repeats(q.Topics, func(t *kmsg.AlterPartitionAssignmentsRequestTopic) string { return t.Topic })
 	for _, asked := range q.Topics {
-		t, topicErr := l.managed(asked.Topic)
+		t, topicErr := l.namedLatest(asked.Topic)
 		topicErr = cmp.Or(topicErr, repeated(&asked))
 		errs := make([]error, len(asked.Partitions))
 		changes := map[int32][]int32{}

@@ -18,10 +18,11 @@ import (
 
 var errTopicExists = api.Errorf(api.TopicAlreadyExists, "the topic already exists")
 
-// createTopics checks all topics first, and then creates the valid ones together. Each topic has its own result.
+// createTopics checks all topics first, and then creates the valid ones together, unless the request only asks for
+// validation. Each topic has its own result.
 func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopicsResponse) {
 	if r.ReserveEntries(resourceEntries*len(q.Topics)) != nil {
-		return
+		return // The session has ended during the wait for memory.
 	}
 
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
@@ -74,7 +75,7 @@ func newConfigs(table configTable, spec protocol.TopicSpec) []kmsg.CreateTopicsR
 
 // newSpec checks a new topic and returns its settings.
 func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (spec protocol.TopicSpec, _ error) {
-	if _, err := l.managed(t.Topic); !errors.Is(err, errUnknownTopic) {
+	if _, err := l.namedLatest(t.Topic); !errors.Is(err, errUnknownTopic) {
 		return spec, cmp.Or(err, errTopicExists)
 	}
 
@@ -155,7 +156,7 @@ func deleteTopic(ctx context.Context, r *api.Request, l *lookup, a *kmsg.DeleteT
 	if a.Topic == nil || a.TopicID != [16]byte{} {
 		t, err = l.withID(a.TopicID)
 	} else {
-		t, err = l.managed(*a.Topic)
+		t, err = l.namedLatest(*a.Topic)
 	}
 
 	if err != nil {
@@ -187,7 +188,7 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 // addPartitionsRequest checks that a topic can get more partitions, and returns the request for it.
 func addPartitionsRequest(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic) (*protocol.TopicAlter,
 	error) {
-	t, err := l.managed(asked.Topic)
+	t, err := l.namedLatest(asked.Topic)
 	if err != nil {
 		return nil, err
 	}

@@ -69,7 +69,9 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 	}
 }
 
-// commit passes the valid offsets of a request to store, unless err has refused the request already.
+// commit passes the valid offsets of a request to store, unless err has refused the request already. A large commit is
+// stored in several commands. If one fails, all valid partitions get its error, although earlier commands have taken
+// effect.
 func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse, err error,
 	store func(*kafkasession.Group, kafkagroup.MemberRef, []state.CommittedOffset) error) {
 	a.Topics = make([]kmsg.OffsetCommitResponseTopic, len(q.Topics))

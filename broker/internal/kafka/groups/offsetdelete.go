@@ -18,7 +18,7 @@ var (
 	errSubscribed = api.Errorf(api.GroupSubscribedToTopic, "a member has subscribed to the topic; stop it first")
 )
 
-// offsetDelete removes offsets in the topics that no member uses.
+// offsetDelete removes a group's offsets in the requested partitions, except in topics that a member subscribes to.
 func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest, a *kmsg.OffsetDeleteResponse) {
 	var used map[topic.Name]bool
 	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)

@@ -54,7 +54,8 @@ func (c *Converter) Convert(b *Batch, lim *batch.Limits, maxBytes int) (blobs []
 	return blobs, err
 }
 
-// convert is Convert without the protection against panics. All blobs are written to c.out, one after the other.
+// convert is Convert without the protection against panics. It splits a Kafka batch into blobs, each of which has the
+// encoded records of one native batch. They point into c.out, so they are valid only until the next call.
 func (c *Converter) convert(b *Batch, lim *batch.Limits, maxBytes int) ([]protocol.PlainBatch, error) {
 	if len(b.records) > maxBytes {
 		return nil, tooLarge(len(b.records), maxBytes)
@@ -134,6 +135,8 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 		n := len(r.Headers)
 		r.Headers = slices.Grow(r.Headers, 1)[:n+1]
 		in.header(&r.Headers[n], &c.names)
+
+		// Only the broker may say who published a record, so a client's header of that name is dropped.
 		if r.Headers[n].Name == PublisherHeader {
 			r.Headers = r.Headers[:n]
 		}

@@ -47,7 +47,9 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		f.Wait = 0
 	}
 
-	// The client chooses how long the fetch waits, so the request must not keep its reservation meanwhile.
+	// The client chooses how long the fetch waits, so the request must not keep its reservation meanwhile. Run waits and
+	// reads. Hold calls the function that Run returns once the answer is encoded, and Defer calls its function once the
+	// answer is written.
 	r.Release()
 	r.Hold(f.Run(r.Caller()))
 	r.Defer(r.Session.CountUnsent(len(refusals) * api.EntryBytes))

@@ -26,7 +26,7 @@ const (
 // listOffsets finds offsets, also by the timestamps of records. It is linearizable.
 func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsResponse) {
 	c := r.Caller()
-	behind := c.After(protocol.AfterLinearizable)
+	behind := c.After(protocol.AfterLinearizable) // It is an error if this node cannot catch up with the leader.
 
 	// This limits the wait for the bucket. Clients ask again for the partitions that were not answered in time.
 	searchCtx, cancel := context.WithTimeout(ctx, tier.ReadTimeout)

@@ -44,7 +44,8 @@ type outcome struct {
 }
 
 // produce proposes the batches in order, and returns a function that waits for their outcomes. So the connection can
-// read the next request meanwhile. Whatever acks says, a batch is answered once a majority has stored it.
+// read the next request meanwhile. Even with acks=1, a batch is acknowledged only once a majority has stored it. With
+// acks=0 there is no answer, and an error ends the connection.
 func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kmsg.ProduceResponse) func() error {
 	batches := 0
 	refusal := checkProduce(q)
@@ -131,6 +132,8 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		}
 	}
 
+	// Only an idempotent producer has an id. Oldest says that no earlier batch of this connection is still to be stored.
+	// Without it, a new producer's second batch could be stored after its first was rejected.
 	if parsed.Producer >= 0 {
 		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
 		b.Epoch = uint64(parsed.Epoch)

@@ -19,7 +19,8 @@ var states = []string{state.TransactionEmpty: "Empty", state.TransactionOpen: "O
 	state.TransactionCommitted: "CompleteCommit", state.TransactionAborted: "CompleteAbort",
 	"PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"}
 
-// listTransactions lists the transactions that match the request's filters. It is linearizable.
+// listTransactions lists the transactions that the caller may see and that match the request's filters. It is
+// linearizable, but a node that has not led recently answers with an empty list.
 func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransactionsRequest,
 	a *kmsg.ListTransactionsResponse) {
 	c := r.Caller()
@@ -125,7 +126,7 @@ func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProduc
 	a *kmsg.DescribeProducersResponse) {
 	c := r.Caller()
 	seen := map[[2]any]bool{}
-	behind := c.After(protocol.AfterLinearizable)
+	behind := c.After(protocol.AfterLinearizable) // It is an error if this node cannot catch up with the leader.
 	for _, asked := range q.Topics {
 		t, refusal := kafkasession.OpenTopic(c, asked.Topic)
 		answer := kmsg.DescribeProducersResponseTopic{Topic: asked.Topic}

@@ -92,7 +92,7 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 		err = t.Add(added)
 	}
 
-	outcome = cmp.Or(outcome, code(r, err, q.Version >= 2))
+	outcome = cmp.Or(outcome, code(r, err, q.Version >= 2)) // Version 2 has introduced PRODUCER_FENCED (KIP-588).
 	for _, t := range a.Topics {
 		for i := range t.Partitions {
 			t.Partitions[i].ErrorCode = cmp.Or(t.Partitions[i].ErrorCode, outcome)

@@ -72,6 +72,7 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 		return nil, err
 	}
 
+	// Producer ids are reused, because the cluster remembers only a limited number of them.
 	p := pool.get()
 	defer pool.put(p)
 

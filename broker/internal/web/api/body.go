@@ -24,7 +24,8 @@ const smallBodyBytes = 64 << 10
 const bodyCopies = 3
 
 // ReadBody reads and decompresses a body of at most bytesMax bytes. It first waits until the identity's memory budget
-// has room for the body. The reservation lasts until the handler returns.
+// has room for the body, except for a small, uncompressed one without a Content-Length. The reservation lasts until the
+// handler returns.
 func (r *Request) ReadBody(bytesMax int) (body []byte, err error) {
 	size := bytesMax // the worst case, for a body that is compressed or has no Content-Length
 	sizeKnown := r.ContentLength > 0 && r.encoding.open == nil

@@ -40,7 +40,7 @@ func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // serve runs one call. It admits the request, checks the right and the quota, runs the handler, and turns an error into
-// a response.
+// a response. If the response has begun already, an error aborts it instead.
 func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	r := &Request{Request: hr, call: c}
 	if err := rt.admit(r); err != nil {

@@ -71,8 +71,8 @@ func submitDraft(req *pageRequest) (any, error) {
 	return p, nil
 }
 
-// check fills the page with the draft's errors: a version conflict, compile errors, failed tests and a lockout. If the
-// draft compiles, check also shows how the rules of the connected identities would change.
+// check fills the page with the draft's errors: a version conflict, compile errors, failed tests, and whether it would
+// lock the caller out. If the draft compiles, check also shows how the rules of the connected identities would change.
 func (p *draftPage) check(req *pageRequest, current *policy.Policy) {
 	if current.Version() != p.Version {
 		p.addError(0, "version %d was applied in the meantime; make your changes in a new copy", current.Version())

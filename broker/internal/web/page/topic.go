@@ -73,6 +73,8 @@ func loadTopic(req *pageRequest) (any, error) {
 		return !p.MoreGroups
 	})
 
+	// Held counts the records that readers do not get until a transaction ends. Transactions are listed only if there are
+	// such records.
 	for _, part := range p.Offsets {
 		p.Held += part.Held
 	}
@@ -85,7 +87,7 @@ func loadTopic(req *pageRequest) (any, error) {
 		p.Transactions = open.Entries[:min(len(open.Entries), listRows)]
 	}
 
-	// The publish form redirects here with the position of the new record.
+	// The publish form redirects here with the position of the new record: two numbers, its partition and its offset.
 	if at := req.Query("published"); at != "" {
 		if p.Published, err = parsePosition(at, 2); err != nil {
 			return nil, err

@@ -23,7 +23,8 @@ const (
 
 // publishLines publishes an NDJSON body chunk by chunk, and answers each line. After a chunk has failed it sends no
 // more, so records keep their order. The response begins only once a line is stored, so that a request without effect
-// gets an error status.
+// gets an error status. An invalid line does not fail its chunk, but the request ends once chunkLines lines were
+// refused before any was stored.
 func (p *publication) publishLines(w http.ResponseWriter) error {
 	rest, err := p.readLines()
 	if err != nil {

@@ -90,7 +90,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 	}
 
 	m.Batches = c.finish()
-	m.Memo = c.layout()
+	m.Memo = c.layout() // The cluster keeps this summary of the batches with the idempotency key.
 
 	// Stop at the first batch that does not shrink, because the others are probably alike.
 	for i, compress := 0, true; compress && i < len(m.Batches); i++ {

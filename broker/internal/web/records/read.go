@@ -61,6 +61,8 @@ func (r *reader) subscribe() error {
 	m := &protocol.Subscribe{Sub: r.stream.ID, Patterns: []string{r.pattern.String()}, Start: r.start,
 		Value: r.startValue, CreditBytes: creditBytes, CreditRecords: math.MaxUint64, After: protocol.AfterLinearizable,
 		HasPartition: r.partition >= 0, OnlyPartition: uint32(max(r.partition, 0))}
+
+	// The token is the cursor of an earlier read. resume puts its positions into m.Cursors.
 	if r.token != "" {
 		if err := r.resume(m); err != nil {
 			return err

@@ -67,7 +67,9 @@ func take(w http.ResponseWriter, r *api.Request) error {
 	return writeTaken(w, r, answer)
 }
 
-// writeTaken writes the JSON of a Taken in pieces, because escapes can make it six times as large as the records.
+// writeTaken writes the JSON of a Taken in pieces, because escapes can make it six times as large as the records. The
+// first write sends the status 200, so after that an error makes the router abort the response. Records that are not
+// written stay leased until their leases expire.
 func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	// write sends b and returns the emptied buffer. It keeps its first error in err, and sends nothing after that.
 	write := func(b []byte) []byte {
@@ -91,6 +93,8 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 				return err
 			}
 
+			// A record is hidden if it is a dead letter from a topic that the caller may no longer consume. Losing the right to
+			// the group or to the record's own topic is an error.
 			hidden, fail := recheck(r, run, meta)
 			if fail != nil {
 				return fail
