@@ -179,6 +179,9 @@ func (p *producer) acceptLocked(b *pubBatch, stored []protocol.PublishedBatch) {
 
 // rejectLocked handles the broker's error for a batch: the batch is sent again, is renumbered, or fails. It does
 // nothing if the batch was abandoned, for example after a timeout.
+//
+// The broker stores a producer's batches only in the order of their sequences, so a batch that is not stored blocks all
+// later ones. To renumber is to start a higher epoch, and to give the remaining batches new sequences from 0.
 func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 	if b.done.completed() {
 		return
@@ -188,6 +191,7 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 	b.lastErr = b.refusal(p.client.identity(), m)
 	switch q.classify(b, m) {
 	case sendAgain:
+		// The state lost makes the queue repeat the batch unchanged, so that the broker can recognise a duplicate.
 		q.setState(b, lost)
 		b.unknown = true
 		p.pauseLocked(q)
@@ -196,12 +200,13 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		b.unknown = false
 		q.leaveGap(b)
 
-		// Back off, unless the batch was rejected only because an earlier one left a gap in the sequences.
+		// Back off, unless the batch was rejected only because an earlier one left a gap in the sequences. No gap can precede
+		// sequence 0.
 		if kind != refusedSequence || b.parts[0].Sequence == 0 {
 			p.pauseLocked(q)
 		}
 	case failKnown:
-		b.outdated = kind == refusedStale
+		b.outdated = kind == refusedStale // publishAtomic may then build a new batch
 		q.leaveGap(b)
 		p.finishLocked(b, b.lastErr)
 	case failUnknown:
@@ -214,6 +219,8 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		p.outdateLocked(b)
 	}
 
+	// Renumbering waits until no sent batch lacks its outcome, and this one may have been the last. offerLocked then wakes
+	// the writer if the queue can send.
 	q.renumberIfDue()
 	p.offerLocked(q)
 }

@@ -62,7 +62,7 @@ func (s *Subscription) assign(sess *session, assignments []protocol.Assignment) 
 		}
 	}
 
-	closeOnce(s.opened)
+	closeOnce(s.opened) // lets Subscribe return
 }
 
 // reassignLocked compares the partitions that the broker serves after a reconnect with those from before. It queues an

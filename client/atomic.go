@@ -102,7 +102,8 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 	defer p.mu.Unlock()
 
 	for i := range records {
-		// Choosing a partition needs the number of partitions, so wait until the topic is resolved.
+		// Choosing a partition needs the number of partitions. topicLocked asks the broker about a new topic, which may
+		// create it, and awaitTopicLocked releases mu until the answer is there.
 		t, err := p.topicLocked(records[i].Topic)
 		if err == nil {
 			err = p.awaitTopicLocked(ctx, t)

@@ -411,9 +411,10 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 	return c.last.state, c.sess != nil
 }
 
-// Close publishes buffered records and waits for the answers until ctx ends. Then it closes subscriptions and
-// connection, and waits for every goroutine of the client. Unanswered records end with ErrClosed, as
-// *UnknownOutcomeError if they were sent. Close may be called more than once.
+// Close publishes buffered records and waits for the answers until ctx ends. Like Flush, it does not wait for running
+// atomic publishes. Then it closes subscriptions, consumers, responders and the connection, and waits for every
+// goroutine of the client. Unanswered records end with ErrClosed, as *UnknownOutcomeError if they may be stored. Close
+// may be called more than once.
 //
 // Close returns an error if a record of PublishAsync or a settlement has failed, however long ago, and no call has
 // returned that failure.
@@ -422,6 +423,7 @@ func (c *Client) Close(ctx context.Context) error {
 	reportRecords := c.beginReport(&c.failedRecords)
 	reportSettlements := c.beginReport(&c.failedSettlements)
 
+	// Refuse new records first, so that the wait covers all records of Publish and PublishAsync that were queued.
 	c.producer.refuseNew()
 	err := c.producer.awaitOutcomes(ctx)
 

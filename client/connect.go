@@ -15,10 +15,12 @@ import (
 // frameBytesMax limits the frames of a broker, whatever it announces.
 const frameBytesMax = 64 << 20
 
-// connect tries each server once, and returns a session with the first that accepts the client. first is the record of
-// DialPublish, or nil.
+// connect tries the servers in turn, and returns a session with the first that accepts the client. The session has not
+// started. first is the record of DialPublish, or nil.
 func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, error) {
 	var errs []error
+
+	// A client that publishes tries the leader first, which saves forwarding its records.
 	servers := c.servers.order(!c.opts.StayOnServer && c.producer.inUse())
 	fenced := 0 // servers that were appended to the list for a second try
 	for i := 0; i < len(servers); i++ {
@@ -27,8 +29,9 @@ func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, err
 		s, err := c.connectTo(attempt, server, first)
 		cancel()
 
-		// With AcceptFenced, a fenced cluster is the last resort: try the other servers first, and this one again at
-		// the end. A connection that has carried the first record is kept, because its answer comes there.
+		// A cluster is fenced if another one has replaced it, and connectTo accepts it only with AcceptFenced. Even then it
+		// is the last resort: try the other servers first, and this one again at the end. A connection that has carried the
+		// first record is kept, because its answer comes there.
 		untriedLeft := i < len(servers)-1-fenced
 		carriedRecord := first != nil && !first.withheld
 		if err == nil && s.welcome.ReplacedBy != "" && !carriedRecord && untriedLeft {
@@ -85,7 +88,8 @@ func (c *Client) connectAt(ctx context.Context, server, address string, first *f
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
 
-	// If the client has learned a fence, this server may belong to the replaced cluster, which must not get the record.
+	// A fence says that a cluster was replaced. If an earlier attempt has learned one, this server may belong to that
+	// cluster, which must not get the record. DialPublish publishes a withheld record after connecting.
 	if first != nil && !c.fences.isEmpty() {
 		first.withheld = true
 		first = nil
@@ -123,7 +127,7 @@ func (c *Client) connectAt(ctx context.Context, server, address string, first *f
 		raw.Close()
 		err = connectFailed(c.source.Explain, server, attemptError(ctx, err))
 		if first != nil {
-			err = first.failed(err)
+			err = first.failed(err) // an unknown outcome, unless the broker has refused the client
 		}
 		return nil, err
 	}

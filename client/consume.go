@@ -33,9 +33,9 @@ const (
 // got return to the group, and do not count as delivered. So does the record that fn is working on, if fn fails after
 // the end of ctx, if it ignores the end of its own context for a second, or if Client.Close is called meanwhile.
 //
-// Consume returns with the error of ctx, with an error that ends the membership, or with nil after Client.Close. It
-// first waits for all calls of fn, and then up to 5 s until their acknowledgements are durable. If they are not,
-// Client.Close returns an error.
+// Consume returns with the error of ctx, with an error of OnError or one that ends the membership, or with nil after
+// Client.Close. It first waits for all calls of fn, and then up to 5 s until their acknowledgements are durable. If
+// they are not, Client.Close returns an error.
 func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	fn func(context.Context, *Delivery) error) error {
 	setDefault(&o.Concurrency, 1)
@@ -71,6 +71,7 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	w.run(ctx, handlerCtx)
 	others.Wait()
 
+	// If this error says why the membership has ended, Client.Close need not report the settlements that were lost then.
 	consumer.markEndSeen(w.err)
 	return w.err
 }

@@ -51,8 +51,8 @@ var ErrStaleDelivery = errors.New("the record was delivered again since; this de
 // ErrLeaseLost is the cause with which the context of a handler ends if another member may get its record.
 var ErrLeaseLost = errors.New("the lease of the record is lost; another member may work on it")
 
-// Consumer is a member of a consumer group. After a lost connection it rejoins by itself, and keeps its records if that
-// takes less than 5 s. It is safe for concurrent use.
+// Consumer is a member of a consumer group. After a lost connection it rejoins by itself, and keeps the records that
+// the program has received if that takes less than 5 s. It is safe for concurrent use.
 type Consumer struct {
 	client      *Client
 	id          uint64
@@ -384,7 +384,8 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	}
 
 	// Only the records that UNSUBSCRIBE lists count as delivered. Leave out those that the program never received, and
-	// those whose handler is interrupted by an orderly close.
+	// those whose handler is interrupted by an orderly close. alive.records has the records whose leases are being
+	// extended, which includes those of all running handlers.
 	c.dropQueueLocked(0)
 	for d := range c.alive.records {
 		if d.viaConsume && err == ErrClosed {
@@ -394,7 +395,7 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 
 	unsubscribe := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
 	c.unsent = nil
-	closeOnce(c.opened)
+	closeOnce(c.opened) // openConsumer may still be waiting
 	c.wakeLocked()
 	c.mu.Unlock()
 
@@ -499,7 +500,8 @@ func (c *Consumer) addRunLocked(run *protocol.Run) error {
 		return fmt.Errorf("leased: %d records: %w", run.Count, errOvershoot)
 	}
 
-	// The list has at most one origin so far.
+	// Origin says from where the broker has moved the records, as it does with dead letters. The protocol allows a list,
+	// but today's brokers send at most one entry.
 	var origin *Origin
 	for _, o := range run.Origin {
 		origin = &Origin{o.Topic, o.Partition, o.Offset, timeOf(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
@@ -531,6 +533,8 @@ func (c *Consumer) addRunLocked(run *protocol.Run) error {
 			if (*old).state == buffered {
 				c.queue = slices.DeleteFunc(c.queue, func(o *Delivery) bool { return o == *old })
 			}
+
+			// This removes the old delivery from held, and ends the context of its handler with ErrLeaseLost.
 			c.loseLocked(*old)
 		}
 		c.held.Set(d.partitionID, d.Offset, d)
@@ -557,7 +561,8 @@ func (c *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Del
 	return c.next(ctx, nil, min(max(n, 1), c.window), time.After(wait))
 }
 
-// next appends up to n records to an empty list. It returns neither a record nor an error when timeout fires.
+// next appends up to n records to an empty list, as soon as there is one. If there is still none when timeout fires, it
+// returns no error. A nil timeout never fires.
 func (c *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-chan time.Time) ([]*Delivery, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

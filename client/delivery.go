@@ -42,7 +42,8 @@ func (d *Delivery) item(op uint8) protocol.Settlement {
 func (d *Delivery) Ack() { d.settle(d.item(protocol.SettleAck), nil) }
 
 // AckSync acknowledges the record and waits until that is durable on a majority. ErrStaleDelivery means that the
-// acknowledgement came too late, and did not count. If ctx ends first, the error is an *UnknownOutcomeError.
+// acknowledgement came too late, and did not count. If ctx ends first, the error is an *UnknownOutcomeError. If the
+// consumer ends first, the error is the consumer's, and the acknowledgement may also have counted.
 func (d *Delivery) AckSync(ctx context.Context) error {
 	return d.wait(ctx, d.item(protocol.SettleAck))
 }

@@ -15,9 +15,10 @@ import (
 // the TLS handshake, so it is acknowledged after three round trips in place of five. That holds for a record of up to
 // 16 KiB and a topic that exists; any other takes the usual way. The client is an ordinary one, and must be closed.
 //
-// Errors are those of Dial, and then the record is not stored. The exception is an *UnknownOutcomeError: the connection
-// was lost after the record had left and before the broker's first answer. The client then does not know the record's
-// partition, so it cannot repeat the record safely, and tries no other server.
+// The future has the record's outcome. The errors of DialPublish itself are those of Dial, and then the record is not
+// stored. The exception is an *UnknownOutcomeError: the connection was lost after the record had left and before the
+// broker's first answer. The client then does not know the record's partition, so it cannot repeat the record safely,
+// and tries no other server.
 func DialPublish(ctx context.Context, opts Options, topicName string, r Record, options ...PublishOption) (*Client,
 	*Future, error) {
 	first := newFirstRecord(ctx, topicName, batch.Record(r), optionsOf(options))

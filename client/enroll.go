@@ -59,6 +59,7 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 		}
 	}
 
+	// This creates the key, asks the servers in turn, and writes the key and the certificate.
 	return r.holder(ctx).Enroll()
 }
 

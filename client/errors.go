@@ -10,13 +10,15 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Errors to branch on with errors.Is. The typed errors below match them.
+// Errors to branch on with errors.Is. The typed errors below match them. A match does not prove that a write has
+// failed: test for *UnknownOutcomeError first.
 var (
 	// ErrOptions means that the options, or the files that they name, cannot be used.
 	ErrOptions = errors.New("client options")
 	// ErrClosed means that the client, or the subscription, consumer, responder or table, was closed.
 	ErrClosed = errors.New("closed")
-	// ErrTimeout means that a time limit of the client, the broker or the context was reached.
+	// ErrTimeout means that a time limit of the client, the broker or the context was reached. A write may still have
+	// happened; see UnknownOutcomeError.
 	ErrTimeout = errors.New("timed out")
 	// ErrDenied means that the policy does not allow the request. Every *DeniedError matches it.
 	ErrDenied = errors.New("denied by policy")
@@ -136,7 +138,8 @@ func (e *DeniedError) Error() string {
 func (e *DeniedError) Is(target error) bool { return target == ErrDenied }
 
 // RejectedError says that the broker (or the client, before it sent anything) definitely did not carry out the request:
-// a rejected record will never appear.
+// a rejected record will never appear. That does not hold if an *UnknownOutcomeError wraps this error, so test for that
+// first.
 type RejectedError struct {
 	Op       string // the operation, such as "publish"
 	Resource string // its topic, group or pattern; empty if it has none
@@ -182,6 +185,9 @@ func (e *OffsetError) Is(target error) bool { return target == ErrConflict }
 
 // UnknownOutcomeError says that a write got no answer, so it happened either once or not at all. Publishing the same
 // record again could store it twice; to find out, read the topic. Err says why the answer is missing.
+//
+// errors.Is and errors.AsType also see Err, which can be ErrTimeout, ErrClosed, or the *DeniedError or *RejectedError
+// of a later attempt. So test for this type before any other.
 type UnknownOutcomeError struct {
 	Op       string
 	Resource string

@@ -22,8 +22,9 @@ type Future struct {
 // Done is closed when the outcome is known; Wait then returns at once.
 func (f *Future) Done() <-chan struct{} { return f.batch.done.channel() }
 
-// Wait waits for the record's outcome, and returns its position. Errors are *DeniedError, *RejectedError,
-// *UnknownOutcomeError, or one that matches ErrClosed or ErrTimeout.
+// Wait waits for the record's outcome, and returns its position. Errors include *DeniedError, *RejectedError,
+// *UnknownOutcomeError, or one that matches ErrClosed or ErrTimeout. Test for *UnknownOutcomeError first: it can wrap
+// the others, and the record may then be stored.
 //
 // If ctx ends first, the error is an *UnknownOutcomeError, because the record is still in flight. Wait may be called
 // again, and from several goroutines.

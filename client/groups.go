@@ -85,7 +85,7 @@ func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, reset .
 	return info, err
 }
 
-// Get describes one group, including every change that was acknowledged to any client before the call.
+// Get describes one group, including every change that was acknowledged to any client before the call; but see Local.
 func (g *Groups) Get(ctx context.Context, name string) (GroupInfo, error) {
 	info, _, err := g.call(ctx, "get group", name, &protocol.GroupGet{Name: name, After: g.c.after(g.local)})
 	return info, err

@@ -17,8 +17,9 @@ const retireAfter = 2 * time.Second
 
 var errRetired = errors.New("the client has moved to a connection with its new certificate")
 
-// followCertificate replaces the session whenever the client's certificate changes. It blocks until the current session
-// or ctx ends, and returns that session.
+// followCertificate replaces the session when the client's certificate has changed, which it checks once a second. It
+// keeps the old session if the new one fails, or has another identity or cluster, and tries again after a growing
+// pause. It blocks until the current session or ctx ends, and returns that session.
 func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 	ticker := time.NewTicker(tickEvery)
 	defer ticker.Stop()
@@ -46,7 +47,8 @@ func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 			continue
 		}
 
-		// Retire the old session before attach, so that streams can tell this move from a lost connection.
+		// attach moves the producer, subscriptions, consumers and responders to the new session. Retire the old one first, so
+		// that they can tell this move from a lost connection.
 		old := s
 		old.retired.Store(true)
 		c.attach(next)

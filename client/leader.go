@@ -130,7 +130,7 @@ func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 		return nil, err
 	}
 
-	// The hint may be out of date, so check the node's own WELCOME.
+	// The leader's address came from an earlier WELCOME or event, and may be out of date. So check this node's WELCOME.
 	c.mu.Lock()
 	mainSession := c.sess
 	old := c.leaderSession
@@ -150,14 +150,15 @@ func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 	c.mu.Unlock()
 
 	if err != nil || same {
-		s.fail(errMoved)
+		s.fail(errMoved) // closes the new connection
 		return nil, err
 	}
 
 	s.publishOnly = true
 	s.start()
 
-	// chooseSession waits for the answers on the old connection, so that is closed only afterwards.
+	// chooseSession moves the producer. It first waits up to drainTimeout for the answers on the old connection, so that
+	// is closed only afterwards.
 	c.chooseSession()
 	if old != nil {
 		old.fail(errMoved)

@@ -24,9 +24,9 @@ const (
 // Options say which brokers to talk to and as whom. Servers and one certificate
 // are required; everything else has a default.
 //
-// Certificate, key and CA come from files or, when the program got them another
-// way, as PEM bytes; files are watched and reloaded when they change. The client then moves to a
-// connection with the new certificate, which the program does not notice.
+// Certificate, key and CA come from files or, when the program got them another way, as PEM bytes; files are watched
+// and reloaded when they change. The client then moves to a connection with the new certificate, without interrupting
+// the program. A certificate for another identity is used only from the next reconnect.
 type Options struct {
 	// Servers are broker addresses, "host:port" or "host" (port 7420). They are
 	// tried in order; the first that accepts the client is used, and after a lost
@@ -37,8 +37,7 @@ type Options struct {
 	// CertFile, KeyFile and CAFile are PEM files: the client's certificate with its
 	// intermediates, its private key, and the roots that the broker must chain to.
 	CertFile, KeyFile, CAFile string
-	// CertPEM, KeyPEM and CAPEM hold the same as bytes and are used where the file
-	// name is empty.
+	// CertPEM, KeyPEM and CAPEM hold the same as bytes and take precedence over the files.
 	CertPEM, KeyPEM, CAPEM []byte
 	// Provider supplies all three in place of files and bytes, and keeps them current. For the SPIFFE Workload API use
 	// workload.API of package identity/workload. Dial waits for up to 30 s for the first certificate.
@@ -129,6 +128,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("%w: no servers; set Servers to at least one \"host:port\" of a broker", ErrOptions)
 	}
 
+	// Build a new list, because the caller still owns the old one.
 	servers := make([]string, len(o.Servers))
 	for i, s := range o.Servers {
 		addr, err := serverAddr(s)
@@ -142,7 +142,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Renew && (o.CertFile == "" || o.KeyFile == "" || len(o.CertPEM)+len(o.KeyPEM) > 0) {
 		return o, fmt.Errorf("%w: enrolment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)
 	}
-	if len(o.Name) > 128 {
+	if len(o.Name) > 128 { // the limit of this field in HELLO
 		return o, fmt.Errorf("%w: Name has %d bytes, at most 128 are allowed; shorten it", ErrOptions, len(o.Name))
 	}
 

@@ -89,8 +89,11 @@ func (p *producer) queues(yield func(*batchQueue) bool) {
 	}
 }
 
-// add copies a record into the open batch of its partition, and returns its future. It waits only for room in the
-// window. A failure of the record is counted in scope, which is nil if the caller waits for the outcome itself.
+// add copies a record into the open batch of its partition, and returns its future. If the topic's partitions are not
+// known yet, the record waits in a batch without a queue while the broker is asked. add itself waits only for room in
+// the window.
+//
+// scope collects the failures that Flush and Close must report. It is nil if the caller waits for the outcome itself.
 func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt PublishOption,
 	scope *failureSet) (*Future, error) {
 	size := batch.MaxRecordLen(r)
@@ -125,7 +128,7 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 		return nil, err
 	}
 
-	p.activateLocked(t)
+	p.activateLocked(t) // timeouts and Flush look only at active topics
 
 	// The caller may write a lone record itself, which is faster than waking writeLoop. But the first record of a burst
 	// should wait for writeLoop, so that others can join its batch. Guess from the previous record: if nothing was pending
@@ -146,7 +149,7 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	}
 
 	p.gatheredBytes += size
-	p.offerLocked(b.queue)
+	p.offerLocked(b.queue) // wakes writeLoop if a frame is due
 	return f, nil
 }
 
@@ -292,7 +295,7 @@ func (p *producer) leave(s *session) {
 
 	p.drained = make(chan struct{})
 	drained := p.drained
-	p.drainedLocked(s)
+	p.drainedLocked(s) // closes the channel at once if nothing is in flight
 	p.mu.Unlock()
 
 	// If the session still works, its answers save sending the batches twice.
@@ -321,6 +324,7 @@ func (p *producer) leave(s *session) {
 		s.pubs[id] = nil
 	}
 
+	// The unanswered batches may be stored. They keep their sequences, so that the broker recognises the repeats.
 	for q := range p.queues {
 		q.connectionLost(err)
 	}

@@ -13,9 +13,9 @@ import (
 // Publish sends one record and waits until it is durable. For throughput, use
 // PublishAsync or call Publish from many goroutines.
 //
-// Errors: *DeniedError and *RejectedError say that the record is not stored;
-// *UnknownOutcomeError says that it may be, for example because ctx ended first. A
-// record is never stored twice by the client's own retries.
+// Errors: *UnknownOutcomeError says that the record may be stored, for example because ctx ended first. Test for it
+// first, because it can wrap the others. Any other error, such as *DeniedError or *RejectedError, says that the record
+// is not stored. A record is never stored twice by the client's own retries.
 func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts ...PublishOption) (Ack, error) {
 	if opt := optionsOf(opts); opt.atomic() {
 		acks, err := c.PublishAtomic(ctx, AtomicRecord{topicName, r, opts})
@@ -38,7 +38,7 @@ func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts .
 //
 // Wait for every future or call Flush, because errors are reported there. Close reports those that nobody has seen. In
 // a handler, pass the handler's context to all three of PublishAsync, Wait and Flush. Records of one partition are
-// stored in the order of the calls.
+// stored in the order of the calls. If one of them fails, later ones may still be stored.
 func (c *Client) PublishAsync(ctx context.Context, topicName string, r Record, opts ...PublishOption) *Future {
 	scope := c.scopeOf(ctx)
 	f, err := c.enqueue(ctx, topicName, r, opts, scope)
@@ -64,8 +64,10 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 	return c.producer.add(ctx, topicName, &rec, opt, scope)
 }
 
-// Flush waits until every record that was published before has its outcome. It returns nil only if each earlier record
-// of PublishAsync in its scope is stored, or Future.Wait or Flush has already returned the failure in that scope.
+// Flush waits until every record that was published before has its outcome, except those of running calls of
+// PublishAtomic, Schedule, or Publish with an expected offset or incarnation. It returns nil only if each earlier
+// record of PublishAsync in its scope is stored, or Future.Wait or Flush has already returned the failure in that
+// scope.
 //
 // If ctx is or derives from the context of a handler of Consume or Respond, the scope is that run of the handler: the
 // records that were published with such a context. Otherwise the scope is the whole client. A handler still gets its

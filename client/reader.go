@@ -35,8 +35,9 @@ type reader struct {
 }
 
 // Messages iterates over the messages until ctx or the subscription ends. After Close and, with StopAtEnd, at the end
-// the loop just ends; any other end is yielded as an error. Neither the end of ctx nor leaving the loop closes the
-// subscription: another loop continues after the last message.
+// the loop just ends; any other end is yielded as an error. So are the events that Next returns, but the loop continues
+// after them. Neither the end of ctx nor leaving the loop closes the subscription: another loop continues after the
+// last message.
 func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		for {
@@ -60,8 +61,8 @@ func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Message, error] 
 }
 
 // Next returns the next message, waiting for it until ctx ends. Errors: io.EOF at the end if StopAtEnd is set,
-// ErrClosed after Close, the context's error, after which Next may be called again; *GapEvent, *RecreatedEvent and
-// *TopicDeniedEvent as described at SubscribeOptions.OnEvent. Any other error ends the subscription.
+// ErrClosed after Close, the context's error, after which Next may be called again; *GapEvent, *RecreatedEvent,
+// *TopicDeniedEvent and *LimitedEvent as described at SubscribeOptions.OnEvent. Any other error ends the subscription.
 func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 	for {
 		if s.aborted.Load() {

@@ -18,8 +18,8 @@ type Headers = batch.Headers
 // Record is what a client publishes. The client copies it before Publish or
 // PublishAsync returns, so the slices may be reused at once.
 type Record struct {
-	// Key chooses the partition: records of one key keep their order. Nil means no
-	// key; an empty key is a key.
+	// Key chooses the partition: records of one key keep their order, as long as the number of partitions stays the same.
+	// Nil means no key; an empty key is a key.
 	Key []byte
 
 	// Headers are sent with the body. A record may have one header for every 64 bytes of Limits.RecordBytes; 1,024 are
@@ -68,13 +68,13 @@ func ToPartition(n uint32) PublishOption {
 
 // ExpectOffset stores the record only if it gets this offset, that is, if nobody else has written to the partition.
 // Otherwise the error is an *OffsetError, which matches ErrConflict. If the topic has several partitions, choose one
-// with ToPartition or the key.
+// with ToPartition or the key. PublishAsync and Schedule refuse this option.
 func ExpectOffset(n int64) PublishOption {
 	return PublishOption{expect: n, expects: true}
 }
 
 // ExpectIncarnation stores the record only if the topic still has this incarnation, which Message and TopicInfo
-// contain. Otherwise the error matches ErrRecreated.
+// contain. Otherwise the error matches ErrRecreated. PublishAsync refuses this option.
 func ExpectIncarnation(n uint64) PublishOption {
 	return PublishOption{incarnation: n}
 }

@@ -38,13 +38,14 @@ func (e *ResponderError) Error() string {
 	return fmt.Sprintf("%s: %s answers that it failed: %s", describeOp("request", e.Topic), e.Responder, e.Text)
 }
 
-// Request sends a request to a responder of a topic (see Respond) and waits for the reply until ctx ends, or for
-// Options.RequestTimeout, at most 5 minutes. The topic need not exist, because nothing is stored. One responder gets
-// the request, at most once.
+// Request sends a request to a responder of a topic (see Respond) and waits for the reply until ctx ends or, if that
+// has no deadline, for Options.RequestTimeout. A broker waits at most 5 minutes. The topic need not exist, because
+// nothing is stored. One responder gets the request, at most once.
 //
-// Errors: ErrNoResponders if there is none; *ResponderError if the responder failed; *DeniedError or *RejectedError if
-// nobody got the request; *UnknownOutcomeError if a responder got it and did not reply, which matches ErrTimeout after
-// a timeout. While all responders are busy, the client tries again.
+// Errors: ErrNoResponders, at once, if there is none; *ResponderError if the responder failed; *DeniedError or
+// *RejectedError if nobody got the request; *UnknownOutcomeError if a responder may have got it and no reply came. Test
+// for that one first: it can wrap a *RejectedError, and matches ErrTimeout after a timeout. While all responders are
+// busy, the client tries again; if the time runs out, the error also matches ErrOverloaded.
 func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Reply, error) {
 	welcome := c.Welcome()
 	record, err := encodeRecord("request", topicName, r, &welcome.Limits)

@@ -70,6 +70,8 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, mode repeat,
 
 		answer, err := s.ask(ctx, m)
 		if err != nil {
+			// The connection or ctx has ended, and the broker may have carried out the request. Only a lost connection
+			// (errLostRequest) is worth another attempt.
 			if mode == again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
 				continue
 			}

@@ -63,7 +63,7 @@ type Responder struct {
 
 // Respond handles the requests on the topics of a pattern. fn returns the reply, or an error, whose text the client
 // that asked gets in a *ResponderError. If there are several responders, one of them gets each request. The context of
-// fn ends when the client no longer waits for the reply.
+// fn ends at the request's deadline, or when the responder ends. It does not end if the requester cancels earlier.
 //
 // Respond returns when the broker has accepted the responder. It needs the right "consume" on the topics. Errors:
 // *DeniedError, *RejectedError, or as Dial.
@@ -108,7 +108,7 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 
 func (r *Responder) describe() string { return describeOp("respond", r.pattern) }
 
-// Done is closed when the responder has ended: by Close, or because it lost its right.
+// Done is closed when the responder has ended: by Close, or with an error such as a lost right; see Err.
 func (r *Responder) Done() <-chan struct{} { return r.done }
 
 // Err returns nil while the responder runs, and then why it has ended: ErrClosed, a *DeniedError, or an error as from

@@ -232,7 +232,8 @@ func (s *session) onFrame(body []byte) error {
 		return err
 	}
 
-	// The two most frequent kinds are decoded into reused messages, to save allocations.
+	// The two most frequent kinds are decoded into reused messages, to save allocations. Here and below, useful notes that
+	// the connection has done real work, which resets the backoff of reconnects.
 	if kind == protocol.KindDeliver {
 		s.useful.Store(true)
 		return s.onDeliver(body)
@@ -257,6 +258,7 @@ func (s *session) onFrame(body []byte) error {
 	case *protocol.Event:
 		s.onEvent(m)
 	case *protocol.Fence:
+		// This cluster has replaced another one. Remember that, in case the client later reaches the old one.
 		s.client.fences.add(*m)
 	case *protocol.Leased:
 		s.useful.Store(true)
@@ -336,7 +338,8 @@ func (s *session) onDeliver(body []byte) error {
 
 // onEvent dispatches an EVENT. With Sub 0 it is about the connection, and otherwise about that stream.
 func (s *session) onEvent(m *protocol.Event) {
-	// The client may have several sessions, but the program should get each event once: from the main session.
+	// The client may have several sessions, but the program should get each event once: from the main session. Throttling
+	// counts on any session, because it suspends the timeouts of the records.
 	switch {
 	case m.Type == protocol.EventThrottled:
 		s.client.producer.onThrottled()

@@ -54,7 +54,7 @@ func (d *Delivery) submit(pending settlement) {
 	}
 
 	err := consumer.err
-	stale := d.generation != consumer.generation
+	stale := d.generation != consumer.generation // the group was reset, or the client has changed clusters
 
 	// The consumer has ended, so this ack or nack is lost, and the program must learn of that. Records of Consume are
 	// exempt, because Consume gives them back when it ends.
@@ -73,6 +73,8 @@ func (d *Delivery) submit(pending settlement) {
 		// The delivery is over. The record may have come again with the same attempt number, and must not be released.
 		stale = true
 	case item.Op == protocol.SettleRelease:
+		// Stop holding the record at once. If the release is lost, the next list of held records omits the record, which
+		// releases it, too.
 		consumer.dropLocked(d)
 	case item.Op != protocol.SettleExtend:
 		// The record stays held until the broker answers, so that a reconnect keeps its lease.
@@ -210,10 +212,11 @@ func (c *Consumer) onSettled(s *session, sent []settlement, m protocol.Message, 
 	unknown := failed != nil && failed.Outcome == protocol.OutcomeUnknown
 	moved := failed != nil && s.retired.Load() // the membership has moved to the new session
 	if err != nil || temporary || unknown || moved {
-		// Settling twice is harmless, so repeat the settlements once the consumer has rejoined.
+		// Settling twice is harmless, so repeat the settlements once the consumer has rejoined. Releases are the exception:
+		// see withoutReleases.
 		c.sendAgain(s, withoutReleases(sent))
 		if failed != nil {
-			c.onRefused(s, failed)
+			c.onRefused(s, failed) // rejoins or ends the consumer, unless it has left s
 		}
 		c.send() // the consumer may have another session by now
 		return
@@ -226,6 +229,7 @@ func (c *Consumer) onSettled(s *session, sent []settlement, m protocol.Message, 
 		}
 	}
 
+	// The answer is final. A settlement is stale if it did not count, as when its record was delivered again.
 	stale := c.staleOf(m)
 	c.forgetSettled(sent, stale, err)
 

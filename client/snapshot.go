@@ -50,12 +50,13 @@ type SnapshotOptions struct {
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
-// revocations, producers. It includes everything acknowledged before the call. It needs the right "backup". It is a
-// backup: `waxwing snapshot restore` makes a data folder of it.
+// revocations, producers. It includes everything acknowledged before the call, except tiered records that only the
+// bucket has; see SnapshotOptions.WithoutTier. It needs the right "backup". It is a backup: `waxwing snapshot restore`
+// makes a data folder of it.
 //
-// The stream is checked as it arrives: checksums, order, digest, end. After an error discard what was written to w. A
-// snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted only with
-// o.Recipients, or if the node has an archive.
+// Unless it is encrypted, the stream is checked as it arrives: checksums, order, digest, end. After an error discard
+// what was written to w. A snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted
+// only with o.Recipients, or if the node has an archive.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOptions) (Snapshot, error) {
 	s, err := c.session(ctx)
 	if err != nil {

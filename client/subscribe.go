@@ -35,15 +35,15 @@ type SubscribeOptions struct {
 	// batch is always sent, whatever its size.
 	WindowBytes   int
 	WindowRecords int
-	// OnEvent is called for gaps, for topics that are created or deleted, and for reconnects. Next calls it, in
-	// order with the messages. If it is nil, Next returns *GapEvent, *RecreatedEvent and *TopicDeniedEvent as errors,
+	// OnEvent is called for gaps, for topics that are created or deleted, and for reconnects. Next calls it, in order with
+	// the messages. If it is nil, Next returns *GapEvent, *RecreatedEvent, *TopicDeniedEvent and *LimitedEvent as errors,
 	// so that missing records are never silent; the next call of Next continues after them.
 	OnEvent func(Event)
 }
 
 // Subscribe opens a subscription and waits until the broker has accepted it; ctx limits only that wait. The
 // subscription lives until Close or, with StopAtEnd, until all is read. After a lost connection it continues after the
-// last record received, without loss or repetition.
+// last record received, without loss or repetition. The exceptions are reported: see GapEvent and RecreatedEvent.
 //
 // Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.
 func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscription, error) {
@@ -70,8 +70,9 @@ func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscri
 	return sub, nil
 }
 
-// SubscribeFunc calls fn for every message, one at a time, until fn returns an error,
-// ctx ends, or (with StopAtEnd) all is read. It returns the error of fn or of ctx, or nil at the end.
+// SubscribeFunc calls fn for every message, one at a time, until fn returns an error, ctx ends, or (with StopAtEnd) all
+// is read. It returns the error of fn or of ctx, or nil at the end and after Client.Close. It also stops at any error
+// of Subscribe or Subscription.Next; without SubscribeOptions.OnEvent, that includes a *GapEvent.
 func (c *Client) SubscribeFunc(ctx context.Context, opts SubscribeOptions, fn func(*Message) error) error {
 	sub, err := c.Subscribe(ctx, opts)
 	if err != nil {

@@ -191,8 +191,8 @@ func (s *Subscription) subscribe(sess *session) {
 	sess.send(s.requestLocked(), func(m protocol.Message, _ error) { s.onSubscribed(sess, m) })
 }
 
-// requestLocked builds the SUBSCRIBE. The first one starts as the options say; later ones have a cursor for each
-// partition.
+// requestLocked builds the SUBSCRIBE, and notes which partitions it lists. Until the broker has accepted one, it starts
+// as the options say. Later ones have a cursor for each partition, as far as they fit.
 func (s *Subscription) requestLocked() *protocol.Subscribe {
 	// The request grants the whole window anew, except for what is still buffered. That includes the credit that was
 	// waiting to be returned.
@@ -201,7 +201,10 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 		Sub: s.id, Patterns: s.opts.Topics, Start: s.start, Value: s.startValue,
 		CreditBytes:   uint64(max(0, s.opts.WindowBytes-s.held.bytes)),
 		CreditRecords: uint64(max(0, s.opts.WindowRecords-s.held.records)),
-		After:         s.client.after(s.opts.Local || s.running), // a running subscription continues at its cursors
+
+		// With true, the node answers from its own state, without asking the leader. That is enough for a running
+		// subscription, which continues at its cursors.
+		After: s.client.after(s.opts.Local || s.running),
 	}
 	if s.opts.Partition != nil {
 		m.HasPartition, m.OnlyPartition = true, *s.opts.Partition
@@ -216,7 +219,8 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 	m.Start = protocol.StartEarliest
 	m.Value = 0
 
-	// List as many cursors as fit into the frame; see cursorsMax.
+	// List as many cursors as fit into the frame. The other partitions are sent from their first record, and the reader
+	// skips the records that it has already returned. Every broker accepts frames of 1 MiB.
 	room := max(int(s.sess.welcome.Limits.FrameBytes), 1<<20) - cursorsSlack
 	for _, p := range s.parts {
 		room -= cursorBytes + len(p.topic)

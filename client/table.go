@@ -26,8 +26,8 @@ type TableOptions struct {
 }
 
 // Table holds the latest record of each key of a topic in memory, and follows the topic. A tombstone deletes its key;
-// records without a key are ignored. All records of a key must be in one partition, as they are by default. Any
-// goroutine may use a table. Its messages must not be changed.
+// records without a key are ignored. All records of a key must be in one partition, as they are by default unless
+// partitions were added. Any goroutine may use a table. Its messages must not be changed.
 type Table struct {
 	topic string
 	sub   *Subscription
