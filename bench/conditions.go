@@ -93,7 +93,10 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 
 	state, _ := c.ConnectionState()
 	cond.SetTLS(state)
-	if o.sequential() { // the measured connections use other TLS settings than this one
+
+	// A sequential run sends one record at a time over connections of package tlsbench, which use other key exchanges than
+	// c. Group is the TLS term for a key exchange.
+	if o.sequential() {
 		cond.Group = groupsOf(o.Kex)
 	}
 

@@ -81,8 +81,8 @@ func runIdle(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 	return run, nil
 }
 
-// open opens the connections in steps, and measures the brokers' memory after each step. If there is a victim, all
-// clients connect to it, so that killing it makes them all reconnect.
+// open opens the connections in steps and, where it can, measures the brokers' memory after each step. victim is the
+// node that reconnectStorm will kill, or nil. All clients connect to it, so that they all have to reconnect.
 func (c *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row, error) {
 	// A broker in this process shares its memory with the clients, so it cannot be measured.
 	withMemory := len(c.target.Nodes) > 0 && !c.target.OneProcess
@@ -237,7 +237,7 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 	}
 
 	affected := c.connectedTo(victim.Addr)
-	resumed := 0
+	resumed := 0 // how many clients have resumed their TLS session
 	during, err := c.withProbe(ctx, run, "publish of others during", func() (err error) {
 		c.o.progress("killing %s, which has %d connections", victim.ID, len(affected))
 		killed := time.Now()

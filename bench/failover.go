@@ -80,6 +80,7 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 		}
 	}
 
+	// If the bench has started the brokers itself (Own), there is no operator to ask.
 	if victim == nil && j.target.Own {
 		return nil, errors.New("failover: there is nobody to take over; use --against dev3, or a context of several nodes")
 	}

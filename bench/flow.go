@@ -88,7 +88,8 @@ func (f *flow) connectGroup(ctx, interrupted context.Context) error {
 	return err
 }
 
-// measure runs the warm-up and the measured phase.
+// measure runs the warm-up, if there is one, and the measured phase. Each phase also waits for the readers. interrupted
+// ends at ^C; ctx lasts longer, so that the records can still be verified.
 func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 	if f.o.Warmup > 0 {
 		f.o.progress("warm-up, %v", f.o.Warmup)
@@ -112,7 +113,7 @@ func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 	}
 
 	began := time.Since(f.epoch)
-	done := f.watch()
+	done := f.watch() // shows the progress
 	if f.o.OnMeasuring != nil {
 		f.o.OnMeasuring()
 	}

@@ -115,7 +115,8 @@ func (w *groupWorkload) received() Verification {
 	return w.verifier.seen
 }
 
-// finish waits until all published records have arrived and every acknowledgement is on disk on a majority.
+// finish waits until all published records have arrived, and then until every acknowledgement is durable. It also stops
+// waiting for records, without an error, if the group has none left or none has arrived for idleTimeout.
 func (w *groupWorkload) finish(ctx context.Context, published []uint64, idleTimeout time.Duration) error {
 	var count uint64
 	for _, n := range published {

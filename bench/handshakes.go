@@ -79,7 +79,8 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 	return &RunResult{Rows: r.rows, Verified: v}, err
 }
 
-// modes lists the modes to measure, and starts the baseline server if the target has one. stop ends that server.
+// modes lists the modes to measure. The baseline is a plain TLS server for comparison; it is started if the target has
+// one and connections without a record are measured. stop ends that server.
 func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode, stop func() error, err error) {
 	leader, all, err := r.servers(interrupted)
 	if err != nil {
@@ -122,6 +123,7 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 		}
 	}
 
+	// A new cluster needs a moment to share its ticket keys. Until then, no session would resume at another node.
 	if len(all) > 1 && bare {
 		err = r.awaitTickets(interrupted, all)
 	}

@@ -41,7 +41,7 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 	j := &job{o: o, target: t, run: rand.Uint64(), epoch: time.Now(), stop: interrupted.Done()}
 	prefix := fmt.Sprintf("%s%016x.", topicPrefix, j.run)
 
-	// Another broker brings its own topic, so there is nothing to create.
+	// Other is a broker that is not Waxwing. It brings its own topic, so there is nothing to create.
 	if t.Other != nil {
 		j.broker = t.Other
 		j.topics = []string{prefix + "0"}

@@ -65,6 +65,7 @@ func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 			return nil, err
 		}
 
+		// All mixes share one topic, and each gets a new group. So the next mix publishes only the additional jobs.
 		published = len(r.lengths)
 		took, err := r.work(interrupted, workers)
 		if err != nil {

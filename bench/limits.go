@@ -101,7 +101,8 @@ func dialWithinLimits[C any](j *job, reached *limitsReached, dial func() (C, err
 // watchQuotas keeps asking the brokers whether a quota throttles the measured traffic. stop returns the names of the
 // quotas that did.
 func (j *job) watchQuotas(ctx context.Context) (stop func() []string) {
-	// A sequential run is left out because its connections notice a quota themselves, for each row.
+	// admin is nil for a broker that is not Waxwing, and Own means that the bench has started the brokers itself. A
+	// sequential run, which sends one record at a time, notices a quota on its own connections, for each row.
 	scenario := j.o.Scenario
 	if j.admin == nil || j.target.Own || j.o.sequential() || scenario == Connections {
 		return func() []string { return nil }

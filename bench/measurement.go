@@ -88,6 +88,7 @@ func (m *measurement) run(ctx context.Context, intervals int) error {
 		return err
 	}
 
+	// The brokers count full and resumed handshakes since their start, so only the growth belongs to this interval.
 	full, resumed, err := m.counters(ctx, m.mode)
 	if err != nil {
 		return err
@@ -189,7 +190,8 @@ func (r *handshakeRun) runWorkers(ctx context.Context, workers []*handshakeWorke
 	return time.Since(ph.begin), errors.Join(errs...)
 }
 
-// work connects if necessary and does the job of the mode once.
+// work does the job of the mode once, and connects first if that needs a connection. The latency counts from due, the
+// time for which the job was planned.
 func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due time.Time) error {
 	if w.mode.job == jobExchange {
 		err := w.mode.kex.Exchange()

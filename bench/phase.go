@@ -51,7 +51,7 @@ func (p *pacer) next(ctx context.Context) (time.Time, bool) {
 	if p.every > 0 {
 		due = p.begin.Add(p.offset + time.Duration(p.sent)*p.every)
 	}
-	if p.duration > 0 && p.messages == 0 && due.Sub(p.begin) >= p.duration {
+	if p.duration > 0 && p.messages == 0 && due.Sub(p.begin) >= p.duration { // a number of messages overrides the duration
 		return time.Time{}, false
 	}
 

@@ -22,6 +22,8 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 	if !ok {
 		return nil, fmt.Errorf("there is no scenario %q", o.Scenario)
 	}
+
+	// Pub and Latency can compare TLS modes (Kex and Reuse). They then run like Handshake, with one record at a time.
 	if o.Scenario != Handshake && o.sequential() {
 		do = runHandshake
 		o.Window = 1

@@ -129,6 +129,8 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 	// The hash lets Reload keep the TLS sessions when nothing has changed.
 	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: CertPool(cas...)}, trustDomain: o.TrustDomain,
 		hash: sha256.Sum256(bytes.Join([][]byte{certPEM, keyPEM, caPEM}, []byte{0}))}
+
+	// If the options name no trust domain, readIdentity takes it from the client's own SPIFFE ID.
 	return f, f.readIdentity()
 }
 

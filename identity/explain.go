@@ -75,6 +75,7 @@ func Explain(err error) *TLSError {
 		return explainRemote(alert.Error(), err)
 	}
 
+	// Go exports no type for most alerts from the other end, so they are recognised by their text.
 	return explainText(err)
 }
 

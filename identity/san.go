@@ -150,6 +150,9 @@ func identify(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, err
 func identifyByRules(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error) {
 	for _, r := range rules {
 		var found []string
+
+		// A rule with a Node identifies a broker, and any other a client. The Node "*" takes the node's name from the text
+		// that the pattern's '*' has matched.
 		node := r.Node
 		for _, n := range r.names(leaf) {
 			if star, ok := r.matches(n); ok {

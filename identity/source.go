@@ -195,7 +195,8 @@ func (s *Source) Reload() error {
 		before = old.files
 	}
 
-	// The files are read without mu, so that a slow disk does not delay a revocation.
+	// The files are read without mu, so that a slow disk does not delay a revocation. read can return usable files
+	// together with an error, so the valid ones are installed even then.
 	files, err := s.options.read(before, s.issuersNow().check)
 
 	s.mu.Lock()
@@ -226,7 +227,7 @@ func (s *Source) Reload() error {
 	}
 
 	s.installLocked(next)
-	s.notifyLocked()
+	s.notifyLocked() // has the open connections checked again
 	s.status.LoadedAt = time.Now()
 
 	for _, l := range files.lists {

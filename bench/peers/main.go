@@ -66,6 +66,7 @@ type settings struct {
 // languageFlags are the flags that may be combined with -languages.
 const languageFlags = "languages rounds records slow size delay scratch waxwing"
 
+// parse fills in the settings from the command line. With -languages, it refuses the flags that would have no effect.
 func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(stderr)
@@ -181,7 +182,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if err != nil {
 		return err
 	}
-	defer fmt.Fprintln(stdout, strings.Join(missing, "\n"))
+	defer fmt.Fprintln(stdout, strings.Join(missing, "\n")) // below the tables, say what they leave out
 	return write(stdout, results)
 }
 

@@ -63,7 +63,8 @@ func (r *release) image(b binary) (v1.Image, error) {
 	files := []file{{name: "waxwing", data: program, mode: 0o755}, {name: "LICENSE", data: licence},
 		{name: noticesName, data: notices(b.modules)}}
 
-	// A new Docker volume inherits the owner of its mount point, so these folders belong to the image's user.
+	// A new Docker volume inherits the owner of its mount point, so these folders belong to the image's user. That is
+	// 65532, the unprivileged user of the Dockerfile.
 	for _, folder := range []string{"ca/", "data/", "pki/", "tmp/"} {
 		files = append(files, file{name: folder, mode: 0o755, owner: 65532})
 	}

@@ -96,7 +96,7 @@ func run(out, version string, platforms, libraries []string) error {
 		return err
 	}
 
-	err = r.writeShare()
+	err = r.writeShare() // generates the manual pages
 	if err != nil {
 		return err
 	}

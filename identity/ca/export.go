@@ -81,6 +81,9 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	if block == nil || block.Type != issuerBlock || len(block.Bytes) <= saltBytes {
 		return nil, errors.New("this is not an issuer file; create one with 'waxwing pki export'")
 	}
+
+	// The block has a version byte, the salt, and the encrypted key. The top bit of the version selects PBKDF2 for
+	// deriving the cipher's key from the passphrase.
 	if v := block.Bytes[0] &^ issuerPBKDF2; v != issuerVersion {
 		return nil, fmt.Errorf("the file has format version %d, but this program only reads %d", v, issuerVersion)
 	}

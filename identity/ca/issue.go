@@ -132,7 +132,8 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 		lastDay = end
 	}
 
-	// The certificate carries its own last day, so whichever node renews it can enforce the limit.
+	// No renewal is valid after the last day. The certificate carries that time itself, so whichever node renews it can
+	// enforce the limit.
 	if !lastDay.IsZero() {
 		subject.OrganizationalUnit = []string{lastDayPrefix + lastDay.UTC().Format(time.RFC3339)}
 	}
@@ -143,7 +144,7 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 		URIs:                  []*url.URL{uri},
 		DNSNames:              r.DNS,
 		IPAddresses:           r.IPs,
-		NotBefore:             now.Add(-identity.Backdate),
+		NotBefore:             now.Add(-identity.Backdate), // for peers whose clocks are behind
 		NotAfter:              end,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           usages(role),

@@ -153,11 +153,14 @@ func (a *Authority) rotate(o Rotation) error {
 
 	newest := roots[len(roots)-1].cert
 	a.TrustDomain = newest.PermittedURIDomains[0]
+
+	// Nodes recognise the newer CA by the start of its validity, so the new one must start after this time.
 	after := newest.NotBefore
 
 	// The current issuing CA becomes a former one.
 	switch err := a.loadChain(); {
 	case errors.Is(err, os.ErrNotExist) && !o.Stolen.IsZero():
+		// The time of the theft is stored with the former CA's certificate, so it cannot be recorded without that.
 		return fmt.Errorf("--stolen needs the certificate of the stolen CA: copy it to %s from a node's certificate file, "+
 			"where it follows the node's own", a.path(CertFile))
 	case errors.Is(err, os.ErrNotExist): // the issuing CA is lost, and the root's key is enough to replace it
@@ -170,7 +173,7 @@ func (a *Authority) rotate(o Rotation) error {
 		after = a.issuing.NotBefore
 	}
 
-	// The new CA will sign these entries again, so check them before anything is changed.
+	// The new CA will sign the entries of the revocation list again, so check them before anything is changed.
 	if _, _, err := a.readCRL(); err != nil {
 		return err
 	}
@@ -216,7 +219,7 @@ func (a *Authority) rotate(o Rotation) error {
 
 	// The new CA signs the revocation list again, so that the entries also cover the renewals that it issues.
 	if _, err := os.Stat(a.path(CRLFile)); err == nil {
-		return a.Revoke()
+		return a.Revoke() // without serial numbers, this revokes nothing new
 	}
 	return nil
 }

@@ -130,7 +130,7 @@ func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 		case b.Len() == 0:
 			dst = r.addEmpty(dst, &b.Meta)
 			r.version = b.Version()
-		case b.Meta == before:
+		case b.Meta == before: // nothing was removed, so the stored bytes are still right
 			dst = append(r.Flush(dst), b.Raw...)
 		default:
 			dst = AppendVersion(r.Flush(dst), b.Version(), &b.Meta, b.Records)
@@ -140,7 +140,8 @@ func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 	return dst, nil
 }
 
-// remove takes the unwanted records out of b. It updates b.Meta and b.Records, but not b.Raw.
+// remove takes out of b the records that are below From, that NextRemoved names, or that have expired. It updates
+// b.Meta and b.Records, but not b.Raw.
 func (r *Remover) remove(b *Batch) error {
 	// kept collects the remaining records, as a plain blob has them. A compressed blob must have a record for every
 	// offset, so padded also has an empty record in the place of each removed one.

@@ -77,8 +77,9 @@ func matching[T any](all map[string]T, pattern string) iter.Seq2[string, T] {
 	}
 }
 
-// export prints the cluster's topics, groups and policy in the format that apply reads. It builds YAML nodes instead of
-// maps, so that it controls the order and the style of the entries.
+// export prints the cluster's topics and groups in the format that apply reads. It adds the policy if match is empty
+// and the caller may read it. It builds YAML nodes instead of maps, so that it controls the order and the style of the
+// entries.
 func export(ctx context.Context, a *cli.App, c *client.Client, match string) error {
 	have, err := listResources(ctx, c)
 	if err != nil {

@@ -49,7 +49,8 @@ type declared[S any] struct {
 	from client.Start // where a group starts to read, if it has to be created
 }
 
-// readManifest reads files, folders and "-". The error lists all problems.
+// readManifest reads files, folders and "-". A file that cannot be read fails at once. Problems in the contents are
+// collected, and the error lists them all.
 func readManifest(a *cli.App, paths []string) (*manifest, error) {
 	m := &manifest{}
 	for _, path := range paths {
@@ -204,7 +205,7 @@ func (m *manifest) readSection(key, value *yaml.Node) {
 
 // readAll adds the topics or the groups of one section to all.
 func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table[S], all *map[string]*declared[S]) {
-	// Even an empty section creates the map: see manifest.topics.
+	// Even an empty section creates the map. --prune then deletes everything of that kind; with a nil map, nothing.
 	if *all == nil {
 		*all = map[string]*declared[S]{}
 	}
@@ -237,7 +238,8 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 			}
 		})
 
-		// If a setting could not be read, an error of the whole spec may only be a consequence of that.
+		// complete fills in the defaults and checks the whole spec. If a setting could not be read, its error may only be a
+		// consequence of that.
 		if err := complete(table, &d.spec); err != nil && len(m.problems) == problemsBefore {
 			m.problem(d.at, "%s: %v", what, err)
 		}

@@ -101,8 +101,8 @@ func (p *plan) comparePolicy(ctx context.Context) error {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-// compareTopic adds the change that creates or alters a topic, if one is needed. If a broker would refuse the change,
-// it records a problem instead.
+// compareTopic adds the change that creates or alters a topic, if one is needed, and records the problems for which a
+// broker would refuse it.
 func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 	old, exists := p.existing.topics[name]
 
@@ -129,6 +129,7 @@ func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 		return
 	}
 
+	// The broker checks each change before any is made. For its limits, it must be told what the earlier changes will add.
 	check := client.TopicCheck{Name: name, Spec: diff.spec, Reset: diff.names, EarlierTopics: p.newTopics,
 		EarlierPartitions: p.newPartitions}
 	if !exists {
@@ -175,6 +176,8 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	}
 
 	c := &change{Action: diff.action, Kind: "group", Name: name, Details: diff.lines}
+
+	// A queue accepts a group with filters only if another group will empty it.
 	if len(want.spec.Filters) > 0 {
 		c.check = func(ctx context.Context) error { return p.checkQueues(ctx, name, &old.GroupSpec, &want.spec) }
 	}

@@ -32,7 +32,7 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (
 	namedByFlag := f.against != "" || len(a.Flags.Servers) > 0 || a.Flags.Context != ""
 	namedByEnv := a.Env("WAXWING_SERVER") != "" || a.Env("WAXWING_CONTEXT") != ""
 	if !namedByFlag && !namedByEnv {
-		f.against = "dev3"
+		f.against = "dev3" // three new brokers on this machine
 	}
 
 	if err := f.chooseDelayed(handshakes); err != nil {

@@ -77,7 +77,8 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 	for _, r := range list {
 		announced := r.contents()
 
-		// serialized wraps a step, so that it runs under the lock and announces any change of the files.
+		// serialized wraps a step, so that it runs under the lock and announces any change of the files. To announce is to
+		// rewrite the file of --pem and to run the command of --exec.
 		serialized := func(step func(context.Context, *cli.App) error) func(context.Context) error {
 			return func(ctx context.Context) error {
 				lock <- struct{}{}

@@ -57,7 +57,8 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 		return err
 	}
 
-	// Try a renewal first. A token works once, and this one was probably spent at the service's first start.
+	// Try a renewal first. A token works once, and this one was probably spent at the service's first start. If the
+	// renewal fails, as for a certificate that expired too long ago, a new token can still help.
 	var renewErr error
 	if expired {
 		renewErr = client.Renew(ctx, o)

@@ -113,8 +113,8 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 	})
 }
 
-// report prints the effects of a revocation: who loses access, and which descendants exist. Descendants are the tokens
-// and certificates that the revoked identity has authorised, directly or through others.
+// report prints the effects of a revocation: who loses access and, with --descendants, the list of descendants. These
+// are the tokens and certificates that the revoked identity has authorised, directly or through others.
 func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 	outcome := "revoked"
 	count := len(r.Certificates) + len(r.Tokens) + int(r.Omitted)

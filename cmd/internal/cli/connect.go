@@ -125,7 +125,7 @@ func (a *App) ClientOptions() (client.Options, error) {
 		DialTimeout:    timeout,
 		RequestTimeout: timeout,
 		Provider:       workload.API(target.WorkloadAPI.Value),
-		AcceptFenced:   true, // an admin must be able to inspect and unfence a fenced cluster
+		AcceptFenced:   true, // an admin must be able to inspect and unfence a cluster that another has replaced
 	}
 	if a.Flags.Verbose {
 		o.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))

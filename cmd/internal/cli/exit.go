@@ -73,6 +73,7 @@ func ExitCode(ctx context.Context, err error) int {
 	)
 
 	// The first match wins. After a signal, an error without a code of its own counts as a result of the interrupt.
+	// Timeouts come last, because they often carry the more telling reason, such as no quorum or no connection.
 	switch {
 	case err == nil:
 		return ExitOK

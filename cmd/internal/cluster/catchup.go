@@ -53,7 +53,7 @@ func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, s
 			case m.Voter && !standby:
 				progress.Infof("node %s can vote", node)
 				return nil
-			case m.Error != "", m.Stuck != "":
+			case m.Error != "", m.Stuck != "": // the node does not answer, or says why it cannot catch up
 				progress.Setf("waiting for node %s: %s", node, m.Error+m.Stuck)
 			case m.ToFetch > 0:
 				progress.Setf("node %s has %v of segments left to copy", node, cli.Bytes(m.ToFetchBytes))

@@ -338,6 +338,8 @@ removed.`,
 					if err != nil {
 						return err
 					}
+
+					// With --revoke, this revokes the node's identity.
 					if err := afterRemoval(ctx, a, c, node, revoke); err != nil {
 						return err
 					}

@@ -238,7 +238,8 @@ func (j *SurvivorJSON) table() *cli.Table {
 	return t
 }
 
-// recoverCluster prints what the folder contains and, after confirmation, makes a new cluster of it.
+// recoverCluster prints what the folder contains and, after confirmation, makes a new cluster of it. It only prints if
+// dry is set, or if the node needs no recovery because it is a majority by itself.
 func recoverCluster(ctx context.Context, a *cli.App, folder survivorFolder, dry bool) (err error) {
 	cli.SetUmask()
 	progress := a.StartProgress("reading the data folder")
@@ -284,7 +285,7 @@ func recoverCluster(ctx context.Context, a *cli.App, folder survivorFolder, dry 
 		// Recover has updated the report, which now describes the new cluster.
 		report := &survivor.Report
 		result.Recovered = &recoveredJSON{report.Cluster, report.LastTerm, report.Last, report.Descendant}
-		defer losttail.Advise(a, report.Descendant)
+		defer losttail.Advise(a, report.Descendant) // prints last what is left to do for clients
 		adviseAfterRecovery(a, result)
 	}
 

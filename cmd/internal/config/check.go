@@ -192,6 +192,7 @@ func (c *configChecker) cluster(unreadable map[string]bool) {
 			"%d, but cluster.join names %s; both must have the same number, on every node",
 			config.BootstrapExpect, cli.Plural(len(config.Join), "node"))
 	case len(config.Join) > 0 && config.NodeID != "" && !ids[config.NodeID]:
+		// A node that joins later may leave itself out of the list, if advertise.peer gives its address.
 		if _, err := ParseNode(config.NodeID + "@" + config.AdvertisePeer); err != nil {
 			c.problem("cluster.join", "this node, %s, is missing; list it, or set advertise.peer if it joins later",
 				config.NodeID)

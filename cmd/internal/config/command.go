@@ -193,7 +193,8 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 	return a.Print(rows, t)
 }
 
-// example returns a configuration file with comments. It sets the required keys and shows every default.
+// example returns a configuration file with comments. It gives the required keys example values, and shows the others
+// commented out.
 func example() string {
 	var b strings.Builder
 	b.WriteString("# Configuration of a Waxwing broker. Precedence: flag, environment, this file, default.\n" +

@@ -15,8 +15,9 @@ import (
 // bytesMax bounds a configuration file.
 const bytesMax = 1 << 20
 
-// Load applies file, environment and flags to the defaults, in this order, and reports all errors at once. given holds
-// the flags that were set, by key.
+// Load applies file, environment and flags to the defaults, in this order. It reports all errors at once, unless the
+// file cannot be parsed or has an unsupported version. An empty variable counts as unset. given holds the flags that
+// were set, by key.
 func Load(file string, env func(string) string, given map[string]string) (*Config, error) {
 	c := Default()
 	r := &configReader{config: c, file: file, seen: map[string]int{}, unreadable: map[string]bool{}}
@@ -25,6 +26,8 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 		if err != nil { // further errors would only be consequences of this one
 			return nil, cli.UsageError("%w", err)
 		}
+
+		// The version comes first, because the keys of a newer file would otherwise be reported as mistakes.
 		if err := r.readVersion(docs[0].Content[0]); err != nil {
 			return nil, err
 		}

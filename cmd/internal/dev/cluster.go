@@ -43,6 +43,8 @@ func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error 
 	var ports launch.Ports
 	defer ports.Close()
 
+	// The first start chooses the addresses and saves them. Later starts reuse them, because the nodes remember each
+	// other's addresses.
 	nodes, err := loadNodes(o.dir, o.listen, o.nodes, &ports)
 	if err != nil {
 		return err

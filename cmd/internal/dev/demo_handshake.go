@@ -12,7 +12,7 @@ import (
 
 // traceHandshake connects as the orders service, and shows each message of the TLS handshake as it was on the wire.
 func (d *Demo) traceHandshake(ctx context.Context) error {
-	d.injectFault("handshake")
+	d.injectFault("handshake") // does nothing outside tests
 	source, err := identity.OpenClient(identity.ClientOptions{CertFile: d.File("orders.crt"),
 		KeyFile: d.File("orders.key"), CAFile: d.File("roots.crt")})
 	if err != nil {

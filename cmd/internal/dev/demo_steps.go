@@ -306,7 +306,7 @@ func (d *Demo) refuseStranger(ctx context.Context) (err error) {
 
 // resume cuts a connection and checks at both ends that the TLS session was resumed.
 func (d *Demo) resume(ctx context.Context) error {
-	d.injectFault("resume")
+	d.injectFault("resume") // does nothing outside tests
 
 	// The dialer remembers the TCP connection, so that it can be closed behind the client's back.
 	var mu sync.Mutex

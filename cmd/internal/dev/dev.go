@@ -183,7 +183,8 @@ type runningNode struct {
 	Kafka  string `json:"kafka"`
 }
 
-// introduce selects the context, and prints a text about the brokers and what to try next.
+// introduce saves and selects the context "dev", unless --no-context is set. Then it prints a text about the brokers
+// and what to try next or, with -o json, their addresses and the client's files.
 func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text string) error {
 	var servers, kafka []string
 	for _, n := range nodes {

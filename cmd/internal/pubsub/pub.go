@@ -204,7 +204,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 
 		p := newPublisher(ctx, a, c, o)
 		if single != nil {
-			p.futures <- sent{1, single}
+			p.futures <- sent{1, single} // record number 1
 		}
 		return errors.Join(p.send(ctx, in), p.finish(ctx))
 	})

@@ -70,6 +70,7 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 		in.regular = err == nil && info.Mode().IsRegular()
 	}
 
+	// expect is the offset that a record must get; -1 means any.
 	switch {
 	case o.lines:
 		in.read = byLine(r, func(n int, line []byte) (*item, error) {

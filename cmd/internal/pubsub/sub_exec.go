@@ -42,6 +42,7 @@ func execute(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubO
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 
+	// The commands run at the same time, so they get a copy of a whose outputs can be shared.
 	shared := *a
 	output := new(sync.Mutex)
 	shared.Stdout, shared.Stderr = sharedWriter(output, a.Stdout), sharedWriter(output, a.Stderr)
@@ -92,7 +93,8 @@ func execute(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubO
 	}
 	commands.Wait()
 
-	// If the group has settled everything, a later delivery has made up for the failure.
+	// errSettled ends ctx when --stop-at-end finds that the group has settled everything. A later delivery has then made
+	// up for the failure.
 	if ackFailed.Load() && !errors.Is(context.Cause(ctx), errSettled) {
 		return started, errNotSettled
 	}
@@ -145,6 +147,7 @@ func runAndSettle(ctx context.Context, a *cli.App, o *SubOptions, d *client.Deli
 	stopKeepAlive()
 	switch {
 	case err == nil:
+		// The work is done, so acknowledge it even during a shutdown.
 		err = d.AckSync(context.WithoutCancel(ctx))
 		if errors.Is(err, client.ErrStaleDelivery) {
 			return errors.New("acknowledged too late; it is delivered again")

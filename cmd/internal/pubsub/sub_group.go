@@ -60,7 +60,8 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		ctx, cancel, idle := o.withIdleTimer(ctx)
 		defer cancel(nil)
 
-		// Other members may settle the last records, so only the group's positions show when the end is reached.
+		// Other members may settle the last records, so only the group's positions show when the end is reached. ctx then
+		// ends with the cause errSettled, which means success.
 		if o.StopAtEnd {
 			info, err := c.Groups().Get(ctx, o.group)
 			if err != nil {
@@ -89,6 +90,9 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		if errors.Is(err, errSettled) {
 			err = nil
 		}
+
+		// finalError turns an end through --wait into a success, if records were shown and a broker still answers. Close
+		// waits for the last acknowledgements.
 		return errors.Join(finalError(ctx, c, err, shown), consumer.Close())
 	})
 }
@@ -140,7 +144,7 @@ func printAndSettle(ctx context.Context, a *cli.App, consumer *client.Consumer, 
 	case "manual":
 		manual = newManualAcks(a)
 		p.handles = true
-		defer manual.release()
+		defer manual.release() // returns the unsettled records to the group
 
 		// When standard input ends, nothing more can be settled, so the deliveries stop, too.
 		var cancel context.CancelFunc

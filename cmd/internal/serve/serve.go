@@ -103,7 +103,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	level := new(slog.LevelVar)
 	_ = level.UnmarshalText([]byte(c.LogLevel)) // checked with the rest of the configuration
 	log := NewLogger(a.Stderr, c.LogFormat, level)
-	fail := FailStop(a, log)
+	fail := FailStop(a, log) // ends the process at once, because a graceful stop could hang on a failed disk
 
 	// Badger reports some fatal errors through the standard logger: see stdLogWriter.
 	stdlog.SetFlags(0)
@@ -118,7 +118,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	}
 
 	o := NodeOptions(a.Version, c, log, fail)
-	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log)
+	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log) // also limits the Go runtime
 	if o.Issuer, err = c.Issuer(nil); err != nil {
 		return err
 	}
@@ -156,6 +156,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 
 	n, err := node.Start(ctx, o)
 	if err != nil {
+		// A recovery may have interrupted the start. The caller must then get errFailover, to start the node again.
 		return cmp.Or(failoverOf(ctx), StartError(err))
 	}
 	debug.FreeOSMemory() // replaying the raft log has held a whole segment in memory
@@ -197,7 +198,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		err = started(n)
 	}
 	if err == nil {
-		err = launch.Announce(r, a.Env)
+		err = launch.Announce(r, a.Env) // tells a parent, such as waxwing dev, that the node is ready
 	}
 	if err != nil {
 		return errors.Join(err, n.Stop())

@@ -97,6 +97,7 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 	before := c.Flags().Changed("before")
 	var atMs int64
 	switch {
+	// files are the private keys of --decrypt-key.
 	case len(f.files) == 0:
 		err = cli.UsageError("archive %s: --decrypt-key is required", c.Name())
 	case at && before:
@@ -258,7 +259,8 @@ and is long enough.`,
 				o.Tier = recovery.TierSizes
 			}
 
-			// If no entry is selected, the question is about the whole archive, so older bases and gaps count, too.
+			// If no entry is selected, the question is about the whole archive, so gaps and older bases count, too. A base is a
+			// snapshot from which a restore starts before it applies the archived log.
 			whole := f.at == "" && f.before == 0
 			progress := startProgress(a, &o)
 			if whole {

@@ -111,7 +111,8 @@ clusters, it lists those instead; choose one with --cluster.`,
 				return err
 			}
 
-			// Telling histories apart means reading objects, which needs the key.
+			// A cluster has several histories if a copy of a data folder has written to the same archive. Telling them apart
+			// means reading objects, which needs the keys of --decrypt-key (f.files).
 			if len(catalogs) == 1 && len(f.files) > 0 {
 				if catalogs[0], err = catalogs[0].Choose(c.Context(), f.history); err != nil {
 					return err

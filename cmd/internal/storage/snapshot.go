@@ -161,7 +161,8 @@ output.`,
 }
 
 // saveSnapshot writes a backup to the file name, or to standard output for "-", and prints a summary. A file is read
-// back and verified before it gets its final name.
+// back and verified before it gets its final name. If it is encrypted and there is no --decrypt-key (f.files), only its
+// signature is checked.
 func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string, f *saveFlags) error {
 	switch _, err := archive.ParseRecipients(f.recipients); {
 	case len(f.recipients) > 0 && err != nil:
@@ -430,7 +431,7 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	j.Recovered = restored.Descendant
 	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
 		restored.Cluster, to.NodeID, to.Dir)
-	losttail.Advise(a, restored.Descendant)
+	losttail.Advise(a, restored.Descendant) // prints what is left to do for clients
 	return showSnapshot(a, j)
 }
 

@@ -49,7 +49,8 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 	began := time.Now()
 	err := session.HandshakeContext(ctx)
 	if err == nil {
-		// The handshake took at least one round trip, and the server's answer to its end takes another one.
+		// In TLS 1.3, session tickets and a refusal of the client's certificate arrive after the handshake. That took at
+		// least one round trip, and they take another one.
 		err = readRest(session, max(ticketWait, 2*time.Since(began)))
 	}
 
@@ -58,6 +59,7 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 		return nil, err
 	}
 
+	// Strict FIPS mode does not allow decrypting the recording, so report only what package tls knows.
 	if fips140.Enforced() {
 		state := session.ConnectionState()
 		c.Trace = &Trace{Version: tls.VersionName(state.Version), CipherSuite: tls.CipherSuiteName(state.CipherSuite)}

@@ -156,6 +156,7 @@ func clientHello(d *decoder, m *Message, s cryptobyte.String) bool {
 // serverHello lists what the server has chosen, and gives the decoder the version and the cipher suite for the rest of
 // the connection.
 func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
+	// The layout is that of RFC 8446, section 4.1.3. The result is false if the message does not have it.
 	var version, cipher uint16
 	var session cryptobyte.String
 	if !s.ReadUint16(&version) || !s.ReadBytes(&d.serverRandom, 32) || !s.ReadUint8LengthPrefixed(&session) {
