@@ -61,7 +61,7 @@ type fsm struct {
 	batches  []storage.Batch
 	members  raftnode.Members // as of the last entry applied
 	replayed atomic.Uint64    // bytes of entries applied
-	broken   error            // the first failure; nothing is applied after it
+	failure  error            // the first failure; nothing is applied after it
 
 	applying sync.Mutex // held while entries are applied and their batches stored
 
@@ -78,8 +78,8 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	// A leader writes its log in the background (raftlog.Async), and raft counts that copy before it is durable. Applying
 	// leads to acknowledgements, so it must wait for the write.
-	if f.waitWritten != nil && len(logs) > 0 && f.broken == nil {
-		f.broken = f.waitWritten(logs[len(logs)-1].Index)
+	if f.waitWritten != nil && len(logs) > 0 && f.failure == nil {
+		f.failure = f.waitWritten(logs[len(logs)-1].Index)
 	}
 	if f.onCommit != nil {
 		f.onCommit()
@@ -99,12 +99,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if entry.Type != raft.LogCommand {
 			continue
 		}
-		if f.broken == nil {
-			f.broken = f.applyOne(entry, &change)
+		if f.failure == nil {
+			f.failure = f.applyOne(entry, &change)
 		}
 
-		if f.broken != nil {
-			answers[i] = f.broken
+		if f.failure != nil {
+			answers[i] = f.failure
 			continue
 		}
 
@@ -113,7 +113,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 
 	// Waiters and watchers are woken once for the whole batch.
-	if f.broken == nil && len(logs) > 0 {
+	if f.failure == nil && len(logs) > 0 {
 		f.clock.Applied(f.machine.View().TimeMs(), f.leads())
 		f.advance(logs[len(logs)-1].Index, change)
 	}
@@ -269,8 +269,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			return f.install(listing)
 		}
 	}
-	f.broken = f.restore()
-	return f.broken
+	f.failure = f.restore()
+	return f.failure
 }
 
 func (f *fsm) restore() error {
@@ -318,16 +318,17 @@ func rangesOf(view *state.View) (list []storage.PartitionRange) {
 	return list
 }
 
-// install replaces segments, state and members by those of the leader's snapshot, which is ahead of this node. An error
-// before the segments are replaced changes nothing; a later one ends the process.
+// install replaces segments, state and members by those of the leader's snapshot, which is ahead of this node. After an
+// error before the segments are replaced, the node keeps its old state. A later one wraps storage.ErrFailed, and ends
+// the process.
 func (f *fsm) install(listing *storage.Listing) error {
 	// The leader repeats an install if the answer was lost.
 	if h, ok := f.log.Head(); ok && h.Point.Index == listing.Point.Index {
 		f.raftLog.AllowWipe(listing.Point.Index)
 		return nil
 	}
-	if f.broken != nil {
-		return f.broken
+	if f.failure != nil {
+		return f.failure
 	}
 
 	members, _, err := raftnode.ParseMembers(listing.Point.Meta)
@@ -348,7 +349,7 @@ func (f *fsm) install(listing *storage.Listing) error {
 	})
 	if err != nil {
 		if errors.Is(err, storage.ErrFailed) {
-			f.broken = err
+			f.failure = err
 		}
 		f.logger.Error("installing segments failed", "error", err)
 		return err

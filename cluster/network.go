@@ -295,7 +295,8 @@ func linkHandlers(r *Replica) map[peer.Key]func(*peer.Conn) {
 	return list
 }
 
-// runNetwork starts the goroutines that serve other nodes until ctx ends. The caller waits for network.work.
+// runNetwork starts the goroutines that serve other nodes until ctx ends. The caller waits for network.work. A node
+// without peers starts none.
 func (r *Replica) runNetwork(ctx context.Context) {
 	n := &r.network
 	if n.links == nil {

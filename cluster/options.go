@@ -88,7 +88,8 @@ type Options struct {
 	peers *peers // for tests: raft's transport and the first members
 }
 
-// setDefaults validates the options and replaces zero values by defaults.
+// setDefaults validates the options and replaces zero values by defaults. It also lowers explicit values: QueueBytes to
+// fit the disk, and RetainEvery to fit EraseWithin.
 func (o *Options) setDefaults() error {
 	switch {
 	case o.Dir == "":

@@ -9,8 +9,11 @@ import (
 )
 
 // resetPolicy is a startup step. It proposes the policy that `waxwing policy reset` has left in the data folder, like
-// any other change. While no leader answers, done is false and the step is repeated.
+// any other change. While no leader answers, done is false and the step is repeated. A standby leaves the file for a
+// later start. A policy that is refused is logged and dropped, and does not stop the node.
 func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
+	// During a recovery nothing may be proposed: RecoveryPending recognises an unfinished one by its being the last
+	// command. The file stays, and the next ordinary start applies it.
 	reset, err := r.dir.PolicyReset()
 	if reset == nil || r.options.Recovering {
 		return true, err

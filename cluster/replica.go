@@ -84,8 +84,9 @@ type Replica struct {
 	stopErr  error
 }
 
-// Open locks the data folder, opens the raft log and starts raft; an empty folder becomes
-// a cluster with this node as its only voter. Nothing is proposed before Run.
+// Open locks the data folder, opens the raft log and starts raft. Without Options.Peers, an empty folder becomes a
+// cluster with this node as its only voter. With peers, an empty node forms or joins a cluster later, during Run.
+// Nothing is proposed before Run.
 func Open(ctx context.Context, o Options) (*Replica, error) {
 	if err := o.setDefaults(); err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)
@@ -103,7 +104,9 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 	return r, nil
 }
 
-// open locks the data folder, opens the raft log in it, and starts raft. After an error, the caller must call close.
+// open locks the data folder, unless Options.Lock already holds it, opens the raft log, and starts raft. There are two
+// logs: r.log has raft's entries, and r.options.Log, which is already open, has the records in segments. After an error
+// raft may be running, and the caller must call close.
 func (r *Replica) open() error {
 	var err error
 	r.dir = r.options.Lock
@@ -117,6 +120,8 @@ func (r *Replica) open() error {
 		return err
 	}
 
+	// The reserve is a file that holds disk space back. It is given up when the disk is full, so that raft can still write
+	// the votes and trims that are needed to free space.
 	dir := r.dir.Raft()
 	r.reserve = raftlog.NewReserve(dir, int64(r.options.LogFileBytes))
 	if err := r.reserve.Refill(r.options.Log.Space()); err != nil {
@@ -135,6 +140,7 @@ func (r *Replica) open() error {
 		return err
 	}
 
+	// An operator has chosen to skip these entries, because applying them stops the node (docs/runbooks/bad-entry.md).
 	skipped, err := r.dir.SkippedEntries()
 	if err != nil {
 		return err
@@ -144,6 +150,8 @@ func (r *Replica) open() error {
 	several := r.options.Peers != nil
 	node := raftnode.Options{ID: r.options.NodeID, SingleNode: r.SingleNode(), Log: r.log, Sealed: r.options.Log.Head,
 		AsyncLog: several, CacheEntries: r.options.AppendEntries}
+
+	// Setting AppendEntries asks for bounded memory, so raft must not read far ahead of the state machine either.
 	if r.options.AppendEntries > 0 {
 		node.PaceRead = r.paceRead
 	}
@@ -169,7 +177,9 @@ func (r *Replica) open() error {
 		registerer.MustRegister(newCollector(r))
 	}
 
-	// Only cluster/recovery may open a folder whose recovery was interrupted, in order to finish it.
+	// Only cluster/recovery may open a folder whose recovery was interrupted, in order to finish it. It is safe to refuse
+	// this late, because the node accepts no links and proposes nothing before Run. Of the two checks, only checkServers
+	// needs a running raft, which has loaded the list of members.
 	pending, err := RecoveryPending(r.log)
 	if pending && !r.options.Recovering {
 		err = fmt.Errorf("the data folder is of node %s: %w", r.options.NodeID, errRecoveryPending)
@@ -286,7 +296,7 @@ func (r *Replica) startRaft() (err error) {
 
 	err = r.node.Start(conf, r.fsm, segmentsync.SnapshotStore{Log: r.options.Log, Installer: r.installer,
 		Pin: r.segments.Pin}, raftPeers.transport, raftPeers.servers)
-	return errors.Join(err, r.fsm.broken) // raft only logs why it could not restore
+	return errors.Join(err, r.fsm.failure) // raft only logs why it could not restore
 }
 
 // raftConfig returns raft's settings, which docs/internals/design.md section 8 explains.
@@ -303,6 +313,7 @@ func raftConfig(node string) *raft.Config {
 }
 
 // Run works until ctx ends or Shutdown is called: it proposes queued commands, replays the log and serves other nodes.
+// It returns early, with the error, if a startup step fails.
 func (r *Replica) Run(ctx context.Context) error {
 	// close waits for this slot, so that it closes no file while a loop still writes.
 	select {

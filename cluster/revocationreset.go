@@ -34,6 +34,8 @@ func (r *Replica) loadRevocationReset() error {
 // Several nodes may do so, because a repeat undoes nothing more. While no leader answers, done is false and the step is
 // repeated.
 func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
+	// During a recovery nothing may be proposed: RecoveryPending recognises an unfinished one by its being the last
+	// command. The file stays, and the next ordinary start applies it.
 	reset := r.revocationReset.Load()
 	if reset == nil || r.options.Recovering {
 		return true, nil
@@ -43,6 +45,8 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 	if index, err := r.ReadIndex(ctx); err != nil || r.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
+
+	// A standby may not propose this. It keeps the file and starts anyway, and Revocations goes on filtering.
 	if r.View().IsStandby(r.options.NodeID) {
 		r.options.Logger.Error("waxwing revoke reset waits for a failover: this node is a standby; run it on a voter")
 		return true, nil

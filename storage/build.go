@@ -195,6 +195,7 @@ func (b *builder) writeValues(m *metrics) error {
 		return err
 	}
 
+	// Have the kernel begin to write the full pages to disk. That does not make them durable yet.
 	b.space.startWriting(vs.list)
 
 	// Readers find records through the extents, so these grow only now that Badger has the values.

@@ -85,6 +85,8 @@ func (l *Log) commitLocked(e edit) error {
 	}
 
 	l.edits.installed = m.installed
+
+	// The removed segments are only queued for deletion. sweep deletes their files once nothing pins them.
 	l.pins.retire(e.remove, func() { l.set.change(e.applyTo) })
 	l.compactor.edits.Add(1)
 	l.head.Store(headOf(sealed, m.installed))

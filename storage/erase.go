@@ -93,7 +93,8 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 }
 
 // findUnreadable lists the unreadable records of the sparse partition in a segment. If the list would be too large for
-// one merge, it stops early, and all is false.
+// one merge, it stops early, and all is false. In that partition, records above the low offset can be unreadable too;
+// readable.Has tells which are not.
 func (l *Log) findUnreadable(s *segment, readable *Readable) (list plan.Removals, all bool, err error) {
 	e, _ := s.extent(readable.Sparse)
 	offsets := batch.RunBuilder{Base: e.Base}

@@ -139,6 +139,7 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 	}
 	defer s.release()
 
+	// Read the files into the page cache first, because reading them from disk in key order would be slow.
 	if err := warm(s.dir, &summary, nil); err != nil {
 		return err
 	}

@@ -332,8 +332,9 @@ type RestoreOptions struct {
 	Resume func(sealed int)
 }
 
-// Restore writes the segments of a snapshot to an empty folder, and seals them like any others. After an error the
-// folder is unusable, and the caller must make sure that no log is opened on it.
+// Restore writes the segments of a snapshot to an empty folder, and seals them like any others. With o.Resume, it
+// continues after the segments that an earlier attempt has sealed. After an error, the caller must make sure that no
+// log is opened on the folder.
 func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, error) {
 	options := Options{Dir: o.Dir, Keys: o.Keys, Logger: o.Logger}
 	if err := options.fitDisk(); err != nil {

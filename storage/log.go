@@ -183,6 +183,7 @@ const sealQueue = 2
 // Open opens the sealed segments, deletes the unsealed ones, and starts a new segment. Unsealed data is never used,
 // because the raft log has it.
 func Open(o Options) (*Log, error) {
+	// Badger calls log.Fatal on some damaged data, which must not end the process; see guarded.
 	catchFatal()
 	adapts := o.SegmentBytes == 0 // must be read before fitDisk fills in the default
 	if err := o.fitDisk(); err != nil {
@@ -204,6 +205,8 @@ func Open(o Options) (*Log, error) {
 	l.scrub.init()
 	l.repairs.signal = make(chan struct{}, 1)
 	l.pins.count = map[plan.ID]int{}
+
+	// Without a queue the writer waits for the sealer, which saves the memory of the waiting segments.
 	if o.SealAtOnce {
 		l.sealing = make(chan sealing)
 	}

@@ -132,6 +132,9 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 || m.EraseMs > 0 {
 			c.remover = list.Remover()
 			c.remover.Compressor = &l.compressor
+
+			// An ordinary merge keeps a batch whole if it reaches beyond the low offset. One that erases must also take the
+			// trimmed and expired records out of the batches.
 			if m.EraseMs > 0 {
 				c.remover.From = m.Low(id)
 				c.remover.ExpiredMs = m.EraseMs
@@ -192,6 +195,8 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 	for at := max(low, e.Base); at < e.Next; {
 		r := coldRead{part: e.Partition, from: at, next: at, end: e.Next, maxBytes: valueBytesMax,
 			publishers: s.publishers(), cipher: s.cipher()}
+
+		// guarded turns a fault in a mapped file, or a panic of Badger, into ErrCorrupt.
 		err := guarded(s.markCorrupt, func() error {
 			txn := db.NewTransactionAt(timestamp, false)
 			defer txn.Discard()

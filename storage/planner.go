@@ -134,7 +134,8 @@ func (s *Summary) isScattered() bool {
 	return s.Extents.Len() > 1 && s.Contents.Bytes >= sortBytesMin && s.Contents.Values >= 2*sorted
 }
 
-// withLows adds the current low offsets to a merge. It returns nil if m is nil, or if the disk has no room for it.
+// withLows adds the current low offsets to a merge. It returns nil if m is nil, or if the disk has no room for it. A
+// deletion is returned as it is. If there are too many offsets, the result may be another, smaller merge.
 func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 	if m == nil || len(m.Inputs) == 0 {
 		return m

@@ -68,7 +68,8 @@ func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*scanRes
 		}
 	}
 
-	// After a crash, the disk may have both the inputs and the output of a merge. The folders that lose become strays.
+	// After a crash, the disk may have both the inputs and the output of a merge. The folders that lose become strays:
+	// they are reported, but are no part of the log.
 	for _, i := range plan.Resolve(folders, len(found.folders)) {
 		found.sealed = append(found.sealed, sealed[i])
 		sealed[i] = nil

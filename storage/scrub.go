@@ -136,7 +136,8 @@ func (l *Log) due(now time.Time) (oldest *segment, wait time.Duration) {
 }
 
 // check verifies a sealed segment and records the result. If limit is nil, it reads as fast as possible. If the segment
-// is damaged, the error wraps ErrCorrupt.
+// is damaged, the error wraps ErrCorrupt. Nothing is recorded after any other error, or for a segment that has left the
+// log meanwhile.
 func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error {
 	pace := func(n int) error {
 		l.metrics.scrubbed.Add(float64(n))

@@ -42,9 +42,9 @@ type sealing struct {
 // closeTimeout limits Badger's Close, which never returns after a persistent I/O error.
 const closeTimeout = 30 * time.Second
 
-// seal makes a segment durable and immutable, and verifies it by reading it back from disk. If a step fails, the folder
-// has no SEALED, and the next start deletes it and rebuilds the segment from the raft log. retry runs the steps that
-// need disk space.
+// seal makes a segment durable and immutable, and verifies it by reading it back from disk. If a step before the rename
+// fails, the folder has no SEALED, and the next start deletes it and rebuilds the segment from the raft log. retry runs
+// the steps that need disk space.
 func (l *Log) seal(s sealing, retry retryFunc) error {
 	b := s.builder
 	summary := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from, Version: s.rotation.Version,

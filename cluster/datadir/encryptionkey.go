@@ -28,7 +28,8 @@ type encryptionKeyText struct {
 }
 
 // EncryptionKey reads the node's private encryption key. If there is none or it is damaged, it makes a new one. That
-// loses no data, because the key only protects the shared keys of TLS session tickets.
+// loses no data, because the key only protects the shared keys of TLS session tickets. A key file in a newer format is
+// an error, and is not replaced.
 func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 	name := filepath.Join(d.path, encryptionKeyFile)
 	k, err := readEncryptionKey(name)

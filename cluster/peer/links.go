@@ -415,6 +415,7 @@ func (l *Links) Shutdown(ctx context.Context) error {
 // hello is the dialing side of opening a link. It runs the TLS handshake, sends PEER_HELLO, checks PEER_WELCOME and
 // registers the link. fallback says that the address is not the one that the caller of Dial gave.
 func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, fallback bool) (*Conn, error) {
+	// The guard limits the bytes that the other side may send before it is authenticated. Open lifts the limit.
 	guard := identity.Guard(raw)
 	t := tls.Client(guard, l.options.Identity.DialConfig(node))
 	if err := tlsHandshake(ctx, t); err != nil {

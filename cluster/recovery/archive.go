@@ -88,8 +88,8 @@ type replayer struct {
 	report  ArchiveReport
 }
 
-// open prepares the replay. It narrows the catalog to signers that are not revoked, opens the base, and finds the
-// policy changes and revocations that came after the target entry.
+// open prepares the replay. It narrows the catalog to signers that are not revoked or that TrustRevoked accepts, opens
+// the base, and finds the policy changes and revocations that came after the target entry.
 func (r *replayer) open(ctx context.Context) (err error) {
 	if r.Progress == nil {
 		r.Progress = func(ArchiveStep, uint64, uint64) {}
@@ -114,6 +114,8 @@ func (r *replayer) open(ctx context.Context) (err error) {
 	if r.stream, err = r.Catalog.Open(ctx, r.base); err != nil {
 		return err
 	}
+
+	// Segments that the operator ignores, and that have no copy, get placeholders without records.
 	if err := r.replaceLost(); err != nil {
 		return err
 	}
@@ -138,7 +140,8 @@ func (r *replayer) readState(chunks iter.Seq2[[]byte, error]) (err error) {
 	return err
 }
 
-// replay applies the entries up to Index, and calls applied after each command. It returns the last entry's term, or 0.
+// replay applies the entries up to Index, and calls afterCommand after each command, except those that an operator had
+// the cluster skip. It returns the last entry's term, or 0.
 func (r *replayer) replay(ctx context.Context, afterCommand func(*raft.Log) error) (term uint64, err error) {
 	lastApplied := r.machine.View().Applied()
 	for archived, err := range r.Catalog.Entries(ctx, lastApplied, r.Index) {

@@ -154,8 +154,8 @@ func (s *Survivor) changeLog(o RecoverOptions, change func(*raftlog.Log) error) 
 	return errors.Join(err, log.Close(), failed)
 }
 
-// seal performs step 3. It runs an ordinary replica, without any port, which commits and applies the whole log. It
-// returns once the segment that ends with the recovery entry is sealed.
+// seal performs step 3 of the list at the top of this file. It runs an ordinary replica, without any port, which
+// commits and applies the whole log. It returns once the segment that ends with the recovery entry is sealed.
 func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	var mu sync.Mutex
 	var failed error // Guarded by mu.

@@ -197,6 +197,8 @@ func (s *Survivor) replay(ctx context.Context) error {
 	if s.term, err = log.GetUint64([]byte(raftnode.TermKey)); err != nil {
 		return err
 	}
+
+	// Refuse a folder in which an install of another node's segments was interrupted: its log does not continue them.
 	if err := s.checkInstalled(log); err != nil {
 		return err
 	}

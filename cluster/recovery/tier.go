@@ -66,8 +66,8 @@ type TierDamage struct {
 }
 
 // checkTier checks the tiered records of the state, if it has any, and adds the result to the report. It returns
-// ErrTierDamaged if objects are missing or damaged. With TierMarker it never fails, because a finished restore does not
-// depend on the bucket.
+// ErrTierDamaged if objects are missing or damaged. With TierMarker it looks only for the object that identifies the
+// tier's bucket, and never fails, because a finished restore does not depend on the bucket.
 func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	view := r.machine.View()
 	report := &TierReport{Tiered: tieredOf(view), Checked: check}

@@ -54,7 +54,7 @@ type history struct {
 
 // Choose returns the catalog of one history. id is a fingerprint, in hexadecimal, that only this history has. If id is
 // "", no histories may contradict each other; otherwise the error wraps ErrHistories and lists them. Choose reads up to
-// two objects for each tip that is not the newest.
+// two objects for each tip (an object that no log object continues) except the newest.
 func (c *Catalog) Choose(ctx context.Context, id string) (*Catalog, error) {
 	all, err := c.histories(ctx)
 	if err != nil {
@@ -120,6 +120,7 @@ func (c *Catalog) histories(ctx context.Context) (list []*history, _ error) {
 		continued[l.start()] = true
 	}
 
+	// A tip is an object that no log object continues. Each one may be the end of a history.
 	var tips []tip
 	for _, l := range c.logs {
 		tips = append(tips, tip{l.end(), l.Name(c.Cluster), l.TimeMs})

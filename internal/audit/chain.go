@@ -116,7 +116,8 @@ func (c *chain) open() error {
 		return err
 	}
 
-	// A missing or invalid head does not stop the node. The start line then names no head, which Verify reports.
+	// The head is a signed file that names the last line. A missing or invalid one does not stop the node. The start line
+	// then names no head, which Verify reports.
 	head, signer, err := readHead(c.dir)
 	if err != nil && err != errBadHead && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -171,7 +172,7 @@ func lastLine(name string) ([]byte, error) {
 }
 
 // append links and signs the waiting lines, and writes them with one fsync. If the signer is new, a line that announces
-// it comes first.
+// it comes first. With a nil signer, the lines are linked but not signed.
 func (c *chain) append(signer *identity.Signer) error {
 	lines := c.waiting
 	end := c.end // a copy, so that a failed write can be repeated from the same state

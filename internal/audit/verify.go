@@ -218,6 +218,7 @@ func (v *verifier) checkSigned(e *entry, line []byte) {
 		return
 	}
 
+	// The lines of an untrusted signer are only in doubt so far, because a trusted one may follow. endDoubt reports them.
 	v.doubtSeq = e.Chain.Seq
 	v.doubt = cmp.Or(v.doubt, fmt.Sprintf("%s: the signer from here on is not trusted (if the CA has changed, "+
 		"add the old root to the trusted ones): %v", v.place, v.refusal))

@@ -30,7 +30,8 @@ type folder struct {
 
 func (f *folder) path(name string) string { return filepath.Join(f.root, name) }
 
-// Put writes a temporary file, syncs it, and links it to its name, so that the object appears whole or not at all.
+// Put writes a temporary file, syncs it, and links it to its name, so that the object appears whole or not at all. It
+// never replaces an object, but returns ErrExists. It also removes old temporary files that crashes have left.
 func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	defer wrapError(&err, "put", name)
 	if err := check(ctx, name); err != nil {

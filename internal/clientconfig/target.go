@@ -79,6 +79,7 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 		return nil, fmt.Errorf("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
 	}
 
+	// Certificate files and the Workload API exclude each other. This clears the one from the source of lower precedence.
 	t.chooseSource()
 
 	// A renewal rewrites all three files. The context's consent does not cover files that were named elsewhere.

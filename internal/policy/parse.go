@@ -81,7 +81,8 @@ func (p *parser) ruleList(n *yaml.Node, place string, allow bool, into *[]*rule)
 	})
 }
 
-// rule reads and checks one rule. place is its name in decisions, such as "roles.publisher.allow[0]".
+// rule reads and checks one rule. place is its name in decisions, such as "roles.publisher.allow[0]". Mistakes are
+// added to p.problems, and a rule is returned even then.
 func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	p.rules++
 	r := &rule{allow: allow, order: p.rules,

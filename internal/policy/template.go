@@ -21,7 +21,8 @@ type grammar func(string) (topic.Pattern, error)
 // namePatterns parses patterns of topic names. idPatterns parses those of groups and transactional ids.
 var namePatterns, idPatterns grammar = topic.OrPrefix(topic.ParsePattern), topic.OrPrefix(topic.ParseIDPattern)
 
-// template parses a pattern that may have captures.
+// template parses a pattern that may have captures. A capture is a segment such as {name}, which is filled in from the
+// client's identity.
 func (parse grammar) template(s string) (template, error) {
 	if !strings.ContainsAny(s, "{}") {
 		p, err := parse(s)

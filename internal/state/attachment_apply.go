@@ -21,7 +21,8 @@ type attachPlan struct {
 	bytes   int           // how much the state will grow
 }
 
-// planAttach works out the attachments that an identity's rights add or change. spec is nil for a Kafka group.
+// planAttach works out the attachments that an identity's rights add or change. spec is nil for a Kafka group. An
+// attachment makes a queue keep its records for a group. Nothing changes until the plan is applied.
 func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *QueueRights) *attachPlan {
 	plan := &attachPlan{group: group, spec: spec, by: by, seen: rights.Seen}
 	isKafka := spec == nil

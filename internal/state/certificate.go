@@ -102,7 +102,8 @@ func (c *IssueCertificate) fields(f *codec.Fields) {
 	c.Previous.fields(f)
 }
 
-// onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a lineage.
+// onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a lineage. A lineage is a
+// certificate together with its renewals.
 func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	v := &m.next
 	enrolment := c.Previous == Certificate{}

@@ -124,8 +124,9 @@ func (v *View) Aborted(b *batch.Meta) bool {
 }
 
 // Committed filters stored batches for a reader that must see only committed records. buf[start:] holds consecutive
-// batches that end at the offset next. Committed cuts them off at Stable, and replaces each aborted batch by a void
-// batch, which has the same offsets but no records. It overwrites buf, and returns it with the new end offset.
+// batches that end at the offset next. Committed cuts them off at Stable, where the first open transaction begins, and
+// replaces each aborted batch by a void batch, which has the same offsets but no records. It overwrites buf, and
+// returns it with the new end offset.
 //
 // Take the view before you read the batches. A later view may have forgotten an aborted transaction whose records
 // retention has deleted meanwhile. Errors are those of batch.Parse.

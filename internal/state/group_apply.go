@@ -143,6 +143,8 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 
 	starts := m.startPositions(&c.CreateGroup)
 	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
+
+	// A dry run (Machine.Try) only asks whether the command would be refused, so it ends after the last check.
 	if r, ok := m.checkGroupBytes(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.dryRun {
 		return r
 	}

@@ -107,6 +107,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	// The limits scale with the memory of the smallest node, which the previous entry may have changed.
 	m.fitLimits()
 	m.next.applied = index
 	m.next.chain = m.next.chain.Next(index, b)

@@ -90,7 +90,8 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 		return Result{}, err
 	}
 
-	// The client sent one batch and would repeat it as one, so the producer's window must see the parts as one.
+	// The client sent one batch and would repeat it as one, so the producer's window must see the parts as one. The window
+	// is the record of a producer's last batches in a partition, by which repeats and gaps are recognised.
 	whole := c.Publish.Batches[0]
 	for _, b := range c.Publish.Batches[1:] {
 		whole.Info.Count += b.Info.Count
@@ -113,6 +114,7 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 		refusal = m.advanceSequence(&c, part, &whole, joined == nil)
 	}
 
+	// A repeated batch also ends here, although its result is a success.
 	if refusal != nil {
 		// The batch can never be accepted, so a commit would leave the transaction incomplete.
 		if refusal.Status == StatusConflict && c.Transaction != nil {
@@ -145,8 +147,9 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
 	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
 
-	// After a recovery, a producer may skip sequences once (docs/decisions/0700). The batches in between are lost
-	// anyway, and librdkafka treats a reported gap as fatal.
+	// After a recovery, a producer may skip sequences once (docs/decisions/0700). The batches in between are lost anyway,
+	// and librdkafka treats a reported gap as fatal. c.Oldest says that no earlier batch can still arrive, and an
+	// inherited window has got no batch since the recovery.
 	maySkip := c.Transaction == nil && c.Oldest && w != nil
 	if maySkip && w.skips(b) && m.next.inherited(part.id, w) {
 		m.producers.dropWindow(p, w)

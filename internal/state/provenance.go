@@ -30,7 +30,7 @@ func (v *View) Origin(l Lineage) Origin {
 
 // Descendants finds everything that a thief of the identity, key or certificate in r can have obtained. It returns the
 // lineages and unused tokens that the target of r authorised at sinceMs or later, and all that those lineages have
-// authorised in turn. Each lineage comes after its parent.
+// authorised in turn. Each lineage comes after its parent. A lineage is a certificate together with its renewals.
 func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, tokens []*Token) {
 	// A certificate also matches if r names another renewal in its lineage.
 	named := func(by *Certificate, atMs int64) bool {

@@ -63,7 +63,8 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	}
 
 	// The epoch begins before the id and the members change, because it records the old cluster as an ancestor. It must
-	// also exceed the epoch of a cluster that has fenced this one, since clients may come from there.
+	// also exceed the epoch of a cluster that has fenced this one, since clients may come from there. beginEpoch also
+	// empties the Kafka groups, and aborts the open transactions.
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
 	m.next.clusterID = c.Cluster
 	m.next.fencing = Fencing{Offers: m.next.fencing.Offers} // A fence applies only to the old id.

@@ -73,7 +73,8 @@ func (m *Machine) groupByID(name topic.Name, id GroupID) (*Group, Result, bool) 
 	return g, r, ok
 }
 
-// onReplayDead replays the records, or none if there would be too many.
+// onReplayDead makes a group deliver dead records again, or none if that would exceed a limit. It leaves out
+// records that the group can no longer read. The result counts the replayed ones.
 func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	g, r, ok := m.groupByID(c.Group, c.ID)
 	if !ok {

@@ -37,7 +37,8 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	return r, nil
 }
 
-// scheduleRecord appends a record to the partition of the schedule, and indexes it by its due time.
+// scheduleRecord appends a record to the partition of the schedule, and indexes it by its due time. The result's Offset
+// is the id of the scheduled record.
 func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 	schedulePart := m.parts[m.next.SchedulePartition()]
 	p := m.beginPublish(&c.Publish)

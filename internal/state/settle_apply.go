@@ -108,6 +108,8 @@ func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement)
 // settleOne applies a settlement that has passed checkSettlement. It returns false if that would exceed a limit.
 func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
 	part := m.parts[s.Partition]
+
+	// The topic was deleted, so there is nothing left to settle.
 	if part == nil {
 		return Result{}, true
 	}
@@ -141,6 +143,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 		m.appendDeadLetter(g, cur, c, s, e)
 	}
 
+	// Acknowledged and dead records are finished, so their attempts and pending replays are dropped.
 	cur.settle(s.Offset, end)
 	cur.forget(s.Offset, end)
 	return Result{}, true

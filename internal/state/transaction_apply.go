@@ -188,6 +188,8 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	}
 
 	name := c.Commit.Group
+
+	// Older clients add the group with a request of its own. With Adds, this command does it (Kafka's KIP-890).
 	if _, added := btree.Get(&old.groups, name); !added && !c.Adds {
 		return noTransaction("group %q was not added to the open transaction of %q", name, old.ID)
 	}
@@ -233,8 +235,9 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 
 	old, r := m.transactionOf(&c.TransactionRef)
 
-	// With NewEpoch, the first attempt has raised the epoch, so a repeat looks fenced. It is recognised by carrying the
-	// previous epoch.
+	// NewEpoch is Kafka's newer protocol (KIP-890): ending a transaction raises the producer's epoch, so that no late
+	// request can reach the next one. A repeat then looks fenced, as if it came from a replaced producer. It is recognised
+	// by carrying the previous epoch.
 	if old == nil && c.NewEpoch && c.Producer != 0 {
 		t, ok := m.next.Transaction(c.ID, c.By.Principal)
 		switch {

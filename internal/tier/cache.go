@@ -119,7 +119,9 @@ func (c *cache) close() {
 }
 
 // read is like storage.Log.Read, for an offset in the tier of a partition. A download is charged to identity. The read
-// stops before the next range that was given up, even if the cache still has these records.
+// stops before the next range that an operator has given up as lost, even if the cache still has these records. It
+// never waits for the bucket: if the records are not cached, it starts a download if it can, and the error is a
+// *Pending.
 func (c *cache) read(identity string, p *state.Partition, from topic.Offset, maxBytes int,
 	dst []byte) ([]byte, topic.Offset, error) {
 	blocks, ch, err := c.take(identity, p, from)
@@ -245,8 +247,9 @@ func (c *cache) readAheadLocked(identity string, p *state.Partition, ch *chunk, 
 	}
 }
 
-// startLocked starts the download of about want bytes, and returns nil if there is no room. ahead is 0 if a reader
-// waits for this chunk. Otherwise it is the number of chunks to read ahead, including this one.
+// startLocked starts the download of about want bytes, and returns nil if there is no memory or download slot for it,
+// or the cache is closed. It may evict other chunks. ahead is 0 if a reader waits for this chunk. Otherwise it is the
+// number of chunks to read ahead, including this one.
 func (c *cache) startLocked(acct *account, p *state.Partition, from topic.Offset, want, ahead int) *chunk {
 	slots := downloadsMax
 	share := c.shareLocked(c.limit)
@@ -491,6 +494,8 @@ func (c *cache) finish(acct *account, ch *chunk, blocks []block, err error) {
 		ch.blocks = blocks
 		ch.next = blocks[len(blocks)-1].next
 		ch.pending = nil
+
+		// If no reader comes in time, the chunk stops counting against its identity, and may be evicted.
 		ch.hold = time.AfterFunc(holdFor, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()

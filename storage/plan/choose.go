@@ -5,8 +5,10 @@ import "slices"
 // The methods in this file run on the leader. They return the next merge to propose, without its Lows, or nil.
 
 // Choose returns a deletion, or a merge that frees space or joins small segments into one of at most segmentBytes. The
-// leader proposes a merge only when it has finished the previous one, but deletions never wait.
+// leader proposes a merge only when it has finished the previous one, but deletions never wait. Choose returns nil if
+// there is nothing to do now.
 func (r *Replica) Choose(segmentBytes int64) *Merge {
+	// The segments after r.Old are left alone, because a start needs their checkpoints.
 	var old []Usage
 	for _, id := range r.Layout.Segments {
 		if id.Last <= r.Old {

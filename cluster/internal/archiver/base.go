@@ -49,7 +49,7 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 
 		// The upload yields to publishers, unless new entries cannot be restored without it, or it takes too long.
 		began := time.Now()
-		isBehind := func() bool { return a.current().broken || time.Since(began) > a.baseEvery()/4 }
+		isBehind := func() bool { return a.current().needsBase || time.Since(began) > a.baseEvery()/4 }
 		u := &baseUpload{Archiver: a, stored: map[plan.ID]archive.Segment{}, task: a.Log.Scheduler().Task(isBehind)}
 
 		last := a.current().base
@@ -73,7 +73,7 @@ func (a *Archiver) baseDue() bool {
 	head, _ := a.Log.Head()
 	sealed := head.Point.Index > p.base.Index
 	switch {
-	case p.broken, a.keysDiffer(&p.base, a.rootsAfter(&p.base)):
+	case p.needsBase, a.keysDiffer(&p.base, a.rootsAfter(&p.base)):
 		return true
 	case a.NowMs()-p.base.TimeMs >= a.baseEvery().Milliseconds():
 		// Shrinking counts as a change, too. Otherwise an idle cluster's archive would keep deleted records for ever.
@@ -128,7 +128,7 @@ func (u *baseUpload) run(ctx context.Context) error {
 
 	// A base ends with a sealed segment, which must be after the last base and after any gap in the log.
 	p := u.current()
-	if err := u.seal(ctx, max(p.base.Index+1, p.resume, u.indexMin)); err != nil {
+	if err := u.seal(ctx, max(p.base.Index+1, p.nextBaseMin, u.indexMin)); err != nil {
 		return err
 	}
 
@@ -219,7 +219,8 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 }
 
 // putBase uploads the pinned segments, waits until the archived log has caught up with them, and then uploads the base.
-// The base comes last, so that every base in the bucket can be restored.
+// The base comes last, so that every base in the bucket can be restored. A base is a checkpoint of the state with a
+// list of segments; pinning keeps their files from being deleted.
 func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
 	// Merges after the checkpoint may have removed records from the segments. So a restore must replay the log at least up
 	// to b.From. The view is taken after the pin, so it includes all these merges.
@@ -241,7 +242,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		}
 	}
 
-	// The chain is known only at the end of the uploaded log, so move From there.
+	// The chain, the running hash of all entries, is known only at the end of the uploaded log, so move From there.
 	b.From = p.uploaded
 	b.TimeMs = max(b.TimeMs, p.uploadedMs)
 	b.Fingerprint = archive.FingerprintOf(p.uploaded, p.chain)
@@ -256,7 +257,9 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	defer export.Close()
 
 	b.Index = export.Head().Index
-	if b.Index < p.resume {
+
+	// Entries after this checkpoint were left out of the archive during the upload, so no restore could reach b.From.
+	if b.Index < p.nextBaseMin {
 		return errors.New("a base was given up: the log after it has a gap")
 	}
 
@@ -290,8 +293,8 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		p.logBytes = 0
 
 		// The base ends the gap, unless another one has opened during the upload.
-		if p.broken && b.Index >= p.resume {
-			p.broken = false
+		if p.needsBase && b.Index >= p.nextBaseMin {
+			p.needsBase = false
 			p.gapFromMs = b.GapFromMs
 			p.gapToMs = b.GapToMs
 			p.uploadedMs = max(p.uploadedMs, b.TimeMs)

@@ -52,8 +52,9 @@ var (
 	errBaseRevoked   = fmt.Errorf("%w, for which all segments are uploaded again", errSignerRevoked)
 )
 
-// checkSigners returns errSignerRevoked if a restore of the newest entry would refuse the base, or a log object after
-// it, because its signer is revoked.
+// checkSigners reports whether a restore would refuse objects because their signer is revoked. The error wraps
+// errBaseRevoked for the newest base, and errSignerRevoked for a log object that a restore of new entries would need. A
+// new base cures both.
 func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.View) error {
 	revoked := view.Revocations()
 	if len(revoked) == 0 {
@@ -77,14 +78,16 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 		return err
 	}
 
+	// Normally a restore reads the log from the base on. After a gap it will start from the next base, whose index is at
+	// least p.nextBaseMin, so earlier log objects do not matter.
 	after := p.base.Index
 	seen := map[uint64]bool{}
-	if p.broken {
-		after = p.resume
+	if p.needsBase {
+		after = p.nextBaseMin
 	}
 
 	// Even after a gap the base matters if the next one will share its segments, for which only its signature vouches.
-	if !p.broken || len(p.base.Segments) > 0 {
+	if !p.needsBase || len(p.base.Segments) > 0 {
 		if err := check(p.base.Name(a.cluster()), errBaseRevoked); err != nil {
 			return err
 		}

@@ -63,7 +63,8 @@ func (a *Archiver) logAwaited() bool {
 	return p.uploaded < max(p.wanted, head.Point.Index)
 }
 
-// putLog uploads the next entries, and reports whether more were waiting. If the raft log has lost them, a gap begins.
+// putLog uploads the next entries, and reports whether more were waiting. If the raft log has lost them, it skips to
+// the present without an error. That opens a gap: later entries cannot be restored until there is a new base.
 func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	p := a.current()
 	now := a.NowMs()

@@ -43,7 +43,7 @@ func (a *Archiver) scrubLoop(ctx context.Context) error {
 			err := a.retry(ctx, scrubbing, scrubRetryMax, func() error {
 				// A pass takes days, so skip segments that the newest base no longer names.
 				switch p := a.current(); {
-				case i == len(segments) && !p.broken:
+				case i == len(segments) && !p.needsBase:
 					name := p.base.Name(a.cluster())
 					return a.scrub(ctx, name, func(in io.Reader) error { return archive.CheckObject(name, in, a.trustFor(&p.base)) })
 				case i < len(segments) && slices.Contains(p.base.Segments, segments[i]):

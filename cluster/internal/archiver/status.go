@@ -42,9 +42,9 @@ type progress struct {
 
 	revocations uint64 // the version of the revocation list at the last check of the signers
 
-	base   archive.Base // the newest base, with only the segments that the next may share; Index 0 if none
-	broken bool         // the archived log does not continue base, so new entries cannot be restored
-	resume uint64       // while broken: the lowest index of a base that ends the gap
+	base        archive.Base // the newest base, with only the segments that the next may share; Index 0 if none
+	needsBase   bool         // the archived log does not continue base, so new entries cannot be restored
+	nextBaseMin uint64       // with needsBase: the lowest index of a base that ends the gap
 
 	baseBytes uint64 // upper bound of the size of the segments of base
 
@@ -58,13 +58,13 @@ type progress struct {
 // skipTo opens a gap: the entries up to a state are not uploaded. Later ones cannot be restored until there is a base
 // at or after that state.
 func (p *progress) skipTo(view *state.View) {
-	if !p.broken && p.restorable > 0 {
+	if !p.needsBase && p.restorable > 0 {
 		p.gapFromMs = p.restorableMs
 		p.gapToMs = 0
 	}
 
-	p.broken = true
-	p.resume = view.Applied()
+	p.needsBase = true
+	p.nextBaseMin = view.Applied()
 	p.uploaded = view.Applied()
 	p.chain = view.Chain()
 }
@@ -72,7 +72,7 @@ func (p *progress) skipTo(view *state.View) {
 // advance marks the uploaded entries as restorable, provided that they continue a base. completeMs is a time at which
 // no later entry existed.
 func (p *progress) advance(completeMs int64) {
-	if !p.broken && p.uploaded >= p.base.From {
+	if !p.needsBase && p.uploaded >= p.base.From {
 		p.restorable = p.uploaded
 		p.restorableMs = p.uploadedMs
 		p.completeMs = completeMs
@@ -131,7 +131,7 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 		Uploaded: p.uploaded, Base: p.base.Index}
 
 	// An idle archive lacks nothing, however old its last upload is.
-	if p.completeMs > 0 && (!p.idle || p.broken) {
+	if p.completeMs > 0 && (!p.idle || p.needsBase) {
 		s.AgeMs = max(now-p.completeMs, 0)
 	}
 

@@ -38,6 +38,7 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 			end, err = a.signedEnd(ctx, base)
 		}
 		if err == nil && base.Index > 0 {
+			// The base is in doubt if a copy of this cluster, with the same ID, may have written it.
 			inDoubt, err = a.mayBeForeign(ctx, base)
 		}
 		return err
@@ -49,7 +50,7 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	// Assume at first that the archive is intact. p is a copy, which takes effect only at the end.
 	p, view := a.current(), a.View()
 	p.surveyed = true
-	p.broken = false
+	p.needsBase = false
 	p.base = base
 	p.baseBytes = a.storedBytes()
 	p.logBytes = end.bytes
@@ -87,6 +88,7 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	}
 
 	// If the newest base cannot be restored, the gap reaches back to that base, and baseLoop writes a new one.
+	// dropUnshared takes the segments out of p.base that the new base must not reuse; it deletes nothing in the bucket.
 	signerRevoked := err != nil
 	whole := a.dropUnshared(&p, view, lost || errors.Is(err, errBaseRevoked))
 	if !usable || !whole || signerRevoked {
@@ -94,8 +96,8 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 			p.gapFromMs = base.TimeMs
 			p.gapToMs = 0
 		}
-		p.broken = true
-		p.resume = max(view.Applied(), p.uploaded)
+		p.needsBase = true
+		p.nextBaseMin = max(view.Applied(), p.uploaded)
 		p.restorable = 0
 		p.restorableMs = 0
 	}

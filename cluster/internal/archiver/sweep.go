@@ -58,7 +58,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	}
 
 	p := s.current()
-	if p.broken && len(p.base.Segments) == 0 {
+	if p.needsBase && len(p.base.Segments) == 0 {
 		return nil // no base is known to be good
 	}
 
@@ -100,14 +100,15 @@ func (s *sweeper) checkNewest(ctx context.Context, p *progress) error {
 	}
 
 	ends, err := s.logAfter(ctx, p.base)
-	if err == nil && !p.broken && ends[len(ends)-1].Last < p.uploaded {
+	if err == nil && !p.needsBase && ends[len(ends)-1].Last < p.uploaded {
 		return fmt.Errorf("entry %d is missing: %w", ends[len(ends)-1].Last+1, errLost)
 	}
 	return err
 }
 
 // listSegments lists the next page of segment objects, and returns those that the newest base does not name. It returns
-// errSegmentLost if the page lacks a segment of that base.
+// errSegmentLost if the page lacks a segment of that base. On success it advances s.after, and after the last page it
+// starts over.
 func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others []string, _ error) {
 	missing := map[string]bool{}
 	for _, segment := range newest.Segments {
@@ -138,7 +139,7 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 		}
 	}
 
-	// A call that detach has abandoned must not move the position.
+	// Once ctx has ended, the caller no longer waits for this call (Archiver.detach), so it must not move the position.
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -148,8 +149,8 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 }
 
 // deleteBases deletes the bases before the newest one that is older than Keep. That one stays, because a restore to the
-// start of Keep begins with it. A locked base ends the deletion early. deleteBases returns the oldest two bases that
-// remain, or none if even the oldest is within Keep.
+// start of Keep begins with it. A valid base that the bucket's object lock protects ends the deletion early.
+// deleteBases returns the oldest two bases that remain, or none if even the oldest is within Keep.
 func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ error) {
 	beforeMs := s.NowMs() - s.Keep.Milliseconds()
 	var earlier []string // the bases to delete once a later one is found that is older than Keep

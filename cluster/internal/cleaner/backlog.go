@@ -33,8 +33,9 @@ type topicBacklog struct {
 	dead   float64                // found, plus the bytes that unread is expected to make obsolete
 }
 
-// Backlog reports whether compaction is behind: more bytes wait for it than it has kept. limits are the rates, in bytes
-// per second, to which the publishers of some topics should be throttled. Each creator of topics may have a backlog of
+// Backlog reports whether compaction is behind: a topic needs throttling, or the bytes that wait for compaction exceed
+// both the rest and allowedBytes. While segments are missing, it reports no backlog. limits are the rates, in bytes per
+// second, to which the publishers of some topics should be throttled. Each creator of topics may have a backlog of
 // allowedBytes without being throttled, so one tenant's backlog does not slow the others.
 func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Name]uint64) {
 	if len(c.partitions) == 0 {
@@ -106,7 +107,8 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 }
 
 // estimate sums the sealed, unread and obsolete bytes of each compacted topic. It counts only work that the cleaner can
-// do now, because throttling publishers would not help with the rest.
+// do now, because throttling publishers would not help with the rest. Unread records are those from keysFrom on, whose
+// keys no pass has collected yet.
 func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 	view, nowMs := c.View(), c.NowMs()
 	b.topics = map[topic.Name]*topicBacklog{}

@@ -58,7 +58,8 @@ const (
 func (c *Cleaner) Reset() { c.partitions, c.backlog = nil, backlog{} }
 
 // Step makes the passes and merges that are due, and reports whether more are due at once. Partitions and segments that
-// fail are reported, and do not stop the others.
+// fail are reported, and do not stop the others. A pass reads a partition and lists its obsolete records; a merge
+// rewrites a segment without them. After any error, more is false.
 func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 	errOthers := errors.Join(c.cleanQueues(ctx), c.cleanAborted(ctx))
 	parts := c.refresh()

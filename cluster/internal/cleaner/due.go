@@ -78,10 +78,14 @@ func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments 
 	return err
 }
 
-// passIfDue makes at most one pass over a partition: for expired tombstones, or else for replaced records.
+// passIfDue makes at most one pass over a partition: for expired tombstones, or else for replaced records. complete
+// says that this node lacks no segment.
 func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storage.Sealed, complete bool) error {
 	view := c.View()
 	nowMs := c.NowMs()
+
+	// A pass collects a limited window of keys, from p.keysFrom on. If the last window was full, keys are left over, and
+	// the next pass for them does not wait for the read budget.
 	behind := p.windowFull
 	p.windowFull = false
 

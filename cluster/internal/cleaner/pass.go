@@ -128,7 +128,8 @@ func (p *pass) read(ctx context.Context, from, end topic.Offset,
 }
 
 // checkBatch adds the obsolete records of a batch to the lists, and estimates how many bytes their removal frees. A
-// record is obsolete if it is aborted, replaced by one in the window, or an expired tombstone.
+// record is obsolete if it is aborted, replaced by one in the window, or an expired tombstone. The window, p.latest,
+// has the newest offset of each key that this pass has collected.
 func (p *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
 	stored := len(b.Records)
 	aborted := p.view.Aborted(&b.Meta)

@@ -26,6 +26,7 @@ const queueListBytes = plan.RemovalBytesMax / 4
 
 // cleanQueues removes acknowledged records that retention cannot reach, because an earlier record must be kept.
 func (c *Cleaner) cleanQueues(ctx context.Context) error {
+	// A partition is pinned if the ranges of offsets that its queue still needs have gaps between them.
 	pinned := c.pinnedQueues()
 	before := c.kept
 	c.kept = map[queueExtent]topic.Offset{} // rebuilt in each call, so that deleted extents drop out

@@ -168,9 +168,9 @@ func (d *Detector) firstDifference(q *protocol.ChainGet, answers map[string]prot
 	return at, at != nil
 }
 
-// judge groups the nodes by their chain at the entry or segment that at names. If a majority of the voters agrees with
-// this node, the difference is only reported. If a majority agrees on another chain, this node ends. Without a majority
-// the conflict stays, and the leader refuses writes.
+// judge groups the nodes by their chain, the running hash of the applied entries, at the entry or segment that at
+// names. If a majority of the voters agrees with this node, the difference is only reported. If a majority agrees on
+// another chain, this node ends. Without a majority the conflict stays, and the leader refuses writes.
 func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]protocol.ChainAt) {
 	place := fmt.Sprint("entry ", at.Index)
 	valueOf := func(a protocol.ChainAt) uint64 { return a.Chain }

@@ -131,7 +131,8 @@ type candidate struct {
 }
 
 // chooseSuccessor finds a voter that can lead now. If node is "", it checks all other voters at once and takes the
-// first that passes. Otherwise it checks only that node.
+// first that passes. Otherwise it checks only that node. With AnyVoter, a node whose disk is full is accepted if no
+// other passes.
 func (t *Transferer) chooseSuccessor(ctx context.Context, node string, which Choice) (raft.Server, error) {
 	var requests sync.WaitGroup
 	defer requests.Wait()

@@ -198,7 +198,8 @@ func (c *Changer) change(ctx context.Context, request *protocol.MemberChange) (u
 }
 
 // join adds a node, even one that was removed, or changes the address of a member. With ActionStandby the node becomes
-// a standby. It only changes the replicated state; the Reconciler then updates raft's configuration.
+// a standby. join changes the replicated state, and leaves raft's configuration to the Reconciler. If this leader is to
+// become a standby, join transfers leadership instead, and returns ErrNotLeader so that the next leader is asked.
 func (c *Changer) join(ctx context.Context, request *protocol.MemberChange) (uint64, error) {
 	if !isDialable(request.Address) {
 		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", request.Address,

@@ -48,7 +48,8 @@ func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self 
 
 // CheckHello returns an error if a node may not have a link to this one (docs/internals/design.md section 2, rule 5).
 // The node's name and disk must be in raft's newest configuration, or a member must have named them. While this node
-// has no log, it also accepts the nodes of its join list.
+// has no log, it also accepts the nodes of its join list. The rules for control links are looser; see below. CheckHello
+// also records what the hello reveals, some of it even if the link is refused.
 func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	// An empty node that meets a node with data must never form a second cluster.
 	servers := d.options.Node.Servers()
@@ -56,8 +57,9 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 		d.join.found.Store(&h.From)
 	}
 
-	// A retired disk is refused only once it has left raft's configuration, because a majority may need its vote until
-	// then. The promises remember retired disks that the state lacks right after a restart.
+	// A retired disk, one that was removed or replaced, is refused only once it has left raft's configuration, because a
+	// majority may need its vote until then. The promises remember retired disks that the state lacks right after a
+	// restart.
 	m, _ := d.options.View().Member(h.From)
 	server, named := raftnode.Find(servers, h.From)
 	disk := d.diskOf(server)
@@ -78,7 +80,7 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 		d.setLost(h.From, !member && peer.IsEmpty(h))
 	}
 
-	// A member must still have everything that it has acknowledged.
+	// A member must still have everything that it has acknowledged. The promises are this node's stored record of that.
 	if member {
 		if err := d.promises.Check(h); err != nil {
 			return err

@@ -55,7 +55,8 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 	return errors.Join(errs...)
 }
 
-// register proposes the parts of a node's description that differ from the replicated state.
+// register proposes the parts of a node's description that differ from the replicated state. It ignores a node that was
+// removed, or whose disk was replaced.
 func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	old, _ := r.options.View().Member(next.Node)
 	if old.Removed || old.Retired(next.Disk) {

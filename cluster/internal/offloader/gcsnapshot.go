@@ -29,9 +29,10 @@ func (t *term) gcSnapshotDue() bool {
 	return s.ID != "" && t.NowMs()-s.LastGCSnapshot().TimeMs >= t.gcSnapshotEvery().Milliseconds()
 }
 
-// gcSnapshotStep takes the next step towards a GC snapshot. First it replaces the objects that begin with deleted
-// records, so that the snapshot does not keep these alive. Each call does that for a few partitions. The call that
-// finishes the last of them commits the snapshot.
+// gcSnapshotStep takes the next step towards a GC snapshot, the record of the objects in use that tells later sweeps
+// what a restore may need. First it replaces the objects that begin with deleted records, so that the snapshot does not
+// keep these alive. Each call does that for a few partitions. The call that finishes the last of them commits the
+// snapshot.
 func (t *term) gcSnapshotStep(ctx context.Context) error {
 	if t.erasing == nil {
 		for p := range t.View().Partitions() {
@@ -44,6 +45,7 @@ func (t *term) gcSnapshotStep(ctx context.Context) error {
 		t.erasing = nil
 	}
 
+	// The marker is an object that identifies the tier's bucket. Without it, this may be another bucket.
 	before := t.View().Tiering()
 	err := t.Log.Store.CheckMarker(ctx, before.ID)
 	longOverdue := t.NowMs()-before.LastGCSnapshot().TimeMs > missedSnapshotsMax*t.gcSnapshotEvery().Milliseconds()

@@ -148,6 +148,8 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 		t.mayFree.Store(false)
 		return retryMax, false
 	}
+
+	// slowPublishers starts now, and runs until the step ends. It throttles tiered topics if the step takes long.
 	defer tick.Start(ctx, t.slowPublishers)()
 
 	if time.Since(t.retainedAt) >= t.RetainEvery {

@@ -27,7 +27,8 @@ type ownership struct {
 }
 
 // ownership claims the objects of every ancestor that this cluster has fenced, and returns whose objects it may delete.
-// It returns an error if this cluster was itself replaced.
+// An ancestor is a cluster from which this one was restored or recovered, and a fence declares it replaced. ownership
+// returns an error if this cluster was itself replaced, or if a request to the bucket fails.
 func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	view := o.View()
 	self := view.ClusterID()
@@ -45,7 +46,9 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		return own, errors.New("this cluster is fenced, so it deletes nothing")
 	case successor != "" && successor != self:
 		// The claim is from an earlier epoch, so this cluster's fence was undone. A newer claim takes the objects back, and
-		// stops the sweeps of the other cluster. Undoing a fence raises the epoch by two or more, so this name is newer.
+		// stops the sweeps of the other cluster. A claim is named after the epoch that it replaces, say E. The other cluster
+		// had at least E+1, and state.Unfence goes beyond that, to at least E+2. So the current epoch minus one sorts after
+		// the old claim, and is still too low for the case above that reports a takeover.
 		if err := o.putClaim(ctx, claimName(self, view.Epoch()-1), self); err != nil {
 			return own, err
 		}
@@ -58,6 +61,7 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	// cluster and of all older ones, so restorable stays set once such an archive is found.
 	restorable := ""
 	for _, a := range slices.Backward(view.Ancestors()) {
+		// IDs can repeat: state.Unfence begins an epoch under the same ID, which makes a cluster its own ancestor.
 		if slices.Contains(own.claimed, a.Cluster) {
 			continue
 		}

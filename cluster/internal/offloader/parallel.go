@@ -12,7 +12,7 @@ import (
 
 // forEachParallel calls work for up to n items at a time, and returns the first error. Damage affects only its own
 // item, so it never stops the others. After n other errors in a row, but at least 4, the bucket is assumed to be down,
-// and the remaining items are skipped.
+// and the remaining items are skipped. If ctx has ended, its cause is returned instead.
 func forEachParallel[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) error) (first error) {
 	var running sync.WaitGroup
 	var mu sync.Mutex

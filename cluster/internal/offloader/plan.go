@@ -78,6 +78,8 @@ func (t *term) plan() (round, error) {
 	for _, s := range segments {
 		// The two newest sealed segments cannot be deleted yet, so moving their records frees no space for now.
 		deletable := s.ID.Last <= plan.Old(view.Segment()-1)
+
+		// Lack of space moves only the oldest fraction of the tiered bytes at a time.
 		forSpace := backlog <= sealedBytes/pressureDivisor && (need == short || deletable)
 		fits := inRound < roundBytes
 

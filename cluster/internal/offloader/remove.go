@@ -78,7 +78,9 @@ func (r *removal) check(ctx context.Context, withArchive bool) error {
 }
 
 // checkLineage makes sure that no other cluster reads the objects, and that this one is in charge of them. That holds
-// only for a side branch without descendants. It also sets r.quiet.
+// only for a cluster that was restored from this one, or from an ancestor that this one has replaced, and has no
+// descendants itself. The check may write claims to the bucket (see ownership). It also sets r.quiet, the time for
+// which the cluster must have written nothing.
 func (r *removal) checkLineage(ctx context.Context) error {
 	if r.cluster == r.View().ClusterID() {
 		return errors.New("it is this cluster")

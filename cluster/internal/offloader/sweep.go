@@ -333,7 +333,8 @@ func (f *folderCursor) advance() error {
 }
 
 // partition checks the objects of one partition, and deletes its garbage. It deletes nothing while the partition has an
-// open loss, because a missing object may have the only links to others, which would then look like garbage.
+// open loss (a missing or damaged object whose records were not given up), because a missing object may have the only
+// links to others, which would then look like garbage.
 func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 	needed := map[state.TierObject]bool{}
 
@@ -345,6 +346,7 @@ func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 	}
 
 	if p, _ := s.view.Partition(objects.id); p.Tier != nil {
+		// check also adds the objects in use to needed, and extends their locks in the bucket.
 		hasLoss, err := s.check(ctx, &p, objects, needed)
 		if err != nil {
 			return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
@@ -355,6 +357,7 @@ func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 		}
 	}
 
+	// Without a GC snapshot that is older than every restorable state, any object may still be needed.
 	if s.snapshot == nil {
 		return nil
 	}

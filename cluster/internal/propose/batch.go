@@ -148,6 +148,8 @@ func (q *Queue) complete(replies []Reply) []completion {
 
 	for i := range replies {
 		c := &batch[i]
+
+		// A command is stale if it was authorized under an older policy or revocation list than the leader has.
 		c.stale = isRejected(replies[i].Err) && errors.Is(replies[i].Err, ErrStaleAuth)
 		retryAtNextLeader := c.anyLeader && notLeader(replies[i].Err)
 		retryAfterRecheck := c.stale && c.recheck != nil

@@ -91,7 +91,8 @@ func (q *Queue) tryFastPathLocked(c *command) bool {
 	return true
 }
 
-// append makes one entry of the commands that pass the checks. wait returns the replies to all commands.
+// append makes one entry of the commands that pass the checks. wait returns the replies to all commands. If none
+// passes, there is no entry.
 func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Reply) {
 	auth, applied := q.options.CurrentAuth()
 	replies := make([]Reply, len(batch))
@@ -105,6 +106,7 @@ func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Repl
 			c.renew(ctx)
 		}
 
+		// Only commands from Submit, which sets anyLeader, carry the version of the policy and revocations that allowed them.
 		if c.anyLeader && c.auth.OlderThan(auth) {
 			replies[i] = Reply{Index: applied, Err: RejectedBy(ErrStaleAuth)}
 		} else if err := q.options.Check(c.data); err != nil {

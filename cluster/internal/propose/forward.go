@@ -55,8 +55,8 @@ func (q *Queue) forward(ctx context.Context, c *peer.Conn) error {
 	return err
 }
 
-// exchange sends batches to the leader and reads its answers, until the leader changes, the link fails or ctx ends. It
-// returns why the link has ended.
+// exchange sends batches to the leader and reads its answers, until the leader changes, the link fails, an answer is
+// overdue, or ctx ends. It returns why the link has ended.
 func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error {
 	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.ForwardedFrameBytesMax,
 		SendBytesMax: protocol.ForwardFrameBytesMax,

@@ -143,7 +143,8 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 		}
 	}
 
-	// Votes and trims must be stored even on a full disk, so the reserve is given up for them.
+	// Votes and trims must be stored even on a full disk, so the reserve, a file that holds disk space back, is given up
+	// for them.
 	step("meta.write", func() error {
 		err := durable.WriteFile(name+".tmp", text)
 		if durable.IsDiskFull(err) && m.reserve.release() {

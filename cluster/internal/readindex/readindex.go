@@ -160,6 +160,7 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 		}
 	}
 
+	// The node may have lost and regained leadership meanwhile, and the index is from the earlier term.
 	if node.Raft().CurrentTerm() != term {
 		return p, propose.ErrNotLeader
 	}

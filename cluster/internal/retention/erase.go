@@ -104,6 +104,7 @@ func (e *Eraser) Run(ctx context.Context) {
 		round := e.Retention.View().Erasure()
 		erased, age, _ := e.Status()
 		if erased >= round.Index {
+			// No round is open here. Begin one if the raft log still has entries under an old encryption key.
 			e.beginForKeys(ctx)
 			continue
 		}
@@ -121,6 +122,8 @@ func (e *Eraser) Run(ctx context.Context) {
 			return e.Retention.View().IsStandby(node) && e.Retention.Clock.NowMs()-round.AtMs > standbyEraseTime.Milliseconds()
 		}
 
+		// deleted says that the raft log no longer serves the entries, and gone that their files are removed too. Once the
+		// round is late, even entries that the archive lacks are deleted.
 		deleted, gone := e.Trimmer.trimErased(round.Index, e.Late(), ignore)
 		switch {
 		case !round.Done || !deleted:
@@ -134,7 +137,8 @@ func (e *Eraser) Run(ctx context.Context) {
 				}
 			}
 		case !e.Retention.Log.Rekey(round.Segment) && e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused():
-			// No segment has an old key, all merges are done here, and no fetched copy is left.
+			// No segment has an old key, all merges are done here, and no fetched copy is left. The checks also do work: Rekey
+			// wakes the compactor if it finds an old key, and DeleteUnused deletes the copies.
 			e.mu.Lock()
 			e.erased = round.Index
 			e.sinceMs = 0

@@ -112,11 +112,14 @@ func (r *Reclaimer) endCheck() {
 	}
 }
 
-// reclaim takes the next step if a disk is short of space, and reports whether more space may become free.
+// reclaim takes the next step if a disk is short of space, and reports whether more space may become free. A disk is
+// full below its guard, the free space that publishes need, and short when it is close to that.
 func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	log := r.Merger.Log
 	own := r.Space()
 	others := r.Others()
+
+	// Even without a shortage, segments must not be larger than another node has asked for.
 	r.Rotator.Segment.Limit(others.SegmentBytes)
 	if !own.Short() && !others.Short {
 		return false, nil
@@ -155,6 +158,9 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	if m, failed := r.Merger.propose(ctx, always(log.PlanShort)); m != nil {
 		return true, errors.Join(err, failed)
 	}
+
+	// Rotating also helps a node that had no room for a recent entry: it can get segments instead, but only after two more
+	// rotations, which an idle cluster would never make.
 	if !busy && log.Stuck() == nil && (log.NewestDeadBytes() >= deadBytesMin || r.isNeeded(others.Refused)) {
 		return true, errors.Join(err, r.Rotator.Rotate(ctx))
 	}

@@ -117,8 +117,9 @@ func (in *Installer) checkAhead(index uint64) error {
 	return nil
 }
 
-// offer handles the leader's list of segments. If all of them are here, it makes the list ready for Take and returns
-// nil. Otherwise it starts fetching them and returns an error, so that raft goes on and the leader tries again.
+// offer handles the leader's list of segments. It refuses a list that this node must not install. If all segments are
+// here and no fetch is running, it makes the list ready for Take and returns nil. Otherwise it starts fetching them and
+// returns an error, so that raft goes on and the leader tries again.
 func (in *Installer) offer(listing *storage.Listing) error {
 	if err := in.checkAhead(listing.Point.Index); err != nil {
 		return err
@@ -240,7 +241,7 @@ const (
 )
 
 // fetchNext fetches the first missing segment of a list, or several from a far node. It reports whether any was
-// missing.
+// missing. To make room, it trims the raft log, and may delete local segments that the install would replace.
 func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
 	// Segments that were received for an earlier list, and are not in this one, only take space.
 	if err := in.options.Log.DeleteReceived(listing); err != nil {

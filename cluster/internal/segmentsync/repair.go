@@ -120,7 +120,8 @@ func (r *Repairer) round(ctx context.Context) {
 
 	disputed := r.compare(ctx, sources)
 
-	// Only if all members have answered is it certain that none of them has a segment.
+	// Only if all members have answered is it certain that none of them has a segment. Merges whose output no node has are
+	// then planned anew.
 	if len(errs) == 0 {
 		r.log.NoteUnavailable(listings)
 	}
