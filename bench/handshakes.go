@@ -81,6 +81,7 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 
 // modes lists the modes to measure. The baseline is a plain TLS server for comparison; it is started if the target has
 // one and connections without a record are measured. stop ends that server.
+// The context interrupted ends at Ctrl-C, while ctx outlives it.
 func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode, stop func() error, err error) {
 	leader, all, err := r.servers(interrupted)
 	if err != nil {

@@ -345,7 +345,10 @@ func (f *fsm) install(listing *storage.Listing) error {
 		if m, err = RestoreState(f.limits, chunks, listing.Point.Index, listing.Head()); err != nil {
 			return nil, err
 		}
-		return rangesOf(m.View()), f.dir.Upgrade(m.View().ClusterVersion())
+
+		// Raise the folder's version before segments in newer formats come into use.
+		err = f.dir.Upgrade(m.View().ClusterVersion())
+		return rangesOf(m.View()), err
 	})
 	if err != nil {
 		if errors.Is(err, storage.ErrFailed) {

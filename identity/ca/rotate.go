@@ -209,7 +209,7 @@ func (a *Authority) rotate(o Rotation) error {
 		roots = append(roots, root)
 	}
 
-	// Every root signs the new issuing CA, so peers accept its certificates whichever root they trust.
+	// Each unexpired root in the key file signs the new issuing CA, so peers may trust any of them.
 	if err := a.newIssuing(template, roots); err != nil {
 		return err
 	}

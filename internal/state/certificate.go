@@ -108,8 +108,8 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	v := &m.next
 	enrolment := c.Previous == Certificate{}
 
-	// A certificate that was issued outside the cluster is not recorded yet. It enters the lineage together with its first
-	// renewal, and counts as known only from now on.
+	// A certificate that Waxwing's CA has issued offline is not recorded yet. It enters the lineage together with its
+	// first renewal, and counts as known only from now on.
 	previous, recorded := v.Recorded(&c.Previous)
 	if !recorded {
 		previous = Issued{c.Previous, v.timeMs, enrolment}

@@ -125,7 +125,8 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	end := s.Offset + topic.Offset(s.Count)
 	switch s.Op {
 	case SettleAck:
-		// Count before settling, because only records that are still unsettled are counted.
+		// Count before settling, because only records that are still unsettled are counted. The tier knows which offsets were
+		// given up; those count as lost.
 		if s.Skipped != SkipNone {
 			cur.countSkipped(s.Skipped, OffsetRange{s.Offset, end}, part.tier)
 		}
@@ -143,7 +144,8 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 		m.appendDeadLetter(g, cur, c, s, e)
 	}
 
-	// Acknowledged and dead records are finished, so their attempts and pending replays are dropped.
+	// Acknowledged and dead records are finished. Settling them also ends their detached leases, and forget drops their
+	// attempts and pending replays.
 	cur.settle(s.Offset, end)
 	cur.forget(s.Offset, end)
 	return Result{}, true

@@ -483,7 +483,7 @@ func (c *cache) resize(acct *account, ch *chunk, base topic.Offset, bytes int) b
 func (c *cache) finish(acct *account, ch *chunk, blocks []block, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer ch.pending.finish()
+	defer ch.pending.finish() // This binds the present value, which is replaced below.
 	defer c.forgetIdleLocked(acct)
 
 	acct.downloads--

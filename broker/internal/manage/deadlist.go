@@ -176,9 +176,9 @@ func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID,
 	return false, nil
 }
 
-// addDeadLetters adds the group's unsettled dead letters in one partition of the dead-letter topic, and reports whether
-// the page is full. Other groups and publishers may use the topic too, so it has to scan and filter. The page also ends
-// after deadScanBytes, even if it is empty, and before a read that fails.
+// addDeadLetters adds the group's dead letters in one partition of the dead-letter topic, unless they were replayed or
+// purged, and reports whether the page is full. Other groups and publishers may use the topic too, so it has to scan
+// and filter. The page also ends after deadScanBytes, even if it is empty, and before a read that fails.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *apierror.Error) {
 	p.node.Store.Prefetch(p.records.By, p.upcoming)
@@ -329,7 +329,7 @@ func (p *deadLetterPage) full() bool {
 	return len(p.answer.Records) >= p.recordsMax || p.bytes >= p.bytesMax || p.records.BytesRead() >= deadOriginalsBytes
 }
 
-// stopAtError ends the page before a record that cannot be read. Only a page that begins there fails, so the client
+// stopAtError ends the page before a record that cannot be read. Only a page that is still empty fails, so the client
 // gets all records before it.
 func (p *deadLetterPage) stopAtError(id topic.PartitionID, at topic.Offset,
 	fail *apierror.Error) (bool, *apierror.Error) {

@@ -147,6 +147,7 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 // node took the request, and is returned if no other node has responders either. If other nodes have responders but
 // their links are full, the error says that they are busy. After nil, the outcome goes to request.done.
 func (rt *Router) forwardRequest(request *pendingRequest, localFail *apierror.Error) *apierror.Error {
+	// Pick counts the request as open at the chosen node, until Done.
 	rt.mu.Lock()
 	entry, busy := rt.peerResponders.Pick(request.topic, func(requester *peerRequester) Availability {
 		if requester.link.QueuedBytes() >= nodeLinkBytes {

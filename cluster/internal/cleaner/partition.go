@@ -39,6 +39,7 @@ type cause struct {
 	tombstones bool         // some of them are expired tombstones
 }
 
+// and combines two causes. It keeps the lowest window, which holds back the offset below which the keys are clean.
 func (c cause) and(o cause) cause {
 	return cause{min(c.pass, o.pass), min(c.window, o.window), c.tombstones || o.tombstones}
 }

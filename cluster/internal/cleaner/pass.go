@@ -130,8 +130,11 @@ func (p *pass) read(ctx context.Context, from, end topic.Offset,
 // checkBatch adds the obsolete records of a batch to the lists, and estimates how many bytes their removal frees. A
 // record is obsolete if it is aborted, replaced by one in the window, or an expired tombstone. The window, p.latest,
 // has the newest offset of each key that this pass has collected.
+//
+// p.cause is what this pass notes for its findings. If p.cause.tombstones is set, the pass removes tombstones, and the
+// window has only expired ones.
 func (p *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
-	stored := len(b.Records)
+	stored := len(b.Records) // Measure first, because Each unpacks the batch in place.
 	aborted := p.view.Aborted(&b.Meta)
 	keptBytes := 0
 	anyObsolete := false

@@ -46,9 +46,9 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		return own, errors.New("this cluster is fenced, so it deletes nothing")
 	case successor != "" && successor != self:
 		// The claim is from an earlier epoch, so this cluster's fence was undone. A newer claim takes the objects back, and
-		// stops the sweeps of the other cluster. A claim is named after the epoch that it replaces, say E. The other cluster
-		// had at least E+1, and state.Unfence goes beyond that, to at least E+2. So the current epoch minus one sorts after
-		// the old claim, and is still too low for the case above that reports a takeover.
+		// stops the sweeps of the other cluster. A claim is named after the epoch that it replaces. For example, a successor
+		// in epoch 4 has written claim 3, and state.Unfence has moved this cluster beyond it, to epoch 5. Claim 4 then sorts
+		// after the old one, and is still too low for the case above that reports a takeover.
 		if err := o.putClaim(ctx, claimName(self, view.Epoch()-1), self); err != nil {
 			return own, err
 		}

@@ -40,7 +40,7 @@ type SubOptions struct {
 }
 
 // NewSubCommand returns `waxwing sub`. It either subscribes to topics or, with -g, joins a consumer group. Flags that
-// would have no effect in the chosen mode are refused.
+// would select or settle records in another mode are refused.
 func NewSubCommand(a *cli.App) *cobra.Command {
 	o := SubOptions{grace: client.DefaultConsumeGrace}
 	var wait string

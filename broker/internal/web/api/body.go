@@ -38,6 +38,7 @@ func (r *Request) ReadBody(bytesMax int) (body []byte, err error) {
 		size = int(r.ContentLength)
 	}
 
+	// A request must never wait for memory while it holds some, so a second call first ends the earlier reservation.
 	r.releaseBody()
 
 	source := r.Body
