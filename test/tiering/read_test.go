@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
@@ -407,4 +408,41 @@ func TestQuotasAndPurgesHoldForTheBucketWithoutAskingIt(t *testing.T) {
 			}
 			s.publish("events", published-1, published, 100)
 		})
+}
+
+func TestDeadLettersAreListedWhileEarlierOnesAreDeleted(t *testing.T) {
+	withSite(t, brokertest.Options{}, 0, func(s *site) {
+		ctx := s.t.Context()
+		s.create("dead", client.TopicSpec{})
+		s.create("events", client.TopicSpec{})
+		s.publish("events", 0, 3, 100)
+
+		member := s.join("workers", client.GroupSpec{Topics: []string{"events"}, DeadLetter: "dead"})
+		for range 3 {
+			d, err := member.Next(ctx)
+			s.must(err)
+			s.must(d.Term(ctx, "no"))
+		}
+		s.awaitTiered("dead")
+
+		// The first dead letter is deleted while the listing waits for its download.
+		s.bucket.delay.Store(int64(time.Second))
+		trim := state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: s.partition("dead").ID, Low: 1}}})
+		purged := make(chan error, 1)
+		time.AfterFunc(100*time.Millisecond, func() {
+			_, _, err := s.Leader().Replica.ProposeAndWait(ctx, trim)
+			purged <- err
+		})
+
+		listed := 0
+		for _, err := range s.native.Groups().DeadRecords(ctx, "workers") {
+			s.must(err)
+			listed++
+		}
+
+		s.must(<-purged)
+		if listed != 2 {
+			s.t.Errorf("%d dead letters are listed, want the 2 that are left", listed)
+		}
+	})
 }

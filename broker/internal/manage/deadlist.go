@@ -193,8 +193,15 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 		rest, _, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, p.memory)
 		if fail != nil && fail.Code() != protocol.CodeTrimmed {
 			return p.stopAtError(part.ID, from, fail)
-		} else if len(rest) == 0 {
-			return false, nil // The partition was trimmed just now. The next request sees its new start.
+		}
+
+		// If records were deleted meanwhile, go on with those that are left.
+		if current, _ := p.node.Replica.View().Partition(part.ID); fail != nil && current.Low > from {
+			from = current.Low
+			continue
+		}
+		if len(rest) == 0 {
+			return false, nil
 		}
 
 		seen += p.reader.Scanned()
