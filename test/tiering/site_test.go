@@ -172,6 +172,8 @@ func (s *site) awaitTiered(names ...string) {
 			}
 			return nil
 		})
+
+		time.Sleep(500 * time.Millisecond) // Quotas and the leader's own reads follow an offload with a delay.
 	}
 }
 
