@@ -122,6 +122,7 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 
 // TestClientsShareAnExpiredCertificate: one of them renews it, and the others wait for that.
 func TestClientsShareAnExpiredCertificate(t *testing.T) {
+	lane.Slow(t)
 	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		time.Sleep(2 * time.Hour)
