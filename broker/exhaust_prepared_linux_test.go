@@ -66,6 +66,11 @@ func (s *siege) tryWithNewGroup(tenant *client.Client, r row) {
 	s.must("create", err)
 	s.changes = s.changesBy(evil)
 
+	// Kafka's groups are served only by the leader, and a slow machine may have caused an election.
+	if len(s.IDs) > 1 {
+		s.leader = s.Leader()
+	}
+
 	s.try(r)
 
 	s.must("delete", s.admin.Groups().Delete(s.ctx, evilJobs))
