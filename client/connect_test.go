@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -411,6 +412,23 @@ func TestConcurrentUse(t *testing.T) {
 
 		if ok.Load() != 400 {
 			t.Errorf("%d of 400 acknowledged", ok.Load())
+		}
+	})
+}
+
+func TestSaveSnapshotGivesUpWithoutABroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		c := f.dial()
+		f.broker.stop()
+		synctest.Wait()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		defer time.AfterFunc(2*client.DefaultRequestTimeout, cancel).Stop()
+
+		if _, err := c.SaveSnapshot(ctx, io.Discard, client.SnapshotOptions{}); !errors.Is(err, client.ErrTimeout) {
+			t.Errorf("got %v, want a timeout", err)
 		}
 	})
 }

@@ -58,7 +58,9 @@ type SnapshotOptions struct {
 // what was written to w. A snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted
 // only with o.Recipients, or if the node has an archive.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOptions) (Snapshot, error) {
-	s, err := c.session(ctx)
+	connecting, cancel := c.bounded(ctx)
+	s, err := c.session(connecting)
+	cancel()
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
