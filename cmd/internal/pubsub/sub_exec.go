@@ -123,8 +123,8 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 // runAndSettle runs the command for a record. It acknowledges the record if the command succeeds. Otherwise it nacks
 // the record, or only releases it if ctx or the lease has ended, because then the record is not at fault.
 //
-// It returns an error only if the acknowledgement fails. If standard output has lost its reader, it ends ctx with
-// leave.
+// It returns an error only if the acknowledgement fails or the lease is lost. If standard output has lost its reader,
+// it ends ctx with leave.
 func runAndSettle(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery,
 	leave context.CancelCauseFunc) error {
 	// The lease must outlive ctx, because the command may go on for the grace period.
@@ -154,8 +154,8 @@ func runAndSettle(ctx context.Context, a *cli.App, o *SubOptions, d *client.Deli
 		}
 		return err
 	case errors.Is(context.Cause(lease), client.ErrLeaseLost):
-		a.Infof("record %d of %s: stopped, because %v", d.Offset, d.Topic, client.ErrLeaseLost)
 		d.Release()
+		return fmt.Errorf("stopped, because %w", client.ErrLeaseLost)
 	case ctx.Err() != nil:
 		a.Infof("record %d of %s: returned to the group; this delivery does not count", d.Offset, d.Topic)
 		d.Release()
