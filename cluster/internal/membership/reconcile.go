@@ -162,12 +162,23 @@ func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 		case !before:
 			r.caughtUp.since[string(s.ID)] = time.Now()
 		case time.Since(since) >= promoteAfter:
-			return r.awaitChange(ctx, "given a vote", string(s.ID),
-				r.options.Node.Raft().AddVoter(s.ID, s.Address, anyIndex, configureTimeout))
+			return r.addVoter(ctx, s)
 		}
 	}
 
 	return errors.Join(errs...)
+}
+
+// addVoter gives a vote to a nonvoter.
+func (r *Reconciler) addVoter(ctx context.Context, s raft.Server) error {
+	change := r.options.Node.Raft().AddVoter(s.ID, s.Address, anyIndex, configureTimeout)
+
+	// raft 1.8 sends the new configuration before it counts the new voter, and drops an acknowledgement that arrives in
+	// between. If the majority needs that voter, the change stays uncommitted, and blocks all others, until the voter
+	// acknowledges a later entry. The barrier is such an entry; its own result does not matter.
+	r.options.Node.Raft().Barrier(configureTimeout)
+
+	return r.awaitChange(ctx, "given a vote", string(s.ID), change)
 }
 
 // isCaughtUp says whether a node is close behind this leader, and lacks no segments. Its disk must be known, so that
