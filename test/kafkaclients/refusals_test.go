@@ -63,7 +63,10 @@ func deniedTransaction(c *cell) {
 func revoked(c *cell) {
 	c.create(c.topic, 1)
 	producer, consumer := c.start("producer", driver.Job{Action: driver.Produce}, plain(0)), c.consumer()
-	c.produceUntil(producer, "a record was read", func() bool { return consumer.count(driver.Read) > 0 })
+	c.produceUntil(producer, "a record was read",
+		func() bool { return consumer.count(driver.Read) > 0 || consumer.ended() })
+	c.await(consumer, "it read a record", func() bool { return consumer.count(driver.Read) > 0 })
+
 	for _, p := range []*process{producer, consumer} {
 		_, err := c.native.Revocations().Add(c.ctx, client.Revocation{Identity: identityOf(p.name)}, client.RevokeOptions{})
 		c.must(err)
