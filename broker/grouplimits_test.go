@@ -11,7 +11,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // createJobs publishes records as one batch to the topic "jobs", and creates the group "workers" for them. It returns
@@ -73,7 +72,6 @@ func wantIntactLinks(t *testing.T, s *brokertest.Cluster) {
 }
 
 func TestExpiredRecordsDoNotHoldUpAMemberOnAFollower(t *testing.T) {
-	lane.Slow(t)
 	expired, live := batch.Record{TTL: time.Second}, batch.Record{}
 	for _, c := range []struct {
 		name    string

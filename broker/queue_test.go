@@ -17,7 +17,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -228,7 +227,6 @@ func TestSubscriberHoldsAQueueButNeverEmptiesIt(t *testing.T) {
 }
 
 func TestQueueRemembersItsGroups(t *testing.T) {
-	lane.Slow(t)
 	for name, use := range map[string]func(q queueTest){
 		"a Kafka member": func(q queueTest) { q.joinAndLeave("worker", "g.absent") },
 		"a native member": func(q queueTest) {

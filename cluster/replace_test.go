@@ -98,7 +98,6 @@ func (c *testCluster) staysEmpty(ids ...string) {
 // TestLostDisksHealInTurn replaces every disk. Then two of the new ones are a majority after a restart, although their
 // segments know no replacement, and an old disk is told that it was removed.
 func TestLostDisksHealInTurn(t *testing.T) {
-	lane.Slow(t)
 	inPods(t, threeIDs, func(t *testing.T, s *pods) {
 		leader := s.voting()
 		leader.pad(t, cluster.LogWindow+100) // so that the new disks get the segment, and not its entries
@@ -322,7 +321,6 @@ func TestNewDiskDoesNotLeadThePast(t *testing.T) {
 // TestRetiredDisksStayOutAfterARestart: copies of two replaced disks elect a leader. The third node has just started,
 // so its state knows no replacement. It must not follow them, or they would overwrite its records.
 func TestRetiredDisksStayOutAfterARestart(t *testing.T) {
-	lane.Slow(t)
 	inPods(t, threeIDs, func(t *testing.T, s *pods) {
 		s.stopAll()
 		copies := []func(){keep(t, s.dir("n1")), keep(t, s.dir("n2"))}

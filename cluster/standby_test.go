@@ -53,7 +53,6 @@ func wantRefusal(t *testing.T, err error, text string) {
 }
 
 func TestStandbyNeverVotes(t *testing.T) {
-	lane.Slow(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		f.addStandby(leader)

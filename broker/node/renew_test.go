@@ -122,7 +122,6 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 
 // TestClientsShareAnExpiredCertificate: one of them renews it, and the others wait for that.
 func TestClientsShareAnExpiredCertificate(t *testing.T) {
-	lane.Slow(t)
 	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		time.Sleep(2 * time.Hour)

@@ -21,7 +21,6 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 const clients = "spiffe://test.example/client/"
@@ -159,7 +158,6 @@ func TestIssuersSeeOnlyTheirIdentities(t *testing.T) {
 
 // TestRenewalEndsOnTheLastDay: also after the certificate has expired, and for those that the owner of the CA issues.
 func TestRenewalEndsOnTheLastDay(t *testing.T) {
-	lane.Slow(t)
 	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		admin, last := c.enrolled("admin"), time.Now().Add(90*time.Minute).Truncate(time.Second)
 		limited := client.TokenSpec{Identity: "guest", Lifetime: time.Hour, LastDay: last}
@@ -217,7 +215,6 @@ func TestPolicyDecidesAboutRenewal(t *testing.T) {
 
 // TestLockoutNeedsForce: the guard sees what enforcement sees, and stopped nodes can take a forced revocation back.
 func TestLockoutNeedsForce(t *testing.T) {
-	lane.Slow(t)
 	withCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		issuer, node := c.pki.Authority.Issuer(), func(id string) client.Revocation {
 			return client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf(t, c.files[id].Cert)))}

@@ -9,12 +9,10 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestOpensslResumes resumes a session of a broker with openssl.
 func TestOpensslResumes(t *testing.T) {
-	lane.Slow(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("interoperation: the openssl program is not installed here")
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 func TestAJobKeepsItsLeaseWhileItsPublishesWaitForTheQuota(t *testing.T) {
@@ -36,7 +35,6 @@ func TestAJobKeepsItsLeaseWhileItsPublishesWaitForTheQuota(t *testing.T) {
 }
 
 func TestAMemberThatIsHeldUpStillLosesItsLease(t *testing.T) {
-	lane.Slow(t)
 	for name, c := range map[string]struct {
 		publishes int // each takes 20 s
 		end       func(*site, *brokertest.Raw)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // skipped has the counts of a position under their names in JSON, which are promised.
@@ -27,7 +26,6 @@ func (s *site) wantSkipped(want skipped) {
 }
 
 func TestSkippedRecordsAreCounted(t *testing.T) {
-	lane.Slow(t)
 	// With an order the leader reads the records. Without one, only the node of the member does.
 	for name, spec := range map[string]client.GroupSpec{"no order": {}, "by key": {Order: protocol.OrderKey}} {
 		withSite(t, "expired, "+name, spec, func(s *site) {

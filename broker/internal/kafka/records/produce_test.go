@@ -16,7 +16,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
@@ -103,7 +102,6 @@ func zstdBatch(records ...kmsg.Record) []byte {
 
 // TestDefaultsAcceptWhatKafkaAccepts also reads each record back, in all protocols.
 func TestDefaultsAcceptWhatKafkaAccepts(t *testing.T) {
-	lane.Slow(t)
 	limits := session.DefaultLimits()
 	limits.MemoryBytes = 1 << 30
 	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, s *scene) {

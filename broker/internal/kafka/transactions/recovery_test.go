@@ -21,7 +21,6 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -78,7 +77,6 @@ func onEveryWayBack(t *testing.T, f func(t *testing.T, w *world, way string)) {
 }
 
 func TestNoTransactionSurvivesARecovery(t *testing.T) {
-	lane.Slow(t)
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
 		open := w.producer("app", "open")
 		idle := w.producer("app", "idle")
@@ -214,7 +212,6 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 
 // The clients publish, follow a topic and consume it throughout, and are away while the first new records are written.
 func TestOtherClientsNoticeARecovery(t *testing.T) {
-	lane.Slow(t)
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
 		ctx, reader := t.Context(), w.Native("reader")
 		_, err := reader.Groups().Create(ctx, "n", client.GroupSpec{Topics: []string{"a"}}, client.Earliest())
