@@ -122,6 +122,11 @@ type NodeFigures struct {
 	IssuingCA   string   `json:"issuing_ca" doc:"The CA from which it issues; empty if it does not."`
 	IssuerHosts []string `json:"issuer_hosts" doc:"The host names and addresses that it certifies."`
 
+	CAHosts      []string `json:"ca_hosts,omitempty" doc:"The hosts to which its issuing CA is limited."`
+	NeedsIssuer  bool     `json:"needs_issuer,omitempty" doc:"It renews its certificate at other nodes."`
+	RenewalError string   `json:"renewal_error,omitempty" doc:"Why its certificate will not be renewed."`
+	ReloadError  string   `json:"reload_error,omitempty" doc:"Why its last reload has failed."`
+
 	DiskFree     uint64 `json:"disk_free_bytes"`
 	DiskTotal    uint64 `json:"disk_total_bytes"`
 	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"With less free space the node takes no publishes."`
@@ -230,6 +235,7 @@ type MemberJoin struct {
 	Node    string `json:"node" max:"128"`
 	Address string `json:"address" max:"512"` // HOST:PORT of its peer port
 	Standby bool   `json:"standby"`           // the node never votes; an existing member loses its vote
+	Force   bool   `json:"force,omitempty"`   // with Standby: even if no other voter issues certificates
 }
 
 func (*MemberJoin) Kind() Kind { return KindMemberJoin }
