@@ -159,7 +159,14 @@ func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 
 	v := make(validChains, 0, len(chains))
 	for _, chain := range chains {
-		v = append(v, t.newValidChain(chain))
+		err = checkTrustDomains(chain)
+		if err == nil {
+			v = append(v, t.newValidChain(chain))
+		}
+	}
+
+	if len(v) == 0 {
+		return nil, err
 	}
 	return v, nil
 }

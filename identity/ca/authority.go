@@ -66,46 +66,82 @@ type meta struct {
 
 const metaVersion = 1
 
-// New makes an authority in memory. If there are hosts (see Hosts), name constraints limit it to them.
+// Options describe a new authority.
+type Options struct {
+	TrustDomain string
+	Hosts       Hosts // the name constraints of the issuing CA; none = any host
+
+	// URIConstraint also puts the trust domain into a name constraint of both CAs. Release 0.1.0 needs that in an issuer
+	// file, but rustls refuses every certificate of such a CA.
+	URIConstraint bool
+}
+
+// New makes an authority in memory. If there are hosts (see Hosts), name constraints limit its issuing CA to them.
 func New(trustDomain string, hosts ...string) (*Authority, error) {
-	if err := cmp.Or(identity.CheckTrustDomain(trustDomain), Hosts(hosts).Check()); err != nil {
+	return NewWith(Options{TrustDomain: trustDomain, Hosts: hosts})
+}
+
+// NewWith is New with all options.
+func NewWith(o Options) (*Authority, error) {
+	if err := cmp.Or(identity.CheckTrustDomain(o.TrustDomain), o.Hosts.Check()); err != nil {
 		return nil, err
 	}
 
-	a := &Authority{TrustDomain: trustDomain}
-	template := a.caTemplate(Hosts(hosts).constraints(), time.Time{})
+	a := &Authority{TrustDomain: o.TrustDomain}
+	template := a.caTemplate(o.URIConstraint, time.Time{})
 	root, err := newRoot(template)
 	if err != nil {
 		return nil, err
 	}
 
 	a.root, a.rootKey = root.cert, root.key
-	return a, a.newIssuing(template, []signer{root})
+	return a, a.newIssuing(template, o.Hosts, []signer{root})
 }
 
-// caTemplate returns what a root and its issuing CA have in common. Name constraints limit both to the trust domain,
-// and to the same hosts as the certificate model. Their validity begins later than after, because nodes recognise
-// the newer CA by its start.
-func (a *Authority) caTemplate(model *x509.Certificate, after time.Time) x509.Certificate {
+// caTemplate returns what a root and its issuing CA have in common. Both name the trust domain. Their validity begins
+// later than after, because nodes recognise the newer CA by its start.
+func (a *Authority) caTemplate(uriConstraint bool, after time.Time) x509.Certificate {
 	start := time.Now().Add(-identity.Backdate)
 	if next := after.Add(time.Second); start.Before(next) {
 		start = next
 	}
 
 	suffix := strings.ToLower(rand.Text()[:8]) // gives each CA of a trust domain a different name
-	return x509.Certificate{
-		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: suffix}, // signCA completes it
+	template := x509.Certificate{
+		Subject: pkix.Name{
+			Organization:       []string{"Waxwing"},
+			OrganizationalUnit: []string{identity.TrustDomainPrefix + a.TrustDomain},
+			CommonName:         suffix, // signCA completes it
+		},
 		NotBefore:             start,
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 
-		PermittedURIDomains:         []string{a.TrustDomain},
-		PermittedDNSDomains:         model.PermittedDNSDomains,
-		PermittedIPRanges:           model.PermittedIPRanges,
-		ExcludedIPRanges:            model.ExcludedIPRanges,
 		PermittedDNSDomainsCritical: true, // despite its name, this applies to all name constraints
 	}
+	if uriConstraint {
+		template.PermittedURIDomains = []string{a.TrustDomain}
+	}
+	return template
+}
+
+// trustDomainOf returns the trust domain of a CA of this package, and "" for any other. A CA of release 0.1.0 has it
+// only in its name constraint.
+func trustDomainOf(c *x509.Certificate) string {
+	domains := identity.TrustDomainsOf(c)
+	if len(domains) == 0 {
+		domains = c.PermittedURIDomains
+	}
+	if len(domains) != 1 {
+		return ""
+	}
+	return domains[0]
+}
+
+// HasURIConstraint reports whether a CA has a name constraint on URIs (see Options.URIConstraint).
+func HasURIConstraint(c *x509.Certificate) bool {
+	return len(c.PermittedURIDomains)+len(c.ExcludedURIDomains) > 0
 }
 
 func newKey() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
@@ -121,7 +157,7 @@ func newRoot(template x509.Certificate) (root signer, err error) {
 // does not outlive its parent.
 func signCA(c x509.Certificate, kind string, years, pathLen int, key crypto.Signer,
 	parent *signer) (*x509.Certificate, error) {
-	c.Subject.CommonName = c.PermittedURIDomains[0] + " " + kind + " " + c.Subject.CommonName
+	c.Subject.CommonName = trustDomainOf(&c) + " " + kind + " " + c.Subject.CommonName
 	c.SerialNumber = lineage.NextSerial(nil)
 	c.NotAfter = c.NotBefore.Add(identity.Backdate).AddDate(years, 0, 0)
 	c.MaxPathLen = pathLen
@@ -147,7 +183,12 @@ func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypt
 
 // Init creates an authority in a folder that does not contain one. hosts are as for New.
 func Init(dir, trustDomain string, hosts ...string) (*Authority, error) {
-	a, err := New(trustDomain, hosts...)
+	return InitWith(dir, Options{TrustDomain: trustDomain, Hosts: hosts})
+}
+
+// InitWith is Init with all options.
+func InitWith(dir string, o Options) (*Authority, error) {
+	a, err := NewWith(o)
 	if err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
 	}

@@ -106,12 +106,12 @@ func Import(text, passphrase []byte) (*Authority, error) {
 
 	key, err := x509.ParsePKCS8PrivateKey(der)
 	signer, ok := key.(crypto.Signer)
-	if err != nil || !ok || len(a.issuing.PermittedURIDomains) != 1 {
+	if err != nil || !ok || trustDomainOf(a.issuing) == "" {
 		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created")
 	}
 
-	// The file has no ca.json, so the trust domain comes from the CA's name constraint.
-	a.TrustDomain = a.issuing.PermittedURIDomains[0]
+	// The file has no ca.json, so the trust domain comes from the CA's certificate.
+	a.TrustDomain = trustDomainOf(a.issuing)
 	a.key = signer
 	return a, nil
 }

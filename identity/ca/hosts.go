@@ -1,6 +1,8 @@
 package ca
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -63,15 +65,22 @@ func HostsOf(dns []string, ips []net.IP) []string {
 	return hosts
 }
 
-// constraints returns a certificate that has only the name constraints for h. X.509 constraints always permit a domain
-// together with the names below it, so "*." makes no difference.
-func (h Hosts) constraints() *x509.Certificate {
-	c := &x509.Certificate{}
+// noDomain is the only permitted domain of a CA that may certify only IP addresses. RFC 2606 reserves it.
+const noDomain = "invalid"
+
+// constrain replaces the name constraints of c on hosts by h. X.509 constraints always permit a domain together with
+// the names below it, so "*." makes no difference.
+func (h Hosts) constrain(c *x509.Certificate) {
+	c.PermittedDNSDomains = nil
+	c.PermittedIPRanges = nil
+	c.ExcludedIPRanges = nil
+
 	for _, entry := range h {
+		domain := strings.ToLower(strings.TrimPrefix(entry, "*."))
 		if n := network(entry); n != nil {
 			c.PermittedIPRanges = append(c.PermittedIPRanges, n)
-		} else {
-			c.PermittedDNSDomains = append(c.PermittedDNSDomains, strings.TrimPrefix(entry, "*."))
+		} else if !slices.Contains(c.PermittedDNSDomains, domain) {
+			c.PermittedDNSDomains = append(c.PermittedDNSDomains, domain)
 		}
 	}
 
@@ -80,22 +89,73 @@ func (h Hosts) constraints() *x509.Certificate {
 		c.ExcludedIPRanges = []*net.IPNet{network("0.0.0.0/0"), network("::/0")}
 	}
 	if len(h) > 0 && c.PermittedDNSDomains == nil {
-		c.PermittedDNSDomains = []string{"invalid"} // reserved by RFC 2606
+		c.PermittedDNSDomains = []string{noDomain}
 	}
-	return c
 }
+
+// permittedBy returns the hosts that the name constraints of a CA permit, or nil if they permit any.
+func permittedBy(c *x509.Certificate) (hosts Hosts) {
+	for _, domain := range c.PermittedDNSDomains {
+		if domain != noDomain || len(c.PermittedDNSDomains) > 1 || len(c.PermittedIPRanges) == 0 {
+			hosts = append(hosts, domain, "*."+domain)
+		}
+	}
+
+	for _, n := range c.PermittedIPRanges {
+		if ones, bits := n.Mask.Size(); ones == bits {
+			hosts = append(hosts, n.IP.String())
+		} else {
+			hosts = append(hosts, n.String())
+		}
+	}
+	return hosts
+}
+
+// excluded returns the entries that the name constraints of a CA do not permit completely.
+func excluded(c *x509.Certificate, entries Hosts) Hosts {
+	permitted := permittedBy(c)
+	if permitted == nil {
+		return nil
+	}
+
+	return slices.DeleteFunc(slices.Clone(entries), func(entry string) bool {
+		return slices.ContainsFunc(permitted, func(outer string) bool { return contains(outer, entry) })
+	})
+}
+
+// contains reports whether the entry outer allows every host that the entry inner allows.
+func contains(outer, inner string) bool {
+	wide, narrow := network(outer), network(inner)
+	if wide == nil || narrow == nil {
+		return allows(outer, inner)
+	}
+	return wide.Contains(narrow.IP) && bytes.Compare(wide.Mask, narrow.Mask) <= 0
+}
+
+// String lists the entries, or says that there is no limit.
+func (h Hosts) String() string { return cmp.Or(strings.Join(h, " "), "any host") }
+
+// Hosts returns the hosts that the issuing CA may certify, or nil if it may certify any.
+func (a *Authority) Hosts() Hosts { return permittedBy(a.issuing) }
 
 // CheckHosts returns an error if the CA's name constraints exclude one of the DNS names and IP addresses.
 func (a *Authority) CheckHosts(hosts []string) error {
-	var permitted Hosts
-	for _, domain := range a.issuing.PermittedDNSDomains {
-		permitted = append(permitted, domain, "*."+domain)
+	refused := excluded(a.issuing, hosts)
+	if len(refused) == 0 {
+		return nil
 	}
-	for _, n := range a.issuing.PermittedIPRanges {
-		permitted = append(permitted, n.String())
-	}
-	if host, found := permitted.Refused(hosts); found && permitted != nil {
-		return fmt.Errorf("the name constraints of the CA do not permit %s, only %s", host, strings.Join(permitted, " "))
+	return fmt.Errorf("the name constraints of the CA do not permit %s, only %s; add it with 'waxwing pki add-host', "+
+		"which needs the root's key", refused[0], a.Hosts())
+}
+
+// checkRootsPermit returns an error if a root excludes one of the hosts. Only roots of release 0.1.0 limit hosts.
+func checkRootsPermit(hosts Hosts, roots ...*x509.Certificate) error {
+	for _, root := range roots {
+		refused := excluded(root, hosts)
+		if len(refused) > 0 || len(hosts) == 0 && permittedBy(root) != nil {
+			return fmt.Errorf("the root %q itself permits only %s, not %s; a new root has no such limit: follow "+
+				"docs/runbooks/change-root.md to its end, then try again", root.Subject.CommonName, permittedBy(root), refused)
+		}
 	}
 	return nil
 }

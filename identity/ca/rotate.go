@@ -47,8 +47,7 @@ func (a *Authority) parseChain(where string, text []byte) error {
 		return err
 	}
 
-	a.cross = chain[:len(chain)-1]
-	a.issuing = chain[len(chain)-1]
+	a.setChain(chain)
 
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == formerBlock || block.Type == stolenBlock {
@@ -75,6 +74,12 @@ func (a *Authority) chainPEM() []byte {
 // Chain returns the certificates that follow a leaf. While the root changes, the issuing CA has one from each root, the
 // oldest first, so that peers accept its leaves whichever root they trust.
 func (a *Authority) Chain() []*x509.Certificate { return append(slices.Clone(a.cross), a.issuing) }
+
+// setChain is the reverse of Chain.
+func (a *Authority) setChain(chain []*x509.Certificate) {
+	a.cross = chain[:len(chain)-1]
+	a.issuing = chain[len(chain)-1]
+}
 
 // Root returns the newest root. It is nil after Import.
 func (a *Authority) Root() *x509.Certificate { return a.root }
@@ -129,12 +134,17 @@ func (a *Authority) checkOrigin(old *x509.Certificate) error {
 type Rotation struct {
 	RootKeyFile string    // default: root.key in the folder
 	Root        bool      // also replace the root; its key is appended to RootKeyFile
-	Hosts       Hosts     // with Root: the new name constraints; default: the same as before
 	Stolen      time.Time // when the keys of the issuing CAs so far may have been stolen; zero = no theft
+
+	Hosts     Hosts // the name constraints of the new issuing CA; default: the same as before
+	DropHosts bool  // Hosts may leave out hosts that were permitted before
+	AnyHost   bool  // in place of Hosts: no name constraints on hosts
+
+	URIConstraint bool // with Root: see Options; without Root, the issuing CA has the constraint if the root has it
 }
 
-// Rotate replaces the issuing CA of a folder. It needs the root's key and roots.crt, and ca.crt only to check a
-// revocation list or to note a theft. It removes no root. After a crash it can be repeated.
+// Rotate replaces the issuing CA of a folder. It needs the root's key and roots.crt, and ca.crt only to keep its
+// hosts, to check a revocation list or to note a theft. It removes no root. After a crash it can be repeated.
 func Rotate(dir string, o Rotation) (*Authority, error) {
 	a := &Authority{dir: dir}
 	if err := a.rotate(o); err != nil {
@@ -145,14 +155,14 @@ func Rotate(dir string, o Rotation) (*Authority, error) {
 
 // rotate makes a new issuing CA, and a new root if o.Root is set, and saves them (docs/decisions/0490).
 func (a *Authority) rotate(o Rotation) error {
-	keyFile := identity.ResolveLinks(cmp.Or(o.RootKeyFile, a.path(RootKeyFile)))
+	keyFile := a.rootKeyFile(o.RootKeyFile)
 	roots, err := readSigners(a.path(RootsFile), keyFile)
 	if err != nil {
 		return err
 	}
 
 	newest := roots[len(roots)-1].cert
-	a.TrustDomain = newest.PermittedURIDomains[0]
+	a.TrustDomain = trustDomainOf(newest)
 
 	// Nodes recognise the newer CA by the start of its validity, so the new one must start after this time.
 	after := newest.NotBefore
@@ -183,12 +193,19 @@ func (a *Authority) rotate(o Rotation) error {
 		a.former[i].Stolen = earlier(a.former[i].Stolen, o.Stolen)
 	}
 
-	template := a.caTemplate(newest, after)
-	if o.Root {
-		if len(o.Hosts) > 0 {
-			template = a.caTemplate(o.Hosts.constraints(), after)
+	hosts, err := a.hostsAfter(o, newest)
+	if err != nil {
+		return err
+	}
+	if !o.Root {
+		if err := checkRootsPermit(hosts, newest); err != nil {
+			return err
 		}
+		o.URIConstraint = HasURIConstraint(newest)
+	}
 
+	template := a.caTemplate(o.URIConstraint, after)
+	if o.Root {
 		root, err := newRoot(template)
 		if err != nil {
 			return err
@@ -210,7 +227,7 @@ func (a *Authority) rotate(o Rotation) error {
 	}
 
 	// Each unexpired root in the key file signs the new issuing CA, so peers may trust any of them.
-	if err := a.newIssuing(template, roots); err != nil {
+	if err := a.newIssuing(template, hosts, roots); err != nil {
 		return err
 	}
 	if err := a.saveIssuing(); err != nil {
@@ -224,6 +241,43 @@ func (a *Authority) rotate(o Rotation) error {
 	return nil
 }
 
+// hostsAfter returns the hosts of the next issuing CA. It neither drops a host nor lifts the limit unless o says so.
+func (a *Authority) hostsAfter(o Rotation, root *x509.Certificate) (Hosts, error) {
+	// A root of release 0.1.0 has the hosts of its issuing CA, so it can stand in for a lost one.
+	before := a.issuing
+	if before == nil && identity.TrustDomainsOf(root) == nil {
+		before = root
+	}
+
+	switch {
+	case o.AnyHost:
+		return nil, nil
+	case len(o.Hosts) == 0 && before == nil:
+		return nil, fmt.Errorf("%s is missing, and it has the hosts that the CA may certify: copy it from the certificate "+
+			"file of the newest node, where it follows the node's own, or set --host or --any-host", a.path(CertFile))
+	case len(o.Hosts) == 0:
+		return permittedBy(before), nil
+	case o.DropHosts || before == nil:
+		return o.Hosts, nil
+	case permittedBy(before) == nil:
+		return nil, errors.New("so far the CA permits any host, and a node that --host leaves out could not renew its " +
+			"certificate; name the hosts of all nodes, and add --drop-hosts")
+	}
+
+	var next x509.Certificate
+	o.Hosts.constrain(&next)
+	if dropped := excluded(&next, permittedBy(before)); len(dropped) > 0 {
+		return nil, fmt.Errorf("--host leaves out %s, so nodes with those names could not renew their certificates; to "+
+			"add a host use 'waxwing pki add-host', or confirm with --drop-hosts", dropped)
+	}
+	return o.Hosts, nil
+}
+
+// rootKeyFile returns the file with the keys of the roots: the given one, or else that of the folder.
+func (a *Authority) rootKeyFile(given string) string {
+	return identity.ResolveLinks(cmp.Or(given, a.path(RootKeyFile)))
+}
+
 // signer is a CA with its key.
 type signer struct {
 	cert *x509.Certificate
@@ -234,14 +288,16 @@ type signer struct {
 func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 	roots, rootsErr := identity.ReadCertificates(rootsFile)
 	keys, err := os.ReadFile(keyFile)
+	if errors.Is(err, os.ErrNotExist) {
+		err = fmt.Errorf("%w; this needs the root's key: name its file with --root-key", err)
+	}
 	if err := cmp.Or(rootsErr, err); err != nil {
 		return nil, err
 	}
 
 	for block, rest := pem.Decode(keys); block != nil; block, rest = pem.Decode(rest) {
-		// A root of this package has exactly one URI constraint, which is its trust domain.
 		i := slices.IndexFunc(roots, func(c *x509.Certificate) bool {
-			return len(c.PermittedURIDomains) == 1 && identity.IsPair(identity.CertificatesPEM(c), pem.EncodeToMemory(block))
+			return trustDomainOf(c) != "" && identity.IsPair(identity.CertificatesPEM(c), pem.EncodeToMemory(block))
 		})
 		if key, err := x509.ParsePKCS8PrivateKey(block.Bytes); err == nil && i >= 0 {
 			list = append(list, signer{roots[i], key.(crypto.Signer)})
@@ -262,8 +318,10 @@ func appendFile(name string, more []byte, mode os.FileMode) error {
 	return WriteFile(name, slices.Concat(text, []byte("\n"), more), mode)
 }
 
-// newIssuing makes an issuing CA, with a certificate from each root that has not expired.
-func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err error) {
+// newIssuing makes an issuing CA for the hosts, with a certificate from each root that has not expired.
+func (a *Authority) newIssuing(template x509.Certificate, hosts Hosts, roots []signer) (err error) {
+	hosts.constrain(&template)
+
 	if a.key, err = newKey(); err != nil {
 		return err
 	}
@@ -285,8 +343,7 @@ func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err e
 	}
 
 	// roots is sorted by age, so the last certificate is from the newest root.
-	a.cross = chain[:len(chain)-1]
-	a.issuing = chain[len(chain)-1]
+	a.setChain(chain)
 	return nil
 }
 

@@ -21,7 +21,7 @@ import (
 // a private key, so no set has it. Add to this test for a new format, and change nothing.
 func TestU02IssuerFile(t *testing.T) {
 	newCA := func() (*x509.Certificate, *ecdsa.PrivateKey) {
-		cert, key := must(ca.New("test.example")).Signer()
+		cert, key := must(ca.NewWith(ca.Options{TrustDomain: "test.example", URIConstraint: true})).Signer()
 		return cert, key.(*ecdsa.PrivateKey)
 	}
 	block := func(kind string, b []byte, headers map[string]string) []byte {

@@ -1,0 +1,37 @@
+package identity
+
+import (
+	"crypto/x509"
+	"fmt"
+	"strings"
+)
+
+// TrustDomainPrefix begins the organizational unit in which a CA names its trust domain. A name constraint on URIs
+// would say the same, but rustls refuses every certificate below one (docs/decisions/0910).
+const TrustDomainPrefix = "spiffe://"
+
+// TrustDomainsOf returns the trust domains that a CA names in its subject. A CA of package ca names one.
+func TrustDomainsOf(authority *x509.Certificate) (domains []string) {
+	for _, unit := range authority.Subject.OrganizationalUnit {
+		if domain, ok := strings.CutPrefix(unit, TrustDomainPrefix); ok {
+			domains = append(domains, domain)
+		}
+	}
+	return domains
+}
+
+// checkTrustDomains refuses a verified chain in which a CA names another trust domain than the leaf's SPIFFE ID. The
+// root counts too, because its key could sign an issuing CA that names any domain, or none.
+func checkTrustDomains(chain []*x509.Certificate) error {
+	for _, authority := range chain[1:] {
+		for _, domain := range TrustDomainsOf(authority) {
+			for _, uri := range chain[0].URIs {
+				if uri.Scheme == "spiffe" && uri.Host != domain {
+					return &RefusedError{Reason: ReasonUntrusted, Detail: fmt.Sprintf("its CA %q certifies only the trust "+
+						"domain %q; get a certificate from the CA of %q", authority.Subject.CommonName, domain, uri.Host)}
+				}
+			}
+		}
+	}
+	return nil
+}
