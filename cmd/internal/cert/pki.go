@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"cmp"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -11,15 +12,14 @@ import (
 
 // NewPKICommand returns `waxwing pki`. It defines the subcommands init and crl itself.
 func NewPKICommand(a *cli.App) *cobra.Command {
-	var trustDomain string
+	var o ca.Options
 	var ifMissing bool
-	var hosts []string
 	c := &cobra.Command{Use: "init DIR", Short: "Create a root CA and an issuing CA in a folder",
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
-			if trustDomain == "" {
+			if o.TrustDomain == "" {
 				return cli.UsageError("pki init: --trust-domain is required, such as example.org")
 			}
-			if err := ca.Hosts(hosts).Check(); err != nil {
+			if err := o.Hosts.Check(); err != nil {
 				return cli.UsageError("pki init: --host: %w", err)
 			}
 
@@ -30,18 +30,19 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 				}
 			}
 
-			if _, err := ca.Init(args[0], trustDomain, hosts...); err != nil {
+			if _, err := ca.InitWith(args[0], o); err != nil {
 				return err
 			}
 
 			a.Infof("CA for %s in %s: give %s to brokers and clients, keep %s offline",
-				trustDomain, args[0], filepath.Join(args[0], ca.RootsFile), filepath.Join(args[0], ca.RootKeyFile))
+				o.TrustDomain, args[0], filepath.Join(args[0], ca.RootsFile), filepath.Join(args[0], ca.RootKeyFile))
 			return nil
 		}}
 
-	c.Flags().StringVar(&trustDomain, "trust-domain", "", "SPIFFE trust domain of all identities")
+	c.Flags().StringVar(&o.TrustDomain, "trust-domain", "", "SPIFFE trust domain of all identities")
 	c.Flags().BoolVar(&ifMissing, "if-missing", false, "keep an existing CA without an error")
-	c.Flags().StringArrayVar(&hosts, "host", nil, hostUsage+" (default: any)")
+	c.Flags().StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: any)")
+	c.Flags().BoolVar(&o.URIConstraint, "uri-constraint", false, uriConstraintUsage)
 
 	crl := &cobra.Command{Use: "crl DIR",
 		Short: "Renew the CA's revocation list, which expires after 30 days; brokers read it through tls.crl",
@@ -57,7 +58,46 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 		}}
 
 	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl, newPKIExport(a),
-		newPKIRotate(a), newPKIStatus(a), newPKIRetire(a))
+		newPKIAddHost(a), newPKIRotate(a), newPKIStatus(a), newPKIRetire(a))
+}
+
+// newPKIAddHost returns `waxwing pki add-host`. It only changes the CA's folder, and contacts no broker.
+func newPKIAddHost(a *cli.App) *cobra.Command {
+	var rootKey string
+	c := &cobra.Command{Use: "add-host DIR HOST...", Short: "Let the issuing CA in a folder certify more hosts",
+		Long: `Let the issuing CA in a folder certify more hosts. A HOST is a host name, *.DOMAIN, an IP address or a
+network. This needs the root's key. The root and the issuing key stay the same, so no client is
+affected, and all certificates stay valid. 'waxwing cluster add-host' includes this step.`,
+		Args: cli.Args(cobra.MinimumNArgs(2)), RunE: func(_ *cobra.Command, args []string) error {
+			dir, hosts := args[0], args[1:]
+			before, err := ca.OpenPublic(dir)
+			if err != nil {
+				return cli.UsageError("%w", err)
+			}
+
+			keyFile := cmp.Or(rootKey, filepath.Join(dir, ca.RootKeyFile))
+			if err := a.CheckKeyModes(keyFile); err != nil {
+				return err
+			}
+
+			cli.SetUmask()
+			authority, err := ca.AddHosts(dir, keyFile, hosts)
+			if err != nil {
+				return cli.UsageError("%w", err)
+			}
+
+			if authority.Issuer().Equal(before.Issuer()) {
+				a.Infof("nothing has changed: the issuing CA already permits %s", authority.Hosts())
+				return nil
+			}
+
+			a.Infof("the issuing CA now permits %s; replace your copies of %s, and %s", authority.Hosts(),
+				filepath.Join(dir, ca.CertFile), giveToNodes)
+			return nil
+		}}
+
+	c.Flags().StringVar(&rootKey, "root-key", "", rootKeyUsage)
+	return c
 }
 
 func newPKIExport(a *cli.App) *cobra.Command {

@@ -21,15 +21,23 @@ import (
 
 const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a network that brokers may have; repeatable"
 
+const (
+	rootKeyUsage       = "file with the root's key (default: DIR/" + ca.RootKeyFile + ")"
+	uriConstraintUsage = "add a name constraint on URIs: cluster version 1 needs it, but rustls refuses it"
+)
+
 // newPKIRotate returns `waxwing pki rotate`. It only changes the CA's folder, and contacts no broker.
 func newPKIRotate(a *cli.App) *cobra.Command {
 	var o ca.Rotation
 	var stolen bool
 	var since string
 	c := &cobra.Command{Use: "rotate DIR", Short: "Replace the issuing CA in a folder, or the root as well",
-		Long: `Replace the issuing CA in a folder, or with --root the root as well. This needs only root.key and
-roots.crt. Nothing changes for a cluster until its nodes load the new CA ('waxwing pki export'), and
-the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md has all steps.`,
+		Long: `Replace the issuing CA in a folder, or with --root the root as well. This needs root.key and
+roots.crt. The new CA may certify the same hosts as the one in ca.crt.
+
+Nothing changes for a cluster until its nodes load the new CA ('waxwing cluster update-hosts' or
+'waxwing pki export'), and the old one stays valid until 'waxwing pki retire'.
+docs/runbooks/change-root.md has all steps.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) (err error) {
 			if stolen != (since != "") {
 				return cli.UsageError("pki rotate: set both --stolen and --since, or neither")
@@ -40,8 +48,14 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 			if err := o.Hosts.Check(); err != nil {
 				return cli.UsageError("pki rotate: --host: %w", err)
 			}
-			if len(o.Hosts) > 0 && !o.Root {
-				return cli.UsageError("pki rotate: --host needs --root, because the root has the name constraints")
+
+			switch {
+			case o.AnyHost && len(o.Hosts) > 0:
+				return cli.UsageError("pki rotate: set --host or --any-host, not both")
+			case o.DropHosts && len(o.Hosts) == 0:
+				return cli.UsageError("pki rotate: --drop-hosts needs --host for each host that stays")
+			case o.URIConstraint && !o.Root:
+				return cli.UsageError("pki rotate: --uri-constraint needs --root; an issuing CA has it if its root has")
 			}
 
 			keyFile := cmp.Or(o.RootKeyFile, filepath.Join(args[0], ca.RootKeyFile))
@@ -59,7 +73,11 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 					"issuing nodes", keyFile, filepath.Join(args[0], ca.RootsFile))
 			}
 
-			a.Infof("the issuing CA is now %s; give it to the nodes with 'waxwing pki export'", authority.Issuer().Subject)
+			if slices.ContainsFunc(authority.OldRoots(), ca.HasURIConstraint) && !ca.HasURIConstraint(authority.Root()) {
+				a.Infof("the new root has no name constraint on URIs, so nodes take its CA only from cluster version 2 on")
+			}
+
+			a.Infof("the issuing CA is now %s, for %s; %s", authority.Issuer().Subject, authority.Hosts(), giveToNodes)
 			return nil
 		}}
 
@@ -67,10 +85,15 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 	flags.BoolVar(&o.Root, "root", false, "also replace the root")
 	flags.BoolVar(&stolen, "stolen", false, "of the old CA's certificates, renew only clients recorded before --since")
 	flags.StringVar(&since, "since", "", "the earliest moment of the theft: "+sinceHelp)
-	flags.StringVar(&o.RootKeyFile, "root-key", "", "file with the root's key (default: DIR/"+ca.RootKeyFile+")")
+	flags.StringVar(&o.RootKeyFile, "root-key", "", rootKeyUsage)
 	flags.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
+	flags.BoolVar(&o.DropHosts, "drop-hosts", false, "let --host leave out hosts that the CA permits now")
+	flags.BoolVar(&o.AnyHost, "any-host", false, "let the new CA certify any host")
+	flags.BoolVar(&o.URIConstraint, "uri-constraint", false, "with --root, "+uriConstraintUsage)
 	return c
 }
+
+const giveToNodes = "give it to the nodes with 'waxwing cluster update-hosts' or 'waxwing pki export'"
 
 // withCA runs a command with the public files of the CA in the folder that it names, and with a client.
 func withCA(a *cli.App,
