@@ -17,7 +17,10 @@ import (
 // startCluster returns the cluster that the runbooks assume: that of docs/operations/cluster.md, on the first three
 // hosts. Further hosts have only the package. edits are pairs of a text in the page's commands and its replacement.
 func startCluster(t *testing.T, hosts int, edits ...string) *machines {
-	m := newMachines(t, hosts)
+	return newMachines(t, hosts).startCluster(edits...)
+}
+
+func (m *machines) startCluster(edits ...string) *machines {
 	m.startByPage(strings.NewReplacer(edits...).Replace)
 	for _, host := range m.hosts[3:] {
 		host.sh("apt-get install -y ./waxwing_*.deb")
@@ -33,7 +36,7 @@ func sectionOf(t *testing.T, page, heading string) (lines []string) {
 		t.Fatal(err)
 	}
 
-	text := string(content)
+	text := strings.ReplaceAll(string(content), "\\\n", "") // a backslash continues a command
 	if heading != "" {
 		_, text, _ = strings.Cut(text, "# "+heading+"\n")
 		text, _, _ = strings.Cut(text, "\n##")
@@ -59,6 +62,17 @@ func (m *machines) follow(page, heading string, placeholders ...string) (outputs
 		outputs = append(outputs, m.operate(strings.NewReplacer(placeholders...).Replace(line)))
 	}
 	return outputs
+}
+
+// operateOn runs lines that a page shows for n1 and node-1, for some hosts in turn.
+func (m *machines) operateOn(hosts []*machine, lines []string) {
+	m.t.Helper()
+	for _, host := range hosts {
+		id := "node-" + m.find(`\d+`, host.name)
+		for _, line := range lines {
+			m.operate(strings.NewReplacer("n1.example.org", host.name, "node-1", id).Replace(line))
+		}
+	}
 }
 
 // operate runs a line of a page on the admin's machine, and returns all that it prints. The line must succeed at once,
@@ -151,4 +165,47 @@ func (m *machines) dial(o client.Options) (c *client.Client) {
 		return err
 	})
 	return c
+}
+
+const (
+	backupPage = "docs/operations/backup.md"
+	bucketDir  = "/run/share/bucket"
+	bucketURL  = "file://" + bucketDir
+)
+
+// setUpArchive mounts one folder at /run/share on all machines, and follows the page to let some hosts archive to
+// bucketURL. It leaves archive.key and archive.yaml in the admin's folder.
+func (m *machines) setUpArchive(hosts ...*machine) {
+	m.t.Helper()
+	m.admin.sh("mkdir -m 777 share")
+	for _, machine := range append([]*machine{m.admin}, m.hosts...) {
+		machine.sh("mkdir /run/share; mount --bind share /run/share")
+	}
+
+	lines := sectionOf(m.t, backupPage, "Set up the archive")
+	recipient := m.find(`age1\w+`, m.operate(lines[0]))
+	settings := blockWith(m.t, backupPage, "recipients:").text
+	settings = strings.NewReplacer("s3://bucket/prefix", bucketURL, "age1...", recipient).Replace(settings)
+	m.check(os.WriteFile(m.path("archive.yaml"), []byte(settings), 0o600))
+
+	m.operateOn(hosts, lines[1:])
+}
+
+// awaitArchive waits until the archive can restore all that was acknowledged before the call.
+func (m *machines) awaitArchive() *client.ClusterInfo {
+	m.t.Helper()
+	applied := m.lastApplied()
+	return m.status("the archive to catch up", func(c *client.ClusterInfo) bool {
+		return c.Archive() != nil && c.Archive().Restorable >= applied
+	})
+}
+
+// lastApplied returns the index of the last entry that any node has applied.
+func (m *machines) lastApplied() (index uint64) {
+	m.t.Helper()
+	info := m.status("the leader's answer", func(c *client.ClusterInfo) bool { return role(c, c.Leader) == "leader" })
+	for _, member := range info.Members {
+		index = max(index, member.Applied)
+	}
+	return index
 }
