@@ -122,6 +122,10 @@ func lock(path string, flag, kind int, inUse string) (*Dir, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s is no data folder of a node: it has no file %s", path, LockFile)
 	}
+	if errors.Is(err, os.ErrPermission) {
+		return nil, fmt.Errorf("data folder: %w; run this as the user of the broker, who must own all of the folder: "+
+			"chown -R USER: %s", err, path)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 )
 
 // newRevokeReset returns `waxwing revoke reset`. It works on the data folder of a stopped node, because the revocations
@@ -21,8 +22,8 @@ func newRevokeReset(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID --since TIME",
 		Short: "Take back recent revocations on stopped nodes, after they have locked out admins or nodes",
-		Long: `Take back all revocations that were added since a time. Stop all nodes, run this on each of them as the
-user who owns the data folder, and start them. It needs no certificate and no right. A node logs the
+		Long: `Take back all revocations that were added since a time. Stop all nodes, run this on each of them as root
+or as the owner of the data folder, and start them. It needs no certificate and no right. A node logs the
 entries that it takes back.
 
 If a thief has added them, also name the stolen identity, key or certificate. It is revoked in the same
@@ -45,6 +46,10 @@ step, with all that it has authorised since that time.`,
 				}
 			}
 			if err := a.Confirm("Take back all revocations since " + cli.FormatTime(from) + " in " + dir + "?"); err != nil {
+				return err
+			}
+
+			if err := owner.Become(dir, datadir.LockFile); err != nil {
 				return err
 			}
 

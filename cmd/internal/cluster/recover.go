@@ -10,11 +10,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -241,6 +243,10 @@ func (j *SurvivorJSON) table() *cli.Table {
 // recoverCluster prints what the folder contains and, after confirmation, makes a new cluster of it. It only prints if
 // dry is set, or if the node needs no recovery because it is a majority by itself.
 func recoverCluster(ctx context.Context, a *cli.App, folder survivorFolder, dry bool) (err error) {
+	if err := owner.Become(folder.dir, datadir.LockFile); err != nil {
+		return err
+	}
+
 	cli.SetUmask()
 	progress := a.StartProgress("reading the data folder")
 	survivor, err := recovery.OpenSurvivor(ctx, folder.dir, folder.keys, func(st storage.SegmentStatus) {

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 )
 
 // newPolicyReset returns `waxwing policy reset`. It works on the data folder of a stopped node, because the policy in
@@ -25,7 +26,7 @@ func newPolicyReset(a *cli.App) *cobra.Command {
 		Short: "Replace the policy of a stopped node, for example after you have locked yourself out",
 		Long: `Leave a policy in the data folder of a stopped node. When the node starts, this policy replaces that
 of the whole cluster; the other nodes may keep running. This needs no certificate and no right: run it
-as the user who owns the folder. The new policy names "waxwing policy reset" as its author.`,
+as root or as the folder's owner. The new policy names "waxwing policy reset" as its author.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if dir == "" || id == "" || file == "" {
@@ -39,6 +40,10 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 
 			keys, err := loadKeys()
 			if err != nil {
+				return err
+			}
+
+			if err := owner.Become(dir, datadir.LockFile); err != nil {
 				return err
 			}
 

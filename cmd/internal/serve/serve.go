@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
@@ -108,6 +109,11 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	// Badger reports some fatal errors through the standard logger: see stdLogWriter.
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(stdLogWriter{log, fail})
+
+	if owner.Differs(c.DataDir) {
+		log.Warn("root runs this broker on the data folder of another user, who cannot open the new files; before that "+
+			"user runs it, give them back with chown -R", "folder", c.DataDir)
+	}
 
 	if !toolchain.ServesHTTP2() {
 		log.Warn(toolchain.NoHTTP2Reason())

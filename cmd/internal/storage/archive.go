@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
@@ -18,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 	"github.com/waxwing-mq/waxwing/internal/position"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -73,6 +75,7 @@ func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (li
 	if r.Bucket, err = bucket.Open(url); err != nil {
 		return nil, cli.UsageError("%w", err)
 	}
+	r.Bucket = callersBucket{r.Bucket}
 
 	if len(f.files) > 0 {
 		if r.Keys, r.Trust, err = f.load(a); err != nil {
@@ -313,7 +316,9 @@ with 'waxwing serve'. Tiered records are not copied: the new cluster reads them 
 The signatures are checked with the roots of --ca, -c or the context. DIR is encrypted with
 --encryption-key-file, or else with the key of -c. It must be empty or not exist yet; its parent
 folder must exist. If the restore is interrupted, no broker starts on DIR. Run the command again:
-it keeps the segments that it has.`,
+it keeps the segments that it has.
+
+If root runs the command, the files belong to the owner of DIR or, if DIR is missing, of its parent.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if to.Dir == "" || to.NodeID == "" {
@@ -331,6 +336,10 @@ it keeps the segments that it has.`,
 				return err
 			}
 
+			if err := owner.Become(to.Dir, datadir.LockFile); err != nil {
+				return err
+			}
+
 			cli.SetUmask()
 			to.Logger = slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			progress := startProgress(a, &o)
@@ -345,6 +354,7 @@ it keeps the segments that it has.`,
 				fmt.Sprintf("entry %d of cluster %s as cluster %s", o.Index, o.Catalog.Cluster, report.Cluster), nil)
 			a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
 				report.Cluster, to.NodeID, to.Dir)
+			adviseOnOwner(a, to.Dir)
 			losttail.Advise(a, report.Descendant)
 			return showArchive(a, o, report, to.Dir)
 		},

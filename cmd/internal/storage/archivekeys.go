@@ -24,7 +24,9 @@ type keyFlags struct {
 	files  []string
 	config string
 
-	keys archive.Keys // cached, because a file may be a pipe, which can be read only once
+	// load reads these only once, because a file may be a pipe, and because a restore gives up the rights of root.
+	keys  archive.Keys
+	trust *identity.SignerTrust
 }
 
 func (k *keyFlags) add(c *cobra.Command) {
@@ -36,13 +38,15 @@ func (k *keyFlags) add(c *cobra.Command) {
 // load returns the private keys that decrypt, if any were given, and the roots and rules that signatures are checked
 // with. The roots come from --ca, else from the configuration, else from the context.
 func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust, err error) {
-	if k.keys == nil {
-		if err := a.CheckKeyModes(k.files...); err != nil {
-			return nil, trust, err
-		}
-		if k.keys, err = archive.ReadKeys(k.files...); err != nil {
-			return nil, trust, cli.UsageError("--decrypt-key: %w", err)
-		}
+	if k.trust != nil {
+		return k.keys, *k.trust, nil
+	}
+
+	if err := a.CheckKeyModes(k.files...); err != nil {
+		return nil, trust, err
+	}
+	if k.keys, err = archive.ReadKeys(k.files...); err != nil {
+		return nil, trust, cli.UsageError("--decrypt-key: %w", err)
 	}
 
 	conf := &config.Config{}
@@ -68,6 +72,8 @@ func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust,
 	if trust.Roots, err = identity.ReadCertificates(file); err != nil {
 		return nil, trust, cli.UsageError("%w", err)
 	}
+
+	k.trust = &trust
 	return k.keys, trust, nil
 }
 

@@ -6,9 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 )
 
 // newStorageSkip returns `waxwing storage skip-entry`.
@@ -85,6 +87,10 @@ func (j *entryJSON) table() *cli.Table {
 // skipEntry shows an entry of a stopped node's raft log and, after confirmation, makes the node skip it. The entry is
 // shown even if it is skipped already, so that the operator can compare its checksum between nodes.
 func skipEntry(a *cli.App, dir string, keys *keyring.Ring, index uint64) (err error) {
+	if err := owner.Become(dir, datadir.LockFile); err != nil {
+		return err
+	}
+
 	cli.SetUmask()
 	e, err := recovery.OpenStoppedEntry(dir, keys, index)
 	if err != nil {

@@ -11,12 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/owner"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -370,7 +372,9 @@ with 'waxwing serve'.
 
 The command verifies the whole backup before it writes anything. DIR must be empty or not exist yet;
 its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
-command again, or delete DIR.`,
+command again, or delete DIR.
+
+If root runs the command, the files belong to the owner of DIR or, if DIR is missing, of its parent.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if to.Dir == "" || to.NodeID == "" {
@@ -416,6 +420,10 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 		return fmt.Errorf("%s: %w", name, err)
 	}
 
+	if err := owner.Become(to.Dir, datadir.LockFile); err != nil {
+		return err
+	}
+
 	to.File = backup
 	restored, err := recovery.Restore(ctx, to)
 	progress.Stop()
@@ -431,6 +439,7 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	j.Recovered = restored.Descendant
 	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
 		restored.Cluster, to.NodeID, to.Dir)
+	adviseOnOwner(a, to.Dir)
 	losttail.Advise(a, restored.Descendant) // prints what is left to do for clients
 	return showSnapshot(a, j)
 }
