@@ -140,8 +140,9 @@ func TestEncryption(t *testing.T) {
 	s.Set(settings)
 	s.must(nil, s.Process("n1").Signal(syscall.SIGHUP))
 	s.awaitMember("n1", "its key", func(m *client.MemberInfo) bool { return len(m.Keys) > 0 })
-	if words, err := s.program("orders", nil, "cluster", "status"); !strings.Contains(words, "node n2 lacks the") {
-		t.Errorf("cluster status: %v\n%s", err, words)
+	problems, statusErr := s.program("orders", nil, "cluster", "status", "--wide")
+	if !strings.Contains(problems, "problem: node n2 lacks the") {
+		t.Errorf("cluster status: %v\n%s", statusErr, problems)
 	}
 	join := []string{"cluster", "join", "n2@" + s.Address("n2").Peer, "--wait"}
 	if words, err := s.program("orders", nil, join...); !strings.Contains(words, "n2 stores its data unencrypted") {

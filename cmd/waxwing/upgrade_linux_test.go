@@ -40,7 +40,7 @@ func TestU01RollingUpgrade(t *testing.T) {
 	u.restart(u.next, "n1", "n2")
 	u.expect(cli.ExitFailure, "node n3 runs a program that knows only", u.next, finalize...)
 	u.restart(u.next, "n3")
-	u.expect(cli.ExitOK, fmt.Sprintf("%d (ready for %d)", before, after), u.next, "cluster", "status")
+	u.expect(cli.ExitOK, fmt.Sprintf("%d (ready for %d)", before, after), u.next, "cluster", "status", "--wide")
 	u.expect(cli.ExitOK, "", u.old, "snapshot", "verify", "backup") // a new program has written it
 	u.restart(u.old, threeNames...)
 	u.restart(u.next, threeNames...)

@@ -45,7 +45,7 @@ groups:
           summary: "The {{ $labels.purpose }} links of {{ $labels.instance }} keep breaking"
           description: >-
             Publishes, consumer groups or requests that pass between two nodes are interrupted again and again. Run
-            `waxwing cluster status`: the column ERROR names the other node and the last cause. Check the network
+            `waxwing cluster status`: its list of problems names the other node and the last cause. Check the network
             between their peer ports. If one of them runs release 0.1.0, upgrade it.
 
       - alert: WaxwingPeerUnreachable

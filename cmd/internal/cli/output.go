@@ -19,7 +19,9 @@ import (
 // Table is rows of cells with a header. A terminal shows aligned columns, or one line per cell if a row is wider than
 // the terminal. In a pipe, tabs separate the cells, there is no header, and sizes are exact.
 type Table struct {
-	Head []string
+	Head     []string
+	WidthMax int // a limit besides the width of the terminal; 0 means none
+
 	rows [][]any
 }
 
@@ -31,10 +33,31 @@ func (a *App) Print(value any, t *Table) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(value)
 	}
-	if !IsTerminal(a.Stdout) && a.Flags.Output != "table" {
+	if !a.printsForPeople() {
 		return t.writeFields(a.Stdout)
 	}
-	return t.write(a.Stdout, width(a.Stdout))
+	return t.write(a.Stdout, a.widthUpTo(t.WidthMax))
+}
+
+func (a *App) printsForPeople() bool { return IsTerminal(a.Stdout) || a.Flags.Output == "table" }
+
+// widthUpTo returns the width of standard output, but at most limit. For both, 0 means any width.
+func (a *App) widthUpTo(limit int) int {
+	columns := width(a.Stdout)
+	if columns == 0 || limit == 0 {
+		return max(columns, limit)
+	}
+	return min(columns, limit)
+}
+
+// Wrap breaks a line that goes with a table, and indents the rest. In a pipe it stays whole, so that grep finds it.
+func (a *App) Wrap(line string, widthMax int) string {
+	if !a.printsForPeople() {
+		return line
+	}
+
+	const indent = "  "
+	return strings.Join(wrap(line, a.widthUpTo(widthMax)-len(indent)), "\n"+indent)
 }
 
 func (t *Table) writeFields(w io.Writer) error {
@@ -218,12 +241,15 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
+// CanAsk reports whether a person can answer a question.
+func (a *App) CanAsk() bool { return !a.Flags.noInput && IsTerminal(a.Stdin) }
+
 // Confirm asks a yes/no question. The default is no.
 func (a *App) Confirm(question string) error {
 	switch {
 	case a.Flags.yes:
 		return nil
-	case a.Flags.noInput || !IsTerminal(a.Stdin):
+	case !a.CanAsk():
 		return UsageError("not confirmed: %s (use -y to confirm)", question)
 	}
 

@@ -25,6 +25,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		newClusterUnfence(a))
 }
 
+// statusTable is the table of cluster status --wide.
 func statusTable(c *client.ClusterInfo) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "BEHIND_MS", "TO_FETCH", "CONTACT_MS",
 		"VERSION", "PID", "CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
@@ -111,42 +112,30 @@ func membersTable(c *client.ClusterInfo) *cli.Table {
 	return t
 }
 
-func newClusterStatus(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "status",
-		Short: "Show the state of each node: role, term, applied log, contact with the leader, certificate, disk",
-		Long: `Show the state of each node. The connected node asks the others, for at most 2 s. If a node does not
-answer, its values are missing and ERROR has the reason. ERROR also says why a node that answers
-cannot write, merge, erase or catch up, and names damaged data and links that keep breaking.
-
-LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
-last entry that it has applied to the newest one. TO_FETCH is the size of the segments that it must
-fetch first, in bytes. All three fall while the node catches up. CLOCK_MS is how far its clock is
-ahead of log time, the time on which a majority of the nodes agrees.
-CLUSTER_VERSION decides which formats a node writes; see 'waxwing cluster finalize-upgrade --help'.
-
-With an archive, a last line on standard error says up to which entry it can restore, how long
-ago that was current, and whether it has a gap or fails. With tiered topics, the lines before it say
-how much of them is in the bucket, on a disk, and due to move, and why the tier fails on any node.
-
-Exit code 7 means that the connected node knows no leader. The table is printed nevertheless.`,
-		Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error { return printCluster(c.Context(), a, statusTable) },
-	}
-}
-
 func newClusterMembers(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "members",
 		Short: "List the nodes with their votes, addresses and disks, and the IDs of removed nodes",
 		Args:  cli.Args(cobra.NoArgs),
-		RunE:  func(c *cobra.Command, _ []string) error { return printCluster(c.Context(), a, membersTable) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			return printCluster(c.Context(), a, func(info *client.ClusterInfo) error {
+				if err := a.Print(info, membersTable(info)); err != nil {
+					return err
+				}
+
+				warnOfKeys(a, info.Members)
+				for _, problem := range fenceProblems(info) {
+					a.Infof("%s", problem)
+				}
+				return nil
+			})
+		},
 	}
 }
 
-// printCluster fetches the status of the cluster and prints the table that tabulate makes of it, followed by warnings.
+// printCluster fetches the status of the cluster and lets show print it, followed by the tier and the archive.
 // It also works without a quorum, when an operator needs it most, and then fails after printing.
-func printCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterInfo) *cli.Table) error {
+func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo) error) error {
 	dial := func(ctx context.Context, o client.Options) (*client.Client, error) {
 		o.WithoutQuorum = true
 		return client.Dial(ctx, o)
@@ -158,17 +147,17 @@ func printCluster(ctx context.Context, a *cli.App, tabulate func(*client.Cluster
 			if err != nil {
 				return err
 			}
-			if err := a.Print(&info, tabulate(&info)); err != nil {
+			if err := show(&info); err != nil {
 				return err
 			}
 
-			warnOfKeys(a, info.Members)
-			warnOfFences(a, &info)
 			if s := info.Tier(); s != nil && a.Flags.Output != "json" {
-				a.Infof("%s", strings.Join(tierLines(s), "\n"))
+				for _, line := range tierLines(s) {
+					a.Infof("%s", a.Wrap(line, statusColumns))
+				}
 			}
 			if s := info.Archive(); s != nil && a.Flags.Output != "json" {
-				a.Infof("%s", archiveLine(s))
+				a.Infof("%s", a.Wrap(archiveLine(s), statusColumns))
 			}
 			if info.Leader == "" {
 				return &cli.ExitError{Code: cli.ExitNoQuorum,
@@ -178,21 +167,29 @@ func printCluster(ctx context.Context, a *cli.App, tabulate func(*client.Cluster
 		})
 }
 
-// warnOfKeys warns of each node that lacks the current encryption key of another node, and so cannot copy its segments.
-// A node's current key is the first in its list.
 func warnOfKeys(a *cli.App, members []client.MemberInfo) {
+	for _, problem := range keyProblems(members) {
+		a.Infof("warning: %s", problem)
+	}
+}
+
+// keyProblems names each node that lacks the current encryption key of another node, and so cannot copy its segments.
+// A node's current key is the first in its list.
+func keyProblems(members []client.MemberInfo) (problems []string) {
 	for _, m := range members {
 		i := slices.IndexFunc(members, func(o client.MemberInfo) bool {
 			return len(o.Keys) > 0 && o.Keys[0] != "none" && !slices.Contains(m.Keys, o.Keys[0])
 		})
 		if i >= 0 && m.Error == "" {
-			a.Infof("warning: node %s lacks the encryption key %s, so it cannot copy segments from node %s; add the key",
-				m.ID, members[i].Keys[0], members[i].ID)
+			problems = append(problems, fmt.Sprintf(
+				"node %s lacks the encryption key %s, so it cannot copy segments from node %s; add the key",
+				m.ID, members[i].Keys[0], members[i].ID))
 			if len(m.Keys) == 0 {
-				a.Infof("warning: node %s stores its data unencrypted", m.ID)
+				problems = append(problems, "node "+m.ID+" stores its data unencrypted")
 			}
 		}
 	}
+	return problems
 }
 
 // newClusterJoin returns `waxwing cluster join`. The request only registers the node, which catches up afterwards.

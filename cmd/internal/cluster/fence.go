@@ -94,13 +94,14 @@ func noteIfTiered(ctx context.Context, a *cli.App, c *client.Client, note string
 	}
 }
 
-// warnOfFences warns if this cluster is fenced, and of each old cluster that has not confirmed its fence.
-func warnOfFences(a *cli.App, info *client.ClusterInfo) {
+// fenceProblems says whether this cluster is fenced, and names each old cluster that has not confirmed its fence.
+func fenceProblems(info *client.ClusterInfo) (problems []string) {
 	if info.ReplacedBy != "" {
-		a.Infof("this cluster is fenced, and takes no writes: cluster %s replaces it", info.ReplacedBy)
+		problems = append(problems, "this cluster is fenced, and takes no writes: cluster "+info.ReplacedBy+" replaces it")
 	}
 	for _, old := range info.Unfenced {
-		a.Infof("cluster %s has not confirmed its fence; if it is destroyed, run: waxwing cluster fence --gone --old %[1]s",
-			old)
+		problems = append(problems, "cluster "+old+" has not confirmed its fence; if it is destroyed, run: "+
+			"waxwing cluster fence --gone --old "+old)
 	}
+	return problems
 }

@@ -21,14 +21,15 @@ func newClusterFinalize(a *cli.App) *cobra.Command {
 that every node can go back. Afterwards all nodes write the new formats, and the old program refuses
 their data folders and new backups. This cannot be undone, so save a backup first.
 
-CLUSTER_VERSION in 'waxwing cluster status' shows the current version, and the one that each node is
-ready for. The command fails unless every member answers and is ready; only a standby may be silent.
-It can be repeated.`,
+CLUSTER_VERSION in 'waxwing cluster status --wide' shows the current version, and the one that each
+node is ready for. The command fails unless every member answers and is ready; only a standby may be
+silent. It can be repeated.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			version, err := strconv.ParseUint(args[0], 10, 8)
 			if err != nil || version == 0 {
-				return cli.UsageError("%q is not a cluster version; see CLUSTER_VERSION in: waxwing cluster status", args[0])
+				return cli.UsageError("%q is not a cluster version; see CLUSTER_VERSION in: waxwing cluster status --wide",
+					args[0])
 			}
 
 			question := fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)

@@ -1,0 +1,120 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+const (
+	statusColumns  = 100 // the width of the status without --wide
+	versionColumns = 16  // a build between releases has a much longer version
+)
+
+func newClusterStatus(a *cli.App) *cobra.Command {
+	var check, wide bool
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show whether all is well, and the state of each node",
+		Long: `Show whether all is well, and the state of each node. The connected node asks the others, for at most
+2 s. The first line begins with "ok" or "NOT OK". Each problem follows the table: no leader, a node
+that is silent, stuck or catching up, a wrong clock, a full disk, trouble with a certificate, a key
+or a link, a fence, and a failing archive or tier.
+
+LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
+last entry that it has applied to the newest one. CLOCK_MS is how far its clock is ahead of log time,
+the time on which a majority of the nodes agrees.
+
+--wide has more columns. TO_FETCH is the size of the segments that a node must fetch to catch up.
+CLUSTER_VERSION decides which formats it writes; see 'waxwing cluster finalize-upgrade --help'.
+
+With an archive, a last line on standard error says up to which entry it can restore, how long
+ago that was current, and whether it has a gap or fails. With tiered topics, the lines before it say
+how much of them is in the bucket, on a disk, and due to move, and why the tier fails on any node.
+
+Exit code 7 means that the connected node knows no leader. The table is printed nevertheless. With
+--check, any other problem gives exit code 1.`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(c *cobra.Command, _ []string) error {
+			var problems []string
+			err := printCluster(c.Context(), a, func(info *client.ClusterInfo) error {
+				problems = clusterProblems(info)
+				return printStatus(a, info, problems, wide)
+			})
+
+			if err == nil && check && len(problems) > 0 {
+				return &cli.ExitError{Code: cli.ExitFailure}
+			}
+			return err
+		},
+	}
+
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 unless all is well")
+	c.Flags().BoolVar(&wide, "wide", false, "show all columns; the verdict and the problems go to standard error")
+	return c
+}
+
+// printStatus prints the verdict, the table of nodes, and the problems.
+func printStatus(a *cli.App, info *client.ClusterInfo, problems []string, wide bool) error {
+	if a.Flags.Output == "json" {
+		return a.PrintJSON(struct {
+			OK       bool     `json:"ok"`
+			Problems []string `json:"problems"`
+			*client.ClusterInfo
+		}{len(problems) == 0, problems, info})
+	}
+
+	table, out := shortTable(info), a.Stdout
+	if wide {
+		table, out = statusTable(info), a.Stderr
+	}
+
+	if _, err := fmt.Fprintln(out, verdict(info, problems)); err != nil {
+		return err
+	}
+	if err := a.Print(info, table); err != nil {
+		return err
+	}
+
+	for _, problem := range problems {
+		if _, err := fmt.Fprintln(out, a.Wrap("problem: "+cli.Printable(problem), statusColumns)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shortTable has the figures that an operator needs every day.
+func shortTable(info *client.ClusterInfo) *cli.Table {
+	t := &cli.Table{WidthMax: statusColumns,
+		Head: []string{"NODE", "ROLE", "LAG", "BEHIND_MS", "CLOCK_MS", "CERT_UNTIL", "DISK_FREE", "VERSION"}}
+
+	for _, m := range info.Members {
+		var behind any = m.BehindMs
+		if m.AppliedMs == 0 {
+			behind = "-"
+		}
+
+		until := "-"
+		if !m.CertUntil.IsZero() {
+			until = m.CertUntil.UTC().Format("2006-01-02T15:04Z")
+		}
+
+		version := m.Version
+		if len(version) > versionColumns {
+			version = version[:versionColumns-len("...")] + "..."
+		}
+
+		figures := []any{m.Lag, behind, m.AheadMs, until, cli.Bytes(m.DiskFree), cli.OrDash(version)}
+		if m.Error != "" {
+			figures = slices.Repeat([]any{"-"}, len(figures))
+		}
+		t.Add(append([]any{m.ID, m.Role}, figures...)...)
+	}
+
+	return t
+}

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+func healthyCluster() *client.ClusterInfo {
+	figures := protocol.NodeFigures{Leader: "node-1", ClockMs: 1e12, CertUntil: time.UnixMilli(2e12), DiskFree: 1000 << 30,
+		AppliedMs: 1e12, Version: "v0.1.1-0.20261230120000-0123456789ab+dirty"}
+
+	return &client.ClusterInfo{Node: "node-1", Leader: "node-1", Members: []client.MemberInfo{
+		{ID: "node-1", Role: client.MemberLeader, NodeFigures: figures},
+		{ID: "node-2", Role: client.MemberFollower, NodeFigures: figures},
+		{ID: "far-standby-0", Role: client.MemberStandby, NodeFigures: figures}}}
+}
+
+func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
+	const ok = "ok: 2 voters, 1 standby; node-1 leads\nNODE  "
+	var info *client.ClusterInfo
+	var m *client.MemberInfo
+
+	for _, c := range []struct {
+		problem string // empty if all is well
+		change  func()
+	}{
+		{"", func() {}},
+		{"", func() { m.Lag, m.BehindMs = 1, 3_600_000 }},
+		{"", func() { m.Lag, m.BehindMs = 50_000, 200 }},
+		{"", func() { m.Archive = &protocol.ArchiveStatus{Restorable: 1, AgeMs: 900} }},
+		{"node-1 knows no leader", func() { info.Leader, m.Leader = "", "" }},
+		{"disks are lost", func() { info.Advice = "disks are lost" }},
+		{"node-2: no answer", func() { *m = client.MemberInfo{ID: m.ID, Error: strings.Repeat("no answer ", 40)} }},
+		{`node-2: no\x1bspace`, func() { m.Stuck = "no\x1bspace" }},
+		{"no contact", func() { m.Leader = "" }},
+		{"no contact", func() { m.ContactMs = 60_000 }},
+		{"left to copy", func() { m.ToFetch = 1 }},
+		{"does not vote", func() { m.Role = client.MemberLearner }},
+		{"50000 entries behind", func() { m.Lag, m.BehindMs = 50_000, 60_000 }},
+		{"by 600h", func() { m.AheadMs = -600 * 3_600_000 }},
+		{"expired", func() { m.CertUntil = time.UnixMilli(1) }},
+		{"make room", func() { m.DiskGuard = m.DiskFree + 1 }},
+		{"is fenced", func() { info.ReplacedBy = "B" }},
+		{"not confirmed", func() { info.Unfenced = []string{"A"} }},
+		{"tier fails", func() { m.Tier = &protocol.TierStatus{Error: "denied"} }},
+		{"archive fails", func() { m.Archive = &protocol.ArchiveStatus{Error: "denied"} }},
+		{"archive lacks", func() { m.Archive = &protocol.ArchiveStatus{Restorable: 1, AgeMs: 3_600_000} }},
+	} {
+		info = healthyCluster()
+		m = &info.Members[1]
+		c.change()
+
+		var out strings.Builder
+		a := &cli.App{Stdout: &out, Flags: cli.GlobalFlags{Output: "table"}}
+		if err := printStatus(a, info, clusterProblems(info), false); err != nil {
+			t.Fatal(err)
+		}
+
+		first := ok
+		if c.problem != "" {
+			first = "NOT OK: 1 problem\n"
+		}
+		got := out.String()
+		if !strings.HasPrefix(got, first) || !strings.Contains(got, c.problem) || !strings.Contains(got, "VERSION\n") {
+			t.Errorf("want %q, a table and %q, got:\n%s", first, c.problem, got)
+		}
+
+		for line := range strings.SplitSeq(got, "\n") {
+			if len(line) > 100 {
+				t.Errorf("a line has %d columns: %s", len(line), line)
+			}
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// Beyond these limits, a figure is a problem.
+const (
+	lagMax        = 1000 // entries; a new node gets its vote within the same distance
+	behindMax     = 10 * time.Second
+	clockOffMax   = 5 * time.Second // a node warns in its log from the same difference on
+	archiveAgeMax = time.Minute     // as in the alert WaxwingArchiveBehind
+)
+
+// verdict is the first line of the status.
+func verdict(info *client.ClusterInfo, problems []string) string {
+	if len(problems) > 0 {
+		return "NOT OK: " + cli.Plural(len(problems), "problem")
+	}
+
+	standbys := 0
+	for _, m := range info.Members {
+		if m.Role == client.MemberStandby {
+			standbys++
+		}
+	}
+
+	nodes := cli.Plural(len(info.Members)-standbys, "voter")
+	if standbys > 0 {
+		nodes += ", " + cli.Plural(standbys, "standby")
+	}
+	return fmt.Sprintf("ok: %s; %s leads", nodes, info.Leader)
+}
+
+// clusterProblems lists everything in a status that needs an operator's attention or patience.
+func clusterProblems(info *client.ClusterInfo) []string {
+	problems := []string{}
+	if info.Leader == "" {
+		problems = append(problems, "node "+info.Node+" knows no leader") // the command's error has the advice
+	} else if info.Advice != "" {
+		problems = append(problems, info.Advice)
+	}
+
+	for _, m := range info.Members {
+		for _, problem := range nodeProblems(&m, info.Leader != "") {
+			problems = append(problems, "node "+m.ID+": "+problem)
+		}
+	}
+
+	problems = append(problems, slices.Concat(keyProblems(info.Members), fenceProblems(info))...)
+
+	if tier := info.Tier(); tier != nil {
+		for _, problem := range tier.Errors {
+			problems = append(problems, "the tier fails on "+problem)
+		}
+	}
+
+	switch archive := info.Archive(); {
+	case archive == nil:
+	case archive.Error != "":
+		problems = append(problems, "the archive fails: "+archive.Error)
+	case archive.Restorable == 0, archive.GapOpen(), milliseconds(archive.AgeMs) > archiveAgeMax:
+		problems = append(problems, "the archive lacks recent entries; if this lasts, see docs/runbooks/archive.md")
+	}
+
+	return problems
+}
+
+// nodeProblems returns the problems that a node reports, and those that its figures show.
+func nodeProblems(m *client.MemberInfo, clusterHasLeader bool) (problems []string) {
+	add := func(format string, values ...any) { problems = append(problems, fmt.Sprintf(format, values...)) }
+
+	if reported := problemsOf(m); reported != "" {
+		add("%s", reported)
+	}
+	if m.Error != "" { // it has no figures
+		return problems
+	}
+
+	switch {
+	case !clusterHasLeader: // no node can catch up, and one line has said why
+	case m.Leader == "" || milliseconds(m.ContactMs) > behindMax:
+		add("it has no contact with the leader; check that the leader reaches its peer port")
+	case m.ToFetch > 0:
+		add("it is catching up, and has %v of segments left to copy", cli.Bytes(m.ToFetchBytes))
+	case m.Role == client.MemberLearner:
+		add("it is catching up, and does not vote yet")
+	case m.Lag > lagMax && milliseconds(m.BehindMs) > behindMax:
+		// One figure alone proves nothing: load raises the first, and the first write after a pause the second.
+		add("it is %d entries behind; if this lasts, check its disk and its network", m.Lag)
+	}
+
+	if off := milliseconds(m.AheadMs).Abs(); off > clockOffMax {
+		add("its clock differs from log time by %v; see docs/runbooks/clocks.md", off.Round(time.Second))
+	}
+
+	logTime := time.UnixMilli(m.ClockMs - m.AheadMs)
+	if !m.CertUntil.IsZero() && m.CertUntil.Before(logTime) {
+		add("its certificate expired at %s; renew it", cli.FormatTime(m.CertUntil))
+	}
+
+	if m.DiskFree < m.DiskGuard {
+		add("its disk has %v free, and publishes need %v; make room", cli.Bytes(m.DiskFree), cli.Bytes(m.DiskGuard))
+	}
+	return problems
+}
+
+func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
