@@ -29,7 +29,8 @@ func NewCommand(a *cli.App) *cobra.Command {
   policy: {file: policy.yaml}
 
 A setting that is omitted gets its default. All files and changes are checked before the first change is
-made. Nothing is deleted without --prune.`,
+made. Nothing is deleted without --prune. If rights change, the command lists them, and asks at a
+terminal.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			switch err := checkMatch(match); {
 			case len(files) == 0:
@@ -62,7 +63,7 @@ made. Nothing is deleted without --prune.`,
 					return err
 				}
 
-				return run(ctx, a, p.changes, dryRun)
+				return run(ctx, a, p, dryRun)
 			})
 		}}
 
@@ -84,12 +85,15 @@ func checkMatch(pattern string) error {
 
 // run prints the changes and makes them, in order. With -o json it prints them afterwards, even after a failure,
 // because the JSON says which ones were made.
-func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err error) {
+func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
+	changes := p.changes
 	if a.Flags.Output == "json" {
 		defer func() { err = cmp.Or(err, a.PrintJSON(append([]*change{}, changes...))) }()
 	} else if _, err := io.WriteString(a.Stdout, describe(changes)); err != nil {
 		return fmt.Errorf("nothing was changed, because the changes could not be printed: %w", err)
 	}
+
+	p.review.Show(a)
 
 	count := cli.Plural(len(changes), "change")
 	switch {
@@ -102,6 +106,10 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 		return &cli.ExitError{Code: cli.ExitFailure}
 	case changes[len(changes)-1].Action == "delete": // deletions come last, so this finds out if there are any
 		if err := a.Confirm("Make " + count + ", including the deletions?"); err != nil {
+			return err
+		}
+	default:
+		if err := p.review.Confirm(a); err != nil {
 			return err
 		}
 	}

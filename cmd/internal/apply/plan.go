@@ -41,6 +41,7 @@ type plan struct {
 	caller   string // the caller's identity
 	existing *resources
 	changes  []*change
+	review   policycmd.Review // the rights that change
 
 	// The topics and partitions that the changes so far would add. The broker needs them to check its limits, because they
 	// do not exist yet when a later change is checked.
@@ -91,6 +92,7 @@ func (p *plan) comparePolicy(ctx context.Context) error {
 	}
 	now, err := p.client.Policy().Get(ctx)
 	if lines := policycmd.DiffLines(now.Document, string(p.document)); err == nil && len(lines) > 0 {
+		p.review = policycmd.NewReview(&now, p.policy)
 		next := client.PolicyChange{Document: p.document, Expect: now.Version}
 		p.changes = append(p.changes, &change{Action: "alter", Kind: "policy", Details: lines,
 			check: func(ctx context.Context) error { return p.client.Policy().Check(ctx, next) },

@@ -215,27 +215,48 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 	var expect int64
 	var force bool
 	c := &cobra.Command{Use: "apply -f FILE", Short: "Replace the policy; its tests must pass",
+		Long: `Replace the policy; its tests must pass. The command first lists the rights that change: "+" can allow
+more, and "-" less. If there are any and standard input is a terminal, it asks; -y answers yes. If
+somebody else changes the policy before you answer, the command fails and changes nothing.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			if file == "" {
 				return cli.UsageError("policy apply: -f FILE is required")
 			}
 
-			doc, err := ReadChecked(a, file)
+			doc, err := readDocument(a, file)
+			if err != nil {
+				return err
+			}
+
+			next, err := Compile(file, doc)
 			if err != nil {
 				return err
 			}
 
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				// The broker replaces only the expected version, so that a concurrent change is not overwritten.
-				version := uint64(expect)
-				if expect < 0 {
-					now, err := c.Policy().Get(ctx)
-					if err != nil {
-						return err
-					}
-					version = now.Version
+				now, err := c.Policy().Get(ctx)
+				if err != nil {
+					return err
 				}
 
+				version := now.Version
+				if expect >= 0 {
+					version = uint64(expect)
+				}
+
+				// The broker decides about a document that is in force already, because that may be a repeated command.
+				if version != now.Version && now.Document != string(doc) {
+					return fmt.Errorf("policy apply: conflict: version %d is in force, not %d; see: waxwing policy diff -f %s",
+						now.Version, version, file)
+				}
+
+				review := NewReview(&now, next)
+				review.Show(a)
+				if err := review.Confirm(a); err != nil {
+					return err
+				}
+
+				// The broker replaces only the version that was shown, so that a concurrent change is not overwritten.
 				d, err := c.Policy().Apply(ctx, client.PolicyChange{Document: doc, Expect: version, Force: force})
 				if err != nil {
 					return err
