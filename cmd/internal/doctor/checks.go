@@ -85,9 +85,9 @@ func fileProblem(err error) *problem {
 	return &problem{what, "get the file again from its issuer; 'waxwing cert inspect' shows the content of a certificate"}
 }
 
-// resolve looks up the address of the first server. The other servers are not examined.
+// resolve looks up the addresses of a server.
 func (e *examination) resolve(ctx context.Context) (string, *problem) {
-	address := e.options.Servers[0]
+	address := e.server
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		host = strings.Trim(address, "[]")
@@ -104,7 +104,26 @@ func (e *examination) resolve(ctx context.Context) (string, *problem) {
 	if err != nil {
 		return "", &problem{err.Error(), "check the name " + host + ", or use an address"}
 	}
+
+	e.addresses = addressesOf(host, port, list)
 	return fmt.Sprintf("%s is %s", e.address, strings.Join(list, ", ")), nil
+}
+
+// addressesOf returns an address for each machine behind a name. A machine often has an IP address of each version,
+// and one is enough for a client. So only the version of the first counts, which the resolver prefers.
+func addressesOf(host, port string, ips []string) (addresses []string) {
+	for _, ip := range ips {
+		address := net.JoinHostPort(ip, port)
+		sameVersion := strings.Contains(ip, ":") == strings.Contains(ips[0], ":")
+		if sameVersion && !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
+	}
+
+	if len(addresses) < 2 {
+		return []string{net.JoinHostPort(host, port)} // with the name, the dialer tries both versions
+	}
+	return addresses
 }
 
 func (e *examination) connect(ctx context.Context) (string, *problem) {
@@ -174,6 +193,7 @@ var refusals = map[protocol.Code]string{
 
 func (e *examination) dial(ctx context.Context) (string, *problem) {
 	o := e.options
+	o.ServerName = cmp.Or(o.ServerName, e.host)
 	o.Servers = []string{e.address}
 	c, err := client.Dial(ctx, o)
 	var refused *client.RefusedError
@@ -184,7 +204,11 @@ func (e *examination) dial(ctx context.Context) (string, *problem) {
 		return "", &problem{err.Error(), "the broker's log has the details"}
 	}
 
-	e.client = c
+	if e.client == nil {
+		e.client = c
+	} else {
+		disconnect(ctx, c)
+	}
 	return "welcome", nil
 }
 

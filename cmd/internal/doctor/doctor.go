@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,33 +25,49 @@ type examination struct {
 	publish, subscribe string // optional topics to ask the policy about
 	kafka              string // optional HOST:PORT of a Kafka port
 
-	options client.Options
-	source  *identity.ClientSource
-	host    string
-	address string // HOST:PORT
-	client  *client.Client
+	options   client.Options
+	source    *identity.ClientSource
+	server    string // the entry of the settings that is being examined
+	host      string
+	addresses []string       // those of server, as HOST:PORT
+	address   string         // the one that is being examined
+	client    *client.Client // connected to the first address that works
+
+	results []result
 }
 
-// checks are the steps of connecting, in order. Each returns a finding, or a problem that makes the later checks
-// pointless. A check that does not apply returns neither.
-var checks = []struct {
+// check is a step of connecting. It returns a finding, or a problem that makes the next steps pointless. A check that
+// does not apply returns neither.
+type check struct {
 	name string
 	run  func(*examination, context.Context) (string, *problem)
-}{
-	{"settings", (*examination).settings},
-	{"certificate", (*examination).certificate},
-	{"address", (*examination).resolve},
-	{"network", (*examination).connect},
-	{"tls", (*examination).handshake},
-	{"broker", (*examination).dial},
-	{"rights", (*examination).rights},
-	{"kafka", (*examination).kafkaPort},
-	{"tier", (*examination).tier},
 }
+
+// The checks, in order.
+var (
+	localChecks = []check{
+		{"settings", (*examination).settings},
+		{"certificate", (*examination).certificate},
+	}
+	serverChecks = []check{
+		{"address", (*examination).resolve},
+	}
+	addressChecks = []check{
+		{"network", (*examination).connect},
+		{"tls", (*examination).handshake},
+		{"broker", (*examination).dial},
+	}
+	clusterChecks = []check{
+		{"rights", (*examination).rights},
+		{"kafka", (*examination).kafkaPort},
+		{"tier", (*examination).tier},
+	}
+)
 
 // result is the outcome of one check.
 type result struct {
 	Check   string `json:"check"`
+	Server  string `json:"server,omitempty"`
 	OK      bool   `json:"ok"`
 	Finding string `json:"finding"`
 	Next    string `json:"next,omitempty"`
@@ -62,21 +80,21 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Use:   "doctor",
 		Short: "Find out why a connection to a broker fails, and what to do",
 		Long: `Check a connection step by step: settings, certificate, address, network, TLS, the broker's answer,
-and rights. The command stops at the first step that fails and prints what to do next. Like every
-other command, it uses the current context. With the right 'observe' it also checks that every
-node can use the bucket of tiered topics.`,
+and rights. It checks every server of the settings, and every address of a name that has several.
+For each, it stops at the first step that fails and prints what to do next. Like every other command,
+it uses the current context. With the right 'observe' it also checks that every node can use the
+bucket of tiered topics.`,
 		Example: `  waxwing doctor
   waxwing doctor --publish orders.eu
   waxwing doctor --kafka localhost:9093`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
-			results := e.run(c.Context())
-			if err := show(a, results); err != nil {
+			e.run(c.Context())
+			if err := show(a, e.results); err != nil {
 				return err
 			}
 
-			// The checks stop at the first failure, so only the last result can be one.
-			if !results[len(results)-1].OK {
+			if slices.ContainsFunc(e.results, func(r result) bool { return !r.OK }) {
 				return &cli.ExitError{Code: cli.ExitFailure}
 			}
 			return nil
@@ -89,16 +107,32 @@ node can use the bucket of tiered topics.`,
 	return c
 }
 
-// run stops at the first check that fails.
-func (e *examination) run(ctx context.Context) (results []result) {
-	defer func() {
-		if e.client != nil {
-			closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-			defer cancel()
-			_ = e.client.Close(closing) // nothing was sent that could be lost
-		}
-	}()
+// run examines all servers, because a client that works with one of them hides the faults of the others.
+func (e *examination) run(ctx context.Context) {
+	if !e.runChecks(ctx, "", localChecks) {
+		return
+	}
 
+	for _, server := range e.options.Servers {
+		e.server = server
+		if !e.runChecks(ctx, server, serverChecks) {
+			continue
+		}
+
+		for _, address := range e.addresses {
+			e.address = address
+			e.runChecks(ctx, address, addressChecks)
+		}
+	}
+
+	if e.client != nil {
+		e.runChecks(ctx, "", clusterChecks)
+		disconnect(ctx, e.client)
+	}
+}
+
+// runChecks notes the results of checks up to the first that fails, and reports whether all have passed.
+func (e *examination) runChecks(ctx context.Context, server string, checks []check) bool {
 	for _, c := range checks {
 		if c.name == "kafka" && e.kafka == "" {
 			continue
@@ -106,14 +140,22 @@ func (e *examination) run(ctx context.Context) (results []result) {
 
 		finding, p := c.run(e, ctx)
 		if p != nil {
-			return append(results, result{Check: c.name, Finding: p.what, Next: p.next})
+			e.results = append(e.results, result{Check: c.name, Server: server, Finding: p.what, Next: p.next})
+			return false
 		}
 		if finding != "" {
-			results = append(results, result{Check: c.name, OK: true, Finding: finding})
+			e.results = append(e.results, result{Check: c.name, Server: server, OK: true, Finding: finding})
 		}
 	}
 
-	return results
+	return true
+}
+
+func disconnect(ctx context.Context, c *client.Client) {
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+
+	_ = c.Close(closing) // nothing was sent that could be lost
 }
 
 func show(a *cli.App, results []result) error {
@@ -123,6 +165,10 @@ func show(a *cli.App, results []result) error {
 		if !r.OK {
 			verdict = "FAILED"
 		}
+		if !strings.Contains(r.Finding, r.Server) {
+			r.Finding = r.Server + ": " + r.Finding
+		}
+
 		t.Add(r.Check, verdict, r.Finding)
 		if r.Next != "" {
 			t.Add("", "next", r.Next)

@@ -152,6 +152,13 @@ func TestBrokenSetups(t *testing.T) {
 		{"an unknown host", func(s *setup) { s.server = "broker.invalid:7420" }, "address", "check the name broker.invalid"},
 		{"a port that is none", func(s *setup) { s.server = "localhost:waxwing" }, "address", "write HOST:PORT"},
 		{"nothing listens", func(s *setup) { s.server = "127.0.0.1:1" }, "network", "start the broker"},
+		{"two good servers", func(s *setup) { s.server += "," + s.server }, "", ""},
+		{"the second server is down", func(s *setup) { s.server += ",127.0.0.1:1" }, "network", "start the broker"},
+		{"the first server is down", func(s *setup) { s.server = "127.0.0.1:1," + s.server }, "network", "start the broker"},
+		{"a fault behind a server that is down", func(s *setup) {
+			s.server = "127.0.0.1:1," + s.server
+			s.more = []string{"--subscribe", "orders"}
+		}, "rights", "ask an admin for the right"},
 		{"no TLS", func(s *setup) {
 			s.server = c.serve(func(conn net.Conn) { _, _ = conn.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n")) })
 		}, "tls", "check host and port"},
@@ -231,7 +238,7 @@ type verdict struct {
 	OK                   bool
 }
 
-// examine runs the command and returns the check that failed.
+// examine runs the command and returns the last check that failed.
 func examine(t *testing.T, s *setup) (failed verdict, all string) {
 	t.Helper()
 	var out bytes.Buffer
@@ -260,12 +267,14 @@ func examine(t *testing.T, s *setup) (failed verdict, all string) {
 		t.Fatalf("%v: %s", err, out.String())
 	}
 
-	last := verdicts[len(verdicts)-1]
-	if (err == nil) != last.OK {
-		t.Errorf("exit %v after %+v", err, last)
+	for _, v := range verdicts {
+		if !v.OK {
+			failed = v
+		}
 	}
-	if last.OK {
-		return verdict{}, out.String()
+
+	if (err == nil) != (failed == verdict{}) {
+		t.Errorf("exit %v after %+v", err, failed)
 	}
-	return last, out.String()
+	return failed, out.String()
 }
