@@ -44,6 +44,9 @@ waxwing cert enroll --server localhost:7420 --token "$(waxwing token create --id
 		w.step(line)
 	}
 
+	// An enrolled folder works wherever it is.
+	w.step("mv orders moved && WAXWING_CONFIG_DIR=moved waxwing whoami && mv moved orders")
+
 	for _, block := range blocksOf(t, page) {
 		for _, line := range block.script() {
 			w.step(line)

@@ -80,12 +80,13 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 }
 
 // saveContext writes a context into the folder of its certificate, unless that has contexts already.
+// Its paths are relative, so that the folder can be moved, copied or mounted elsewhere.
 func saveContext(dir, name string, o client.Options) error {
-	dir, err := filepath.Abs(dir)
-	if err != nil || !missing(filepath.Join(dir, clientconfig.FileName)) {
-		return err
+	if !missing(filepath.Join(dir, clientconfig.FileName)) {
+		return nil
 	}
-	in := func(file string) string { return filepath.Join(dir, filepath.Base(file)) }
-	return cli.SaveContextIn(dir, name, cli.ContextEntry{Servers: o.Servers, Cert: in(o.CertFile), Key: in(o.KeyFile),
-		CA: in(o.CAFile), ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: true})
+
+	return cli.SaveContextIn(filepath.Clean(dir), name, cli.ContextEntry{Servers: o.Servers,
+		Cert: filepath.Base(o.CertFile), Key: filepath.Base(o.KeyFile), CA: filepath.Base(o.CAFile),
+		ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: true})
 }
