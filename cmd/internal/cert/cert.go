@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -132,10 +133,54 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+
+	if !f.to.force && !missing(files.Cert) {
+		if err := checkSuccessor(files.Cert, issued.Leaf); err != nil {
+			return err
+		}
+	}
+
 	if err := files.Write(issued.CertPEM, issued.KeyPEM); err != nil {
 		return err
 	}
 	return printFiles(a, files, f.to.roots())
+}
+
+// checkSuccessor refuses to replace the expired certificate in file by one that cannot do its job, because it has
+// another identity or lacks one of its hosts.
+func checkSuccessor(file string, next *x509.Certificate) error {
+	chain, err := identity.ReadCertificates(file)
+	if err != nil {
+		return cli.UsageError("%w", err)
+	}
+
+	needed := namesAsFlags(chain[0])
+	given := namesAsFlags(next)
+	for _, name := range needed {
+		if !slices.Contains(given, name) {
+			return cli.UsageError("cert issue: %s has expired, but the new certificate would have another identity or "+
+				"fewer hosts; to keep them, give %s; to replace it anyway, use --force", file, strings.Join(needed, " "))
+		}
+	}
+	return nil
+}
+
+// namesAsFlags returns the flags of cert issue that give the identity and the hosts of a certificate.
+func namesAsFlags(c *x509.Certificate) (flags []string) {
+	for _, uri := range c.URIs {
+		if strings.HasPrefix(uri.Path, "/broker/") {
+			flags = append(flags, "--role broker")
+		}
+		flags = append(flags, "--id "+uri.String())
+	}
+
+	for _, name := range c.DNSNames {
+		flags = append(flags, "--dns "+strings.ToLower(name))
+	}
+	for _, ip := range c.IPAddresses {
+		flags = append(flags, "--ip "+ip.String())
+	}
+	return flags
 }
 
 // writeRoots adds the CA's roots to the file beside a certificate. A service needs nothing else from the CA's folder.
