@@ -51,6 +51,8 @@ type conn struct {
 	frameBegan time.Time // when the first byte of the incomplete frame arrived
 	keepAlive  keepAlive // runs while a frame blocks the reader
 
+	wantsMembers bool // Guarded by Server.members.mu.
+
 	ending sync.Mutex
 	ended  bool // Guarded by ending. finish was called.
 }

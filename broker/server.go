@@ -53,6 +53,7 @@ type Server struct {
 	advertiseClient string
 	calls           *reqreply.Router
 	connections     sync.WaitGroup
+	members         announcedMembers
 
 	mu        sync.Mutex
 	closing   bool                      // Guarded by mu.
@@ -193,6 +194,7 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-servingCheck.C:
 			s.checkAuthority(&leader) // This disconnects clients if the leader has not confirmed the policy lately.
 			s.node.EndIfStalled()     // This disconnects them while the disk hangs.
+			s.followMembers()         // raft does not signal a change of its voters.
 		case <-changed:
 			s.node.Authority.Sync()
 			s.followLeader(&leader)

@@ -139,10 +139,17 @@ func (c *conn) hello() *apierror.Error {
 	// Describing the client's first topic in WELCOME saves it a round trip before it publishes.
 	c.caller.Welcomed = c.caller.DescribeQuietly(topic.Name(hello.Topic))
 
+	// The list waits in the outbox, so it follows WELCOME and precedes every answer.
+	welcome := c.welcomeMessage(version, statusOnly)
+	if slices.Contains(hello.Features, protocol.FeatureMembers) {
+		welcome.Features = append(welcome.Features, protocol.FeatureMembers)
+		c.server.subscribeToMembers(c)
+	}
+
 	// Admit may have used up the first deadline. Only an admitted client may send frames of full size.
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	c.frames.SetMax(c.server.node.Limits.FrameBytes())
-	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(version, statusOnly), id)); err != nil {
+	if _, err := c.tls.Write(protocol.AppendFrame(nil, welcome, id)); err != nil {
 		return malformed(err)
 	}
 	return nil

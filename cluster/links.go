@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -63,4 +64,24 @@ func (r *Replica) Voters() (ids []string) {
 		}
 	}
 	return ids
+}
+
+// ClientAddresses returns the addresses that clients should learn: those of the voters, sorted. A fenced cluster has
+// none, and neither has a node without peers.
+func (r *Replica) ClientAddresses() (addresses []string) {
+	if r.SingleNode() || r.Fenced() != nil {
+		return nil
+	}
+
+	view := r.View()
+	for _, id := range r.Voters() {
+		m, _ := view.Member(id)
+		if m.Client != "" && !m.Removed {
+			addresses = append(addresses, m.Client)
+		}
+	}
+
+	slices.Sort(addresses)
+	addresses = slices.Compact(addresses) // Nodes behind a load balancer may share one.
+	return addresses[:min(len(addresses), protocol.MemberAddressesMax)]
 }

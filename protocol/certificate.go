@@ -154,6 +154,10 @@ type CertIssued struct {
 	Roots   []byte // PEM: the roots of the nodes
 	Retired []byte // the hashes from CertRequest.Roots whose roots are revoked
 	Renew   bool   // answers a request without a CSR: the node has a new CA, so renew now
+
+	// These are the fields of Members, for a client that renews and has no session.
+	Cluster string
+	Members []string
 }
 
 func (*CertIssued) Kind() Kind { return KindCertIssued }
@@ -162,6 +166,12 @@ func (m *CertIssued) fields(f *codec.Fields) {
 	f.Bin(&m.Roots, chainBytes/2)
 	f.Bin(&m.Retired, RootKeysBytesMax)
 	f.Bool(&m.Renew)
+
+	// Older brokers do not send the following fields.
+	if !f.Missing() {
+		codec.Str(f, &m.Cluster, nameBytes)
+		codec.List(f, &m.Members, MemberAddressesMax, memberAddress)
+	}
 }
 
 // CertList asks for the certificates that nodes have issued or renewed.

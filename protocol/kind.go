@@ -69,6 +69,7 @@ var kinds = tableOf(
 	clusterKinds,
 	chainKinds,
 	fenceKinds,
+	membersKinds,
 	tierKinds,
 	checkKinds,
 	peerKinds,

@@ -167,12 +167,14 @@ func (i *Issuer) knowsRevocations() bool {
 func (i *Issuer) answer(m *protocol.CertRequest, chain []*x509.Certificate) *protocol.CertIssued {
 	source := i.options.Identity
 	answer := &protocol.CertIssued{Chain: identity.CertificatesPEM(chain...)}
+	answer.Cluster = i.options.Replica.View().ClusterID()
 
 	// Without current revocations, this node might hand out a root that has been retired.
 	if !i.knowsRevocations() {
 		return answer
 	}
 
+	answer.Members = i.options.Replica.ClientAddresses()
 	answer.Roots = identity.CertificatesPEM(source.RootsOf(append(i.options.Config().CA.Chain(), source.Chain()...))...)
 	for key := range slices.Chunk(m.Roots, 32) { // m.Roots is a sequence of SHA-256 hashes of keys.
 		if len(key) == 32 && source.KeyRevoked([32]byte(key)) {
