@@ -10,36 +10,38 @@ import (
 	"slices"
 )
 
-func (o *Options) dial(ctx context.Context, address string) (net.Conn, error) {
-	if o.Dialer != nil {
-		return o.Dialer(ctx, "tcp", address)
+func (o *Options) dial(ctx context.Context, a *attempt) (net.Conn, error) {
+	if a.isLearned() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, learnedDialTimeout)
+		defer cancel()
 	}
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
+
+	if o.Dialer != nil {
+		return o.Dialer(ctx, "tcp", a.address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", a.address)
 }
 
 // tryAddresses calls try for each address of a server until one succeeds. A net.Dialer would not do: it stops at the
 // first address that accepts TCP, even if that broker then refuses the client. The address tryLast, if the server has
 // it, comes last.
 func tryAddresses[T any](ctx context.Context, o *Options, server, tryLast string,
-	try func(ctx context.Context, address string) (*T, error)) (*T, error) {
+	try func(context.Context, *attempt) (*T, error)) (*T, error) {
 	addresses, err := o.addressesOf(ctx, server)
 	if err != nil {
 		return nil, &ConnectError{Server: server, Err: err}
 	}
-	if i := slices.Index(addresses, tryLast); i >= 0 {
-		addresses = append(slices.Delete(addresses, i, i+1), tryLast)
-	}
+	addresses = moveToEnd(addresses, tryLast)
 
 	var errs []error
 	for i, address := range addresses {
-		attempt, cancel := splitDeadline(ctx, len(addresses)-i)
-		result, err := try(attempt, address)
+		share, cancel := splitDeadline(ctx, len(addresses)-i)
+		result, err := try(share, &attempt{server: server, address: address})
 		cancel()
 
-		// Another address would repeat a permanent refusal. After an unknown outcome it might store the record of
-		// DialPublish a second time.
-		_, unknown := errors.AsType[*UnknownOutcomeError](err)
-		if err == nil || unknown || isPermanent(err) {
+		// Another address would repeat a permanent refusal.
+		if endsSearch(err) || isPermanent(err) {
 			return result, err
 		}
 
@@ -50,6 +52,14 @@ func tryAddresses[T any](ctx context.Context, o *Options, server, tryLast string
 	}
 
 	return nil, joinErrors(errs)
+}
+
+// moveToEnd moves an element to the end of the list, if the list has it.
+func moveToEnd(list []string, element string) []string {
+	if i := slices.Index(list, element); i >= 0 {
+		return append(slices.Delete(list, i, i+1), element)
+	}
+	return list
 }
 
 // addressesOf resolves a server's name, and returns its addresses in random order. IPv4 addresses come first, because a

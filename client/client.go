@@ -69,6 +69,7 @@ type Client struct {
 }
 
 type lastSession struct {
+	server  string
 	welcome protocol.Welcome
 	state   tls.ConnectionState
 }
@@ -101,7 +102,7 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 		}
 	}
 
-	s, err := c.connect(ctx, first)
+	s, err := c.connect(ctx, first, nil)
 	if err != nil {
 		return nil, withContextError(ctx, err)
 	}
@@ -171,8 +172,14 @@ func (c *Client) run(s *session) {
 func (c *Client) connectLoop(ctx context.Context, s *session) {
 	var wait backoff
 	for s != nil {
+		stopLooking := func() {}
+		if fenced := s; fenced.welcome.ReplacedBy != "" {
+			stopLooking = tick.Start(ctx, func(ctx context.Context) { c.leaveFenced(ctx, fenced) })
+		}
+
 		s = c.followCertificate(ctx, s)
 		err := s.wait(ctx)
+		stopLooking()
 		c.detach(s, err)
 
 		// A successful connect alone does not reset the backoff. Otherwise the client would hammer a broker that accepts
@@ -188,21 +195,24 @@ func (c *Client) connectLoop(ctx context.Context, s *session) {
 func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 	// A group member keeps its records only if it is back within RejoinTime, so until then the pauses stay short.
 	rejoinBy := time.Now().Add(protocol.RejoinTime)
-	next := func() time.Duration {
+	next := func(wait *backoff) time.Duration {
 		if time.Now().Before(rejoinBy) && c.holdsRecords() {
 			return backoffMin/2 + rand.N(rejoinPauseMax)
 		}
 		return wait.next()
 	}
 
-	pause := next()
+	// While one server is silent, those that have failed are tried again at the same pace.
+	meanwhile := func(retries int) time.Duration { return next(&backoff{attempt: wait.attempt + retries}) }
+
+	pause := next(wait)
 	for sleep(ctx, pause) == nil {
-		s, err := c.connect(ctx, nil)
+		s, err := c.connect(ctx, nil, meanwhile)
 		if err == nil {
 			c.attach(s)
 			return s
 		}
-		pause = next()
+		pause = next(wait)
 		c.connectFailed(err, pause)
 	}
 
@@ -216,9 +226,15 @@ func (c *Client) attach(s *session) {
 	c.sess = s
 	c.refused = nil
 	c.lastErr = nil
-	c.last = lastSession{s.welcome, s.state}
+	c.last = lastSession{s.server, s.welcome, s.state}
+	leader := c.leaderSession
 	c.changedLocked()
 	c.mu.Unlock()
+
+	// After a failover, records must not keep going to the leader of the old cluster.
+	if leader != nil && leader.welcome.Cluster != s.welcome.Cluster {
+		c.leaveLeader()
+	}
 
 	c.log.Info("connected", "server", s.server, "node", s.welcome.Node, "identity", s.welcome.Identity, "resumed",
 		s.welcome.Resumed)
@@ -384,6 +400,7 @@ type Limits = protocol.Limits
 
 // Welcome is what a broker has told the client when it connected.
 type Welcome struct {
+	Server        string    // one of Options.Servers, with its port, or an address that the client has learned
 	Node, Cluster string    // the IDs of the node and of its cluster
 	Leader        string    // the leader's address for clients; empty if it is unknown
 	Broker        string    // the broker's software version
@@ -400,7 +417,8 @@ func (c *Client) Welcome() Welcome {
 	defer c.mu.Unlock()
 	w := &c.last.welcome
 	return Welcome{Node: w.Node, Cluster: w.Cluster, Leader: w.Leader, Broker: w.Broker, Identity: w.Identity,
-		Resumed: w.Resumed, Expires: time.UnixMilli(w.ExpiresMs), Limits: w.Limits, ReplacedBy: w.ReplacedBy}
+		Resumed: w.Resumed, Expires: time.UnixMilli(w.ExpiresMs), Limits: w.Limits, ReplacedBy: w.ReplacedBy,
+		Server: c.last.server}
 }
 
 // ConnectionState returns the TLS state of the connection, and false when there is

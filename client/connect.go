@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -15,41 +16,89 @@ import (
 // frameBytesMax limits the frames of a broker, whatever it announces.
 const frameBytesMax = 64 << 20
 
-// connect tries the servers in turn, and returns a session with the first that accepts the client. The session has not
-// started. first is the record of DialPublish, or nil.
-func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, error) {
-	var errs []error
-
+// connect returns a session with the first server that accepts the client. The session has not started. first is the
+// record of DialPublish, or nil. For pause, see search.
+func (c *Client) connect(ctx context.Context, first *firstRecord, pause func(int) time.Duration) (s *session,
+	err error) {
 	// A client that publishes tries the leader first, which saves forwarding its records.
 	servers := c.servers.order(!c.opts.StayOnServer && c.producer.inUse())
+	learned := c.opts.learned()
+	if len(learned.Addresses) == 0 {
+		s, err = c.connectInTurn(ctx, servers, first)
+	} else {
+		s, err = c.connectToAny(ctx, servers, learned, first, pause)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	c.servers.welcomed(s.server)
+	c.noteLeader(s.welcome.Leader)
+	return s, nil
+}
+
+// connectToAny searches the configured servers and the learned ones.
+func (c *Client) connectToAny(ctx context.Context, servers []string, learned memberList, first *firstRecord,
+	pause func(int) time.Duration) (*session, error) {
+	discard := func(s *session) {
+		if s != nil {
+			s.conn.Close()
+		}
+	}
+
+	var lastResort atomic.Pointer[session]
+	try := func(ctx context.Context, a *attempt) (*session, error) {
+		s, err := c.connectAt(ctx, a, first)
+		if err == nil && isLastResort(s, first) {
+			discard(lastResort.Swap(s))
+			return nil, errFenced(s, s.welcome.ReplacedBy)
+		}
+		return s, err
+	}
+
+	lostServer, lostAddress := c.servers.lastLost()
+	learned.Addresses = moveToEnd(learned.Addresses, lostServer)
+	all := search[session]{opts: &c.opts, configured: servers, learned: learned, tryLast: lostAddress, try: try,
+		discard: discard, pause: pause}
+	s, err := all.run(ctx)
+
+	fenced := lastResort.Load()
+	if fenced != nil && !endsSearch(err) {
+		return fenced, nil
+	}
+	discard(fenced)
+	return s, err
+}
+
+// isLastResort reports whether the client should use s only if no other server accepts it. That holds for a fenced
+// cluster, which another one has replaced, and which connectAt accepts only with AcceptFenced. But a connection that
+// has carried the first record is kept, because its answer comes there.
+func isLastResort(s *session, first *firstRecord) bool {
+	carriedRecord := first != nil && !first.withheld
+	return s.welcome.ReplacedBy != "" && !carriedRecord
+}
+
+// connectInTurn tries one server after the other.
+func (c *Client) connectInTurn(ctx context.Context, servers []string, first *firstRecord) (*session, error) {
+	var errs []error
 	fenced := 0 // servers that were appended to the list for a second try
 	for i := 0; i < len(servers); i++ {
 		server := servers[i]
-		attempt, cancel := splitDeadline(ctx, len(servers)-i)
-		s, err := c.connectTo(attempt, server, first)
+		share, cancel := splitDeadline(ctx, len(servers)-i)
+		s, err := c.connectTo(share, server, first)
 		cancel()
 
-		// A cluster is fenced if another one has replaced it, and connectTo accepts it only with AcceptFenced. Even then it
-		// is the last resort: try the other servers first, and this one again at the end. A connection that has carried the
-		// first record is kept, because its answer comes there.
+		// Try the other servers before a fenced one, and that one again at the end.
 		untriedLeft := i < len(servers)-1-fenced
-		carriedRecord := first != nil && !first.withheld
-		if err == nil && s.welcome.ReplacedBy != "" && !carriedRecord && untriedLeft {
+		if err == nil && isLastResort(s, first) && untriedLeft {
 			s.conn.Close()
 			servers = append(servers, server)
 			fenced++
 			continue
 		}
 
-		if err == nil {
-			c.servers.welcomed(server)
-			c.noteLeader(s.welcome.Leader)
-			return s, nil
-		}
-
-		// The first record may have been stored. Sending it to another server could store it twice.
-		if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown {
-			return nil, err
+		if endsSearch(err) {
+			return s, err
 		}
 
 		errs = append(errs, err)
@@ -76,26 +125,19 @@ func splitDeadline(ctx context.Context, n int) (context.Context, context.CancelF
 
 // connectTo tries each address of a server.
 func (c *Client) connectTo(ctx context.Context, server string, first *firstRecord) (*session, error) {
-	return tryAddresses(ctx, &c.opts, server, c.servers.lostAddress(),
-		func(ctx context.Context, address string) (*session, error) {
-			return c.connectAt(ctx, server, address, first)
-		})
+	_, lostAddress := c.servers.lastLost()
+	return tryAddresses(ctx, &c.opts, server, lostAddress,
+		func(ctx context.Context, a *attempt) (*session, error) { return c.connectAt(ctx, a, first) })
 }
 
 // connectAt makes one attempt at one address of a server: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's
 // handshake succeeds before the broker has checked its certificate, so only WELCOME means success.
-func (c *Client) connectAt(ctx context.Context, server, address string, first *firstRecord) (*session, error) {
+func (c *Client) connectAt(ctx context.Context, a *attempt, first *firstRecord) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
 
-	// A fence says that a cluster was replaced. If an earlier attempt has learned one, this server may belong to that
-	// cluster, which must not get the record. DialPublish publishes a withheld record after connecting.
-	if first != nil && !c.fences.isEmpty() {
-		first.withheld = true
-		first = nil
-	}
-
-	raw, err := c.opts.dial(ctx, address)
+	server := a.server
+	raw, err := c.opts.dial(ctx, a)
 	if err != nil {
 		return nil, &ConnectError{Server: server, Err: err}
 	}
@@ -108,6 +150,20 @@ func (c *Client) connectAt(ctx context.Context, server, address string, first *f
 		return nil, connectFailed(c.source.Explain, server, attemptError(ctx, err))
 	}
 
+	if first != nil {
+		if err := a.takeTurn(ctx); err != nil {
+			raw.Close()
+			return nil, &ConnectError{Server: server, Err: err}
+		}
+
+		// The wrong cluster must not get the record. A learned address may belong to one. So may any server, if an earlier
+		// attempt has learned that a cluster was replaced. DialPublish publishes a withheld record after connecting.
+		if first.withheld || a.isLearned() || !c.fences.isEmpty() {
+			first.withheld = true
+			first = nil
+		}
+	}
+
 	// Once the first record is sent, no other server can say what became of it. So this attempt also gets the time that
 	// was reserved for the others.
 	if first != nil {
@@ -117,7 +173,7 @@ func (c *Client) connectAt(ctx context.Context, server, address string, first *f
 
 	// Reads and writes take no context, so the end of ctx interrupts them with a deadline in the past.
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
-	s, err := c.greet(conn, server, first)
+	s, err := c.greet(conn, a, first)
 	interrupted := !stop()
 	if interrupted && err == nil {
 		err = context.Cause(ctx) // WELCOME came, but that deadline has made the connection unusable
@@ -132,7 +188,7 @@ func (c *Client) connectAt(ctx context.Context, server, address string, first *f
 		return nil, err
 	}
 
-	s.leaf, s.address = leaf, address
+	s.leaf, s.address = leaf, a.address
 	return s, nil
 }
 
@@ -149,11 +205,14 @@ func attemptError(ctx context.Context, err error) error {
 
 // greet sends HELLO, waits for WELCOME, and returns a session that has not started. If first is not nil, its PUBLISH
 // leaves in the same write as HELLO.
-func (c *Client) greet(conn *tls.Conn, server string, first *firstRecord) (*session, error) {
+func (c *Client) greet(conn *tls.Conn, a *attempt, first *firstRecord) (*session, error) {
 	hello := protocol.Hello{Versions: format.Wire.Offer(), Client: c.opts.Name,
 		Features: []string{protocol.FeatureZstd, protocol.FeatureShortBatches}}
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
+	}
+	if !c.opts.DisableDiscovery {
+		hello.Features = append(hello.Features, protocol.FeatureMembers)
 	}
 
 	var publishFrame []byte
@@ -166,13 +225,17 @@ func (c *Client) greet(conn *tls.Conn, server string, first *firstRecord) (*sess
 	// Read even if that failed: the broker may have hung up, and its alert says why.
 	in := &activityReader{Reader: conn}
 	frames := protocol.NewFrameReader(in, frameBytesMax)
-	welcome, err := readWelcome(frames, server)
+	welcome, err := readWelcome(frames, a.server)
 	if err != nil {
 		return nil, errors.Join(err, writeErr)
 	}
 
-	s := newSession(c, server, conn, in, frames, welcome)
-	return s, c.checkFences(s)
+	if err := a.checkCluster(welcome.Cluster); err != nil {
+		return nil, err
+	}
+
+	s := newSession(c, a.server, conn, in, frames, welcome)
+	return s, c.checkFences(s, c.opts.AcceptFenced && !a.isLearned())
 }
 
 func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, frames *protocol.FrameReader,

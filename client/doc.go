@@ -108,6 +108,9 @@
 // certificate files, and moves to a connection with the new certificate before it closes the old one. Requests without
 // a connection wait for one until their context ends or, if that has no deadline, for Options.RequestTimeout.
 //
+// The client also learns the addresses of its cluster's voters, and uses them if none of Options.Servers accepts it.
+// So it outlives the replacement of every host. See Options.DisableDiscovery and Options.MemberCache.
+//
 // If a broker refuses the client permanently, as after a revocation, waiting calls fail at once, and subscriptions,
 // consumers, tables and responders end. The client still tries to reconnect, but does not reopen them.
 //

@@ -44,6 +44,9 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 			opts.CAFile)
 	}
 
+	// The secret goes only to the servers that the caller has named.
+	opts.DisableDiscovery = true
+
 	r := certificateRequest{opts: &opts, secret: t.Secret, config: t.Config}
 	if roots == nil {
 		// The token has only the root's hash; the certificate comes with the handshake. It is saved before the request is
@@ -109,7 +112,7 @@ func (o Options) forCertificateRequest() (Options, error) {
 
 // renewCertificate renews the client's certificate, and moves to a connection with the new one.
 func (c *Client) renewCertificate(ctx context.Context) error {
-	if err := Renew(ctx, c.opts); err != nil {
+	if err := Renew(ctx, c.renewalOptions()); err != nil {
 		return err
 	}
 	c.log.Info("certificate renewed", "file", c.opts.CertFile)
@@ -149,7 +152,7 @@ func (c *Client) renewLoop(ctx context.Context) {
 // watchCA follows a change of the brokers' CA. watchFiles loads the new files.
 func (c *Client) watchCA(ctx context.Context) {
 	renew.Watch(ctx, c.opts.CheckCAInterval, nil, func(ctx context.Context) error {
-		_, err := CheckCA(ctx, c.opts)
+		_, err := CheckCA(ctx, c.renewalOptions())
 		return err
 	}, func(err error) { c.log.Warn("could not check for a new CA; trying again", "error", err) })
 }
@@ -162,40 +165,57 @@ type certificateRequest struct {
 	verified func(presented []*x509.Certificate) error // called before the request is sent; may be nil
 }
 
-// holder returns the renew.Holder that writes the files. It sends its requests to each server in turn, until one
-// answers or refuses permanently.
+// holder returns the renew.Holder that writes the files.
 func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 	h := &renew.Holder{Files: renew.Files{Cert: r.opts.CertFile, Key: r.opts.KeyFile}, CAFile: r.opts.CAFile,
 		CAPEM: r.opts.CAPEM}
 	h.Ask = func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
 		m.Secret = r.secret
-		var errs []error
-		for i, server := range r.opts.Servers {
-			attempt, cancel := splitDeadline(ctx, len(r.opts.Servers)-i)
-			answer, err := tryAddresses(attempt, r.opts, server, "",
-				func(ctx context.Context, address string) (*protocol.CertIssued, error) {
-					return r.ask(ctx, server, address, m)
-				})
-			cancel()
-			if err == nil || isPermanent(err) {
-				return answer, err
-			}
-			errs = append(errs, err)
+		answer, err := r.askAny(ctx, m)
+		if err != nil {
+			return nil, withContextError(ctx, err)
 		}
 
-		return nil, withContextError(ctx, errors.Join(errs...))
+		r.opts.learn(&protocol.Members{Cluster: answer.Cluster, Addresses: answer.Members})
+		return answer, nil
 	}
 
 	return h
 }
 
+// askAny sends the request to one server at a time, until one answers or refuses permanently.
+func (r *certificateRequest) askAny(ctx context.Context, m *protocol.CertRequest) (*protocol.CertIssued, error) {
+	try := func(ctx context.Context, a *attempt) (*protocol.CertIssued, error) { return r.ask(ctx, a, m) }
+
+	learned := r.opts.learned()
+	if len(learned.Addresses) > 0 {
+		all := search[protocol.CertIssued]{opts: r.opts, configured: r.opts.Servers, learned: learned, try: try,
+			discard: func(*protocol.CertIssued) {}}
+		return all.run(ctx)
+	}
+
+	var errs []error
+	for i, server := range r.opts.Servers {
+		share, cancel := splitDeadline(ctx, len(r.opts.Servers)-i)
+		answer, err := tryAddresses(share, r.opts, server, "", try)
+		cancel()
+		if err == nil || isPermanent(err) {
+			return answer, err
+		}
+		errs = append(errs, err)
+	}
+
+	return nil, errors.Join(errs...)
+}
+
 // ask sends the request to one address of a server, over a connection of its own.
-func (r *certificateRequest) ask(ctx context.Context, server, address string,
+func (r *certificateRequest) ask(ctx context.Context, a *attempt,
 	request *protocol.CertRequest) (*protocol.CertIssued, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.DialTimeout)
 	defer cancel()
 
-	raw, err := r.opts.dial(ctx, address)
+	server := a.server
+	raw, err := r.opts.dial(ctx, a)
 	if err != nil {
 		return nil, &ConnectError{Server: server, Err: err}
 	}
@@ -205,13 +225,17 @@ func (r *certificateRequest) ask(ctx context.Context, server, address string,
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 
-	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(server))), request)
+	answer, err := r.exchange(ctx, a, tls.Client(raw, r.config(r.opts.serverName(server))), request)
 	if errors.Is(err, ErrNoIssuer) {
 		return nil, fmt.Errorf("%s: %w", server, err)
 	}
 
 	switch m := answer.(type) {
 	case *protocol.CertIssued:
+		// Older brokers do not name their cluster here.
+		if err := a.checkCluster(m.Cluster); err != nil && m.Cluster != "" {
+			return nil, &ConnectError{Server: server, Err: err}
+		}
 		return m, nil
 	case *protocol.Refused:
 		return nil, &RefusedError{Server: server, Code: m.Code, Text: m.Text}
@@ -223,7 +247,8 @@ func (r *certificateRequest) ask(ctx context.Context, server, address string,
 }
 
 // exchange makes the TLS handshake, sends the request, and reads its one answer.
-func (r *certificateRequest) exchange(conn *tls.Conn, request *protocol.CertRequest) (protocol.Message, error) {
+func (r *certificateRequest) exchange(ctx context.Context, a *attempt, conn *tls.Conn,
+	request *protocol.CertRequest) (protocol.Message, error) {
 	// Enrolment and renewal have their own ALPN protocols, which a node without an issuing key does not offer.
 	err := conn.Handshake()
 	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
@@ -236,6 +261,9 @@ func (r *certificateRequest) exchange(conn *tls.Conn, request *protocol.CertRequ
 		return nil, err
 	}
 
+	if err := a.takeTurn(ctx); err != nil {
+		return nil, err
+	}
 	if _, err := conn.Write(protocol.AppendFrame(nil, request, 0)); err != nil {
 		return nil, err
 	}

@@ -11,8 +11,9 @@ import (
 )
 
 // OptionsFromEnv returns the servers and certificates that the command waxwing would use. It reads WAXWING_SERVER
-// (separated by commas), WAXWING_CERT, WAXWING_KEY, WAXWING_CA, WAXWING_SERVER_NAME, WAXWING_SERVER_TRUST_DOMAIN and
-// WAXWING_KEY_MODE. Missing values come from the CLI context that WAXWING_CONTEXT names, or from the selected one.
+// (separated by commas), WAXWING_CERT, WAXWING_KEY, WAXWING_CA, WAXWING_SERVER_NAME, WAXWING_SERVER_TRUST_DOMAIN,
+// WAXWING_KEY_MODE and WAXWING_DISCOVERY. Missing values come from the CLI context that WAXWING_CONTEXT names, or from
+// the selected one.
 //
 // If the settings name the SPIFFE Workload API, Dial fails until the program links it:
 //
@@ -47,6 +48,7 @@ func loadOptions(name string, getenv func(string) string) (Options, error) {
 	o := Options{Servers: clientconfig.SplitServers(t.Servers.Value), CertFile: t.Cert.Value, KeyFile: t.Key.Value,
 		CAFile: t.CA.Value, ServerName: t.ServerName.Value, TrustDomain: t.TrustDomain.Value,
 		AnyKeyMode: t.KeyMode.Value == clientconfig.KeyModeAny}
+	o.DisableDiscovery = t.Discovery.Value == clientconfig.DiscoveryOff
 	if t.WorkloadAPI.Value != "" {
 		o.Provider = workloadAddress(t.WorkloadAPI.Value)
 	}

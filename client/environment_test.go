@@ -31,6 +31,7 @@ func TestOptionsFromEnvAndContext(t *testing.T) {
 		"spire": {"servers": ["a:1"], "workload_api": "unix:///agent"}}}`), 0o600))
 	t.Setenv("WAXWING_SERVER", "b, c:2")
 	t.Setenv("WAXWING_KEY_MODE", "any")
+	t.Setenv("WAXWING_DISCOVERY", "off")
 	want := client.Options{Servers: []string{"a:1"}, CertFile: filepath.Join(dir, "c"), KeyFile: "/k", CAFile: "/r",
 		ServerName: "n", TrustDomain: "d"}
 	if got, err := client.OptionsFromContext(""); err != nil || !reflect.DeepEqual(got, want) {
@@ -38,6 +39,7 @@ func TestOptionsFromEnvAndContext(t *testing.T) {
 	}
 
 	want.Servers, want.AnyKeyMode = []string{"b:7420", "c:2"}, true
+	want.DisableDiscovery = true
 	if got, err := client.OptionsFromEnv(); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("environment: %+v, %v", got, err)
 	}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -95,7 +97,7 @@ func (l *fenceList) of(cluster string) *protocol.Fence {
 
 // checkFences returns an error if the cluster of a new session has been replaced, so that the client must not use it.
 // It also remembers the fences in WELCOME, in case the client later reaches one of those old clusters.
-func (c *Client) checkFences(s *session) error {
+func (c *Client) checkFences(s *session, acceptFenced bool) error {
 	w := &s.welcome
 	for _, f := range w.Fences {
 		c.fences.add(f)
@@ -118,10 +120,38 @@ func (c *Client) checkFences(s *session) error {
 		}
 	}
 
-	if w.ReplacedBy != "" && !c.opts.AcceptFenced {
+	if w.ReplacedBy != "" && !acceptFenced {
 		return errFenced(s, w.ReplacedBy)
 	}
 	return nil
+}
+
+// leaveFencedEvery is how often a client that uses a fenced cluster looks for another one.
+const leaveFencedEvery = 3 * time.Second
+
+// leaveFenced ends a session with a fenced cluster once another cluster accepts the client, which then reconnects.
+func (c *Client) leaveFenced(ctx context.Context, s *session) {
+	for tick.Pause(ctx, leaveFencedEvery) {
+		other, err := c.connect(ctx, nil, nil)
+		if err != nil {
+			continue
+		}
+
+		other.conn.Close()
+		if other.welcome.ReplacedBy != "" {
+			continue
+		}
+		if other.welcome.Cluster == s.welcome.Cluster {
+			return // The fence was undone.
+		}
+
+		// A new certificate may have replaced s by another session with the same node.
+		current, err := c.session(ctx)
+		if err == nil {
+			current.fail(errFenced(s, s.welcome.ReplacedBy))
+		}
+		return
+	}
 }
 
 func errFenced(s *session, by string) error {
@@ -131,7 +161,7 @@ func errFenced(s *session, by string) error {
 }
 
 // present sends a fence, and returns the broker's refusal, or nil if the fence was accepted. The session's loops have
-// not started, so it uses the connection directly, and skips other frames.
+// not started, so it uses the connection directly, and skips other frames except MEMBERS.
 func (s *session) present(f *protocol.Fence) (*protocol.Error, error) {
 	const requestID = 1
 	if _, err := s.conn.Write(protocol.AppendFrame(nil, f, requestID)); err != nil {
@@ -147,6 +177,9 @@ func (s *session) present(f *protocol.Fence) (*protocol.Error, error) {
 		if err != nil || id == requestID {
 			refusal, _ := m.(*protocol.Error)
 			return refusal, err
+		}
+		if members, ok := m.(*protocol.Members); ok {
+			s.earlyMembers = members.Addresses
 		}
 	}
 }

@@ -34,6 +34,13 @@ type Options struct {
 	// moves there; see StayOnServer. Each address of a host name counts as a server, unless Dialer is set.
 	Servers []string
 
+	// DisableDiscovery keeps the client to Servers. Default: it learns the addresses of its cluster's voters, and uses
+	// them if none of Servers accepts it within a second. They get the same checks, and must have the same cluster ID.
+	DisableDiscovery bool
+	// MemberCache keeps the learned addresses from one call of Dial, Renew or CheckCA to the next. Default: each client
+	// remembers them until it is closed.
+	MemberCache *MemberCache
+
 	// CertFile, KeyFile and CAFile are PEM files: the client's certificate with its
 	// intermediates, its private key, and the roots that the broker must chain to.
 	CertFile, KeyFile, CAFile string
@@ -65,7 +72,7 @@ type Options struct {
 	WithoutQuorum bool
 
 	// AcceptFenced lets an administrator use a cluster that another one has replaced, if no other server answers. It
-	// takes no writes; see Cluster.Fence.
+	// takes no writes; see Cluster.Fence. The client leaves it within seconds once another cluster accepts it.
 	AcceptFenced bool
 
 	// Name tells the broker which program this is, such as "billing/1.4", in at most 128 bytes. Default: the name and
@@ -146,6 +153,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, fmt.Errorf("%w: Name has %d bytes, at most 128 are allowed; shorten it", ErrOptions, len(o.Name))
 	}
 
+	setDefault(&o.MemberCache, new(MemberCache))
 	setDefault(&o.Name, defaultName())
 	setDefault(&o.DialTimeout, DefaultDialTimeout)
 	setDefault(&o.RequestTimeout, DefaultRequestTimeout)

@@ -13,7 +13,8 @@ type serverList struct {
 	// Guarded by mu.
 	last   int    // index of the server that last accepted the client
 	leader string // leader hint, "" if none
-	lostAt string // the address of the last connection that was lost
+
+	lostServer, lostAt string // the server and the address of the last connection that was lost
 }
 
 // order returns all servers, starting with the last good one. A client that publishes tries the leader first, but only
@@ -42,16 +43,17 @@ func (l *serverList) lost(server, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last = (l.last + 1) % len(l.addrs)
+	l.lostServer = server
 	l.lostAt = address
 	if l.leader == server {
 		l.leader = ""
 	}
 }
 
-func (l *serverList) lostAddress() string {
+func (l *serverList) lastLost() (server, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lostAt
+	return l.lostServer, l.lostAt
 }
 
 // listedLeader is the leader hint if it is one of the servers, else "".

@@ -37,7 +37,8 @@ type session struct {
 	number  uint64         // a newer session of the client has a higher number
 	applied *atomic.Uint64 // shared by all sessions with this cluster; set by start
 
-	publishOnly bool // this is the producer's own session to the leader; set before start
+	publishOnly  bool     // this is the producer's own session to the leader; set before start
+	earlyMembers []string // a list of members that came before start
 
 	ids     atomic.Uint64 // last request id
 	in      *activityReader
@@ -78,6 +79,10 @@ type session struct {
 // start starts readLoop and writeLoop.
 func (s *session) start() {
 	s.applied = s.client.appliedIn(s.welcome.Cluster)
+
+	// Even without a list, this drops the addresses of another cluster.
+	s.onMembers(&protocol.Members{Cluster: s.welcome.Cluster, Addresses: s.earlyMembers})
+
 	s.wg.Go(s.readLoop)
 	s.wg.Go(s.writeLoop)
 }
@@ -260,6 +265,8 @@ func (s *session) onFrame(body []byte) error {
 	case *protocol.Fence:
 		// This cluster has replaced another one. Remember that, in case the client later reaches the old one.
 		s.client.fences.add(*m)
+	case *protocol.Members:
+		s.onMembers(m)
 	case *protocol.Leased:
 		s.useful.Store(true)
 		if consumer, ok := s.stream(m.Sub).(*Consumer); ok {

@@ -127,7 +127,7 @@ func (c *testCluster) dial(first *brokertest.Node, change ...func(*client.Option
 	c.t.Helper()
 	cert := first.PKI.Client("orders")
 	o := client.Options{Servers: []string{first.Addr}, ServerName: "localhost", Dialer: c.dialContext,
-		CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: first.PKI.RootsPEM(),
+		CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: first.PKI.RootsPEM(), DisableDiscovery: true,
 		OnEvent: func(e client.Event) { c.events <- e }}
 	for _, id := range slices.Sorted(maps.Keys(c.Nodes)) {
 		if n := c.Nodes[id]; n != first {

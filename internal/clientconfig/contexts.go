@@ -21,6 +21,7 @@ type Entry struct {
 	TrustDomain string `json:"server_trust_domain,omitempty"`
 	KeyMode     string `json:"key_mode,omitempty"`
 	WorkloadAPI string `json:"workload_api,omitempty"`
+	Discovery   string `json:"discovery,omitempty"`
 	Renew       bool   `json:"renew,omitempty"` // commands renew the certificate when it is due
 }
 
@@ -28,6 +29,12 @@ type Entry struct {
 const (
 	KeyModePrivate = "private" // its owner and group; the default
 	KeyModeAny     = "any"     // everybody
+)
+
+// Discovery says whether a client learns the addresses of its cluster's voters.
+const (
+	DiscoveryOn  = "on" // the default
+	DiscoveryOff = "off"
 )
 
 // Contexts is the file of contexts. It also says which one is selected.

@@ -2,8 +2,10 @@ package clientconfig
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -25,6 +27,9 @@ type Value struct {
 	rank   int    // precedence of the origin; the higher one wins
 }
 
+// FromContext reports whether the value comes from a context, and not from a flag or the environment.
+func (v Value) FromContext() bool { return v.rank == rankContext }
+
 // Target holds the settings with which a client reaches brokers, and where each one comes from.
 type Target struct {
 	Context    string `json:"context"`
@@ -37,7 +42,10 @@ type Target struct {
 	TrustDomain Value `json:"server_trust_domain"`
 	KeyMode     Value `json:"key_mode"`
 	WorkloadAPI Value `json:"workload_api"`
+	Discovery   Value `json:"discovery"`
 	Renew       bool  `json:"renew,omitempty"` // the context asks for renewal, and supplies all three files
+
+	MembersFile string `json:"-"` // the cache of the addresses learned from Servers; empty if there is no folder for it
 }
 
 // Resolve takes each setting from the flags, or else from the environment, or else from the named context. An empty
@@ -74,9 +82,19 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 		TrustDomain: resolve(flags.TrustDomain, "--server-trust-domain", "WAXWING_SERVER_TRUST_DOMAIN", e.TrustDomain),
 		KeyMode:     resolve(flags.KeyMode, "--key-mode", "WAXWING_KEY_MODE", e.KeyMode),
 		WorkloadAPI: resolve(flags.WorkloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
+		Discovery:   resolve(flags.Discovery, "--discovery", "WAXWING_DISCOVERY", e.Discovery),
 	}
 	if mode := t.KeyMode; !slices.Contains([]string{"", KeyModePrivate, KeyModeAny}, mode.Value) {
 		return nil, fmt.Errorf("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
+	}
+	if d := t.Discovery; !slices.Contains([]string{"", DiscoveryOn, DiscoveryOff}, d.Value) {
+		return nil, fmt.Errorf("%s: discovery %q: use %s or %s", d.Origin, d.Value, DiscoveryOn, DiscoveryOff)
+	}
+
+	// Two contexts may reach different clusters at one address, such as that of a tunnel.
+	if c.dir != "" {
+		key := sha256.Sum256([]byte(name + "\n" + strings.Join(SplitServers(t.Servers.Value), ",")))
+		t.MembersFile = filepath.Join(c.dir, fmt.Sprintf("members-%x.json", key[:8]))
 	}
 
 	// Certificate files and the Workload API exclude each other. This clears the one from the source of lower precedence.

@@ -54,7 +54,8 @@ func (s *site) must(err error) {
 func (s *site) dial(name string) *client.Client {
 	cert := s.PKI.Client(name)
 	c, err := client.Dial(s.t.Context(), client.Options{Servers: []string{s.follower.Addr}, Dialer: s.DialContext,
-		ServerName: "localhost", CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: s.PKI.RootsPEM(), StayOnServer: true})
+		ServerName: "localhost", CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: s.PKI.RootsPEM(), StayOnServer: true,
+		DisableDiscovery: true})
 	s.must(err)
 	s.t.Cleanup(func() { c.Close(context.Background()) })
 	return c

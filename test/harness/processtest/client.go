@@ -24,11 +24,12 @@ func (c *Cluster) ClientFiles(name string) launch.Files {
 }
 
 // ClientOptions returns the options of a client whose requests have no timeout. It knows the first nodes, and prefers
-// the one with the index first. It follows a node that is alone to its current port.
+// the one with the index first. It follows a node that is alone to its current port. It learns no other
+// addresses, so a test can keep it to one node or behind a relay.
 func (c *Cluster) ClientOptions(name string, first int) client.Options {
 	c.t.Helper()
 	f := c.ClientFiles(name)
-	o := client.Options{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: -1}
+	o := client.Options{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: -1, DisableDiscovery: true}
 	for i := range c.options.Nodes {
 		o.Servers = append(o.Servers, c.Address(c.IDs[(first+i)%len(c.IDs)]).Client)
 	}
