@@ -13,6 +13,8 @@ type App struct {
 
 	Flags GlobalFlags
 	Work  Work // the kind of command that is running
+
+	AsksOneNode bool // the result of the command depends on the node that answers
 }
 
 // GlobalFlags are the flags that every command accepts. App.AddFlags describes them.
@@ -27,6 +29,7 @@ type GlobalFlags struct {
 	trustDomain string
 	keyMode     string
 	workloadAPI string
+	discovery   string
 
 	Output  string
 	timeout string

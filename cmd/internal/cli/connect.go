@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,6 +75,15 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	if errors.Is(err, client.ErrOptions) {
 		return nil, fmt.Errorf("%w; see: waxwing context show", err)
 	}
+
+	if c != nil && !slices.Contains(o.Servers, c.Welcome().Server) {
+		say := a.Infof
+		if a.AsksOneNode {
+			say = a.Warnf
+		}
+		say("no configured server is available; using node %s of the same cluster, at %s", c.Welcome().Node,
+			c.Welcome().Server)
+	}
 	return c, err
 }
 
@@ -126,7 +136,13 @@ func (a *App) ClientOptions() (client.Options, error) {
 		RequestTimeout: timeout,
 		Provider:       workload.API(target.WorkloadAPI.Value),
 		AcceptFenced:   true, // an admin must be able to inspect and unfence a cluster that another has replaced
+		MemberCache:    &client.MemberCache{File: target.MembersFile},
 	}
+
+	// A user who names a node, and asks about its own state, must not get the answer of another.
+	namesNode := a.AsksOneNode && !target.Servers.FromContext()
+	o.DisableDiscovery = namesNode || target.Discovery.Value == clientconfig.DiscoveryOff
+
 	if a.Flags.Verbose {
 		o.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))
 	}

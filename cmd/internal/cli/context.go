@@ -143,7 +143,7 @@ func (a *App) contextAdd(name string, renews bool) error {
 	}
 
 	e := ContextEntry{Servers: f.Servers, ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode,
-		WorkloadAPI: f.workloadAPI, Renew: renews}
+		WorkloadAPI: f.workloadAPI, Discovery: f.discovery, Renew: renews}
 	if f.workloadAPI != "" {
 		if f.Cert+f.Key+f.CA != "" || renews {
 			return UsageError("context add: --workload-api replaces --cert, --key, --ca and --renew; omit them")
@@ -226,7 +226,8 @@ func (a *App) ResolveTarget() (*Target, error) {
 	}
 	f := &a.Flags
 	t, err := c.Resolve(f.Context, a.Env, ContextEntry{Servers: f.Servers, Cert: f.Cert, Key: f.Key, CA: f.CA,
-		ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode, WorkloadAPI: f.workloadAPI})
+		ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode, WorkloadAPI: f.workloadAPI,
+		Discovery: f.discovery})
 	return t, contextError(err)
 }
 
@@ -249,6 +250,7 @@ func (a *App) contextShow() error {
 		{"server_trust_domain", target.TrustDomain},
 		{"key_mode", target.KeyMode},
 		{"workload_api", target.WorkloadAPI},
+		{"discovery", target.Discovery},
 	} {
 		t.Add(row.name, OrDash(row.v.Value), OrDash(row.v.Origin))
 	}

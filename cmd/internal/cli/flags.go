@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 )
 
 // AddFlags declares the global flags.
@@ -26,6 +28,7 @@ func (a *App) AddFlags(root *cobra.Command) {
 		"SPIFFE trust domain of the broker (default: that of your certificate)")
 	p.StringVar(&f.keyMode, "key-mode", "",
 		"any: accept a private key that all users can read, as containers often mount it")
+	p.StringVar(&f.discovery, "discovery", "", "off: use only the given servers, and no other members of their cluster")
 	p.StringVarP(&f.Output, "output", "o", "",
 		"output format: table or json; for sub also pretty, raw, jsonl; for bench also gobench, csv")
 	p.StringVar(&f.timeout, "timeout", "", "maximum time for one request, such as 5s (default 10s)")
@@ -56,6 +59,9 @@ func (a *App) CheckFlags() error {
 	}
 	if f.keyMode != "" && f.keyMode != KeyModeAny && f.keyMode != KeyModePrivate {
 		return UsageError("--key-mode %q: use %s or %s", f.keyMode, KeyModePrivate, KeyModeAny)
+	}
+	if f.discovery != "" && f.discovery != clientconfig.DiscoveryOn && f.discovery != clientconfig.DiscoveryOff {
+		return UsageError("--discovery %q: use on or off", f.discovery)
 	}
 
 	if _, err := a.Timeout(); err != nil {

@@ -185,6 +185,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	dial := func(ctx context.Context, options client.Options) (c *client.Client, err error) {
 		options.DisableCompression = o.noCompression
 		options.DisableAutoCreate = o.noCreate
+		options.AcceptFenced = false // A fenced cluster takes no records.
 		if o.stream() || o.count > 1 || o.isAtomic() || o.scheduled() {
 			return client.Dial(ctx, options)
 		}

@@ -57,6 +57,7 @@ Exit codes:
 		Version:       a.Version,
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
 			a.Work = workOf(c)
+			a.AsksOneNode = asksOneNode(c)
 			warnOfFormat(a, c)
 
 			if err := identity.CheckGODEBUG(a.Env("GODEBUG")); err != nil {

@@ -33,6 +33,16 @@ func workOf(c *cobra.Command) cli.Work {
 	return cli.Acts
 }
 
+// nodeCommands are about the very node that answers.
+var nodeCommands = []string{"waxwing storage status", "waxwing storage scrub", "waxwing storage verify",
+	"waxwing cluster unfence"}
+
+// asksOneNode reports whether the result of a command depends on the node that answers.
+func asksOneNode(c *cobra.Command) bool {
+	local, _ := c.Flags().GetBool("local") // It is false for a command without this flag.
+	return local || slices.Contains(nodeCommands, c.CommandPath())
+}
+
 // recordFormats lists the commands that know each of the formats for records.
 var recordFormats = map[string][]string{
 	"pretty": {"sub", "topic peek", "dlq peek", "req"},

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os/exec"
 	"runtime"
+	"slices"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -69,7 +70,8 @@ func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error
 	if err != nil {
 		return err
 	}
-	if len(o.Brokers) == 0 {
+	derived := len(o.Brokers) == 0
+	if derived {
 		for _, server := range options.Servers {
 			o.Brokers = append(o.Brokers, cli.HTTPSAddress(server))
 		}
@@ -79,6 +81,15 @@ func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error
 		return cli.UsageError("%w; see: waxwing context show", err)
 	}
 	p, err := uiproxy.Open(ctx, o)
+
+	// The configured hosts may have been replaced. Only the native protocol finds another member of their cluster.
+	if errors.Is(err, uiproxy.ErrUnreachable) && derived {
+		member := findMember(ctx, a)
+		if member != "" && !slices.Contains(o.Brokers, member) {
+			o.Brokers = []string{member}
+			p, err = uiproxy.Open(ctx, o)
+		}
+	}
 	if err != nil {
 		return explain(err)
 	}
@@ -94,6 +105,15 @@ func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error
 		a.Infof("Open it in a browser.")
 	}
 	return p.Run(ctx)
+}
+
+// findMember returns the HTTPS address of the node that other commands would use, or "" if they would fail.
+func findMember(ctx context.Context, a *cli.App) (address string) {
+	_ = a.WithClient(ctx, func(_ context.Context, c *client.Client) error {
+		address = cli.HTTPSAddress(c.Welcome().Server)
+		return nil
+	})
+	return address
 }
 
 func explain(err error) error {
