@@ -86,7 +86,11 @@ func saveContext(dir, name string, o client.Options) error {
 		return nil
 	}
 
-	return cli.SaveContextIn(filepath.Clean(dir), name, cli.ContextEntry{Servers: o.Servers,
+	entry := cli.ContextEntry{Servers: o.Servers,
 		Cert: filepath.Base(o.CertFile), Key: filepath.Base(o.KeyFile), CA: filepath.Base(o.CAFile),
-		ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: true})
+		ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: true}
+	if o.DisableDiscovery {
+		entry.Discovery = clientconfig.DiscoveryOff
+	}
+	return cli.SaveContextIn(filepath.Clean(dir), name, entry)
 }

@@ -195,6 +195,7 @@ func (e *examination) dial(ctx context.Context) (string, *problem) {
 	o := e.options
 	o.ServerName = cmp.Or(o.ServerName, e.host)
 	o.Servers = []string{e.address}
+	o.DisableDiscovery = true // Another node must not answer for this one.
 	c, err := client.Dial(ctx, o)
 	var refused *client.RefusedError
 	switch {
