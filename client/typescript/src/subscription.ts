@@ -50,6 +50,9 @@ type Records = [sub: number, bytes: number, records: number, runs: Run[], positi
 
 const windowBytes = 4 << 20;
 const windowRecords = 1 << 20; // more than half a window of the smallest records, so only bytes limit
+const cursorsMax = 10_000; // the protocol's limit for one SUBSCRIBE
+const cursorBytes = 45; // of an encoded cursor, without the topic's name
+const otherFieldsBytes = 20_000; // of SUBSCRIBE, with the most and longest patterns
 
 export class Subscriber extends Stream implements Subscription {
   readonly #patterns: readonly string[];
@@ -57,10 +60,12 @@ export class Subscriber extends Stream implements Subscription {
   readonly #start: [number, number];
   /** The position after the last received record of each partition. */
   readonly #cursors = new Map<string, Position>();
+  /** The partitions whose cursors did not fit into SUBSCRIBE. They come again from their first record. */
+  readonly #unlisted = new Set<string>();
   /** With stopAtEnd: the partitions that have not reached their end. */
   #ends: Map<string, number> | undefined;
   /** Runs and gaps, in the order of arrival. After the runs of each frame comes a number: its cost in bytes. */
-  readonly #queue = new Queue<Run | WaxwingError | number>();
+  readonly #queue = new Queue<{ run: Run; first: number } | WaxwingError | number>();
   #run: Run | undefined;
   #records: RecordFields[] = [];
   #index = 0;
@@ -85,10 +90,8 @@ export class Subscriber extends Stream implements Subscription {
     }
   }
 
-  protected register({ cluster }: Connection): Request {
-    if (this.#cluster !== undefined && this.#cluster !== cluster) {
-      this.end(new WaxwingError("wrong_cluster", "the cluster was replaced, and offsets may differ; subscribe again"));
-    }
+  protected register({ cluster, limits }: Connection): Request {
+    if (this.#cluster !== undefined && this.#cluster !== cluster) this.#onOtherCluster();
 
     const { partition } = this.#options;
     // Partitions without a cursor were created since the start, so none of their records may be skipped.
@@ -96,8 +99,47 @@ export class Subscriber extends Stream implements Subscription {
     this.#credit = Math.max(windowBytes - this.#buffered, 0);
     this.#spentRecords = 0;
 
-    const fields = [...start, this.#credit, windowRecords, [...this.#cursors.values()], linearizable];
+    const cursors = this.#listCursors(limits[0] - otherFieldsBytes);
+    if (this.#unlisted.size > 0 && this.#cluster === undefined && this.#options.from !== "earliest") {
+      this.end(new WaxwingError("invalid", `more than ${cursors.length} cursors need the option from: "earliest"`));
+    }
+
+    const fields = [...start, this.#credit, windowRecords, cursors, linearizable];
     return [Kind.subscribe, this.id, this.#patterns, ...fields, partition !== undefined, partition ?? 0];
+  }
+
+  /** A restored cluster may have other records at the same offsets, so reading starts again at its first records. */
+  #onOtherCluster(): void {
+    if (!this.#options.onGap) {
+      this.end(new WaxwingError("wrong_cluster", "the cluster was replaced, and offsets may differ; subscribe again"));
+      return;
+    }
+
+    for (const topic of new Set([...this.#cursors.values()].map(([topic]) => topic))) {
+      this.#queue.push(new WaxwingError("recreated", `the cluster of topic ${topic} was replaced`));
+    }
+    this.#cursors.clear();
+    this.#ends?.clear();
+  }
+
+  /** Returns the cursors that fit into `room` bytes of a SUBSCRIBE, and notes the others. */
+  #listCursors(room: number): Position[] {
+    const listed: Position[] = [];
+    let bytes = 0;
+    this.#unlisted.clear();
+    for (const [key, cursor] of this.#cursors) {
+      bytes += cursorBytes + cursor[0].length;
+      if (bytes <= room && listed.length < cursorsMax) listed.push(cursor);
+      else this.#unlisted.add(key);
+    }
+    return listed;
+  }
+
+  /** Returns the offset below which the broker repeats what the reader already has. */
+  #repeatsBelow(topic: string, partition: number, incarnation: number): number {
+    const key = keyOf(topic, partition);
+    const cursor = this.#cursors.get(key);
+    return this.#unlisted.has(key) && cursor?.[2] === incarnation ? cursor[3] : 0;
   }
 
   protected override onAccepted([, assignments]: unknown[]): void {
@@ -105,14 +147,24 @@ export class Subscriber extends Stream implements Subscription {
     if (this.#cluster === undefined) {
       // The broker's events about the caller's cursors would come too late for stopAtEnd.
       const incarnations = new Map(positions.map(([topic, , incarnation]) => [topic, incarnation]));
-      for (const [topic, , incarnation] of this.#cursors.values()) {
-        if (incarnation !== incarnations.get(topic)) this.#onDeleted(topic, incarnation);
+      for (const [key, [topic, , incarnation]] of this.#cursors) {
+        if (!this.#unlisted.has(key) && incarnation !== incarnations.get(topic)) this.#onDeleted(topic, incarnation);
       }
       if (this.#options.stopAtEnd) {
         this.#ends = new Map(positions.map(([topic, partition, , , end]) => [keyOf(topic, partition), end ?? 0]));
       }
     }
     this.#cluster = this.connection?.cluster;
+
+    // The broker cannot report what has happened at a cursor that it has not seen.
+    for (const [topic, partition, incarnation, next] of positions) {
+      const key = keyOf(topic, partition);
+      const cursor = this.#cursors.get(key);
+      if (!cursor || !this.#unlisted.has(key)) continue;
+
+      if (cursor[2] !== incarnation) this.#onDeleted(topic, cursor[2]);
+      else this.#onGap(topic, partition, next);
+    }
 
     // A cursor that exists stays, so that the event about a gap or a deleted topic survives another reconnect.
     this.#advance(positions.map((p) => this.#cursors.get(keyOf(p[0], p[1])) ?? p));
@@ -127,7 +179,9 @@ export class Subscriber extends Stream implements Subscription {
       // With stopAtEnd, lower the run's count (field 5) so that, from its offset (field 4), it stops at the end.
       const end = this.#ends ? (this.#ends.get(keyOf(run[0], run[1])) ?? 0) : Infinity;
       run[5] = Math.min(run[5], end - run[4]);
-      if (run[5] > 0) this.#queue.push(run);
+
+      const first = Math.max(this.#repeatsBelow(run[0], run[1], run[2]) - run[4], 0);
+      if (first < run[5]) this.#queue.push({ run, first });
     }
 
     this.#queue.push(bytes);
@@ -141,8 +195,9 @@ export class Subscriber extends Stream implements Subscription {
 
   /** Moves the cursors. With stopAtEnd, it ends the subscription once no partition is left to read. */
   #advance(positions: Position[]): void {
-    for (const [topic, partition, incarnation, next] of positions) {
+    for (const [topic, partition, incarnation, offset] of positions) {
       const key = keyOf(topic, partition);
+      const next = Math.max(offset, this.#repeatsBelow(topic, partition, incarnation));
       this.#cursors.set(key, [topic, partition, incarnation, next]);
       if (next >= (this.#ends?.get(key) ?? Infinity)) this.#ends?.delete(key);
     }
@@ -155,10 +210,10 @@ export class Subscriber extends Stream implements Subscription {
     const [type, , topic, partition, value, , text] = event;
     const cursor = this.#cursors.get(keyOf(topic, partition));
     if (type === EventType.assigned && cursor?.[2] !== value) {
+      if (cursor) this.#onDeleted(topic, cursor[2]);
       this.#advance([[topic, partition, value, 0]]);
     } else if (type === EventType.gap) {
-      this.#queue.push(new WaxwingError("trimmed", `${topic}/${partition} has a gap before offset ${value}`));
-      if (cursor) this.#advance([[topic, partition, cursor[2], value]]);
+      this.#onGap(topic, partition, value);
     } else if (type === EventType.recreated) {
       this.#onDeleted(topic, value);
     } else if (type === EventType.denied) {
@@ -171,6 +226,14 @@ export class Subscriber extends Stream implements Subscription {
     super.onEvent(connection, event);
     this.#advance([]); // the event may have removed the last partition that stopAtEnd waits for
     this.changed.wake();
+  }
+
+  #onGap(topic: string, partition: number, next: number): void {
+    const cursor = this.#cursors.get(keyOf(topic, partition));
+    if (cursor && next <= this.#repeatsBelow(topic, partition, cursor[2])) return;
+
+    this.#queue.push(new WaxwingError("trimmed", `${topic}/${partition} has a gap before offset ${next}`));
+    if (cursor) this.#advance([[topic, partition, cursor[2], next]]);
   }
 
   #onDeleted(topic: string, incarnation: number): void {
@@ -211,9 +274,9 @@ export class Subscriber extends Stream implements Subscription {
         if (!this.#options.onGap) throw failure(this.what, item);
         this.#options.onGap(item);
       } else {
-        this.#records = recordsOf(item);
-        this.#run = item;
-        this.#index = 0;
+        this.#records = recordsOf(item.run);
+        this.#run = item.run;
+        this.#index = item.first;
       }
     }
 
