@@ -1,5 +1,6 @@
 import base64
 import json
+import re
 import shutil
 import socket
 import ssl
@@ -17,6 +18,7 @@ from support import PATIENCE, Proxy, background, cli, issue, until
 import waxwing_mq as mq
 from waxwing_mq import Client
 from waxwing_mq._config import resolve
+from waxwing_mq.errors import Failure
 from waxwing_mq.testing import Broker
 
 
@@ -46,7 +48,9 @@ def test_arguments_win_over_variables_and_those_over_contexts(
 
 def test_certificates_may_be_text_and_sessions_resume(waxwing_broker: Broker, proxy: Proxy) -> None:
     cert, key, ca = (Path(waxwing_broker.env[f"WAXWING_{part}"]) for part in ("CERT", "KEY", "CA"))
-    with Client(servers=proxy.address, cert=cert.read_text(), key=key.read_bytes(), ca=ca.read_text()) as client:
+    with Client(
+        servers=proxy.address, discovery=False, cert=cert.read_text(), key=key.read_bytes(), ca=ca.read_text()
+    ) as client:
         assert not client.connect().resumed
         for _ in range(2):
             before = client.connect()
@@ -235,3 +239,18 @@ def test_a_renewal_that_could_not_be_read_is_tried_again(
             issue(waxwing_broker, "busy", tmp_path, "--force")
             until(lambda: "too many open files" in caplog.text)
         until(lambda: client.connect() is not before)
+
+
+def test_a_wrong_value_of_discovery_is_refused(waxwing_broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WAXWING_DISCOVERY", "no")
+    with pytest.raises(mq.ConfigError, match="on or off"):
+        resolve({})
+    with pytest.raises(ValueError, match="True or False"):
+        Client(discovery="off")  # type: ignore[arg-type]
+    assert not resolve({"discovery": False}).discovery
+
+
+def test_every_code_of_the_reference_has_its_name() -> None:
+    page = (Path(__file__).parents[3] / "docs/reference/errors.md").read_text()
+    codes = re.findall(r"^## (\d+) (\w+)$", page, re.MULTILINE)
+    assert codes and [(number, Failure(int(number), "").code) for number, _ in codes] == codes

@@ -142,7 +142,7 @@ def test_consuming_goes_on_after_three_cuts(waxwing: Client, proxy: Proxy, name:
             proxy.cut()
             until(lambda: proxy.accepted > before)
 
-    with Client(servers=proxy.address) as client:
+    with Client(servers=proxy.address, discovery=False) as client:
         background(lambda: client.consume(name, handle))
         settled(waxwing, name)
     assert proxy.accepted == 4 and sorted(seen, key=int) == numbers(3000)
@@ -161,7 +161,7 @@ def test_a_worker_without_a_connection_reports_the_lost_lease(waxwing: Client, p
             raise InterruptedError
         got.put(record)
 
-    with Client(servers=proxy.address) as client:
+    with Client(servers=proxy.address, discovery=False) as client:
         background(lambda: client.consume(name, handle))
         assert got.get(timeout=PATIENCE).offset == 0
         settled(waxwing, name)

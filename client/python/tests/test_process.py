@@ -77,7 +77,7 @@ def test_the_first_publish_after_a_freeze_succeeds(waxwing: Client, proxy: Proxy
         clock, lost = time.monotonic, 0
         time.monotonic = lambda: clock() + lost
         import waxwing_mq
-        client = waxwing_mq.Client(servers="{proxy.address}")
+        client = waxwing_mq.Client(servers="{proxy.address}", discovery=False)
         print(client.publish("{name}", "before").offset, flush=True)
         sys.stdin.readline()
         lost = 600
@@ -97,7 +97,7 @@ def test_the_first_publish_after_a_freeze_succeeds(waxwing: Client, proxy: Proxy
 def test_records_are_sent_or_reported_at_exit(waxwing: Client, proxy: Proxy, name: str, broker: str) -> None:
     source = f"""
         import sys, waxwing_mq
-        client = waxwing_mq.Client(servers="{proxy.address}")
+        client = waxwing_mq.Client(servers="{proxy.address}", discovery=False)
         print(client.publish("{name}", "").offset, flush=True)
         sys.stdin.read()
         for i in range(1000):

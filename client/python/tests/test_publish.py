@@ -79,7 +79,7 @@ def test_wrong_arguments_fail_only_their_call(waxwing: Client, name: str) -> Non
 
 
 def test_a_lost_answer_stores_nothing_twice(waxwing: Client, proxy: Proxy, name: str) -> None:
-    with Client(servers=proxy.address) as client:
+    with Client(servers=proxy.address, discovery=False) as client:
         client.publish(name, "first")
         proxy.mute = True
         calls = [
@@ -97,7 +97,7 @@ def test_a_lost_answer_stores_nothing_twice(waxwing: Client, proxy: Proxy, name:
 
 
 def test_a_timeout_is_unknown_only_if_the_record_was_sent(waxwing: Client, proxy: Proxy, name: str) -> None:
-    with Client(servers=proxy.address, timeout=3) as client:
+    with Client(servers=proxy.address, discovery=False, timeout=3) as client:
         client.publish(name, "first")
         proxy.mute = True
         sent = client.send(name, "sent")
@@ -117,7 +117,7 @@ def test_a_timeout_is_unknown_only_if_the_record_was_sent(waxwing: Client, proxy
 
 
 def test_publishing_waits_while_the_buffer_is_full(proxy: Proxy, name: str) -> None:
-    client = Client(servers=proxy.address, buffer_bytes=100_000)
+    client = Client(servers=proxy.address, discovery=False, buffer_bytes=100_000)
     client.publish(name, "")
     proxy.mute = True
     receipts: list[mq.Receipt] = []

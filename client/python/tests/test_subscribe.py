@@ -33,7 +33,7 @@ def test_a_subscription_starts_anywhere(waxwing: Client, name: str) -> None:
 
 def test_a_wildcard_gets_topics_that_appear_while_it_is_away(waxwing: Client, proxy: Proxy, name: str) -> None:
     waxwing.publish(f"{name}.old", "before")
-    with Client(servers=proxy.address) as client, client.subscribe(f"{name}.*") as subscription:
+    with Client(servers=proxy.address, discovery=False) as client, client.subscribe(f"{name}.*") as subscription:
         waxwing.publish(f"{name}.a", "a")
         assert subscription.next(PATIENCE).topic == f"{name}.a"
         proxy.down = True
@@ -48,7 +48,7 @@ def test_a_slow_reader_holds_little_and_misses_nothing(waxwing: Client, proxy: P
     for i in range(3000):
         waxwing.send(name, f"{i:10000}")
     waxwing.flush()
-    with Client(servers=proxy.address) as client:
+    with Client(servers=proxy.address, discovery=False) as client:
         subscription = client.subscribe(name, start="earliest", buffer_bytes=100_000)
         for i in range(3000):
             assert int(subscription.next(PATIENCE).text()) == i

@@ -16,6 +16,9 @@ from .errors import ConfigError
 Pem = str | bytes | os.PathLike[str]
 """The name of a file, or PEM text."""
 
+Server = tuple[str, int]
+"""A host and a port."""
+
 
 class Options(TypedDict, total=False):
     """A missing option comes from the WAXWING_ variables, or else from the context of the command line."""
@@ -28,6 +31,8 @@ class Options(TypedDict, total=False):
     server_name: str
     server_trust_domain: str
     key_mode: Literal["private", "any"]
+    discovery: bool
+    """Whether the client also reconnects to the nodes that its cluster names; True by default."""
     timeout: float | timedelta
     """Seconds for which a call waits and tries again; 30 by default."""
     buffer_bytes: int
@@ -36,13 +41,14 @@ class Options(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Config:
-    servers: list[tuple[str, int]]
+    servers: list[Server]
     cert: Pem
     key: Pem = field(repr=False)
     ca: Pem
     server_name: str
     trust_domain: str
     any_key_mode: bool
+    discovery: bool
     timeout: float
     buffer_bytes: int
 
@@ -63,6 +69,8 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
             given[name] = seconds(name, value, zero=name == "grace")
         elif name in ("buffer_bytes", "concurrency", "window") and (not isinstance(value, int) or value < 1):
             raise ValueError(f"{name} is {value!r}; it must be a whole number from 1")
+        elif name == "discovery" and not isinstance(value, bool):
+            raise ValueError(f"discovery is {value!r}; it must be True or False")
     return given
 
 
@@ -95,25 +103,32 @@ def resolve(options: Options) -> Config:
     if (mode := setting("key_mode")) not in ("", "private", "any"):
         raise ConfigError(f"key mode {mode!r}: use private or any")
 
+    discovery = options.get("discovery")
+    if discovery is None:
+        if setting("discovery") not in ("", "on", "off"):
+            raise ConfigError(f"discovery {setting('discovery')!r}: use on or off")
+        discovery = setting("discovery") != "off"
+
     return Config(
-        servers=[_address(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
+        servers=[parse_server(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
         cert=setting("cert"),
         key=key,
         ca=setting("ca"),
         server_name=setting("server_name"),
         trust_domain=setting("server_trust_domain"),
         any_key_mode=mode == "any",
+        discovery=discovery,
         timeout=seconds("timeout", options.get("timeout", 30)),
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
     )
 
 
-def _address(text: str) -> tuple[str, int]:
+def parse_server(text: str, default_port: str = "7420") -> Server:
     host, colon, port = text.rpartition(":")
     is_bare_ipv6 = ":" in host and not host.endswith("]")
     if not colon or is_bare_ipv6:
         host = text
-        port = "7420"
+        port = default_port
 
     if not host or not port.isdecimal() or int(port) > 65535:
         raise ConfigError(f"server {text!r}: write HOST or HOST:PORT")

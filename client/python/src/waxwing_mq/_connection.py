@@ -15,6 +15,7 @@ from typing import Any, cast
 import msgpack
 
 from . import _wire as wire
+from ._config import Server
 from ._tls import Credentials
 from ._wire import Fields
 from .errors import Failure, RefusedError
@@ -48,8 +49,9 @@ class Connection(asyncio.Protocol):
 
     def __init__(
         self,
-        server: tuple[str, int],
+        server: Server,
         credentials: Credentials,
+        discovery: bool,
         on_push: Callable[[Connection, int, Fields], None],
         on_end: Callable[[Connection], None],
     ) -> None:
@@ -59,7 +61,9 @@ class Connection(asyncio.Protocol):
         self.pending: dict[int, Callable[[Answer], None]] = {}  # The callbacks of open requests, by request ID.
         self.calls = 0  # Requests of other clients that must be answered over this connection.
         self.ended: Exception | None = None
+        self.members: list[str] = []  # From the last MEMBERS, which may come before the engine uses the connection.
 
+        self._features = ["plain", "members"] if discovery else ["plain"]
         self._on_push = on_push
         self._on_end = on_end
         self._incoming = ssl.MemoryBIO()
@@ -93,7 +97,7 @@ class Connection(asyncio.Protocol):
                 self._tls.do_handshake()
                 self.credentials.check_broker(self._tls)
                 self._secure = True
-                self.send(wire.HELLO, [[1], "waxwing-mq-python", ["plain"], ""], 1)
+                self.send(wire.HELLO, [[1], "waxwing-mq-python", self._features, ""], 1)
             while self._incoming.pending and (text := self._tls.read(1 << 14)):
                 self._buffer += text
         except ssl.SSLWantReadError:

@@ -11,7 +11,6 @@ import itertools
 import os
 import random
 import selectors
-import socket
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -19,8 +18,10 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _wire as wire
-from ._config import Config
+from ._config import Config, Server
 from ._connection import TICK, Connection, log
+from ._round import Round
+from ._servers import Servers
 from ._signal import Signal
 from ._tls import Credentials, stamp
 from ._wire import Fields
@@ -51,6 +52,7 @@ class Engine:
         self._stamp = stamp(config)
         self._reload_error = ""  # The last error of reloading the certificate, so that it is logged only once.
         self._credentials = Credentials(config)
+        self._fallback: Credentials | None = None  # The last certificate that has worked, with the newest roots.
 
         self.connection: Connection | None = None
         self.connections: set[Connection] = set()  # Includes connections that are being opened or retired.
@@ -67,8 +69,7 @@ class Engine:
         self.closed = False
         self._closing = threading.Lock()  # Nothing is submitted once closed is set.
 
-        self._servers = random.sample(config.servers, len(config.servers))
-        self._addresses: dict[tuple[str, int], list[str]] = {}
+        self._servers = Servers(config.servers)
         self._fences: dict[str, Fields] = {}  # FENCE statements, by the ID of the replaced cluster.
         self._dialing: asyncio.Task[None] | None = None
         self._failures = 0
@@ -124,6 +125,7 @@ class Engine:
 
         try:
             credentials = Credentials(self.config)
+            fallback = self._fallback and self._fallback.with_roots_of(credentials)
         except ConfigError as error:
             # The new stamp is not stored, so the next call tries again.
             if str(error) != self._reload_error:
@@ -135,6 +137,7 @@ class Engine:
         self._reload_error = ""
         if credentials.texts != self._credentials.texts:
             self._credentials = credentials
+            self._fallback = fallback
             if self.connection:
                 self.dial()
 
@@ -165,56 +168,42 @@ class Engine:
                 return
 
     async def _dial_each(self) -> RefusedError | None:
-        """Tries each address once. Returns a refusal if waiting cannot help."""
-        refusal = None
-        tls_refusals = 0
-        for _ in self._servers[:]:
-            # Rotate the list, so that the next reconnect begins with another server.
-            server = self._servers.pop(0)
-            self._servers.append(server)
-
-            refused = False
-            for address in await self._look_up(server):
-                try:
-                    self._adopt(await self._open(server, address))
-                    return None
-                except Exception as error:
-                    problem = f"{server[0]}:{server[1]}: {str(error) or 'no answer'}"
-                    if not refused:  # A refusal says more than the host's next address, on which nothing listens.
-                        self.problem = problem
-
-                    if isinstance(error, RefusedError) and not error.retryable:
-                        refusal = RefusedError(problem, error.code)
-                        refused = True
-                        if error.code:  # The broker has refused, not TLS, so other nodes would say the same.
-                            return refusal
-            if refused:
-                tls_refusals += 1
+        """Tries each address. Returns a refusal if waiting cannot help."""
+        servers = self._servers
+        attempts = Round(servers.configured, servers.learned(), servers.look_up, self._connect, backoff, self._note)
+        await attempts.run()
+        if attempts.connected:
+            return None
 
         log.warning("cannot connect: %s", self.problem)
 
-        # TLS failures are final only if they happen with every server, and the client has never been connected. If TLS
-        # has worked before, a renewed certificate may repair it.
-        return refusal if tls_refusals == len(self._servers) and self._connected_at is None else None
+        # If TLS has worked before, a renewed certificate may repair it.
+        return attempts.refusal(tls_is_final=self._connected_at is None)
 
-    async def _look_up(self, server: tuple[str, int]) -> list[str]:
-        """Returns a server's addresses in random order. If the lookup fails, it returns the last known ones."""
+    def _note(self, problem: str) -> None:
+        self.problem = problem
+
+    async def _connect(self, server: Server, address: str) -> None:
+        """Connects to one address. If the broker refuses a new certificate, the last one that has worked is used."""
+        credentials = self._credentials
         try:
+            connection = await self._open(server, address, credentials)
+        except RefusedError as refusal:
+            can_fall_back = self._fallback is not credentials and refusal.code in ("", "expired", "identity")
+            if self.connection or not self._fallback or not can_fall_back:
+                raise
+
             try:
-                async with asyncio.timeout(_DIAL_SECONDS):
-                    found = await self.loop.getaddrinfo(*server, type=socket.SOCK_STREAM)
-            except RuntimeError:  # Executors take no work once the main thread has ended, but other threads go on.
-                found = socket.getaddrinfo(*server, type=socket.SOCK_STREAM)
-            self._addresses[server] = list({str(entry[4][0]) for entry in found})
-        except (OSError, UnicodeError) as error:
-            self.problem = f"look up {server[0]}: {error!r}"
+                connection = await self._open(server, address, self._fallback)
+            except Exception as error:
+                raise refusal from error
+            log.warning("the previous certificate stays in use: %s", refusal)
 
-        addresses = self._addresses.get(server, [])
-        return random.sample(addresses, len(addresses))
+        self._adopt(connection)
 
-    async def _open(self, server: tuple[str, int], address: str) -> Connection:
+    async def _open(self, server: Server, address: str, credentials: Credentials) -> Connection:
         """Connects to one address, waits for WELCOME, and checks that the client can use this broker."""
-        connection = Connection(server, self._credentials, self._on_push, self._on_end)
+        connection = Connection(server, credentials, self.config.discovery, self._on_push, self._on_end)
         self.connections.add(connection)
         try:
             async with asyncio.timeout(_DIAL_SECONDS):
@@ -222,6 +211,10 @@ class Engine:
                 welcome = await connection.welcome
                 if isinstance(welcome, Exception):
                     raise welcome
+
+                cluster = connection.session.cluster
+                if server not in self.config.servers and cluster != self._servers.cluster:
+                    raise ConnectionError(f"this learned address now belongs to another cluster, {cluster}")
                 await self._check_fences(connection, welcome)
 
             limits, features = welcome[9:11]
@@ -261,6 +254,10 @@ class Engine:
     def _adopt(self, connection: Connection) -> None:
         """Makes a new connection the current one, and moves all streams to it."""
         old = self.connection
+        self._fallback = connection.credentials.with_roots_of(self._credentials)
+        self._servers.use(connection.server, connection.session.cluster)
+        self._servers.learn(connection.members)
+
         self.connection = connection
         self._connected_at = monotonic()
         self.problem = "the broker has not answered"
@@ -298,12 +295,19 @@ class Engine:
 
         for stream in list(self.streams.values()):
             stream.detach()
+
+        # The attempts with a new certificate may be in a long pause.
+        if self._dialing:
+            self._dialing.cancel()
+            self._dialing = None
         self.dial()
 
     def _on_push(self, connection: Connection, kind: int, fields: Fields) -> None:
         """Handles a frame that is not the answer to a request."""
         if kind == wire.FENCE:
             self._keep_fence(fields)
+        elif kind == wire.MEMBERS:
+            self._on_members(connection, *fields[:2])
         elif kind == wire.EVENT and fields[0] == wire.THROTTLED:
             self.throttled_until = monotonic() + 3  # The broker repeats the event about once a second.
         elif kind in (wire.EVENT, wire.RECORDS, wire.LEASED, wire.CALL):
@@ -311,6 +315,14 @@ class Engine:
             stream = self.streams.get(stream_id)
             if stream:
                 stream.on_push(connection, kind, fields)
+
+    def _on_members(self, connection: Connection, cluster: str, addresses: list[str]) -> None:
+        if not self.config.discovery or cluster != connection.session.cluster or not addresses:
+            return
+
+        connection.members = addresses
+        if connection is self.connection:
+            self._servers.learn(addresses)
 
     def _notify(self) -> None:
         self.on_change()

@@ -7,10 +7,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from ._config import Config, Pem
+from ._config import Config, Pem, Server
 from .errors import ConfigError, RefusedError
 
 ALPN = "waxwing/1"
@@ -47,7 +48,7 @@ class Credentials:
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self._sessions: dict[tuple[str, int], ssl.SSLSession] = {}
+        self._sessions: dict[Server, ssl.SSLSession] = {}
 
         key_file = _file(config.key)
         try:
@@ -61,13 +62,15 @@ class Credentials:
             cert = _read(config.cert)
             ca = _read(config.ca)
             self.texts = cert, ca
+            self._key = _read(config.key)
             try:
-                self._context = _context(cert, _read(config.key), ca)
+                self._context = _context(cert, self._key, ca)
             except ssl.SSLError:
                 # During a renewal, the key of the new certificate may still be in KEY.new.
                 if not key_file or not (renewed := Path(f"{key_file}.new")).exists():
                     raise
-                self._context = _context(cert, renewed.read_bytes(), ca)
+                self._key = renewed.read_bytes()
+                self._context = _context(cert, self._key, ca)
 
             own = _uris(ssl.PEM_cert_to_DER_cert(_CERTIFICATE.findall(cert)[0].decode()))
         except (OSError, ValueError, IndexError) as error:
@@ -81,11 +84,18 @@ class Credentials:
         if not self._trust_domain and len(own) == 1 and own[0].startswith("spiffe://"):
             self._trust_domain = own[0].split("/")[2]
 
-    def wrap(self, server: tuple[str, int], incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO) -> ssl.SSLObject:
+    def with_roots_of(self, newer: "Credentials") -> "Credentials":
+        """Returns this certificate with other roots. Falling back on it must not bring back a root that was removed."""
+        cert, ca = self.texts
+        if ca == newer.texts[1]:
+            return self
+        return Credentials(replace(self._config, cert=cert, key=self._key, ca=newer.texts[1]))
+
+    def wrap(self, server: Server, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO) -> ssl.SSLObject:
         name = (self._config.server_name or server[0]) if self._context.check_hostname else None
         return self._context.wrap_bio(incoming, outgoing, False, name, self._sessions.pop(server, None))
 
-    def keep_session(self, server: tuple[str, int], tls: ssl.SSLObject) -> None:
+    def keep_session(self, server: Server, tls: ssl.SSLObject) -> None:
         if (session := tls.session) and session.has_ticket:
             self._sessions[server] = session
 
@@ -114,11 +124,34 @@ class Credentials:
                 "check the address and server_trust_domain"
             )
 
+        # A resumed session has no chain. It was kept only because it had passed this check with the same roots.
+        if not tls.session_reused:
+            _check_issuers(tls, uris[0])
+
+
+def _check_issuers(tls: Any, identity: str) -> None:
+    """Checks that no CA of the verified chain is for another trust domain than the server's identity."""
+    domain = "spiffe://" + identity.split("/")[2]
+
+    # The public method of this name needs Python 3.13, and does not decode the certificates.
+    for issuer in tls._sslobj.get_verified_chain()[1:]:
+        units = _subject(issuer.get_info(), "organizationalUnitName")
+        others = [unit for unit in units if unit.startswith("spiffe://") and unit != domain]
+        if others:
+            raise RefusedError(
+                f"the server is {identity}, but its CA certifies only {others[0]}; "
+                "check the address, and who has issued that certificate"
+            )
+
+
+def _subject(cert: dict[str, Any], attribute: str) -> list[str]:
+    return [value for part in cert["subject"] for kind, value in part if kind == attribute]
+
 
 def _check_common_name(cert: dict[str, Any], server_name: str) -> None:
     """Checks a server name "cn:NAME", which may begin with "*". The certificate must have no other names."""
     pattern = server_name.removeprefix("cn:")
-    names = [value for part in cert["subject"] for kind, value in part if kind == "commonName"]
+    names = _subject(cert, "commonName")
     usable = len(names) == 1 and not cert.get("subjectAltName") and pattern.strip("*")
     if not usable or not re.fullmatch(re.sub(r"^\\\*", ".+", re.escape(pattern)), names[0]):
         raise RefusedError(f"the server's certificate is not for {server_name}; check server_name")

@@ -104,6 +104,8 @@ _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     13: ("sequence", RejectedError, ""),
     14: ("fenced", RejectedError, ""),
     15: ("conflict", ConflictError, "read the current state, and decide again"),
+    16: ("policy_invalid", RejectedError, ""),
+    17: ("lockout", RejectedError, ""),
     18: ("full", RejectedError, "free disk space on the brokers"),
     19: ("overloaded", RejectedError, ""),
     20: ("not_leader", RejectedError, ""),
@@ -116,8 +118,16 @@ _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     27: ("shutdown", RejectedError, ""),
     28: ("expired", RejectedError, "renew the certificate; 'waxwing cert agent' does it in time"),
     29: ("timeout", RejectedError, ""),
+    30: ("not_member", RejectedError, ""),
+    31: ("wrong_cluster", RejectedError, ""),
+    32: ("wrong_node", RejectedError, ""),
     33: ("stale", RejectedError, ""),
     34: ("no_responders", NoRespondersError, "start a responder, or check its right 'consume'"),
+    35: ("moved", RejectedError, ""),
+    36: ("apart", RejectedError, ""),
+    40: ("outdated", RejectedError, ""),
+    41: ("old_program", RejectedError, ""),
+    47: ("removed", RejectedError, ""),
 }
 _TEMPORARY = {19, 20, 21, 22, 27, 28, 29, 33}  # After these codes the client retries by itself.
 
