@@ -40,7 +40,7 @@ export type RequestOptions = Pick<RecordOptions, "key" | "headers"> & CallOption
 // biome-ignore format: a table
 const clientOptions = [
   "servers", "certFile", "keyFile", "caFile", "cert", "key", "ca", "serverName", "trustDomain", "keyMode", "context",
-  "timeout", "bufferBytes", "onWarning",
+  "discovery", "timeout", "bufferBytes", "onWarning",
 ] as const;
 const recordOptions = ["key", "headers", "ttl", "eventTime", "partition"] as const;
 const publishOptions = [...recordOptions, ...callOptions, "expectOffset", "idempotencyKey"] as const;

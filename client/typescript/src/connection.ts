@@ -1,8 +1,8 @@
 import { isIP } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
-import { type Credentials, checkBroker } from "./credentials.js";
+import { type Credentials, checkBroker, checkIssuers } from "./credentials.js";
 import { advised, brokerError, textOf, WaxwingError } from "./errors.js";
-import type { Server } from "./options.js";
+import { nameOf, type Server, type Target } from "./options.js";
 import type { ErrorFields, Event, Limits, Request, Welcome } from "./wire.js";
 import { decoder, EventType, encode, errorOf, errorOfEvent, Kind } from "./wire.js";
 
@@ -29,6 +29,8 @@ export class Connection {
   limits: Limits = [8192, 0, 0, 0, 0];
   /** The cluster's ID. It is empty until WELCOME has arrived. */
   cluster = "";
+  /** From the last MEMBERS, which may come before the link uses the connection. */
+  members: string[] = [];
   ended: WaxwingError | undefined;
   unansweredBytes = 0;
   /** When data last arrived. It uses the wall clock, which also runs while the machine is suspended. */
@@ -46,12 +48,14 @@ export class Connection {
   /** The value of `#silentMs` when the wait for the broker's answer began. */
   #pingedAt: number | undefined;
 
-  /** Connects to one `address` of a server, whose certificate must be for `name`. Await `welcome` before use. */
-  constructor(server: Server, address: string, name: string, credentials: Credentials, listener: Listener) {
+  /** Connects to one `address` of a server. Await `welcome` before use. */
+  constructor(server: Server, address: string, target: Target, credentials: Credentials, listener: Listener) {
     this.credentials = credentials;
-    this.server = `${server.host}:${server.port}`;
+    this.server = nameOf(server);
     this.#listener = listener;
 
+    const name = target.serverName || server.host;
+    const features = target.discovery ? ["plain", "members"] : ["plain"];
     const ticketKey = `${name} ${address} ${server.port}`;
     const socket = connect({
       host: address,
@@ -61,7 +65,8 @@ export class Connection {
       session: credentials.tickets.get(ticketKey),
       ALPNProtocols: [protocol],
       rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
-      checkServerIdentity: (_, cert) => checkBroker(name, cert, credentials.trustDomain),
+      checkServerIdentity: (_, cert) =>
+        checkBroker(name, cert, credentials.trustDomain) ?? checkIssuers(cert, credentials.roots),
     });
     credentials.tickets.delete(ticketKey); // a ticket is used only once
     this.#socket = socket.setNoDelay().unref();
@@ -85,7 +90,7 @@ export class Connection {
 
     socket.once("secureConnect", () => {
       if (socket.alpnProtocol !== protocol) this.close(advised("tls", "this is not a Waxwing port for clients", {}));
-      else socket.write(frame(1, [Kind.hello, [1], "waxwing-mq/node", ["plain"]]));
+      else socket.write(frame(1, [Kind.hello, [1], "waxwing-mq/node", features]));
     });
   }
 

@@ -1,33 +1,43 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
-import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from "node:tls";
+import {
+  checkServerIdentity,
+  createSecureContext,
+  type DetailedPeerCertificate,
+  type PeerCertificate,
+  type SecureContext,
+} from "node:tls";
 import { textOf } from "./errors.js";
 import { optionsError, type Target } from "./options.js";
 
 /** One consistent set of certificate, key and roots. */
 export interface Credentials {
-  /** The PEM text of certificate and roots, to detect a change. */
-  text: string;
+  pem: { cert: string; key: string; ca: string };
+  roots: X509Certificate[];
   context: SecureContext;
   trustDomain: string | undefined;
   /** TLS tickets by server. They belong here, because a ticket resumes the certificate that it was made with. */
   tickets: Map<string, Buffer>;
 }
 
+const certificatePattern = /-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----/gs;
+
 /** Reads the files, and returns `current` if nothing has changed. */
 export function loadCredentials(target: Target, current?: Credentials): Credentials {
   try {
     const cert = read("certificate", target.cert, target.certFile);
     const ca = read("CA certificate", target.ca, target.caFile);
-    if (current?.text === cert + ca) return current;
+    if (current?.pem.cert === cert && current.pem.ca === ca) return current;
 
     const leaf = parse("certificate", cert);
     parse("CA certificate", ca);
-    const context = createSecureContext({ cert, key: readKey(target, leaf), ca, minVersion: "TLSv1.3" });
+    const roots = ca.match(certificatePattern)?.map((root) => new X509Certificate(root)) ?? [];
+    const pem = { cert, key: readKey(target, leaf), ca };
+    const context = createSecureContext({ ...pem, minVersion: "TLSv1.3" });
 
     // By default the brokers must be in the client's own trust domain.
-    const own = /^spiffe:\/\/([^/]+)/.exec(spiffeIds(leaf.subjectAltName)[0] ?? "")?.[1];
-    return { text: cert + ca, context, trustDomain: target.trustDomain || own, tickets: new Map() };
+    const trustDomain = target.trustDomain || domainOf(leaf.subjectAltName);
+    return { pem, roots, context, trustDomain, tickets: new Map() };
   } catch (error) {
     throw optionsError(`load certificates: ${textOf(error)}`);
   }
@@ -65,6 +75,10 @@ function spiffeIds(altNames = ""): string[] {
   return uris.some((uri) => /spiffe/i.test(uri)) ? uris : [];
 }
 
+function domainOf(altNames: string | undefined): string | undefined {
+  return /^spiffe:\/\/([^/]+)/.exec(spiffeIds(altNames)[0] ?? "")?.[1];
+}
+
 /** Checks the name of a server, and that it is not a client. Without a SPIFFE ID, only the name can be checked. */
 export function checkBroker(name: string, cert: PeerCertificate, trustDomain: string | undefined): Error | undefined {
   const mismatch = name.startsWith("cn:") ? checkCommonName(name.slice(3), cert) : checkHost(name, cert);
@@ -75,6 +89,43 @@ export function checkBroker(name: string, cert: PeerCertificate, trustDomain: st
   const domain = /^spiffe:\/\/([a-z0-9._-]+)\/broker\/(?!\.\.?$)[\w.-]+$/.exec(ids.join(" "))?.[1];
   if (domain && domain === (trustDomain ?? domain)) return undefined;
   return new Error(`the server is ${ids.join(" and ")}, not spiffe://${trustDomain ?? "TRUST-DOMAIN"}/broker/NODE`);
+}
+
+/** Checks that no CA of a server's chain is for another trust domain than the server's identity. */
+export function checkIssuers(cert: PeerCertificate, roots: X509Certificate[]): Error | undefined {
+  const domain = domainOf(cert.subjectaltname);
+  if (!domain) return undefined;
+
+  const issuers = issuersOf(cert as DetailedPeerCertificate, roots);
+  if (!issuers) return new Error("the server has sent a CA certificate that does not lead to a trusted root");
+
+  for (const issuer of issuers) {
+    const units = [issuer.toLegacyObject().subject?.OU ?? []].flat();
+    const other = units.find((unit) => unit.startsWith("spiffe://") && unit !== `spiffe://${domain}`);
+    if (other) return new Error(`the server is in spiffe://${domain}, but its CA certifies only ${other}`);
+  }
+  return undefined;
+}
+
+/**
+ * Returns the CAs from a certificate up to a root. Node does not show the chain that OpenSSL has verified, but links
+ * the server's certificates by their names. So the signatures are checked again, or a forged CA could hide a real one.
+ */
+function issuersOf(leaf: DetailedPeerCertificate, roots: X509Certificate[]): X509Certificate[] | undefined {
+  const issuers: X509Certificate[] = [];
+  for (let link = leaf; ; link = link.issuerCertificate) {
+    if (roots.some((root) => root.raw.equals(link.raw))) return issuers;
+
+    const cert = new X509Certificate(link.raw);
+    const hasSigned = (ca: X509Certificate) => cert.checkIssued(ca) && cert.verify(ca.publicKey);
+    const root = roots.find(hasSigned);
+    if (root) return [...issuers, root];
+    if (!link.issuerCertificate || link.issuerCertificate === link) return undefined;
+
+    const issuer = new X509Certificate(link.issuerCertificate.raw);
+    if (!issuer.ca || !hasSigned(issuer)) return undefined;
+    issuers.push(issuer);
+  }
 }
 
 /**

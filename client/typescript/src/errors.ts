@@ -9,9 +9,13 @@ const brokerCodes = [
   "expired", "timeout", "not_member", "wrong_cluster", "wrong_node", "stale", "no_responders", "moved", "apart",
 ] as const;
 
+/** The codes behind the first unused number. */
+const laterCodes = { 40: "outdated", 41: "old_program", 47: "removed" } as const;
+
 /** A code of the broker, or of this client. A code that is newer than this client is `code_NUMBER`. */
 export type Code =
   | (typeof brokerCodes)[number]
+  | (typeof laterCodes)[keyof typeof laterCodes]
   | `code_${number}`
   | "aborted"
   | "buffer_full"
@@ -83,7 +87,8 @@ export class WaxwingError extends Error {
 
 /** Makes the error of an ERROR, REFUSED or EVENT frame. */
 export function brokerError(number: number, text: string, details: Details): WaxwingError {
-  return advised(brokerCodes[number - 1] ?? `code_${number}`, text, details);
+  const later: Record<number, Code> = laterCodes;
+  return advised(brokerCodes[number - 1] ?? later[number] ?? `code_${number}`, text, details);
 }
 
 /** Makes an error whose message ends with the advice for its code, if there is any. */

@@ -1,10 +1,11 @@
-import { lookup } from "node:dns/promises";
 import { clearInterval, setInterval } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Answer, Connection, tickMs } from "./connection.js";
 import { type Credentials, loadCredentials } from "./credentials.js";
-import { type Code, failure, textOf, WaxwingError } from "./errors.js";
+import { type Code, failure, WaxwingError } from "./errors.js";
 import { type ClientOptions, resolveTarget, type Server, type Target } from "./options.js";
+import { Round } from "./round.js";
+import { Servers } from "./servers.js";
 import type { Stream } from "./stream.js";
 import { backoff, type CallOptions, Condition, checkTimeout, Wait } from "./wait.js";
 import { type Event, EventType, type Fence, Kind, type Request } from "./wire.js";
@@ -17,8 +18,8 @@ const reloadTicks = 2000 / tickMs;
 const frozenMs = 30_000;
 const fencesMax = 32;
 
-/** Only a person can fix these, so calls do not wait for their timeout. */
-const finalCodes: Code[] = ["denied", "identity", "options", "revoked", "unsupported"];
+/** After these refusals of a new certificate, the previous one may still work. */
+const fallbackCodes: Code[] = ["expired", "identity", "tls"];
 
 /** Work that needs a connection. While there is any, the link reconnects and keeps the process alive. */
 export interface User {
@@ -44,11 +45,14 @@ export class Link {
   readonly #open = new Set<Connection>(); // includes connections that are being opened or replaced
   readonly #connected = new Condition();
   readonly #fences = new Map<string, Fence>();
+  readonly #dialing = new Set<Connection>();
   #target: Target | undefined;
+  #servers = new Servers([]);
   #credentials: Credentials | undefined;
-  #dialing: Connection | undefined;
+  /** The last credentials that have worked. */
+  #fallback: Credentials | undefined;
+  #round: Round | undefined;
   #connecting = false;
-  #nextServer = 0; // the index of the server to try next
   #failures = 0;
   #ticker: NodeJS.Timeout | undefined;
   #ticks = 0;
@@ -132,6 +136,7 @@ export class Link {
 
   close(error: WaxwingError): void {
     this.closed = error;
+    this.#round?.end();
     clearInterval(this.#ticker);
     for (const user of this.#users) user.end(error);
     for (const connection of this.#open) connection.close(error);
@@ -140,9 +145,17 @@ export class Link {
   /** Handles a frame that is not the answer to a request. `throttled` is repeated about once a second. */
   onFrame(connection: Connection, kind: number, fields: unknown[]): void {
     if (kind === Kind.fence) this.#keepFence(fields as Fence);
+    else if (kind === Kind.members) this.#onMembers(connection, fields as [string, string[]]);
     else if (kind !== Kind.event) this.streams.get(fields[0] as number)?.onFrame(connection, kind, fields);
     else if (fields[0] === EventType.throttled) this.throttledUntil = performance.now() + 3000;
     else this.streams.get(fields[1] as number)?.onEvent(connection, fields as Event);
+  }
+
+  #onMembers(connection: Connection, [cluster, addresses]: [string, string[]]): void {
+    if (!this.#target?.discovery || cluster !== connection.cluster || addresses.length === 0) return;
+
+    connection.members = addresses;
+    if (connection === this.connection) this.#servers.learn(addresses);
   }
 
   onEnd(connection: Connection, error: WaxwingError): void {
@@ -151,7 +164,6 @@ export class Link {
 
     this.connection = undefined;
     this.reason = failure(`connection to ${connection.server}`, error);
-    this.#nextServer++;
 
     // An idle client reconnects at its next use.
     if (this.#users.size === 0 || this.closed) return;
@@ -162,7 +174,7 @@ export class Link {
 
   #tick(): void {
     for (const connection of this.#open) {
-      const replaced = connection !== this.connection && connection !== this.#dialing;
+      const replaced = connection !== this.connection && !this.#dialing.has(connection);
       if (replaced && connection.idle) connection.close(new WaxwingError("closed", "the connection was replaced"));
       else connection.tick(this.streams.size > 0);
     }
@@ -185,7 +197,10 @@ export class Link {
   /** Reads the certificate files again. If they are bad, the last good ones stay in use. */
   #reload(): Credentials {
     try {
-      this.#target ??= resolveTarget(this.#options);
+      if (!this.#target) {
+        this.#target = resolveTarget(this.#options);
+        this.#servers = new Servers(this.#target.servers);
+      }
       this.#credentials = loadCredentials(this.#target, this.#credentials);
     } catch (error) {
       if (!this.#credentials) throw error;
@@ -209,17 +224,12 @@ export class Link {
       this.#failures++;
       await (failures > 0 ? sleep(backoff(failures - 1), null, { ref: false }) : null);
 
-      const errors = await this.#tryAll().catch((error) => [failure("settings", error)]);
-      if (errors.length === 0 || this.closed) continue;
-
-      // TLS errors are final only if the client has never been connected. Otherwise a renewal may repair them.
-      const tlsNeverWorked = !this.identity && errors.every((error) => error.code === "tls");
-      const final = errors.find((error) => tlsNeverWorked || finalCodes.includes(error.code));
-      const problem = final ?? new WaxwingError("connection", errors.map((error) => error.message).join("; "));
+      const problem = await this.#tryAll().catch((error) => failure("settings", error));
+      if (!problem || this.closed) continue;
 
       // While the old connection works, a refused renewal is only a warning.
-      if (final && !this.connection) {
-        for (const user of [...this.#users]) user.end(final);
+      if (problem.code !== "connection" && !this.connection) {
+        for (const user of [...this.#users]) user.end(problem);
       } else {
         this.#warnOnce(problem);
       }
@@ -230,50 +240,56 @@ export class Link {
     this.#connecting = false;
   }
 
-  /** Tries each server once. It returns no errors if one has worked. */
-  async #tryAll(): Promise<WaxwingError[]> {
-    const credentials = this.#reload();
-    const { servers, serverName } = this.#target as Target;
-    const errors: WaxwingError[] = [];
+  /** Tries each server. It returns the problem if none has worked. */
+  async #tryAll(): Promise<WaxwingError | undefined> {
+    if (this.closed) return this.closed;
+    this.#reload();
 
-    for (let left = servers.length; left > 0; left--, this.#nextServer++) {
-      const server = servers[this.#nextServer % servers.length] as Server;
-      try {
-        await this.#tryServer(server, serverName || server.host, credentials);
-        return [];
-      } catch (error) {
-        errors.push(failure(`connect to ${server.host}:${server.port}`, error));
-      }
-    }
-    return errors;
+    const configured = this.#servers.configured(!this.connection);
+    const round: Round = new Round(configured, this.#servers.learned(), (server, address) =>
+      this.#tryAddress(round, server, address),
+    );
+    this.#round = round;
+    const connected = await round.run();
+    for (const connection of this.#dialing) connection.close(givenUp());
+
+    // TLS errors are final only if the client has never been connected. Otherwise a renewal may repair them.
+    return connected ? undefined : round.problem(!this.identity);
   }
 
-  /** Tries each address of a name, beginning at a random one. A refusal says more than an unreachable address. */
-  async #tryServer(server: Server, name: string, credentials: Credentials): Promise<void> {
-    if (this.closed) throw this.closed;
-    const addresses = await lookup(server.host, { all: true }).catch((cause) => {
-      throw new WaxwingError("connection", textOf(cause), { cause });
-    });
-    addresses.push(...addresses.splice(0, Math.random() * addresses.length));
+  /** Connects to one address. If the broker refuses a new certificate, the last one that has worked is used. */
+  async #tryAddress(round: Round, server: Server, address: string): Promise<void> {
+    const target = this.#target as Target;
+    const newest = this.#credentials as Credentials;
+    try {
+      await this.#adopt(round, server, new Connection(server, address, target, newest, this));
+    } catch (error) {
+      const refusal = failure("keep the old certificate", error);
+      const previous = this.#fallback?.pem;
+      const canFallBack = previous && previous.cert !== newest.pem.cert && fallbackCodes.includes(refusal.code);
+      if (!canFallBack || this.connection || !round.wants(server)) throw error;
 
-    let problem: WaxwingError | undefined;
-    for (const { address } of addresses) {
-      if (this.closed) throw this.closed;
+      // Falling back must not bring back a root that was removed.
+      const fallback = loadCredentials({ ...target, ...previous, ca: newest.pem.ca }, this.#fallback);
       try {
-        return await this.#adopt(new Connection(server, address, name, credentials, this));
-      } catch (error) {
-        if (!problem || problem.code === "connection") problem = error as WaxwingError;
+        await this.#adopt(round, server, new Connection(server, address, target, fallback, this));
+      } catch {
+        throw error;
       }
+      this.#warnOnce(refusal);
     }
-    throw problem;
   }
 
   /** Waits for WELCOME, checks that the client can use this broker, and makes the connection the current one. */
-  async #adopt(connection: Connection): Promise<void> {
+  async #adopt(round: Round, server: Server, connection: Connection): Promise<void> {
     this.#open.add(connection);
-    this.#dialing = connection;
+    this.#dialing.add(connection);
     try {
       const [, , , , , identity, , , , , features, , , , replacedBy, fences] = await connection.welcome;
+      if (!this.#servers.allows(server, connection.cluster)) {
+        const text = `this learned address now belongs to another cluster, ${connection.cluster}`;
+        throw new WaxwingError("wrong_cluster", text);
+      }
       if (!features.includes("plain")) throw new WaxwingError("unsupported", "the broker is too old; upgrade it");
 
       for (const fence of fences ?? []) this.#keepFence(fence);
@@ -285,14 +301,20 @@ export class Link {
         );
       }
       if (connection.ended) throw connection.ended;
+      if (!round.wants(server)) throw givenUp();
 
       this.identity = identity;
     } catch (error) {
       connection.close(failure("connect", error));
       throw error;
     } finally {
-      this.#dialing = undefined;
+      this.#dialing.delete(connection);
     }
+
+    round.end(true);
+    this.#fallback = connection.credentials;
+    this.#servers.use(server, connection.cluster);
+    this.#servers.learn(connection.members);
 
     this.connection = connection;
     this.reason = undefined;
@@ -317,4 +339,8 @@ export class Link {
     if (answer.code === "invalid" || answer.code === "conflict") return undefined;
     throw new WaxwingError("no_quorum", `the cluster cannot decide whether it is fenced: ${answer.message}`);
   }
+}
+
+function givenUp(): WaxwingError {
+  return new WaxwingError("connection", "the attempt was given up");
 }

@@ -23,6 +23,8 @@ export interface ClientOptions {
   keyMode?: "private" | "any" | undefined;
   /** A name from `waxwing context ls`. Default: WAXWING_CONTEXT, or the selected one. */
   context?: string | undefined;
+  /** Whether the client also reconnects to the nodes that its cluster names. Default: WAXWING_DISCOVERY, or true. */
+  discovery?: boolean | undefined;
   /** Milliseconds that a call may take, including all retries. Default: 30,000. */
   timeout?: number | undefined;
   /** The most memory for records that are not yet acknowledged. Default: 64 MiB. */
@@ -36,9 +38,14 @@ export interface Server {
   port: number;
 }
 
+export function nameOf({ host, port }: Server): string {
+  return `${host}:${port}`;
+}
+
 export type Target = Omit<ClientOptions, "servers"> & { servers: Server[] };
 
-type Setting = "cert" | "key" | "ca" | "server_name" | "server_trust_domain" | "key_mode" | "workload_api";
+type Setting =
+  "cert" | "key" | "ca" | "server_name" | "server_trust_domain" | "key_mode" | "workload_api" | "discovery";
 type Context = { servers?: string[] } & { [name in Setting]?: string };
 
 /** Fills in missing options from the environment and the context, and checks the result. */
@@ -75,7 +82,7 @@ export function resolveTarget(options: ClientOptions): Target {
   const pem = (name: string | undefined) => (name?.includes("-----BEGIN") ? name : undefined);
   return {
     ...options,
-    servers: servers.split(",").map(parseServer),
+    servers: servers.split(",").map(configuredServer),
     certFile,
     keyFile,
     caFile,
@@ -85,12 +92,26 @@ export function resolveTarget(options: ClientOptions): Target {
     serverName: options.serverName || setting("server_name"),
     trustDomain: options.trustDomain || setting("server_trust_domain"),
     keyMode,
+    discovery: discoveryOf(options.discovery, setting("discovery") || "on"),
   };
 }
 
-function parseServer(text: string): Server {
-  const [, host = text.trim(), port = "7420"] = /^(\[.*\]|[^:]*):(\d+)$/.exec(text.trim()) ?? [];
-  if (!host || host.includes("/") || Number(port) > 65535) throw optionsError(`the server "${text}" is not HOST:PORT`);
+function discoveryOf(option: unknown, setting: string): boolean {
+  if (typeof option === "boolean") return option;
+  if (option !== undefined) throw optionsError(`discovery "${option}": use true or false`);
+  if (setting !== "on" && setting !== "off") throw optionsError(`discovery "${setting}": use on or off`);
+  return setting === "on";
+}
+
+function configuredServer(text: string): Server {
+  const server = parseServer(text.trim(), "7420");
+  if (!server) throw optionsError(`the server "${text}" is not HOST:PORT`);
+  return server;
+}
+
+export function parseServer(text: string, defaultPort?: string): Server | undefined {
+  const [, host = text, port = defaultPort] = /^(\[.*\]|[^:]*):(\d+)$/.exec(text) ?? [];
+  if (!host || !port || host.includes("/") || Number(port) > 65535) return undefined;
   return { host: host.replace(/^\[|\]$/g, ""), port: Number(port) };
 }
 

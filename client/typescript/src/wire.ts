@@ -6,7 +6,7 @@ import { brokerError, type WaxwingError } from "./errors.js";
 export const Kind = {
   hello: 1, refused: 3, error: 4, event: 5, ping: 6, pong: 7, publish: 16, schedule: 20, subscribe: 24, credit: 27,
   unsubscribe: 28, records: 30, topicCreate: 32, topicGet: 33, groupCreate: 40, groupGet: 41, respond: 59, request: 60,
-  call: 62, answer: 63, demand: 87, consume: 88, leased: 89, settle: 90, fence: 149, topicResolve: 184,
+  call: 62, answer: 63, demand: 87, consume: 88, leased: 89, settle: 90, fence: 149, members: 163, topicResolve: 184,
   plainPublish: 206,
 } as const;
 

@@ -6,7 +6,7 @@ import { createServer } from "node:net";
 import { basename } from "node:path";
 import { after } from "node:test";
 import tls from "node:tls";
-import { encode } from "@msgpack/msgpack";
+import { decode, encode } from "@msgpack/msgpack";
 import { startBroker } from "waxwing-mq/testing";
 import { cli, clientOf, fill, issue, listen, program, proxyOf, range, settled, test, until } from "./support.mjs";
 
@@ -53,6 +53,7 @@ test("options come before variables, and those before the context", async (t) =>
   assert.match(await who(envOfB), /client\/b$/);
   assert.match(await who(envOfB, a), /client\/a$/);
   assert.match(await who({ WAXWING_CONTEXT: "c" }), /"c" does not exist/);
+  assert.match(await who({ WAXWING_DISCOVERY: "no" }), /on or off/);
   assert.match(
     await clientOf(t, broker, { ...pem(b), ca: readFileSync(broker.options.caFile) }).connect(),
     /client\/b$/,
@@ -71,6 +72,7 @@ test("each step of connecting fails with an error that can be caught", async (t)
     [{ cert: "me.crt" }, "options", /certFile/],
     [open, "options", /chmod 600/],
     [{ servers: "https://x:1" }, "options", /HOST:PORT/],
+    [{ discovery: "off" }, "options", /true or false/],
     [{ caFile: `${other}/roots.crt` }, "tls", /refused the server/],
     [{ serverName: "elsewhere.example" }, "tls", /elsewhere.example/],
     [{ trustDomain: "other.example" }, "tls", /not spiffe:\/\/other.example\/broker/],
@@ -149,7 +151,7 @@ test("sessions are resumed, and a renewed certificate is used without losing wor
   const [files, proxy] = [await issue(broker, "renew"), await proxyOf(t, broker.options.servers[0])];
   const connects = t.mock.method(tls, "connect");
   const socket = () => connects.mock.calls.at(-1).result;
-  const client = clientOf(t, broker, { ...files, servers: proxy.servers });
+  const client = clientOf(t, broker, { ...files, ...proxy.options });
   await fill(client, "renew", ["0"]);
   proxy.cut();
   await client.topics.describe("renew");
@@ -177,7 +179,7 @@ test("during a renewal the key may be in KEY.new, and a damaged file changes not
   const [files, proxy] = [await issue(broker, "half"), await proxyOf(t, broker.options.servers[0])];
   copyFileSync(files.keyFile, `${files.keyFile}.new`);
   copyFileSync(brokerFiles.keyFile, files.keyFile);
-  const client = clientOf(t, broker, { ...files, servers: proxy.servers });
+  const client = clientOf(t, broker, { ...files, ...proxy.options });
   await client.connect();
   writeFileSync(files.certFile, "");
   proxy.cut();
@@ -212,7 +214,7 @@ test("closing returns and the process ends, whatever the connection does", async
     console.log(await publish, await client.publish("close", "x").catch((error) => error.code));`;
   const run = async (state) => {
     const proxy = await proxyOf(t, broker.options.servers[0]);
-    const env = { ...broker.env, WAXWING_SERVER: proxy.servers[0], CLOSE_MS: state === "up" ? 60_000 : 100 };
+    const env = { ...broker.env, ...proxy.env, CLOSE_MS: state === "up" ? 60_000 : 100 };
     const child = program(t, env, source);
     await child.line();
     Object.assign(proxy, { down: state === "down", deaf: state !== "up" });
@@ -247,7 +249,7 @@ test("a publish that closing gives up on is reported before closing returns", as
       client.publish("given-up", "unanswered", ${options});
       await client.close({ timeout: 50 });
       process.exit(0);`;
-    const child = program(t, { ...broker.env, WAXWING_SERVER: proxy.servers[0] }, source);
+    const child = program(t, { ...broker.env, ...proxy.env }, source);
     await child.line();
     proxy.deaf = true;
     child.stdin.end();
@@ -293,4 +295,66 @@ test("wrong options and handlers are refused, and nothing is done", async (t) =>
   );
   assert.deepEqual(missed, []);
   assert.equal((await client.topics.describe("wrong")).records, 0);
+});
+
+test("every code of the reference has its name", async () => {
+  const { brokerError } = await import("../dist/errors.js");
+  const page = readFileSync(new URL("../../../docs/reference/errors.md", import.meta.url), "utf8");
+  const codes = [...page.matchAll(/^## (\d+) (\w+)$/gm)];
+  assert.ok(codes.length > 0);
+  for (const [, number, name] of codes) assert.equal(brokerError(Number(number), "", {}).code, name);
+});
+
+/** A server that answers each SUBSCRIBE with the offsets 0 and 1 of the topic t, whose bodies name the cluster. */
+async function serveTwoRecords(t) {
+  const server = { cluster: "old" };
+  const answer = (socket, [kind, id, sub, , , , , , cursors]) => {
+    if (kind === 1) socket.write(welcome(server.cluster));
+    if (kind !== 24) return;
+
+    Object.assign(server, { socket, cursors });
+    const records = Buffer.concat(range(2).map((i) => encode([null, null, Buffer.from(server.cluster + i), null])));
+    const run = ["t", 0, 1, 1, 0, 2, 0, 0, "p", Buffer.alloc(32), 1, [], records];
+    socket.write(frame(25, id, 1, [["t", 0, 1, 0, 2]]));
+    socket.write(frame(30, 0, sub, 20, 2, [run], [["t", 0, 1, 2]]));
+  };
+
+  server.servers = await impostor(t, brokerFiles, (socket) => {
+    let rest = Buffer.alloc(0);
+    socket.on("data", (bytes) => {
+      rest = Buffer.concat([rest, bytes]);
+      while (rest.length >= 4 && rest.length >= 4 + rest.readUInt32BE()) {
+        const end = 4 + rest.readUInt32BE();
+        answer(socket, decode(rest.subarray(4, end)));
+        rest = rest.subarray(end);
+      }
+    });
+  });
+  return server;
+}
+
+test("in a restored cluster, a subscription with onGap starts again, and one without it ends", async (t) => {
+  const server = await serveTwoRecords(t);
+  const client = clientOf(t, broker, { servers: server.servers });
+  const seen = [];
+  const tolerant = await client.subscribe("t", { onGap: (gap) => seen.push(gap.code) });
+  const strict = await client.subscribe("t");
+  for (const _ of range(2)) await strict.read();
+
+  server.cluster = "new";
+  server.socket.destroy();
+  for (const _ of range(4)) seen.push((await tolerant.read()).text());
+  assert.deepEqual([seen, server.cursors], [["old0", "old1", "recreated", "new0", "new1"], []]);
+  await assert.rejects(strict.read(), { code: "wrong_cluster" });
+});
+
+test("a partition whose cursor does not fit into SUBSCRIBE repeats no record", async (t) => {
+  const server = await serveTwoRecords(t);
+  const client = clientOf(t, broker, { servers: server.servers });
+  const cursors = range(10_001).map((i) => ({ topic: "t", partition: 10_000 - i, incarnation: 1, offset: 1 }));
+  await assert.rejects(client.subscribe("t", { cursors }), { code: "invalid" });
+
+  const subscription = await client.subscribe("t", { cursors, from: "earliest" });
+  const message = await subscription.read();
+  assert.deepEqual([server.cursors.length, message.offset, message.text()], [10_000, 1, "old1"]);
 });

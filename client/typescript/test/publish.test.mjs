@@ -139,7 +139,7 @@ test("scheduled records come when they are due, and expired ones never", async (
 
 test("a write whose answer is lost is stored once", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
-  const [client, direct] = [clientOf(t, broker, { servers: proxy.servers }), clientOf(t, broker)];
+  const [client, direct] = [clientOf(t, broker, proxy.options), clientOf(t, broker)];
   await Promise.all([client.publish("lost", "a"), client.publishAtomic([{ topic: "lost", body: "a" }])]);
   proxy.deaf = true;
   const writes = [
@@ -160,7 +160,7 @@ test("a write whose answer is lost is stored once", async (t) => {
 
 test("a record that was sent times out as unknown, and one that was not as rejected", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
-  const [client, direct] = [clientOf(t, broker, { servers: proxy.servers }), clientOf(t, broker)];
+  const [client, direct] = [clientOf(t, broker, proxy.options), clientOf(t, broker)];
   await client.publish("outcomes", "first");
   await client.subscribe("outcomes"); // a client without work would not warn of its lost connection
   proxy.deaf = proxy.down = true;
@@ -254,7 +254,7 @@ test("a process ends by itself after its last record, and reports those that an 
 test("a process that was frozen while its connection died publishes again", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
   const source = `for await (const _ of process.stdin) console.log((await client.publish("thaw", "x")).offset)`;
-  const child = program(t, { ...broker.env, WAXWING_SERVER: proxy.servers[0] }, source);
+  const child = program(t, { ...broker.env, ...proxy.env }, source);
   child.stdin.write("go");
   assert.equal(await child.line(), "0");
   child.kill("SIGSTOP");
@@ -266,7 +266,7 @@ test("a process that was frozen while its connection died publishes again", asyn
 
 test("after minutes without a sign of the broker, a publish does not wait for the old connection", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
-  const client = clientOf(t, broker, { servers: proxy.servers });
+  const client = clientOf(t, broker, proxy.options);
   await client.publish("minutes", "before");
   proxy.stall();
   const { now } = Date;

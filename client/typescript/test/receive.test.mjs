@@ -43,11 +43,7 @@ test("a subscription starts at any position", async (t) => {
 
 test("a pattern gets the topics that were created while it had no connection", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
-  const [client, direct, stop] = [
-    clientOf(t, broker, { servers: proxy.servers }),
-    clientOf(t, broker),
-    new AbortController(),
-  ];
+  const [client, direct, stop] = [clientOf(t, broker, proxy.options), clientOf(t, broker), new AbortController()];
   await direct.publish("wild.old", "too early");
   const subscription = await client.subscribe("wild.>", { signal: stop.signal });
   proxy.down = true;
@@ -62,7 +58,7 @@ test("a pattern gets the topics that were created while it had no connection", a
 
 test("records that are gone are reported, and reading continues", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
-  const [client, direct] = [clientOf(t, broker, { servers: proxy.servers }), clientOf(t, broker)];
+  const [client, direct] = [clientOf(t, broker, proxy.options), clientOf(t, broker)];
   await direct.topics.create("gone");
   const subscription = await client.subscribe("gone");
   proxy.down = true;
@@ -248,7 +244,7 @@ test("a worker follows a reset of its group, and fails when the group is deleted
 
 test("all records arrive although the connection is cut again and again", async (t) => {
   const proxy = await proxyOf(t, broker.options.servers[0]);
-  const client = clientOf(t, broker, { servers: proxy.servers });
+  const client = clientOf(t, broker, proxy.options);
   await fill(client, "cut", []);
   const [subscription, handled, acks] = [await client.subscribe("cut"), new Set(), []];
   void client.consume("cut", (d) => handled.add(d.text()), { concurrency: 4 });

@@ -100,5 +100,9 @@ export async function proxyOf(t, address) {
     }
   });
   t.after(proxy.cut);
-  return Object.assign(proxy, { servers: [await listen(t, server)] });
+
+  // With discovery, a client would go around the proxy.
+  const servers = await listen(t, server);
+  const env = { WAXWING_SERVER: servers, WAXWING_DISCOVERY: "off" };
+  return Object.assign(proxy, { options: { servers, discovery: false }, env });
 }
