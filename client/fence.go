@@ -13,7 +13,7 @@ import (
 )
 
 // Fence declares that this cluster replaces the one from which it was recovered or restored, and returns the ID of that
-// old cluster. The statement is signed with the client's key, and the nodes and Go clients of this cluster carry it to
+// old cluster. The statement is signed with the client's key, and the nodes and clients of this cluster carry it to
 // the old one. The old cluster then takes no more writes, provided that the signer is an administrator there and its
 // certificate is still valid.
 //

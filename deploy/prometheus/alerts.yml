@@ -161,8 +161,8 @@ groups:
         annotations:
           summary: "The cluster that {{ $labels.instance }} replaces has not confirmed its fence"
           description: >-
-            If the old nodes come back, they take writes until a node or a Go client of this cluster reaches them. Keep
-            clients away from them. If they are destroyed, run `waxwing cluster fence --gone`.
+            If the old nodes come back, they take writes until a node or a native client of this cluster reaches them.
+            Keep clients away from them. If they are destroyed, run `waxwing cluster fence --gone`.
 
       - alert: WaxwingErasureLate
         expr: waxwing_storage_unerased_seconds > 24 * 3600

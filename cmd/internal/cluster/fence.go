@@ -20,7 +20,7 @@ func newClusterFence(a *cli.App) *cobra.Command {
 		Long: `Declare that this cluster replaces the one that it was recovered or restored from. Run it against
 the new cluster after a real failover, and never after a rehearsal.
 
-The statement is signed with your key. The nodes and Go clients of the new cluster carry it to the
+The statement is signed with your key. The nodes and native clients of the new cluster carry it to the
 old one, which then refuses all records, and all clients but those with the right "admin" or
 "observe". It counts while your certificate is valid and an admin's in the old cluster; otherwise
 run the command again. 'waxwing cluster status' warns until the old cluster has confirmed it.
@@ -48,7 +48,7 @@ deletes none, even if the statement never reaches it.`,
 					return err
 				}
 
-				a.Infof("cluster %s is fenced as soon as a node or a Go client of this cluster reaches it", old)
+				a.Infof("cluster %s is fenced as soon as a node or a native client of this cluster reaches it", old)
 				noteIfTiered(ctx, a, c, "this cluster takes over its tiered records, unless another one has them, or its "+
 					"fence was undone. waxwing cluster status tells, and names what you may then delete in the bucket")
 				return nil
