@@ -1,6 +1,8 @@
 package clients_test
 
 import (
+	"crypto"
+	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -8,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -130,4 +133,70 @@ func revokeKeys(s *scene) {
 
 	l.awaitProgress()
 	l.finish()
+}
+
+// checkTrustDomains lets a program trust the roots of several domains. They cannot certify the brokers of its own.
+func checkTrustDomains(s *site, l clients.Language) {
+	const otherDomain = "spiffe://other.example"
+	neutral, other := s.mint(nil, authority("neutral", "Operations")), s.mint(nil, authority("other", otherDomain))
+	s.writePEM(s.files.CA, "CERTIFICATE", s.root.Leaf.Raw, neutral.Leaf.Raw, other.Leaf.Raw)
+
+	// The decoy has the name and key of the real CA, and claims to come from the program's own root. Verification skips it
+	// because it has expired.
+	hidden := s.mint(other, authority("issuing"))
+	decoy := authority("issuing")
+	decoy.Key = hidden.PrivateKey.(crypto.Signer)
+	decoy.NotBefore, decoy.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
+	hidden.Certificate = append(s.mint(s.mint(nil, authority("root", ownDomain)), decoy).Certificate, hidden.Leaf.Raw)
+
+	for _, row := range []struct {
+		name    string
+		issuer  *tls.Certificate
+		refusal string
+	}{
+		{"the own domain", s.mint(s.root, authority("issuing", ownDomain)), ""},
+		{"no domain", s.mint(neutral, authority("issuing")), ""},
+		{"another domain", s.mint(neutral, authority("issuing", otherDomain)), "certifies only"},
+		{"two domains", s.mint(neutral, authority("issuing", ownDomain, otherDomain)), "certifies only"},
+		{"the root of another domain", s.mint(other, authority("issuing", ownDomain)), "certifies only"},
+		{"a decoy", hidden, " CA "},
+	} {
+		o := s.optionsFor(s.standIn(script{cluster: "a", cert: s.mint(row.issuer, holder("/broker/n1"))}))
+		p, err := l.Start(o)
+		s.must(err)
+
+		r := s.do(p, clients.Command{Op: clients.Connect})
+		p.Kill()
+		if (r.Outcome == clients.OK) != (row.refusal == "") || !strings.Contains(r.Error, row.refusal) {
+			s.Errorf("a CA with %s: got %v, want the refusal %q", row.name, r.Err(), row.refusal)
+		}
+	}
+}
+
+// keepWorkingCertificate writes a certificate as an issuer does whose clock is ahead, and then ends the connection.
+func keepWorkingCertificate(s *site, l clients.Language) {
+	if l.Name == "go" {
+		s.Skip("the Go library renews by itself, and internal/renew decides which certificate it takes")
+	}
+
+	node := s.standIn(script{cluster: "a"})
+	s.publishAt(l, node)
+
+	early := holder("/client/program")
+	early.NotBefore, early.NotAfter = time.Now().Add(2*time.Hour), time.Now().Add(3*time.Hour)
+	s.writePair(early)
+	node.restart(script{cluster: "a"})
+	s.awaitAtLeast("a connection with the previous certificate", &node.used, 2)
+
+	s.writePair(holder("/client/program"))
+	s.awaitAtLeast("the move to a good certificate", &node.greeted, 3)
+
+	// The previous certificate does not bring its roots along.
+	s.writePEM(s.files.CA, "CERTIFICATE", s.mint(nil, authority("other")).Leaf.Raw)
+	s.writePair(early)
+	node.restart(script{cluster: "a"})
+	s.awaitAtLeast("some attempts", &node.dialed, node.dialed.Load()+4)
+	if node.greeted.Load() > 3 {
+		s.Error("the program has trusted a root that was removed")
+	}
 }

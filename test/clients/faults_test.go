@@ -58,6 +58,7 @@ func (s *scene) startAt(l clients.Language, node string) *clients.Program {
 	o := s.options(l, node)
 	if node == relayed {
 		o.Servers = []string{s.relay(o.Servers[0]), s.cluster.Address(follower).Client} // Go would publish to the leader
+		o.DisableDiscovery = true
 	}
 
 	for {

@@ -23,12 +23,20 @@ type Options struct {
 	Files   launch.Files
 	Timeout time.Duration // of calls; 0 = the library's default
 	Log     io.Writer     // gets its standard error
+
+	DisableDiscovery bool
 }
 
 // Environment returns the variables that name servers and certificate.
 func (o *Options) Environment() []string {
+	discovery := "on"
+	if o.DisableDiscovery {
+		discovery = "off"
+	}
+
 	return append(os.Environ(), "WAXWING_CONFIG_DIR="+o.Files.CA+".none", "WAXWING_CERT="+o.Files.Cert,
-		"WAXWING_KEY="+o.Files.Key, "WAXWING_CA="+o.Files.CA, "WAXWING_SERVER="+strings.Join(o.Servers, ","))
+		"WAXWING_KEY="+o.Files.Key, "WAXWING_CA="+o.Files.CA, "WAXWING_SERVER="+strings.Join(o.Servers, ","),
+		"WAXWING_DISCOVERY="+discovery)
 }
 
 // Program is a process with one client. Any goroutine may use it.

@@ -22,7 +22,7 @@ var enabled = flag.Bool("clients", false, "run TestClients, which needs Python a
 // patience is how long a test may take. What has not happened by then is stuck.
 const patience = 5 * time.Minute
 
-// TestClients is L-01 to L-05.
+// TestClients is L-01 to L-08.
 func TestClients(t *testing.T) {
 	if !*enabled {
 		t.Skip("`make clients` runs it")
@@ -36,7 +36,7 @@ func TestClients(t *testing.T) {
 	for _, row := range []struct {
 		name string
 		test func(*scene)
-	}{ // These leave the nodes alone.
+	}{ // These leave the shared nodes alone.
 		{"renewal", outliveCertificates},
 		{"slow-handler", keepLeases},
 		{"revocation", revokeKeys},
@@ -50,6 +50,16 @@ func TestClients(t *testing.T) {
 		{"idempotency-key", repeatWithKeys},
 		{"time", delayAndExpire},
 		{"requests", answerRequests},
+		{"replaced-nodes", outliveNodes},
+		{"restore", outliveRestore},
+		{"head-start", atStandIns(giveHeadStart)},
+		{"silent-members", atStandIns(passSilentMembers)},
+		{"strange-members", atStandIns(checkLearnedAddresses)},
+		{"former-members", atStandIns(forgetMembers)},
+		{"refusing-members", atStandIns(learnOfRevocation)},
+		{"fence", atStandIns(carryFence)},
+		{"trust-domain", atStandIns(checkTrustDomains)},
+		{"bad-renewal", atStandIns(keepWorkingCertificate)},
 	} {
 		s.run(t, row.name, func(s *scene) {
 			s.Parallel()
