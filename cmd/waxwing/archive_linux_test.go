@@ -16,21 +16,14 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
-// TestArchivePage follows docs/operations/backup.md: it turns the archive on, loses the node, and undoes a topic rm.
+// TestInterruptedRestoreIsEncrypted turns the archive on, loses the node, and undoes a topic rm.
 // The restore is killed twice, and gets the key for its folder only the second time, from a configuration.
-func TestArchivePage(t *testing.T) {
+func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
 	s, w := newBrokerProcess(t), newPageCommands(t)
-	url, index := "file://"+s.path("bucket"), ""
-	page := func(verb string) string {
-		for _, line := range blockWith(t, "docs/operations/backup.md", "$ waxwing archive "+verb).script() {
-			if strings.HasPrefix(line, "waxwing archive "+verb) {
-				return strings.NewReplacer("URL", url, "INDEX", index, "node-1", "n1").Replace(line)
-			}
-		}
-		return "false"
-	}
+	url := "file://" + s.path("bucket")
+	source := url + " --decrypt-key archive.key"
 	find := func(pattern, out string) string {
 		t.Helper()
 		m := regexp.MustCompile(pattern).FindStringSubmatch(out)
@@ -64,7 +57,8 @@ func TestArchivePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.kill()
-	start(map[string]string{"archive.url": url, "archive.recipients": find(`age1\w+`, w.step(page("keygen")))})
+	recipient := find(`age1\w+`, w.step("waxwing archive keygen archive.key"))
+	start(map[string]string{"archive.url": url, "archive.recipients": recipient})
 	archived()
 	w.step("waxwing pub orders second && waxwing snapshot save backup.wsnap")
 	w.step("! grep -q orders backup.wsnap && waxwing snapshot verify backup.wsnap --decrypt-key archive.key")
@@ -72,19 +66,20 @@ func TestArchivePage(t *testing.T) {
 	archived()
 	s.kill()
 
-	w.step(page("verify"))
-	index = find(`(?m)^(\d+)\t.*delete a topic\torders`, w.step(page("ls")))
+	w.step("waxwing archive verify " + source)
+	index := find(`(?m)^(\d+)\t.*delete a topic\torders`, w.step("waxwing archive ls "+source))
+	restore := "waxwing archive restore " + source + " --data-dir restored --node-id n1 --before " + index
 	w.write("keys", newDataKey())
 	const killed, encrypted = "! " + failpoint.EnvVar + "=segment.rotate=crash-before ", " --encryption-key-file keys"
-	w.step(killed + page("restore"))
+	w.step(killed + restore)
 	if len(hidden.in(t, w.path("restored"))) == 0 {
 		t.Fatal("the test does not find the record in a folder that is not encrypted")
 	}
 	s.Set(map[string]string{"encryption.key_file": w.path("keys")})
-	w.step(killed + page("restore") + " -c " + s.path("n1.yaml"))
-	out := w.step(page("restore") + encrypted + " -o json")
+	w.step(killed + restore + " -c " + s.path("n1.yaml"))
+	out := w.step(restore + encrypted + " -o json")
 	find(`"resumed": *true`, out)
-	find(find(`"state_digest": *"(\w+)"`, out), w.step(page("verify")+" --before "+index))
+	find(find(`"state_digest": *"(\w+)"`, out), w.step("waxwing archive verify "+source+" --before "+index))
 	if len(hidden.in(t, w.path("restored"))) > 0 {
 		t.Error("the record can be read in the encrypted folder")
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
@@ -28,24 +27,24 @@ var testedCommands = []struct {
 	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
 	{"docs/guides/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^waxwing `, "TestReadmeCommands"},
-	{"docs/operations/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`,
-		"TestStandbyPage"},
-	{"docs/operations/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
+	{"docs/operations/backup.md", `^\$ `, "TestArchivePage and TestStandbyPage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
-	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
+	{"docs/runbooks/lost-majority.md", `^\$ `, "TestLostMajorityPage"},
+	{"docs/runbooks/lost-tail.md", `^\$ `, "TestLostMajorityPage"},
+	{"docs/runbooks/divergence.md", `^\$ `, "TestDivergencePage"},
 	{"docs/runbooks/lost-region.md", `^\$ `, "TestLostRegionPage"},
-	{"docs/runbooks/archive.md", `^\$ `, "TestCommandsTellOfTheTier"},
+	{"docs/runbooks/archive.md", `^\$ `, "TestArchiveRunbook"},
 	{"docs/operations/cluster.md", `^\$ `, "TestClusterPage"},
 	{"docs/guides/compose.md", `.`, ".ci/compose"},
 	{"docs/guides/apply.md", `^\$ waxwing `, "TestApplyPage"},
 	{"docs/operations/audit.md", `^waxwing audit verify `, "TestAuditFile"},
-	{"docs/runbooks/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
+	{"docs/runbooks/bad-entry.md", `^\$ `, "TestBadEntryPage"},
 	{"docs/guides/web-page.md", `^waxwing ui$`, "TestUI"},
 	{"docs/reference/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/operations/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/operations/enrolment.md", `^\$ `, "TestEnrolmentPage"},
 	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
-	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks"},
+	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks and TestAdminGetsBackIn"},
 	{"docs/runbooks/stolen-issuing-key.md", `^\$ `, "TestRunbooks"},
 	{"docs/operations/install.md", `^\$ `, "TestDebUnderSystemd in deploy/release"},
 	{"docs/operations/kubernetes.md", `^\$ `, "TestChart in test/kubernetes"},
@@ -188,31 +187,6 @@ func TestApplyPage(t *testing.T) {
 			}
 		}
 	}
-}
-
-// TestBadEntryPage skips the last entry of a node with the command of docs/runbooks/bad-entry.md, and starts the node
-// again.
-func TestBadEntryPage(t *testing.T) {
-	lane.Slow(t)
-	s, w := newBrokerProcess(t), newPageCommands(t)
-	s.start()
-	if _, err := s.dial("orders").Publish(t.Context(), "orders", client.Record{Body: []byte("bad")}); err != nil {
-		t.Fatal(err)
-	}
-
-	s.kill()
-	report := w.must("storage", "verify", s.path("data"), "-o", "json")
-	last := regexp.MustCompile(`"last": *(\d+)`).FindStringSubmatch(report)
-	if last == nil {
-		t.Fatalf("no last entry in %s", report)
-	}
-
-	line := blockWith(t, "docs/runbooks/bad-entry.md", "skip-entry").script()[0]
-	out := w.step(strings.NewReplacer("/var/lib/waxwing", s.path("data"), "4711", last[1]).Replace(line) + " -y")
-	if !strings.Contains(out, "sha256") || !strings.Contains(out, "will skip entry "+last[1]) {
-		t.Errorf("%s: %s", line, out)
-	}
-	s.start()
 }
 
 // pageCommands runs the commands of a page.

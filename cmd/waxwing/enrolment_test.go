@@ -149,11 +149,11 @@ func (c *pageCommands) wantOnlyHashOnDisk(text string) {
 	}
 }
 
-func (c *pageCommands) read(name string) []byte {
-	c.t.Helper()
-	content, err := os.ReadFile(c.path(name))
+func (l *commandLine) read(name string) []byte {
+	l.t.Helper()
+	content, err := os.ReadFile(l.path(name))
 	if err != nil {
-		c.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	return content
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,27 +19,14 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
-// runbook returns the documented commands for a lost majority, in order.
-func (n *threeNodes) runbook() (list [][]string) {
-	n.t.Helper()
-	page, err := os.ReadFile("../../docs/runbooks/lost-majority.md")
-	if err != nil {
-		n.t.Fatal(err)
+// recoverySteps returns the commands that look at n1, recover it, and add two nodes.
+func (n *threeNodes) recoverySteps() [][]string {
+	return [][]string{
+		{"cluster", "recover", "-c", n.path("n1.yaml"), "--dry-run"},
+		{"cluster", "recover", "-c", n.path("n1.yaml")},
+		{"cluster", "join", n.member("n4")},
+		{"cluster", "join", n.member("n5")},
 	}
-
-	text := string(page)
-	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing ([^#\n]*)`).FindAllStringSubmatch(text, -1) {
-		line := strings.ReplaceAll(m[1], "n1.yaml", n.path("n1.yaml"))
-		for _, number := range []string{"4", "5"} {
-			line = strings.ReplaceAll(line, "n"+number+"@HOST:7421", n.member("n"+number))
-		}
-		list = append(list, strings.Fields(line))
-	}
-
-	if len(list) != 5 {
-		n.t.Fatalf("the runbook has %v", list)
-	}
-	return list
 }
 
 // recover runs a recovery of n1's folder.
@@ -131,7 +117,7 @@ func (s *sender) finish(t *testing.T, number int64, since time.Time) (told map[i
 	return told, before
 }
 
-// TestB04Processes loses the majority of three nodes permanently under load, and follows the runbook. The
+// TestB04Processes loses the majority of three nodes permanently under load, and recovers the third. The
 // survivor's records are intact, include everything that all three had acknowledged, and end where the command said.
 // Clients that live through it are told about every loss. The cluster then grows with new nodes, survives the loss of
 // one, and refuses an old node that starts again.
@@ -168,7 +154,7 @@ func loseTheMajority(t *testing.T, some int) {
 	}
 
 	lost := time.Now()
-	steps := s.runbook()
+	steps := s.recoverySteps()
 	look := s.recover(steps[0])
 	end := next(look, journalTopic)
 	if look.State != "lost" || look.Recovered != nil || !slices.Equal(look.Removed, []string{"n2", "n3"}) ||
@@ -177,9 +163,6 @@ func loseTheMajority(t *testing.T, some int) {
 			most)
 	}
 	s.recoverOnce(steps, look)
-	if !slices.Equal(steps[2], []string{"serve", "-c", s.path("n1.yaml")}) {
-		t.Fatalf("the runbook starts the node with %v", steps[2])
-	}
 	s.Start("n1")
 	if c := s.status("n1 leads", func(c *client.ClusterInfo) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
 		len(c.Removed) != 2 || c.ID == look.Cluster {
@@ -232,7 +215,7 @@ func (n *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 	return int64(count)
 }
 
-// recoverOnce follows the runbook until the start of the node, and checks likely mistakes on the way.
+// recoverOnce recovers the folder of n1, and checks likely mistakes on the way.
 func (n *threeNodes) recoverOnce(steps [][]string, look *cluster.SurvivorJSON) {
 	t := n.t
 	t.Helper()
@@ -280,7 +263,7 @@ func (n *threeNodes) grow(steps [][]string, book *logBuffer) {
 	for i, name := range []string{"n4", "n5"} {
 		n.Add(name, "n1")
 		n.Spawn(name)
-		n.must(steps[3+i]...)
+		n.must(steps[2+i]...)
 		n.Await(name)
 	}
 

@@ -14,19 +14,19 @@ import (
 // changeRoot has two more clients that do nothing by themselves. One must be accepted until the old CA is retired, and
 // the other one prevents that. A thief has revoked certificates, and finds the old key once it is retired.
 func changeRoot(s *runbookSite) {
-	s.must("cert", "issue", "tls", "--pki", "pki", "-o", "sleeper")
+	s.admin.sh("waxwing cert issue tls --pki cluster/pki -o sleeper")
 	sleeper, laggard := s.options("sleeper"), s.enrol("laggard")
-	early := strings.Fields(s.step("waxwing token create --identity early 2>/dev/null"))[0]
+	early := s.admin.sh("waxwing token create --identity early")
 	th := &thief{runbookSite: s, held: []client.Options{s.enrol("stolen")}}
 	th.act()
 	th.act()
-	s.must("cert", "revoke", "stolen/tls.crt", "--descendants")
+	s.admin.sh("waxwing cert revoke stolen/tls.crt --descendants")
 
-	s.follow(func(line string) string {
+	s.underLoad(sectionOf(s.t, s.page, ""), func(line string) string {
 		th.act()
 		s.wantAccepted(sleeper)
-		if strings.HasPrefix(line, "waxwing pki export") {
-			s.wantRetireRefused("node\tn1\tit issues from", "node\tn3\tits certificate is from",
+		if strings.HasPrefix(line, "waxwing cluster update-hosts") {
+			s.wantRetireRefused("node\tnode-1\tit issues from", "node\tnode-4\tits certificate is from",
 				"connection\tspiffe://example.org/client/billing", "certificate\tspiffe://example.org/client/orders")
 		}
 
@@ -47,7 +47,7 @@ func changeRoot(s *runbookSite) {
 
 func (s *runbookSite) wantRetireRefused(users ...string) {
 	s.t.Helper()
-	out, code := s.run("pki", "retire", "pki")
+	out, code := s.finish(s.admin.cmd("waxwing pki retire cluster/pki"))
 	for _, user := range users {
 		if code != cli.ExitFailure || !strings.Contains(out, user) {
 			s.t.Fatalf("pki retire: exit code %d, want a refusal with %q: %s", code, user, out)
@@ -57,7 +57,7 @@ func (s *runbookSite) wantRetireRefused(users ...string) {
 
 // wantOnlyNewRoot waits until the services have dropped the old root, and the agent has told its program.
 func (s *runbookSite) wantOnlyNewRoot() {
-	roots, err := identity.ReadCertificates(s.path("pki/roots.crt"))
+	roots, err := identity.ReadCertificates(s.path("cluster/pki/roots.crt"))
 	s.check(err)
 	if len(roots) != 1 {
 		s.t.Fatalf("the CA has %d roots", len(roots))
@@ -76,12 +76,15 @@ func (s *runbookSite) wantOnlyNewRoot() {
 	s.wantAccepted(s.enrol("newcomer"))
 	pair, err := identity.LoadPair(s.path("billing/java.pem"), s.path("billing/java.pem"))
 	s.check(err)
-	for _, server := range s.servers {
-		conn, err := tls.Dial("tcp", server, &tls.Config{RootCAs: identity.CertPool(roots...),
-			Certificates: []tls.Certificate{*pair}, NextProtos: []string{identity.ALPNClient}})
+	for _, host := range s.hosts {
+		raw, err := s.dialContext(s.t.Context(), "tcp", host.name+":7420")
 		s.check(err)
+
+		conn := tls.Client(raw, &tls.Config{ServerName: host.name, RootCAs: identity.CertPool(roots...),
+			Certificates: []tls.Certificate{*pair}, NextProtos: []string{identity.ALPNClient}})
+		s.check(conn.Handshake())
 		if n := len(conn.ConnectionState().PeerCertificates); n != 2 { // OpenSSL would stop at that of the old root
-			s.t.Errorf("%s presents %d certificates", server, n)
+			s.t.Errorf("%s presents %d certificates", host.name, n)
 		}
 		conn.Close()
 	}
@@ -99,10 +102,10 @@ func stolenIssuingKey(s *runbookSite) {
 	th.forge(sibling)
 	th.act()
 
-	s.follow(func(line string) string {
+	s.underLoad(sectionOf(s.t, s.page, ""), func(line string) string {
 		th.act()
 		if strings.HasPrefix(line, "waxwing pki status") { // the thief keeps the list from getting empty
-			for strings.Contains(s.step("waxwing pki status pki"), "client/billing") {
+			for strings.Contains(s.admin.sh("waxwing pki status cluster/pki"), "client/billing") {
 				s.awaitTraffic()
 			}
 			line = strings.Replace(line, "2m", "1s", 1)

@@ -4,56 +4,91 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
-	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
-// runbooks has, for each page in docs/runbooks, the function that sets the scene, calls follow, and checks the result.
+// startForRunbook is startCluster for a parallel test. Segments are small, every client may do everything, and the
+// topic orders exists. An error in a node's log fails the test, unless logtest.Expect names it.
+func startForRunbook(t *testing.T, hosts int, edits ...string) *machines {
+	lane.Slow(t)
+	t.Parallel()
+
+	m := newMachines(t, hosts)
+	for _, host := range m.hosts {
+		host.setenv("WAXWING_STORAGE_SEGMENT_BYTES", fmt.Sprint(storage.SegmentBytesMin))
+		host.setenv("WAXWING_STORAGE_RETENTION_INTERVAL", "1s")
+		t.Cleanup(func() { logtest.Writer(t, nil).Write(host.file("/run/log")) })
+	}
+
+	m.startCluster(edits...)
+	m.allowAll()
+	m.admin.sh("rm -r cluster/hosts; waxwing topic create orders")
+	return m
+}
+
+// addStandbyN4 follows the runbook for the standby that the other pages call n4.
+func (m *machines) addStandbyN4() {
+	m.t.Helper()
+	m.follow("docs/runbooks/nodes.md", "Add a standby", "n5.", "n4.", "node-5", "node-4")
+}
+
+// wantOrders reads the topic orders from a host's own disk, and compares the bodies, which are separated by spaces.
+func (m *machines) wantOrders(host *machine, want string) {
+	m.t.Helper()
+	poll.Until(m.t, host.name+" to have "+want, 250*time.Millisecond, 2*time.Minute, func() error {
+		out, err := m.admin.try("waxwing sub orders --local --from earliest --stop-at-end -o raw --discovery off -s " +
+			host.name)
+		if err == nil && strings.Join(strings.Fields(out), " ") != want {
+			err = fmt.Errorf("it has %q", out)
+		}
+		return err
+	})
+}
+
+// runbooks has, for each runbook about keys, the function that sets the scene, follows it, and checks the result.
 var runbooks = map[string]func(*runbookSite){
 	"change-root":        changeRoot,
 	"stolen-admin":       stolenAdmin,
 	"stolen-issuing-key": stolenIssuingKey,
 }
 
-// TestRunbooks runs the commands of each runbook on three nodes. Meanwhile a publisher and a group lose nothing, and
-// are never refused.
+// TestRunbooks runs the commands of each runbook on three voters and a standby. Meanwhile a publisher and a group lose
+// nothing, and are never refused.
 func TestRunbooks(t *testing.T) {
 	lane.Slow(t)
 	for name, scene := range runbooks {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			s := startRunbookSite(t, "docs/runbooks/"+name+".md")
 			scene(s)
 			s.awaitTraffic()
 			s.wantNothingLost()
+			s.wantRestartable()
 		})
 	}
 }
 
-// runbookSite is what the runbooks assume. Its folder has pki, passphrase, admin (the selected context), and a folder
-// for each node: n1 and n2 issue, n3 renews at them. The services orders and billing are enrolled by admin. The first
-// publishes and renews itself, the second consumes in a group and has a `cert agent`.
+// runbookSite is a cluster with the standby n4 and two services, which the admin has enrolled. orders publishes and
+// renews itself. billing consumes in a group, and has a `cert agent`.
 type runbookSite struct {
-	*pageCommands
-	page    string
-	nodes   *processtest.Cluster
-	servers []string
-
+	*machines
+	page      string
 	authority *ca.Authority // the first one
 
+	restarting     atomic.Bool // the services may lose their connections
 	stopPublishing func()
 	consumed       chan struct{} // signals each delivery
 
@@ -63,60 +98,16 @@ type runbookSite struct {
 }
 
 func startRunbookSite(t *testing.T, page string) *runbookSite {
-	s := &runbookSite{pageCommands: newPageCommands(t), page: page, consumed: make(chan struct{}, 1), got: map[int]bool{}}
-	authority, err := ca.Init(s.path("pki"), "example.org")
+	s := &runbookSite{machines: startForRunbook(t, 4), page: page, consumed: make(chan struct{}, 1), got: map[int]bool{}}
+	s.addStandbyN4()
+	s.admin.sh("cp -r cluster/pki first-pki")
+
+	var err error
+	s.authority, err = ca.Open(s.path("first-pki"))
 	s.check(err)
-	s.authority = authority
-	s.check(authority.ExportFile(s.path("issuer.pem"), s.path("passphrase")))
-	s.nodes = processtest.New(t, processtest.Options{Nodes: 3, Authority: authority, Env: s.env()})
-	var all []launch.Node
-	for _, id := range s.nodes.IDs {
-		all, s.servers = append(all, s.nodes.Address(id)), append(s.servers, s.nodes.Address(id).Client)
-	}
 
-	for _, n := range all {
-		s.must("cert", "issue", n.ID, "--pki", "pki", "--role", "broker", "--dns", "localhost", "--ip", "127.0.0.1",
-			"-o", n.ID)
-		own := s.path(n.ID) + "/"
-		settings := map[string]string{"issuer.nodes": strings.Join(s.servers[:2], ",")}
-		if n.ID != "n3" {
-			s.step("cp issuer.pem passphrase " + n.ID)
-			settings = map[string]string{"issuer.file": own + "issuer.pem", "issuer.passphrase_file": own + "passphrase"}
-		}
-
-		maps.Copy(settings, map[string]string{"tls.cert": own + n.ID + ".crt", "tls.key": own + n.ID + ".key",
-			"tls.ca": own + "roots.crt"})
-		s.check(s.nodes.ConfigureNode(n, all, settings))
-	}
-
-	s.nodes.Start(s.nodes.IDs...)
-	s.must("cert", "issue", "admin", "--pki", "pki", "-o", "admin")
-	s.must("context", "add", "admin", "-s", strings.Join(s.servers, ","), "--cert", "admin/admin.crt", "--key",
-		"admin/admin.key", "--ca", "admin/roots.crt")
 	s.startServices()
 	return s
-}
-
-func (s *runbookSite) check(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-// options returns those of a client with the files tls.crt, tls.key and roots.crt in a folder.
-func (s *runbookSite) options(dir string) client.Options {
-	return client.Options{Servers: s.servers, CertFile: s.path(dir + "/tls.crt"), KeyFile: s.path(dir + "/tls.key"),
-		CAFile: s.path(dir + "/roots.crt"), RequestTimeout: -1, DialTimeout: time.Minute}
-}
-
-// enrol gets a certificate with a token of admin. Its folder is called like the identity.
-func (s *runbookSite) enrol(name string) client.Options {
-	s.step(fmt.Sprintf(`waxwing cert enroll --dir %s --token "$(waxwing token create --identity %[1]s)"`, name))
-	if s.t.Failed() {
-		s.t.FailNow()
-	}
-	return s.options(name)
 }
 
 func (s *runbookSite) service(name string, renews bool) *client.Client {
@@ -125,23 +116,20 @@ func (s *runbookSite) service(name string, renews bool) *client.Client {
 	o.OnEvent = func(e client.Event) {
 		switch e := e.(type) {
 		case *client.ConnectFailedEvent, *client.RenewFailedEvent, *client.ReloadFailedEvent, *client.DisconnectedEvent:
-			s.t.Errorf("%s: %v", name, e)
+			if !s.restarting.Load() {
+				s.t.Errorf("%s: %v", name, e)
+			}
 		}
 	}
-	return s.nodes.Dial(s.t, o)
+	return s.dial(o)
 }
 
 func (s *runbookSite) startServices() {
 	t := s.t
 	orders, billing := s.service("orders", true), s.service("billing", false)
-	agent := s.command(s.program, "cert", "agent", "billing/tls.crt", "--check-interval", "1s",
-		"--pem", "billing/java.pem",
-		"--exec", "cat billing/java.pem billing/roots.crt > billing/next && mv billing/next billing/loaded")
-	agent.Stderr = t.Output()
-	s.check(agent.Start())
-	t.Cleanup(func() { agent.Wait() }) // the test's context has killed it
+	s.admin.sh(`waxwing cert agent billing/tls.crt --check-interval 1s --pem billing/java.pem \
+		--exec 'cat billing/java.pem billing/roots.crt >billing/next && mv billing/next billing/loaded' >>/run/log 2>&1 &`)
 
-	s.must("topic", "create", "orders")
 	_, err := billing.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 		client.Start{})
 	s.check(err)
@@ -168,7 +156,7 @@ func (s *runbookSite) startServices() {
 			tick.Wake(s.consumed)
 			return err
 		})
-		if !errors.Is(err, context.Canceled) {
+		if !errors.Is(err, context.Canceled) && !s.restarting.Load() {
 			t.Errorf("the group's member has ended: %v", err)
 		}
 	}))
@@ -204,39 +192,36 @@ func (s *runbookSite) wantNothingLost() {
 	s.t.Logf("%d records", published)
 }
 
-// follow runs the commands of the page. before sees each one first, and returns it with its placeholders filled in.
-func (s *runbookSite) follow(before func(line string) string) {
-	for _, block := range blocksOf(s.t, s.page) {
-		for _, line := range block.script() {
-			if block.excused {
-				break
-			}
+// underLoad runs the lines of a page, with traffic after each. before sees each line first, and returns it with its
+// placeholders filled in.
+func (s *runbookSite) underLoad(lines []string, before func(line string) string) {
+	for _, line := range lines {
+		s.operate(before(line))
+		s.awaitTraffic()
 
-			line = before(line)
-			if words := strings.Fields(line); words[0] == "systemctl" && strings.HasSuffix(line, " reload waxwing") {
-				s.reload(words[2])
-			} else {
-				s.t.Logf("$ %s\n%s", line, s.step(line))
-			}
-
-			if s.t.Failed() {
-				s.t.FailNow()
-			}
-			s.awaitTraffic()
+		// The standby would look for a new CA by itself within a minute. A reload spares the test that time.
+		if strings.Contains(line, "it issues from") {
+			s.hosts[3].sh("systemctl reload waxwing")
 		}
 	}
 }
 
-// reload sends SIGHUP to a node, and waits for the end of its first reload.
-func (s *runbookSite) reload(id string) {
-	s.check(s.nodes.Process(id).Signal(syscall.SIGHUP))
-	s.nodes.Process(id).AwaitLog("reload")
+// wantRestartable restarts a voter and the standby. A node keeps running with files that it could not reload, but does
+// not start with them.
+func (s *runbookSite) wantRestartable() {
+	s.restarting.Store(true)
+	for _, host := range s.hosts[2:] {
+		host.sh("systemctl restart waxwing")
+		host.await(isReady)
+	}
+	s.admin.await("waxwing cluster status --check")
 }
 
 // connects returns the error of a new connection to each node in turn.
 func (s *runbookSite) connects(o client.Options) (errs []error) {
-	for i := range s.servers {
-		o.Servers = s.servers[i : i+1]
+	o.DisableDiscovery = true
+	for _, host := range s.hosts {
+		o.Servers = []string{host.name + ":7420"}
 		c, err := client.Dial(s.t.Context(), o)
 		errs = append(errs, err)
 		if err == nil {

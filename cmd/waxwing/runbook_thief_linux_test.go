@@ -25,7 +25,7 @@ type thief struct {
 func (th *thief) folder() client.Options {
 	th.folders++
 	dir := fmt.Sprint("thief-", th.folders)
-	th.step(fmt.Sprintf("mkdir %s && cat pki/roots.crt n3/roots.crt > %[1]s/roots.crt", dir))
+	th.admin.sh(fmt.Sprintf("mkdir %s && cat cluster/pki/roots.crt first-pki/roots.crt > %[1]s/roots.crt", dir))
 	return th.options(dir)
 }
 
@@ -55,7 +55,7 @@ func (th *thief) act() {
 	ctx, before := th.t.Context(), len(th.held)
 	if th.authority != nil {
 		th.forge(ca.Request{Name: fmt.Sprint("forged-", th.folders)}) // the policy makes every client an admin
-		th.forge(ca.Request{Name: "n3", Role: identity.RoleBroker, DNS: []string{"localhost"}})
+		th.forge(ca.Request{Name: "node-4", Role: identity.RoleBroker, DNS: []string{"n4.example.org"}})
 	}
 
 	th.tokens = slices.DeleteFunc(th.tokens, func(token string) bool {
@@ -84,7 +84,7 @@ func (th *thief) createTokens(o client.Options) (created bool) {
 	defer c.Close(th.t.Context())
 
 	name := fmt.Sprint("enrolled-", th.folders)
-	node := client.TokenSpec{Identity: name, Broker: true, Hosts: []string{"localhost"}}
+	node := client.TokenSpec{Identity: name, Broker: true, Hosts: []string{"n3.example.org"}}
 	for _, spec := range []client.TokenSpec{{Identity: name}, node} {
 		if token, err := c.Certificates().CreateToken(th.t.Context(), spec); err == nil {
 			th.tokens, created = append(th.tokens, token.Text), true
