@@ -3,6 +3,7 @@
 package identitytest
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -36,7 +37,14 @@ type PKI struct {
 // New makes a CA.
 func New(t testing.TB) *PKI {
 	t.Helper()
-	a, err := ca.New(TrustDomain)
+	return NewWith(t, ca.Options{})
+}
+
+// NewWith is New with options. Their trust domain defaults to TrustDomain.
+func NewWith(t testing.TB, o ca.Options) *PKI {
+	t.Helper()
+	o.TrustDomain = cmp.Or(o.TrustDomain, TrustDomain)
+	a, err := ca.NewWith(o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,6 +48,7 @@ var (
 	localChecks = []check{
 		{"settings", (*examination).settings},
 		{"certificate", (*examination).certificate},
+		{"ca", (*examination).roots},
 	}
 	serverChecks = []check{
 		{"address", (*examination).resolve},
