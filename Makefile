@@ -8,7 +8,7 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients kafka browser soak compose fuzz
+FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients tls kafka browser soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += soak-long fuzz-long
 
@@ -151,6 +151,9 @@ clients: ## the Python and TypeScript libraries: lint, types, their own tests, a
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/typescript/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(GO) test -v -timeout 1h -parallel 4 ./test/clients -clients
+
+tls: ## rustls, OpenSSL, GnuTLS, Java, Node and Chromium connect with the certificates of pki init
+	$(GO) test -v -timeout 30m ./test/tlslibraries -tls
 
 kafka: report ## the matrix of Kafka clients
 	$(call test_module,test/kafkaclients)

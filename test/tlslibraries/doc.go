@@ -1,0 +1,3 @@
+// Package tlslibraries tests that the common TLS libraries accept the certificates of Waxwing's CA. Each connects to a
+// real broker with mutual TLS. `make tls` runs it.
+package tlslibraries
