@@ -110,13 +110,19 @@ func (i *Issuer) changesIssuer(old *x509.Certificate) bool {
 	return !bytes.Equal(old.RawIssuer, i.options.Config().CA.Issuer().RawSubject)
 }
 
-// issuersOf returns the CAs that may have signed presented[0].
-func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
+// KnownCAs returns the issuing CA and the former ones.
+func (i *Issuer) KnownCAs() []*x509.Certificate {
 	issuingCA := i.options.Config().CA
-	list := append(issuingCA.Chain(), presented[1:]...)
+	list := issuingCA.Chain()
 	for _, f := range issuingCA.Former() {
 		list = append(list, f.Certificate)
 	}
+	return list
+}
+
+// issuersOf returns the CAs that may have signed presented[0].
+func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
+	list := append(i.KnownCAs(), presented[1:]...)
 	return slices.DeleteFunc(list, func(c *x509.Certificate) bool { return presented[0].CheckSignatureFrom(c) != nil })
 }
 
@@ -143,6 +149,10 @@ func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
 	if _, fail := i.successor(id, presented); fail != nil && fail.Code() != protocol.CodeDenied {
 		return nil, fail
+	}
+
+	if err := i.CheckVersion(i.options.Config().CA); err != nil {
+		return nil, apierror.Invalid("%v", err)
 	}
 
 	answer := i.answer(m, nil)

@@ -85,6 +85,9 @@ func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *apierror.Error) {
 	if err != nil {
 		return nil, apierror.Invalid("certificate signing request: %v", err)
 	}
+	if err := i.CheckVersion(i.options.Config().CA); err != nil {
+		return nil, apierror.Invalid("%v", err)
+	}
 
 	chain, err := i.options.Config().CA.Sign(r, key)
 	if err != nil {
