@@ -114,9 +114,10 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 		return nil, err
 	}
 
-	// Without a DNS name, OpenSSL would take a common name with dots for a host name.
+	// Without a DNS name, other TLS libraries take the common name for a host name. OpenSSL would accept the node as that
+	// host, and Java and GnuTLS would refuse it under the CA's name constraints.
 	if role == identity.RoleBroker && len(r.DNS) == 0 {
-		r.Name = strings.ReplaceAll(r.Name, ".", "_")
+		r.Name = ""
 	}
 
 	const commonNameBytesMax = 64 // RFC 5280, appendix A.1
