@@ -94,6 +94,39 @@ func TestOnlyOwnCertificatesCross(t *testing.T) {
 	})
 }
 
+func TestCertificatesOfARevokedCAAreListedAsRevoked(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		enrolAt := func(a *ca.Authority) string {
+			c.trust(a)
+			c.issueFrom("n1", a)
+			return serial(t, c.enrolled("orders").CertFile)
+		}
+		retire := func(key, name *ca.Authority) {
+			entry := keyOf(key)
+			entry.Reason = ca.RetiredPrefix + name.Issuer().Subject.String()
+			c.revoke(entry)
+		}
+
+		forgotten := identitytest.New(t).Authority
+		former := identitytest.New(t).Authority
+		current := c.pki.Adopt(former.Issuer())
+		want := map[string]bool{}
+		for _, a := range []*ca.Authority{forgotten, former, current} {
+			want[enrolAt(a)] = a != current
+		}
+
+		retire(forgotten, forgotten)
+		c.revoke(keyOf(former))
+		retire(identitytest.New(t).Authority, current) // A false reason must not hide valid certificates.
+
+		for number, revoked := range want {
+			if got, listed := c.issued()[number]; !listed || got.Revoked != revoked {
+				t.Errorf("got %+v, want revoked: %v", got, revoked)
+			}
+		}
+	})
+}
+
 // TestRevocationCrossesWithTheLineage: the thief has moved to the new CA, and the owner has not.
 func TestRevocationCrossesWithTheLineage(t *testing.T) {
 	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
@@ -163,8 +196,8 @@ func TestOnlyAllowedHostsAreCertified(t *testing.T) {
 		named, nameless := c.service("n1"), c.service("n1")
 		wantError(t, client.Enroll(t.Context(), named, c.token("admin", spec("N4.example.org", "10.1.2.3"))), nil)
 		wantError(t, client.Enroll(t.Context(), nameless, c.token("admin", spec("10.1.2.3"))), nil)
-		if name := leaf(t, nameless.CertFile).Subject.CommonName; name == "login.bank.example" {
-			t.Error("OpenSSL takes the common name for a host name")
+		if name := leaf(t, nameless.CertFile).Subject.CommonName; name != "" {
+			t.Errorf("other TLS libraries take the common name %q for a host name", name)
 		}
 
 		token := c.token("admin", spec("n5.example.org"))

@@ -347,6 +347,9 @@ func (a *Authority) newIssuing(template x509.Certificate, hosts Hosts, roots []s
 	return nil
 }
 
+// RetiredPrefix and the subject of a CA are the reason with which its key is revoked before Retire.
+const RetiredPrefix = "retired CA "
+
 // Retire removes the former issuing CAs and the old roots from the folder. Revoke their keys at the brokers first.
 func (a *Authority) Retire() error {
 	roots, err := identity.ReadCertificates(a.path(RootsFile))

@@ -136,6 +136,7 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 	answer := &protocol.Certs{}
 	subject := c.Subject()
 	page := pageSize{}
+	revoked := revokedIssuers(c.Node, view)
 	for lineage := range view.Lineages(m.From) {
 		if !oversees(subject, lineage[0].Principal) {
 			continue
@@ -147,6 +148,7 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 
 		for i := range lineage {
 			info := certInfo(view, lineage, i)
+			info.Revoked = info.Revoked || revoked[info.Issuer]
 			page.add(info.Identity, info.Issuer, info.By)
 			answer.Entries = append(answer.Entries, info)
 		}

@@ -176,7 +176,7 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 	for _, cert := range old {
 		// Never forced: cutting off the caller or the cluster is a decision for 'revoke add --force'.
 		_, err := c.Revocations().Add(ctx, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(cert)),
-			Reason: "retired CA"}, client.RevokeOptions{})
+			Reason: ca.RetiredPrefix + cert.Subject.String()}, client.RevokeOptions{})
 		if err != nil {
 			return fmt.Errorf("retire %s: %w", cert.Subject, err)
 		}
