@@ -243,10 +243,10 @@ func TestOpensslRevocationList(t *testing.T) {
 	}
 }
 
-// TestOpensslNameConstraints has Go and openssl verify what the CA of this program issues: its certificates are good
-// for identities of its trust domain, and for any host.
+// TestOpensslNameConstraints has Go and openssl verify what the CA of this program issues with the constraint on
+// URIs: its certificates are good for identities of its trust domain, and for any host.
 func TestOpensslNameConstraints(t *testing.T) {
-	pki := identitytest.New(t)
+	pki := identitytest.NewWith(t, ca.Options{URIConstraint: true})
 	parent, parentKey := pki.Signer()
 	odd := func(uri string) []byte {
 		return identitytest.Mint(t, identitytest.Odd{URIs: []string{uri}, DNS: []string{"shop.example"},

@@ -140,7 +140,7 @@ var commandsWithoutCase = []string{
 	"cert issue", "cluster init", "cluster recover", "config check", "config init", "config show", "context add",
 	"context ls", "context rm", "context show", "context use", "pki crl", "pki export", "pki init", "pki rotate",
 	"policy check", "policy reset", "revoke reset", "snapshot inspect", "snapshot restore", "snapshot verify",
-	"storage skip-entry", "version",
+	"pki add-host", "storage skip-entry", "version",
 
 	// These run brokers of their own.
 	"demo", "dev", "serve",

@@ -88,7 +88,7 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 
 	// Fail here, before an upgrade stops a pod that could not start again with these hosts.
 	if err := authority.CheckHosts(s.hosts); err != nil {
-		return nil, fmt.Errorf("secret %s: %w; other hosts need a new root (docs/operations/kubernetes.md)", name, err)
+		return nil, fmt.Errorf("secret %s: %w (docs/operations/kubernetes.md)", name, err)
 	}
 	return authority, nil
 }
