@@ -40,8 +40,8 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	roots, err := identity.ReadCertificates(opts.CAFile)
 	exists := !errors.Is(err, os.ErrNotExist)
 	if opts.CAFile == "" || exists && t.FindRoot(roots) == nil {
-		return fmt.Errorf("%w: the CA file %q must be a new file, or have the root that the token names", ErrOptions,
-			opts.CAFile)
+		return fmt.Errorf("%w: the CA file %q must be a new file, or have the root that the token names; if "+
+			"nothing uses it, delete it", ErrOptions, opts.CAFile)
 	}
 
 	// The secret goes only to the servers that the caller has named.
@@ -63,7 +63,14 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	}
 
 	// This creates the key, asks the servers in turn, and writes the key and the certificate.
-	return r.holder(ctx).Enroll()
+	err = r.holder(ctx).Enroll()
+
+	// Roots without a certificate are of no use, and would block a later token that names another root.
+	_, certErr := os.Stat(opts.CertFile)
+	if err != nil && !exists && errors.Is(certErr, os.ErrNotExist) {
+		os.Remove(opts.CAFile)
+	}
+	return err
 }
 
 // Renew replaces opts.KeyFile and opts.CertFile with a new key and a certificate for the same identity. The old
