@@ -16,6 +16,9 @@ import (
 // domain, an IP address, or a network such as 10.0.0.0/8.
 type Hosts []string
 
+// AnyHost is an entry that allows every host. It cannot be a name constraint, so Check refuses it.
+const AnyHost = "*"
+
 var hostPattern = regexp.MustCompile(`^(\*\.)?([\w-]{1,63}\.)*[\w-]*[A-Za-z][\w-]*$`)
 
 // Check returns an error for the first entry that has none of these forms.
@@ -31,7 +34,7 @@ func (h Hosts) Check() error {
 // Refused returns the first of the DNS names and IP addresses that no entry allows.
 func (h Hosts) Refused(hosts []string) (host string, found bool) {
 	for _, host := range hosts {
-		if !slices.ContainsFunc(h, func(entry string) bool { return allows(entry, host) }) {
+		if !slices.ContainsFunc(h, func(entry string) bool { return entry == AnyHost || allows(entry, host) }) {
 			return host, true
 		}
 	}

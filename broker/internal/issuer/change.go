@@ -29,18 +29,29 @@ func (c *Config) Allowed(own *x509.Certificate) ca.Hosts {
 	return slices.Concat(c.Hosts, ca.HostsOf(own.DNSNames, own.IPAddresses))
 }
 
-// checkHosts refuses DNS names and IP addresses that this node may not certify.
-func (i *Issuer) checkHosts(hosts []string) *apierror.Error {
-	config := i.options.Config()
-	allowed := config.Allowed(i.options.Identity.Leaf())
+// checkHosts refuses DNS names and IP addresses that this node may not certify with issuingCA.
+func (i *Issuer) checkHosts(issuingCA *ca.Authority, hosts []string) *apierror.Error {
+	// The CA comes first, because no setting helps against its limit.
+	if err := issuingCA.CheckHosts(hosts); err != nil {
+		return apierror.Invalid("%v", err)
+	}
+
+	allowed := i.options.Config().Allowed(i.options.Identity.Leaf())
 	if host, found := allowed.Refused(hosts); found {
 		return apierror.Invalid("this node does not certify %s, only %s; add it to issuer.hosts", host,
 			strings.Join(allowed, " "))
 	}
-	if err := config.CA.CheckHosts(hosts); err != nil {
-		return apierror.Invalid("%v", err)
-	}
 	return nil
+}
+
+// renewingCA returns the CA that signs the successor of presented[0]. A host that was added after this node got its
+// issuer file presents a certificate of the same CA with more names (docs/decisions/0920).
+func (i *Issuer) renewingCA(presented []*x509.Certificate) *ca.Authority {
+	own := i.options.Config().CA
+	if own.CheckHosts(ca.HostsOf(presented[0].DNSNames, presented[0].IPAddresses)) == nil {
+		return own
+	}
+	return own.WithCertificatesOf(presented[1:], i.options.Identity.RootsOf(own.Chain()))
 }
 
 // successor checks that presented[0] may be renewed, and describes the certificate that follows it. The caller has
@@ -51,7 +62,7 @@ func (i *Issuer) checkHosts(hosts []string) *apierror.Error {
 func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *apierror.Error) {
 	config := i.options.Config()
 	old := presented[0]
-	issuingCA := config.CA
+	issuingCA := i.renewingCA(presented)
 	described := Describe(who.Principal, old)
 	view := i.options.Replica.View()
 
@@ -88,8 +99,13 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 		return request, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
 
-	// If issuer.hosts is set, it applies to every renewal. Otherwise hosts that the cluster already knows are accepted.
+	// Signing would fail, too, but a check signs nothing.
 	hosts := ca.HostsOf(request.DNS, request.IPs)
+	if err := issuingCA.CheckHosts(hosts); err != nil {
+		return request, apierror.Invalid("%v", err)
+	}
+
+	// If issuer.hosts is set, it applies to every renewal. Otherwise hosts that the cluster already knows are accepted.
 	if len(config.Hosts) == 0 {
 		if recorded { // its hosts were checked when it entered the log
 			return request, nil
@@ -102,7 +118,7 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.EqualFold(host, announced) })
 	}
 
-	return request, i.checkHosts(hosts)
+	return request, i.checkHosts(issuingCA, hosts)
 }
 
 // changesIssuer reports whether the renewal of a certificate would have another issuer.

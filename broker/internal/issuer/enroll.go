@@ -47,11 +47,12 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	}
 
 	r := requestOf(token)
-	if fail := i.checkHosts(ca.HostsOf(r.DNS, r.IPs)); fail != nil {
+	issuingCA := i.options.Config().CA
+	if fail := i.checkHosts(issuingCA, ca.HostsOf(r.DNS, r.IPs)); fail != nil {
 		return nil, fail
 	}
 
-	signed, fail := i.sign(r, m.CSR)
+	signed, fail := i.sign(issuingCA, r, m.CSR)
 	if fail != nil {
 		return nil, fail
 	}

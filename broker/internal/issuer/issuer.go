@@ -80,7 +80,7 @@ type issued struct {
 }
 
 // sign makes a certificate for the key in csr, and checks that this node would accept it.
-func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *apierror.Error) {
+func (i *Issuer) sign(issuingCA *ca.Authority, r ca.Request, csr []byte) (*issued, *apierror.Error) {
 	key, err := identity.RequestedKey(csr)
 	if err != nil {
 		return nil, apierror.Invalid("certificate signing request: %v", err)
@@ -89,7 +89,7 @@ func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *apierror.Error) {
 		return nil, apierror.Invalid("%v", err)
 	}
 
-	chain, err := i.options.Config().CA.Sign(r, key)
+	chain, err := issuingCA.Sign(r, key)
 	if err != nil {
 		return nil, apierror.From(i.options.Logger, err)
 	}

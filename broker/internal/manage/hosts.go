@@ -19,7 +19,16 @@ func checkHosts(c *session.Caller, hosts []string) (fail *apierror.Error) {
 		if m.IssuingCA == "" {
 			continue
 		}
-		host, found := ca.Hosts(m.IssuerHosts).Refused(hosts)
+
+		// The CA comes first, because no setting helps against its limit.
+		host, found := ca.Hosts(m.CAHosts).Refused(hosts)
+		if found && len(m.CAHosts) > 0 {
+			fail = apierror.Invalid("the issuing CA of node %s does not permit %s; that takes the root's key, so write the "+
+				"host's files with 'waxwing cluster add-host' (docs/runbooks/nodes.md)", m.ID, host)
+			continue
+		}
+
+		host, found = ca.Hosts(m.IssuerHosts).Refused(hosts)
 		if !found {
 			return nil
 		}
