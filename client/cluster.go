@@ -55,9 +55,15 @@ func (c *Cluster) JoinStandby(ctx context.Context, node, address string) error {
 	return c.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address, Standby: true})
 }
 
+// ForceStandby is JoinStandby, but also takes the vote of the last voter that issues certificates.
+func (c *Cluster) ForceStandby(ctx context.Context, node, address string) error {
+	join := &protocol.MemberJoin{Node: node, Address: address, Standby: true, Force: true}
+	return c.change(ctx, "cluster join", node, again, join)
+}
+
 // RemoveOptions are the options of Cluster.Remove.
 type RemoveOptions struct {
-	Force bool // remove the node even if the cluster then stops until other nodes return
+	Force bool // remove the node even if the cluster then stops until other nodes return, or no voter issues
 }
 
 // Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. It needs the

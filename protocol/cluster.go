@@ -241,6 +241,9 @@ type MemberJoin struct {
 func (*MemberJoin) Kind() Kind { return KindMemberJoin }
 
 func (m *MemberJoin) AuditDetail() (resource, detail string) {
+	if m.Standby && m.Force {
+		return m.Node, m.Address + " as a standby, forced"
+	}
 	if m.Standby {
 		return m.Node, m.Address + " as a standby"
 	}
@@ -250,7 +253,7 @@ func (m *MemberJoin) AuditDetail() (resource, detail string) {
 // MemberRemove removes a node from the cluster. Its disk is refused for ever. Repeating it changes nothing.
 type MemberRemove struct {
 	Node  string `json:"node" max:"128"`
-	Force bool   `json:"force"` // remove it even if the cluster then stops until other nodes are back
+	Force bool   `json:"force"` // remove it even if the cluster then stops until other nodes are back, or no voter issues
 }
 
 func (*MemberRemove) Kind() Kind { return KindMemberRemove }

@@ -24,7 +24,7 @@ func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *ap
 	if m.Standby {
 		action = protocol.ActionStandby
 	}
-	return changeMembers(c, &protocol.MemberChange{Action: action, Node: m.Node, Address: m.Address})
+	return changeMembers(c, &protocol.MemberChange{Action: action, Node: m.Node, Address: m.Address, Force: m.Force})
 }
 
 // RemoveMember removes a node, and refuses its disk for ever.

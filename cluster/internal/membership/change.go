@@ -241,7 +241,7 @@ func (c *Changer) join(ctx context.Context, request *protocol.MemberChange) (uin
 	next.Peer = request.Address
 	cmd := state.Encode(&state.SetMember{Member: next})
 	if request.Action == protocol.ActionStandby {
-		if err := c.prepareStandby(ctx, request.Node); err != nil {
+		if err := c.prepareStandby(ctx, request); err != nil {
 			return 0, err
 		}
 		cmd = state.Encode(&state.SetStandby{Node: request.Node, Peer: request.Address})
@@ -333,6 +333,9 @@ func (c *Changer) remove(ctx context.Context, request *protocol.MemberChange) (u
 	}
 
 	if err := c.checkRemove(ctx, request); err != nil {
+		return 0, err
+	}
+	if err := c.checkIssuerStays(ctx, request); err != nil {
 		return 0, err
 	}
 

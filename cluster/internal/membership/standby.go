@@ -17,7 +17,8 @@ import (
 
 // prepareStandby checks that the cluster keeps a majority without the vote of a node. If that node is this leader, it
 // transfers leadership and returns ErrNotLeader, so that the request goes to the next leader.
-func (c *Changer) prepareStandby(ctx context.Context, node string) error {
+func (c *Changer) prepareStandby(ctx context.Context, request *protocol.MemberChange) error {
+	node := request.Node
 	voters := c.options.Node.Voters()
 	if !raftnode.Contains(voters, node) {
 		return nil
@@ -29,6 +30,9 @@ func (c *Changer) prepareStandby(ctx context.Context, node string) error {
 	if inContact := c.countFollowing(ctx, left); inContact <= len(left)/2 {
 		return refusal(protocol.CodeConflict, "without the vote of node %s the cluster would stop: %d of %d other voters "+
 			"are in contact; add one or bring one back first", node, inContact, len(left))
+	}
+	if err := c.checkIssuerStays(ctx, request); err != nil {
+		return err
 	}
 	if node != c.options.Node.ID() {
 		return nil
