@@ -21,6 +21,7 @@ x-broker-environment: &broker-environment
   WAXWING_NODE_DATA_DIR: /data/node
   WAXWING_TRUST_DOMAIN: compose.example
   WAXWING_TLS_CA: /pki/roots.crt
+  WAXWING_TLS_RENEWAL: external # by `cert agent`, below
   WAXWING_POLICY_FILE: /policy.yaml
   WAXWING_LISTEN_KAFKA: ":9093"
   WAXWING_CLUSTER_BOOTSTRAP_EXPECT: "3"

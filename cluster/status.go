@@ -65,7 +65,9 @@ type NodeInfo struct {
 
 	// As in protocol.NodeFigures.
 	CertSerial, CertIssuer, CertRoot, IssuingCA string
-	IssuerHosts                                 []string
+	IssuerHosts, CAHosts                        []string
+	NeedsIssuer                                 bool
+	RenewalError, ReloadError                   string
 }
 
 // nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
@@ -118,6 +120,10 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.CertRoot = facts.CertRoot
 		f.IssuingCA = facts.IssuingCA
 		f.IssuerHosts = facts.IssuerHosts
+		f.CAHosts = facts.CAHosts
+		f.NeedsIssuer = facts.NeedsIssuer
+		f.RenewalError = facts.RenewalError
+		f.ReloadError = facts.ReloadError
 	}
 
 	return f

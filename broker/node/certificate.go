@@ -37,18 +37,18 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 	if n.options.renews() {
 		n.work.Go(func() {
 			renew.Run(background, file, n.renewCertificate, func(err error) {
+				n.renewErr.set(err)
 				n.log.Error("the node's certificate was not renewed; trying again", "file", file, "error", err)
 			})
 		})
 
 		n.checkCA = make(chan struct{}, 1)
-		n.work.Go(func() {
-			renew.Watch(background, renew.WatchInterval, n.checkCA, n.followCA, func(err error) {
-				n.log.Warn("the node could not check for a new CA; trying again", "error", err)
-			})
-		})
+		n.work.Go(func() { n.checkRenewalLoop(background) })
 	}
 
+	if problem := n.renewalProblem(); problem != "" {
+		n.log.Warn("nothing renews the node's certificate", "file", file, "advice", problem)
+	}
 	return nil
 }
 
@@ -94,7 +94,12 @@ func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 	if config := n.issuing.Load(); config != nil {
 		info.IssuingCA = config.CA.Issuer().Subject.String()
 		info.IssuerHosts = config.Allowed(leaf)
+		info.CAHosts = config.CA.Hosts()
 	}
+
+	info.NeedsIssuer = n.options.renews() && n.options.Issuer == nil
+	info.RenewalError = n.renewalProblem()
+	info.ReloadError = n.reloadErr.get()
 	return info
 }
 
@@ -108,7 +113,7 @@ func (n *Node) renewCertificate(ctx context.Context) error {
 	if n.issuer != nil {
 		err = n.atOwnIssuer(ctx).Renew()
 	} else {
-		err = client.Renew(ctx, n.atIssuingNodes())
+		err = n.askIssuingNodes(func(o client.Options) error { return client.Renew(ctx, o) })
 	}
 	return n.afterRenewal(err == nil, err)
 }
@@ -118,11 +123,19 @@ func (n *Node) followCA(ctx context.Context) error {
 	if n.issuer != nil {
 		return n.afterRenewal(n.atOwnIssuer(ctx).Check())
 	}
-	return n.afterRenewal(client.CheckCA(ctx, n.atIssuingNodes()))
+
+	renewed := false
+	err := n.askIssuingNodes(func(o client.Options) (err error) {
+		renewed, err = client.CheckCA(ctx, o)
+		return err
+	})
+	return n.afterRenewal(renewed, err)
 }
 
 func (n *Node) afterRenewal(renewed bool, err error) error {
 	if renewed {
+		n.renewErr.set(nil)
+		n.checkErr.set(nil)
 		n.log.Info("the node's certificate was renewed", "file", n.options.Identity.CertFile)
 	}
 	return cmp.Or(err, n.identity.Reload()) // one of the files may have changed despite an error
@@ -145,10 +158,10 @@ func (n *Node) atOwnIssuer(ctx context.Context) *renew.Holder {
 		}}
 }
 
-// atIssuingNodes returns the client options with which the node renews its certificate at other nodes.
-func (n *Node) atIssuingNodes() client.Options {
+// atIssuingNode returns the client options with which the node renews its certificate at another node.
+func (n *Node) atIssuingNode(address string) client.Options {
 	own := &n.options.Identity
-	o := client.Options{Servers: n.options.IssuingNodes, CertFile: own.CertFile, KeyFile: own.KeyFile,
+	o := client.Options{Servers: []string{address}, CertFile: own.CertFile, KeyFile: own.KeyFile,
 		CAFile: own.CAFile, AnyKeyMode: own.AnyKeyMode}
 	if n.options.Peers != nil {
 		o.Dialer = n.options.Peers.Dial

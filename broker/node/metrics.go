@@ -22,4 +22,15 @@ func (n *Node) registerMetrics(background context.Context) {
 			}
 			return 1
 		})
+
+	failing := func(name, help string, problem func() string) {
+		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
+			if problem() == "" {
+				return 0
+			}
+			return 1
+		})
+	}
+	failing("waxwing_certificate_renewal_failing", "1 while nothing would renew the node's certificate.", n.renewalProblem)
+	failing("waxwing_reload_failing", "1 if the last reload has failed.", n.reloadErr.get)
 }

@@ -55,6 +55,8 @@ type Node struct {
 	issuing atomic.Pointer[issuer.Config] // the current configuration of issuer
 	checkCA chan struct{}                 // wakes the check for a new CA; nil if the node does not renew
 
+	renewErr, checkErr, reloadErr lastError // of the last renewal, check for a new CA, and reload
+
 	// HTTPS serves before store and broker exist, so it reads them through these pointers.
 	opened  atomic.Pointer[Store]
 	serving atomic.Pointer[broker.Server]

@@ -272,6 +272,26 @@ groups:
             for it, has the reason. To renew by hand, run `waxwing cert renew FILE`, or replace the files. The node
             loads them without a restart. Once the certificate has expired, nobody can connect to the node.
 
+      - alert: WaxwingNothingRenewsCertificate
+        expr: waxwing_certificate_renewal_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nothing renews the certificate of {{ $labels.instance }}"
+          description: >-
+            The node stops serving when its certificate expires. `waxwing cluster status` has the reason. If no node
+            issues certificates, add a voter (docs/runbooks/nodes.md).
+
+      - alert: WaxwingReloadFailed
+        expr: waxwing_reload_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last reload of {{ $labels.instance }} has failed"
+          description: >-
+            The node goes on with its previous settings, but may not start again. `waxwing cluster status` names the
+            fault. Correct it, and reload the node.
+
       - alert: WaxwingCertificateReloadFailing
         expr: |-
           increase(waxwing_tls_reloads_total{result="failed"}[5m]) > 0

@@ -320,6 +320,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingCertificateReloadFailing", job="waxwing", instance="a"}', value: 1}
 
+  - name: nothing renews a certificate, and a reload has failed; the restart of an issuing node does not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_certificate_renewal_failing{job="waxwing", instance="a"}', values: 1x20}
+      - {series: 'waxwing_certificate_renewal_failing{job="waxwing", instance="b"}', values: 0x14 1x5}
+      - {series: 'waxwing_reload_failing{job="waxwing", instance="a"}', values: 0x20}
+      - {series: 'waxwing_reload_failing{job="waxwing", instance="b"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="WaxwingNothingRenewsCertificate", job="waxwing", instance="a"}', value: 1}
+          - {labels: '{alertname="WaxwingReloadFailed", job="waxwing", instance="b"}', value: 1}
+
   - name: a revocation list has expired
     interval: 1m
     input_series:

@@ -8,3 +8,6 @@ import "os"
 func lock(string) (unlock func(), err error) { return func() {}, nil }
 
 func copyOwner(*os.File, os.FileInfo) error { return nil }
+
+// CheckWritable finds no fault on this system.
+func (Files) CheckWritable() error { return nil }

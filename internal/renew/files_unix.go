@@ -6,8 +6,23 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
+
+	"github.com/waxwing-mq/waxwing/identity"
 )
+
+// CheckWritable returns an error if this process could not replace the files. It writes nothing.
+func (f Files) CheckWritable() error {
+	const write = 2 // W_OK of access(2)
+	for _, file := range []string{f.Cert, f.Key} {
+		dir := filepath.Dir(identity.ResolveLinks(file))
+		if err := syscall.Access(dir, write); err != nil {
+			return fmt.Errorf("the folder %s must be writable: %w", dir, err)
+		}
+	}
+	return nil
+}
 
 // lock keeps other processes from replacing keys in a folder. It ends with the process at the latest.
 func lock(dir string) (unlock func(), err error) {

@@ -43,6 +43,7 @@ type Config struct {
 	TLSCRL           string
 	WorkloadAPI      string
 	KeyMode          string
+	Renewal          string
 	CRLExpired       string
 	Rules            []identity.Rule
 	Issuers          []identity.Issuer
@@ -108,6 +109,12 @@ const (
 const (
 	UsageRequired = "required"
 	UsageOptional = "optional"
+)
+
+// Values of tls.renewal.
+const (
+	RenewalAuto     = "auto"
+	RenewalExternal = "external"
 )
 
 // Values of tls.crl_expired.

@@ -3,6 +3,7 @@ package config
 import (
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -23,7 +24,10 @@ func (c *configChecker) issuer() {
 		c.problem("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
 	}
 
-	if err := ca.Hosts(config.IssuerHosts).Check(); err != nil {
+	c.oneOf("tls.renewal", config.Renewal, RenewalAuto, RenewalExternal)
+
+	named := slices.DeleteFunc(slices.Clone(config.IssuerHosts), func(host string) bool { return host == ca.AnyHost })
+	if err := ca.Hosts(named).Check(); err != nil {
 		c.problem("issuer.hosts", "%v", err)
 	} else if config.IssuerFile == "" && len(config.IssuerHosts) > 0 {
 		c.problem("issuer.hosts", "issuer.file is missing; only issuing nodes have this setting")

@@ -88,6 +88,9 @@ func (c *Config) securitySettings() []setting {
 		{key: "tls.key_mode", text: &c.KeyMode, defaultText: cli.KeyModePrivate,
 			doc: "private: only the owner and group may be able to read the key file. any: all users may, as containers " +
 				"often mount it."},
+		{key: "tls.renewal", text: &c.Renewal, defaultText: RenewalAuto,
+			doc: "auto: a node without issuer.file and issuer.nodes reports that nothing renews its certificate, if that is " +
+				"from Waxwing's CA. external: another program renews it, such as 'waxwing cert agent'."},
 		{key: "tls.ca", text: &c.TLSCA, required: true, example: "/etc/waxwing/roots.crt",
 			doc: "Root certificates that the certificates of clients and nodes must chain to, PEM."},
 		{key: "tls.workload_api", text: &c.WorkloadAPI, example: "unix:///run/spire/agent.sock",
@@ -104,10 +107,12 @@ func (c *Config) securitySettings() []setting {
 		{key: "issuer.passphrase_file", text: &c.IssuerPassphrase, example: "/run/secrets/issuer-passphrase",
 			doc: "File with the passphrase of issuer.file. It must be outside node.data_dir."},
 		{key: "issuer.hosts", list: &c.IssuerHosts, example: `["*.brokers.example.org", 10.0.0.0/8]`,
-			doc: "Host names and addresses that this node certifies for other nodes, besides those of its own certificate."},
+			doc: "Host names and addresses that this node certifies for other nodes, besides those of its own certificate. " +
+				`"*" = all that the issuing CA permits.`},
 		{key: "issuer.nodes", list: &c.IssuingNodes,
 			example: "[node-1.example.org:7420, node-2.example.org:7420]",
-			doc:     "Client addresses of the issuing nodes. A node without issuer.file renews its certificate there."},
+			doc: "Client addresses of the issuing nodes. With them, a node without issuer.file renews its certificate: at " +
+				"the current voters, or else at these addresses."},
 		{key: "policy.file", text: &c.PolicyFile, example: "/etc/waxwing/policy.yaml",
 			doc: "Policy for the first start. Change it later with waxwing policy apply. Without a policy, " +
 				"everything is denied."},

@@ -36,6 +36,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 		Peers: peerOptions(c), Limits: c.Limits, Audit: auditOptions(c), Logger: log, OnFatal: fail,
 	}
 
+	o.RenewedExternally = c.Renewal == config.RenewalExternal
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
 
 	// In the configuration, 0 means no delay. In the options, 0 means the default, and a negative value means no delay.

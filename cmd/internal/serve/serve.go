@@ -182,7 +182,9 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 			err = reloadConfig(ctx, n, level, keys, next)
 		}
 
-		if err := errors.Join(filesErr, err); err != nil {
+		err = errors.Join(filesErr, err)
+		n.ReportReload(err)
+		if err != nil {
 			log.Error("reload failed; what the error names keeps its previous settings", "error", err)
 			return
 		}

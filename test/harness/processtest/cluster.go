@@ -166,7 +166,9 @@ func (c *Cluster) SpawnWith(id string, o launch.Options) *launch.Process {
 		o.Args = c.ServeArgs(id)
 	}
 
-	o.Binary, o.Env = cmp.Or(o.Binary, c.options.Binary), slices.Concat(o.Env, c.options.Env)
+	// The tests replace the certificates themselves. Older programs ignore the variable, but would refuse the key.
+	o.Env = slices.Concat([]string{"WAXWING_TLS_RENEWAL=external"}, o.Env, c.options.Env)
+	o.Binary = cmp.Or(o.Binary, c.options.Binary)
 	if c.options.Nodes > 1 {
 		o.Stderr = logtest.Writer(c.t, c.Log)
 	} else {

@@ -124,6 +124,10 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "Stuck"
 	case f.BreakingLinks != "":
 		return "Links break"
+	case f.RenewalError != "":
+		return "No renewal"
+	case f.ReloadError != "":
+		return "Reload failed"
 	case f.Tier != nil && f.Tier.Error != "":
 		return "Tier fails"
 	case f.ToFetch > 0 || f.Lag > behindEntries:

@@ -1,0 +1,148 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// lastError is the result of something that a node repeats, as one line for its status.
+type lastError struct{ text atomic.Value }
+
+func (e *lastError) set(err error) {
+	text := ""
+	if err != nil {
+		text = strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	e.text.Store(text)
+}
+
+// get returns "" after a success.
+func (e *lastError) get() string {
+	text, _ := e.text.Load().(string)
+	return text
+}
+
+// ReportReload records the result of a reload. The node's status shows an error until a later reload succeeds.
+func (n *Node) ReportReload(err error) { n.reloadErr.set(err) }
+
+// renewalProblem says why the node's certificate will not be renewed. It returns "" if no reason is known.
+func (n *Node) renewalProblem() string {
+	leaf := n.identity.Leaf()
+	if !n.options.renews() {
+		// Another CA has tools of its own, which the node cannot see.
+		ownCA := lineage.IsWaxwingSerial(identity.SerialText(leaf.SerialNumber))
+		if !ownCA || n.options.RenewedExternally || n.options.Identity.CertFile == "" {
+			return ""
+		}
+		return "set issuer.file or issuer.nodes; if another program renews it, set tls.renewal to external"
+	}
+
+	lastDay := ca.LastDay(leaf)
+	if !lastDay.IsZero() {
+		return "it was issued with the last day " + lastDay.Format(time.RFC3339) + "; issue one without"
+	}
+
+	// An error of an earlier renewal is void once the certificate has been replaced, by whomever.
+	failure := n.renewErr.get()
+	if failure != "" && time.Now().After(renew.DueAt(leaf)) {
+		return failure
+	}
+	return n.checkErr.get()
+}
+
+// checkRenewalLoop follows the CA until ctx ends. An issuer answers that check by the rules of a renewal, so a failure
+// shows long before the certificate is due.
+func (n *Node) checkRenewalLoop(ctx context.Context) {
+	files := renew.Files{Cert: n.options.Identity.CertFile, Key: n.options.Identity.KeyFile}
+	retry := time.Second
+
+	check := func(ctx context.Context) error {
+		err := errors.Join(n.followCA(ctx), files.CheckWritable())
+		if !isInconclusive(err) {
+			n.checkErr.set(err)
+		}
+
+		// The first failures are retried soon, so that the restart of an issuing node is not reported for a whole minute.
+		if err == nil {
+			retry = time.Second
+		} else if retry < renew.WatchInterval {
+			time.AfterFunc(retry, func() { tick.Wake(n.checkCA) })
+			retry *= 2
+		}
+		return err
+	}
+
+	renew.Watch(ctx, renew.WatchInterval, n.checkCA, check, func(err error) {
+		n.log.Warn("the node could not check for a new CA, and its renewal may fail too; trying again", "error", err)
+	})
+}
+
+// isInconclusive reports whether the error of a check says nothing about a renewal. A check needs a quorum, but the
+// renewal of a node does not.
+func isInconclusive(err error) bool {
+	own, ok := errors.AsType[*apierror.Error](err)
+	if ok {
+		return own.Code() == protocol.CodeNoQuorum
+	}
+
+	refused, ok := errors.AsType[*client.RefusedError](err)
+	return ok && refused.Code == protocol.CodeNoQuorum || errors.Is(err, renew.ErrBusy)
+}
+
+// askIssuingNodes calls ask for one node after the other, until it succeeds.
+func (n *Node) askIssuingNodes(ask func(client.Options) error) error {
+	var errs []error
+	for _, address := range n.issuingNodes() {
+		err := ask(n.atIssuingNode(address))
+		if err == nil || errors.Is(err, renew.ErrBusy) {
+			return err
+		}
+		errs = append(errs, err)
+	}
+
+	return fmt.Errorf("no node has accepted the request (to add one that issues, see docs/runbooks/nodes.md): %w",
+		errors.Join(errs...))
+}
+
+// issuingNodes returns the client addresses of the nodes that may issue. The members come first, because the hosts of
+// Options.IssuingNodes may all have been replaced.
+func (n *Node) issuingNodes() (addresses []string) {
+	replica := n.store.Replica
+	view := replica.View()
+
+	// A node that has started with an expired certificate has no leader, and so has not applied its log.
+	if !replica.Status().Ready {
+		preview, err := cluster.PreviewRevocations(replica)
+		if err == nil {
+			view = preview
+		}
+	}
+
+	for _, m := range view.Members() {
+		if !m.Removed && !m.Standby && m.Client != "" && m.Node != n.options.ID {
+			addresses = append(addresses, m.Client)
+		}
+	}
+
+	for _, address := range n.options.IssuingNodes {
+		if !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
