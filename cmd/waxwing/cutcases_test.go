@@ -102,6 +102,8 @@ var commandCases = []commandCase{
 	{line: "cluster finalize-upgrade 200", impossible: true},
 	{line: "cluster accept-clock", shows: "now follows", mayRefuse: "are not ahead"},
 	{line: "cluster join n2@127.0.0.1:1", impossible: true},
+	{line: "cluster add-host $F n2 --pki $F", setup: "pki init $F --trust-domain site.example", impossible: true},
+	{line: "cluster update-hosts $F --pki $F", setup: "pki init $F --trust-domain site.example", impossible: true},
 	{line: "cluster replace n2", impossible: true},
 	{line: "cluster remove n1", impossible: true},
 	{line: "cluster transfer-leader n2", impossible: true},

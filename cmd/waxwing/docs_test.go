@@ -28,7 +28,7 @@ var testedCommands = []struct {
 	{"docs/guides/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^\$ `, "TestArchivePage and TestStandbyPage"},
-	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
+	{"docs/runbooks/nodes.md", `^\$ `, "TestNodesPage"},
 	{"docs/runbooks/lost-majority.md", `^\$ `, "TestLostMajorityPage"},
 	{"docs/runbooks/lost-tail.md", `^\$ `, "TestLostMajorityPage"},
 	{"docs/runbooks/divergence.md", `^\$ `, "TestDivergencePage"},

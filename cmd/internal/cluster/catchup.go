@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -16,11 +17,18 @@ import (
 // statusInterval is how often cluster join --wait asks for the status.
 const statusInterval = 500 * time.Millisecond
 
+// unansweredMax is how many requests for the status in a row may go unanswered. Then the cluster counts as down.
+const unansweredMax = 10
+
+// startTimeout is how long cluster replace --wait waits for a node that was just started.
+const startTimeout = 30 * time.Second
+
 const waitUsage = "wait until the node can vote or, as a standby, has caught up, and show its progress"
 
 // awaitNode shows the progress of a new node, and returns once it can vote or, as a standby, has caught up. standby
 // says that the node is meant to become a standby, so a vote that it still has does not end the wait.
-func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, standby bool) (err error) {
+func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (client.ClusterInfo, error), node string,
+	standby bool) (err error) {
 	var info client.ClusterInfo
 
 	// A missing encryption key would explain a node that never catches up, so warn on every way out.
@@ -30,10 +38,22 @@ func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, s
 	defer progress.Stop()
 
 	var goal uint64
+	unanswered := 0
 	for range tick.Every(ctx, statusInterval) {
-		if info, err = c.Cluster().Status(ctx); err != nil {
-			return err
+		// Copying the data loads the cluster, and leadership may move, so one slow answer does not end the wait.
+		info, err = status(ctx)
+		isLate := errors.Is(err, client.ErrTimeout) || errors.Is(err, context.DeadlineExceeded) ||
+			errors.Is(err, client.ErrNoQuorum)
+		if isLate && unanswered < unansweredMax {
+			unanswered++
+			progress.Setf("waiting for node %s: %v", node, err)
+			continue
 		}
+		if err != nil {
+			return fmt.Errorf("node %s was accepted, but its progress is unknown: %w", node, err)
+		}
+
+		unanswered = 0
 		if slices.ContainsFunc(info.Removed, func(r protocol.RemovedMember) bool { return r.ID == node }) {
 			return fmt.Errorf("node %s was removed in the meantime", node)
 		}
@@ -64,4 +84,27 @@ func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, s
 	}
 
 	return context.Cause(ctx)
+}
+
+// replaceNode accepts the empty disk of a member. The leader must see that disk, so with wait it gives the node time
+// to open its port.
+func replaceNode(ctx context.Context, a *cli.App, c *client.Client, node string, wait bool) error {
+	end := time.Now().Add(startTimeout)
+	for {
+		request, cancel := a.SlowRequest(ctx)
+		err := c.Cluster().Replace(request, node)
+		cancel()
+		if !wait || !errors.Is(err, client.ErrConflict) || time.Now().After(end) {
+			return err
+		}
+
+		// A member that answers still has its disk, which waiting does not change.
+		info, _ := c.Cluster().Status(ctx)
+		if slices.ContainsFunc(info.Members, func(m client.MemberInfo) bool { return m.ID == node && m.Error == "" }) {
+			return err
+		}
+		if !tick.Pause(ctx, statusInterval) {
+			return err
+		}
+	}
 }

@@ -20,6 +20,7 @@ import (
 // NewCommand returns `waxwing cluster`.
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cluster", "Set up a cluster, and show, add and remove its nodes", newClusterInit(a),
+		newClusterAddHost(a), newClusterUpdateHosts(a),
 		newClusterStatus(a), newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a),
 		newClusterTransfer(a), newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a), newClusterFence(a),
 		newClusterUnfence(a))
@@ -51,11 +52,16 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 
 // problemsOf returns the column ERROR of a node.
 func problemsOf(m *client.MemberInfo) string {
-	problems := m.Error + m.Stuck
-	if problems != "" && m.BreakingLinks != "" {
-		problems += "; "
+	problems := []string{m.Error, m.Stuck, m.BreakingLinks}
+	if m.RenewalError != "" {
+		problems = append(problems, "nothing renews its certificate: "+m.RenewalError)
 	}
-	return problems + m.BreakingLinks
+	if m.ReloadError != "" {
+		problems = append(problems, "its last reload failed, and so may its next start: "+m.ReloadError)
+	}
+
+	problems = slices.DeleteFunc(problems, func(p string) bool { return p == "" })
+	return strings.Join(problems, "; ")
 }
 
 func archiveLine(s *protocol.ArchiveStatus) string {
@@ -194,7 +200,7 @@ func keyProblems(members []client.MemberInfo) (problems []string) {
 
 // newClusterJoin returns `waxwing cluster join`. The request only registers the node, which catches up afterwards.
 func newClusterJoin(a *cli.App) *cobra.Command {
-	var wait, standby bool
+	var wait, standby, force bool
 	c := &cobra.Command{
 		Use:   "join NODE@HOST:PORT",
 		Short: "Add a node to the cluster, or change the address of a member",
@@ -218,6 +224,9 @@ node stays a standby until it is removed.`,
 			if err != nil {
 				return cli.UsageError("cluster join: %w", err)
 			}
+			if force && !standby {
+				return cli.UsageError("cluster join: --force needs --standby")
+			}
 
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
 				join := c.Cluster().Join
@@ -225,6 +234,9 @@ node stays a standby until it is removed.`,
 				if standby {
 					join = c.Cluster().JoinStandby
 					role = "it is a standby"
+				}
+				if force {
+					join = c.Cluster().ForceStandby
 				}
 
 				// --timeout limits only this request, not the wait for the node.
@@ -238,13 +250,14 @@ node stays a standby until it is removed.`,
 				if !wait {
 					return nil
 				}
-				return awaitNode(ctx, a, c, n.ID, standby)
+				return awaitNode(ctx, a, c.Cluster().Status, n.ID, standby)
 			})
 		},
 	}
 
 	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
 	c.Flags().BoolVar(&standby, "standby", false, "the node never votes, and no acknowledgement waits for it")
+	c.Flags().BoolVar(&force, "force", false, "with --standby: even if no other voter issues certificates")
 	return c
 }
 
@@ -262,10 +275,7 @@ A majority must be in contact without this node, and no other node may be catchi
 cluster.replace_lost_nodes the leader does all this by itself.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			request, cancel := a.SlowRequest(ctx)
-			defer cancel()
-
-			if err := c.Cluster().Replace(request, args[0]); err != nil {
+			if err := replaceNode(ctx, a, c, args[0], wait); err != nil {
 				return err
 			}
 			a.Infof("node %s is a member with its new disk; it votes once it has caught up, unless it is a standby",
@@ -273,7 +283,7 @@ cluster.replace_lost_nodes the leader does all this by itself.`,
 			if !wait {
 				return nil
 			}
-			return awaitNode(ctx, a, c, args[0], false)
+			return awaitNode(ctx, a, c.Cluster().Status, args[0], false)
 		}),
 	}
 
@@ -302,7 +312,7 @@ none. Otherwise each name must be a member. It also needs the right "observe".
 The command fails if the leader is not in contact with a majority of the remaining voters, because
 the cluster would stop. With --force, the node is removed nevertheless, and the cluster continues,
 without losing anything, once enough of the other nodes are back. The last node in contact cannot be
-removed.`,
+removed. It also takes --force to remove the last voter that issues certificates.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, nodes []string) error {
 			if (len(nodes) > 0) == (len(keep) > 0) {
@@ -322,6 +332,10 @@ removed.`,
 					}
 					if nodes, err = allBut(&info, keep); err != nil {
 						return err
+					}
+					if !force && removesAllIssuers(info.Members, keep) {
+						return cli.UsageError("cluster remove: --all-but names no voter that issues certificates, so nothing " +
+							"was removed; keep one, or use --force")
 					}
 				}
 				if len(nodes) == 0 {
@@ -349,7 +363,7 @@ removed.`,
 	c.Flags().StringSliceVar(&keep, "all-but", nil, "remove every member except these `nodes`")
 	c.Flags().BoolVar(&revoke, "revoke", false, "also revoke the identity of the node")
 	c.Flags().BoolVar(&force, "force", false,
-		"remove the node even if the cluster then stops until other nodes are back")
+		"remove the node even if the cluster then stops, or no voter issues certificates")
 	return c
 }
 
@@ -409,6 +423,20 @@ func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 		}
 	}
 	return list, nil
+}
+
+// removesAllIssuers reports whether the leader would refuse one of the removals, when others have already been made.
+func removesAllIssuers(members []client.MemberInfo, keep []string) (removes bool) {
+	for _, m := range members {
+		switch {
+		case m.IssuingCA == "":
+		case !slices.Contains(keep, m.ID):
+			removes = true
+		case m.Voter:
+			return false
+		}
+	}
+	return removes
 }
 
 func newClusterAcceptClock(a *cli.App) *cobra.Command {

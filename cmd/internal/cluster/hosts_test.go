@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+func voterAndStandby() *client.ClusterInfo {
+	return &client.ClusterInfo{Removed: []protocol.RemovedMember{{ID: "node-7"}}, Members: []client.MemberInfo{
+		{ID: "node-1", Peer: "a:7421", Client: "a:7420", Voter: true},
+		{ID: "node-2", Peer: "b:7421", Client: "b:7420", Role: client.MemberStandby},
+	}}
+}
+
+func TestAHostGetsItsIDAndRole(t *testing.T) {
+	for want, h := range map[string]hostFolder{
+		"join node-8@c:7421 --wait":           {host: "c"},
+		"join node-10@c:7421 --wait":          {host: "c", hostSettings: hostSettings{LastNode: 9}},
+		"join 'node-8@[fd07::3]:7421'":        {host: "fd07::3"},
+		"replace node-2":                      {host: "b"},
+		"join node-2@c:7421 --standby --wait": {host: "c", id: "node-2"},
+		"b is the host of node node-2":        {host: "b", id: "other"},
+		"no other node votes":                 {host: "a", standby: true},
+	} {
+		got := fmt.Sprint(h.place(voterAndStandby()))
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestOnlyHostsOfTheCAAreUpdated(t *testing.T) {
+	authority, err := ca.New("example.org", "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for hosts, want := range map[string]string{"": "does not permit", "A": "node-1", "a c": "no member is at c"} {
+		got := fmt.Sprint(membersAt(voterAndStandby().Members, strings.Fields(hosts), authority))
+		if !strings.Contains(got, want) {
+			t.Errorf("hosts %q: got %q, want %q", hosts, got, want)
+		}
+	}
+}
+
+func TestAllButKeepsAnIssuer(t *testing.T) {
+	members := voterAndStandby().Members
+	if removesAllIssuers(members, []string{"node-2"}) {
+		t.Error("a cluster without issuers needs --force")
+	}
+
+	members[0].IssuingCA = "ca"
+	if !removesAllIssuers(members, []string{"node-2"}) || removesAllIssuers(members, []string{"node-1"}) {
+		t.Error("want --force only for the removal of node-1")
+	}
+}
+
+func TestWaitOutlastsASlowStatus(t *testing.T) {
+	for want, failures := range map[error][]error{
+		nil:               {client.ErrTimeout, client.ErrNoQuorum},
+		client.ErrDenied:  {client.ErrDenied},
+		client.ErrTimeout: slices.Repeat([]error{client.ErrTimeout}, unansweredMax+1),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			status := func(context.Context) (client.ClusterInfo, error) {
+				if len(failures) == 0 {
+					return *voterAndStandby(), nil
+				}
+				err := failures[0]
+				failures = failures[1:]
+				return client.ClusterInfo{}, err
+			}
+
+			err := awaitNode(t.Context(), &cli.App{Stderr: io.Discard}, status, "node-1", false)
+			if !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		})
+	}
+}

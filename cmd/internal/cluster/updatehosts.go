@@ -1,0 +1,199 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+)
+
+// newClusterUpdateHosts returns `waxwing cluster update-hosts`. Like add-host, it only writes local files.
+func newClusterUpdateHosts(a *cli.App) *cobra.Command {
+	var pki string
+	c := &cobra.Command{Use: "update-hosts DIR [HOST...]",
+		Short: "Write the files that each host needs after 'pki rotate'",
+		Long: `Write the files that each host needs after 'waxwing pki rotate' into the new folder DIR/update. Copy
+the content of DIR/update/HOST to /etc/waxwing/tls on that host, and reload its node. Then delete
+DIR/update. docs/runbooks/change-root.md has all steps.
+
+Each host gets the CA's roots.crt in place of its own. If the nodes also trust other CAs, append
+their roots to that file first. A node that issues gets the issuing key, with a new passphrase. A
+standby never gets it.
+
+The command asks the cluster for its members, which needs the right "observe". After 'pki rotate
+--stolen' you must name the hosts, because the thief may have added members. The nodes that do not
+issue then get a new certificate, too.`,
+		Args: cli.Args(cobra.MinimumNArgs(1)),
+		RunE: func(c *cobra.Command, args []string) error {
+			dir := filepath.Clean(args[0])
+			if err := updateHosts(c.Context(), a, dir, cmp.Or(pki, filepath.Join(dir, "pki")), args[1:]); err != nil {
+				return fmt.Errorf("cluster update-hosts: %w", err)
+			}
+			return nil
+		}}
+
+	c.Flags().StringVar(&pki, "pki", "", pkiUsage)
+	return c
+}
+
+func updateHosts(ctx context.Context, a *cli.App, dir, pki string, hosts []string) error {
+	settings, err := loadSettings(dir)
+	if err != nil {
+		return cli.UsageError("%w; DIR must be the folder of 'waxwing cluster init'", err)
+	}
+
+	authority, err := openCA(a, pki)
+	if err != nil {
+		return err
+	}
+	if !authority.Stolen().IsZero() && len(hosts) == 0 {
+		return cli.UsageError("a key was stolen, and the thief may have added members; name your hosts after %s", dir)
+	}
+
+	info, err := askCluster(ctx, a, authority, "without a cluster, use 'waxwing cluster add-host --join' for each host")
+	if err != nil {
+		return err
+	}
+
+	members, err := membersAt(info.Members, hosts, authority)
+	if err != nil {
+		return cli.UsageError("%w", err)
+	}
+
+	var written []writtenFolder
+	update := filepath.Join(dir, "update")
+	next := copyTo(path.Join(settings.ConfigDir, "tls")) + ", and reload"
+	err = createFolder(update, "delete it if you have copied it to the hosts", func(unfinished string) error {
+		for _, m := range members {
+			host := memberHost(&m)
+			if err := settings.writeUpdate(filepath.Join(unfinished, host), authority, pki, &m); err != nil {
+				return fmt.Errorf("node %s: %w", m.ID, err)
+			}
+			written = append(written, writtenFolder{filepath.Join(update, host), m.ID, next})
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, m := range members {
+		if m.Role == client.MemberStandby && m.IssuingCA != "" {
+			a.Infof("warning: the standby %s issues from the old CA, and gets no new key; give it the folder of: waxwing "+
+				"cluster add-host %s %s", m.ID, dir, memberHost(&m))
+		}
+	}
+	return printFolders(a, written...)
+}
+
+// membersAt returns the members at the hosts, or all if no host is named.
+func membersAt(all []client.MemberInfo, hosts []string, authority *ca.Authority) ([]client.MemberInfo, error) {
+	var named []string
+	for _, given := range hosts {
+		host, err := parseHost(given)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(all, func(m client.MemberInfo) bool { return memberHost(&m) == host }) {
+			return nil, fmt.Errorf("no member is at %s; list them: waxwing cluster members", host)
+		}
+		named = append(named, host)
+	}
+
+	var members []client.MemberInfo
+	for _, m := range all {
+		host := memberHost(&m)
+		switch {
+		case len(named) > 0 && !slices.Contains(named, host):
+			continue
+		case host == "" || authority.CheckHosts([]string{host}) != nil:
+			// Any admin can join a node at any address. That must not be enough to be sent the issuing key.
+			return nil, fmt.Errorf("node %s is at %q, which the CA does not permit; remove the node, or name the other "+
+				"hosts, or run 'waxwing pki add-host'", m.ID, host)
+		case slices.ContainsFunc(members, func(o client.MemberInfo) bool { return memberHost(&o) == host }):
+			return nil, fmt.Errorf("several nodes are at %s; write their files with 'waxwing pki export'", host)
+		}
+
+		members = append(members, m)
+	}
+	return members, nil
+}
+
+// writeUpdate creates a folder with the files of a member that a rotation changes.
+func (s *hostSettings) writeUpdate(dir string, authority *ca.Authority, pki string, m *client.MemberInfo) error {
+	err := os.Mkdir(dir, 0o700)
+	if err != nil {
+		return err
+	}
+
+	// A silent node cannot say whether it issues. The voters of cluster init and add-host all do.
+	issues := m.IssuingCA != "" || m.Error != "" && m.Voter
+	if issues && m.Role != client.MemberStandby {
+		err = writeIssuer(dir, authority)
+	} else if !authority.Stolen().IsZero() {
+		// Its certificate cannot be told from a forged one, so no node will renew it.
+		err = s.writeCertificate(dir, authority, m.ID, memberHost(m))
+	}
+	if err != nil {
+		return err
+	}
+
+	return copyRoots(dir, pki)
+}
+
+// openCA opens the folder of the CA, which is usually kept offline.
+func openCA(a *cli.App, pki string) (*ca.Authority, error) {
+	_, err := os.Stat(filepath.Join(pki, ca.MetaFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, cli.UsageError("%s has no CA; bring back the folder that you took offline, or name it with --pki", pki)
+	}
+	if err := a.CheckKeyModes(filepath.Join(pki, ca.KeyFile)); err != nil {
+		return nil, err
+	}
+
+	authority, err := ca.Open(pki)
+	if err != nil {
+		return nil, cli.UsageError("%w", err)
+	}
+	return authority, nil
+}
+
+// askCluster returns the status of the cluster, if that belongs to the authority. advice follows an error of the
+// request.
+func askCluster(ctx context.Context, a *cli.App, authority *ca.Authority, advice string) (client.ClusterInfo, error) {
+	var info client.ClusterInfo
+	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		info, err = c.Cluster().Status(ctx)
+		return err
+	})
+	if err != nil {
+		return info, fmt.Errorf("ask for the members (%s): %w", advice, err)
+	}
+
+	if info.ReplacedBy != "" {
+		return info, cli.UsageError("node %s belongs to a fenced cluster; name a node of the new one with --server",
+			info.Node)
+	}
+
+	// The context may be that of another cluster, or the folder a copy from before a rotation.
+	known := []string{authority.Issuer().Subject.String()}
+	for _, former := range authority.Former() {
+		known = append(known, former.Subject.String())
+	}
+	if !slices.ContainsFunc(info.Members, func(m client.MemberInfo) bool { return slices.Contains(known, m.CertIssuer) }) {
+		return info, cli.UsageError("no node has a certificate of this CA (%s); use the latest copy of its folder, and "+
+			"the admin of the same cluster; if the nodes' CA is lost, use 'waxwing pki export'", known[0])
+	}
+	return info, nil
+}
