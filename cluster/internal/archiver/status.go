@@ -136,7 +136,7 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	}
 
 	// A gap is shown until it is older than Keep, after which no restore could reach it anyway.
-	if p.gapFromMs > 0 && (p.gapToMs == 0 || p.gapToMs > now-a.Keep.Milliseconds()) {
+	if p.gapFromMs > 0 && (p.gapToMs == 0 || p.gapToMs > a.View().ExpiryMs(now, a.Keep)) {
 		s.GapFrom, s.GapTo = codec.TimeOf(p.gapFromMs), codec.TimeOf(p.gapToMs)
 	}
 	if problem != nil {

@@ -152,7 +152,7 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 // start of Keep begins with it. A valid base that the bucket's object lock protects ends the deletion early.
 // deleteBases returns the oldest two bases that remain, or none if even the oldest is within Keep.
 func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ error) {
-	beforeMs := s.NowMs() - s.Keep.Milliseconds()
+	beforeMs := s.View().ExpiryMs(s.NowMs(), s.Keep)
 	var earlier []string // the bases to delete once a later one is found that is older than Keep
 	for o, err := range s.listOwn(ctx, archive.BasePrefix(s.cluster()), "") {
 		b, ok := archive.ParseBase(o.Name)
