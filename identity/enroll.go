@@ -84,8 +84,8 @@ func (s *Source) Leaf() *x509.Certificate { return s.current.Load().files.cert.L
 func (s *Source) TrustDomain() string { return s.options.TrustDomain }
 
 // Renewable returns the identity of a certificate that may be renewed. It applies the rules of the client port to a
-// client's chain, and those of the peer port to a node's, except that the leaf may have expired within RenewalGrace.
-// presented must not be empty.
+// client's chain, and those of the peer port to a node's, except that the leaf may have expired within RenewalGrace,
+// or begin in the future. presented must not be empty.
 func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 	snap := s.current.Load()
 	id, identityErr := identify(presented[0], s.options.TrustDomain, s.options.Rules)
@@ -106,7 +106,8 @@ func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 	return id, snap.checkIdentity(port, id)
 }
 
-// verifyRenewable is like verifyChain, but verifies a recently expired leaf as of its last valid moment.
+// verifyRenewable is like verifyChain, but verifies a recently expired leaf as of its last valid moment. It also
+// accepts a leaf that has not begun, which a wrong clock has signed.
 func (t *trust) verifyRenewable(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 	refuse func(*validChain) error) error {
 	end := presented[0].NotAfter
@@ -116,7 +117,8 @@ func (t *trust) verifyRenewable(presented []*x509.Certificate, usages []x509.Ext
 			end.UTC().Format(time.RFC3339), RenewalGrace/(24*time.Hour))}
 	}
 
-	chains, err := t.verify(presented, usages, earlier(time.Now(), end))
+	now := time.Now()
+	chains, err := t.verify(begunBy(now, presented), usages, earlier(now, end))
 	if err == nil {
 		_, err = chains.latestExpiry(refuse)
 	}

@@ -20,6 +20,7 @@ type material struct {
 	lists  []*revocationList
 
 	mayBeExpired bool // accept an expired certificate, because the node is starting and will renew it
+	anyPeriod    bool // accept a certificate that is valid at another time, because the node has no valid one to lose
 }
 
 // read reads the node's files. previous is the content in use, or nil when the node starts.
@@ -29,6 +30,8 @@ type material struct {
 // usable although there is an error, which names each bad file.
 func (o *Options) read(previous *material, checkIssuer func(ID, *validChain) error) (*material, error) {
 	m := &material{mayBeExpired: previous == nil && o.Renews}
+	m.anyPeriod = o.Waits && (previous == nil || checkPeriod(previous.cert.Leaf) != nil)
+
 	certErr := m.readCert(o)
 	caErr := m.readCAs(o)
 	if previous == nil && (certErr != nil || caErr != nil) {
@@ -134,6 +137,9 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 	} else {
 		_, err = verifyChain(&chainCache{}, m.chain, m.trust(o), peerUsages, refuse)
 	}
+	if err != nil && m.anyPeriod {
+		err = m.trust(o).verifyInPeriod(m.chain, peerUsages, refuse)
+	}
 	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), withIdentity(err, id))
 	}
@@ -159,7 +165,7 @@ func (m *material) readServerCert(o *Options, previous *material) error {
 
 	cert, err := loadPair(o.ServerCertFile, o.ServerKeyFile, o.AnyKeyMode)
 	if err == nil {
-		if err = checkServerLeaf(cert.Leaf); err != nil {
+		if err = checkServerLeaf(cert.Leaf, o.Waits && previous == nil); err != nil {
 			err = fmt.Errorf("%s: %w", o.ServerCertFile, err)
 		}
 	}
@@ -171,10 +177,9 @@ func (m *material) readServerCert(o *Options, previous *material) error {
 	return err
 }
 
-func checkServerLeaf(leaf *x509.Certificate) error {
-	if now := time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
-		return fmt.Errorf("it is valid from %s to %s, and not now", leaf.NotBefore.UTC().Format(time.RFC3339),
-			leaf.NotAfter.UTC().Format(time.RFC3339))
+func checkServerLeaf(leaf *x509.Certificate, anyPeriod bool) error {
+	if err := checkPeriod(leaf); err != nil && !anyPeriod {
+		return err
 	}
 	return usageRules{}.checkLeaf(leaf, serverUsages)
 }

@@ -100,6 +100,7 @@ type Options struct {
 
 	Issues bool // the client port also speaks ALPNEnroll and ALPNRenew
 	Renews bool // the node renews its certificate, so Open accepts one that has expired within RenewalGrace
+	Waits  bool // the node waits for CheckPeriod, so Open accepts certificates that are valid at another time
 
 	Logger  *slog.Logger
 	Metrics Metrics // nil = none

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // How files are followed. Directories are watched, not files, because Kubernetes replaces a symbolic link next to them.
@@ -41,18 +43,36 @@ func (s *Source) Run(ctx context.Context) error {
 	}
 
 	// Files are followed even with a provider, which supplies neither revocation lists nor the server certificate.
-	var provider sync.WaitGroup
-	defer provider.Wait()
+	var others sync.WaitGroup
+	defer others.Wait()
 
-	provider.Go(func() { o.provided.follow(ctx, s.Reload, report) })
+	others.Go(func() { s.followClock(ctx, report) })
+	others.Go(func() { o.provided.follow(ctx, s.Reload, report) })
 	follow(ctx, files, unwatched, rotate.C, s.rotateTickets, func() { report(s.Reload()) })
 	return nil
 }
 
+// followClock reads the files again and has all connections rechecked whenever the wall clock is set. Their timers
+// would not notice that certificates have expired, or have not begun.
+func (s *Source) followClock(ctx context.Context, report func(error)) {
+	before := time.Now()
+	for range tick.Every(ctx, tick.StepInterval) {
+		now := time.Now()
+		if tick.Stepped(before, now) {
+			report(s.Reload())
+
+			s.mu.Lock()
+			s.notifyLocked()
+			s.mu.Unlock()
+		}
+		before = now
+	}
+}
+
 // follow calls changed when one of the files may have changed, until ctx ends. If the system cannot watch files, for
 // example because other programs use all watches, it calls unwatched and relies on polling. It also calls onTick for
-// each value from tick, which may be nil.
-func follow(ctx context.Context, files []string, unwatched func(error), tick <-chan time.Time, onTick, changed func()) {
+// each value from due, which may be nil.
+func follow(ctx context.Context, files []string, unwatched func(error), due <-chan time.Time, onTick, changed func()) {
 	// Without a watcher these channels stay nil, and never become ready.
 	var events <-chan fsnotify.Event
 	var lost <-chan error
@@ -83,7 +103,7 @@ func follow(ctx context.Context, files []string, unwatched func(error), tick <-c
 			changed()
 		case <-poll.C:
 			changed()
-		case <-tick:
+		case <-due:
 			onTick()
 		}
 	}
