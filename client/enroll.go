@@ -80,6 +80,9 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 // Renew also adds the brokers' roots to opts.CAFile, and removes those that are retired. If only that fails, it returns
 // an error although the certificate is new.
 //
+// If the new certificate shows that the clocks of the broker and of this machine disagree, Renew keeps the old one and
+// returns an error, unless the old one is about to stop working.
+//
 // Each server is tried once. Errors are those of Dial, and ErrNoIssuer.
 func Renew(ctx context.Context, opts Options) error {
 	h, err := opts.renewal(ctx)
@@ -89,8 +92,8 @@ func Renew(ctx context.Context, opts Options) error {
 	return h.Renew()
 }
 
-// CheckCA updates opts.CAFile as Renew does. It renews the certificate only if the brokers issue from a new CA, and
-// reports whether it has. Errors are those of Renew.
+// CheckCA updates opts.CAFile as Renew does. It renews the certificate only if the brokers issue from a new CA, or if
+// its renewal is overdue by their clocks. It reports whether it has. Errors are those of Renew.
 func CheckCA(ctx context.Context, opts Options) (renewed bool, err error) {
 	h, err := opts.renewal(ctx)
 	if err != nil {
@@ -138,7 +141,9 @@ func (c *Client) renewBeforeDial(ctx context.Context) error {
 		if expired() {
 			err = cmp.Or(err, c.source.Reload()) // another process may have renewed it
 		}
-		if err == nil || !expired() {
+
+		// After ErrClock, the certificate has expired only by the clock of this machine.
+		if err == nil || errors.Is(err, renew.ErrClock) || !expired() {
 			return nil
 		}
 

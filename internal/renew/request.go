@@ -30,15 +30,15 @@ type Holder struct {
 }
 
 // Enroll gets a first certificate.
-func (h *Holder) Enroll() error { return h.get(h.Files.Create) }
+func (h *Holder) Enroll() error { return h.get(h.Files.Create, func([]byte) error { return nil }) }
 
 // Renew gets the next certificate. If only the roots cannot be stored, it replaces the certificate and returns an
-// error.
-func (h *Holder) Renew() error { return h.get(h.Files.Renew) }
+// error. After ErrClock, the certificate is unchanged.
+func (h *Holder) Renew() error { return h.get(h.Files.Renew, h.Files.checkSuccessor) }
 
-// get asks for a certificate and stores it with replace. A failure to store the roots does not discard the certificate,
-// which is already issued.
-func (h *Holder) get(replace func(Sign) error) error {
+// get asks for a certificate and stores it with replace, if check accepts it. A failure to store the roots does not
+// discard the certificate, which is already issued.
+func (h *Holder) get(replace func(Sign) error, check func(chainPEM []byte) error) error {
 	var rootsErr error
 	err := replace(func(csr []byte) ([]byte, error) {
 		answer, err := h.ask(csr)
@@ -46,12 +46,12 @@ func (h *Holder) get(replace func(Sign) error) error {
 			return nil, err
 		}
 		rootsErr = h.storeRoots(answer)
-		return answer.Chain, nil
+		return answer.Chain, check(answer.Chain)
 	})
 	return cmp.Or(err, rootsErr)
 }
 
-// Check stores the current roots, and then renews the certificate if the node has a new CA.
+// Check stores the current roots, and then renews the certificate if the node has a new CA, or finds it urgent.
 func (h *Holder) Check() (renewed bool, err error) {
 	answer, err := h.ask(nil)
 	if err == nil {
@@ -166,16 +166,10 @@ func Watch(ctx context.Context, interval time.Duration, wake <-chan struct{}, ch
 
 // Combine writes the key and the chain into one file, with the owner and mode of the key's file.
 func (f Files) Combine(file string) error {
-	key, keyErr := os.ReadFile(f.Key)
-	chain, err := os.ReadFile(f.Cert)
-	if err := cmp.Or(keyErr, err); err != nil {
+	text, err := f.combined()
+	if err != nil {
 		return err
 	}
-	if !identity.IsPair(chain, key) {
-		return fmt.Errorf("%s is not the key of %s", f.Key, f.Cert)
-	}
-
-	text := slices.Concat(bytes.TrimSpace(key), []byte("\n"), chain)
 	if old, _ := os.ReadFile(file); bytes.Equal(old, text) {
 		return nil
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -15,7 +14,7 @@ import (
 
 // issueIfDue issues a certificate unless the existing one has a third of its lifetime left.
 func issueIfDue(authority *ca.Authority, r ca.Request, f renew.Files) error {
-	if pair, err := identity.LoadPair(f.Cert, f.Key); err == nil && time.Now().Before(renew.DueAt(pair.Leaf)) {
+	if pair, err := identity.LoadPair(f.Cert, f.Key); err == nil && !renew.IsDue(pair.Leaf) {
 		return nil
 	}
 	issued, err := authority.Issue(r)

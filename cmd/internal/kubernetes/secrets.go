@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -133,7 +132,7 @@ func (s secrets) updateClient(ctx context.Context, authority *ca.Authority, clie
 
 	// Keep a certificate that is not due yet, is from the current CA, and comes with the current roots.
 	chain, err := identity.ParseCertificates(name, files["tls.crt"])
-	if err == nil && time.Now().Before(renew.DueAt(chain[0])) && chain[0].CheckSignatureFrom(authority.Issuer()) == nil &&
+	if err == nil && !renew.IsDue(chain[0]) && chain[0].CheckSignatureFrom(authority.Issuer()) == nil &&
 		bytes.Equal(files["ca.crt"], authority.RootsPEM()) {
 		return nil
 	}
