@@ -240,7 +240,8 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	// These parts watch over a running cluster.
 	r.transferer = &leadership.Transferer{Node: r.node, Control: n.control, Progress: n.progress, Logger: log}
 	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: r.node, Transferer: r.transferer,
-		Control: n.control, Lock: r.changes, Disk: r.disk, Applied: r.fsm.applied, Logger: log})
+		Control: n.control, Lock: r.changes, Disk: r.disk, Applied: r.fsm.applied, Logger: log,
+		WrongClock: func() bool { return r.clocks.Isolates() }})
 	n.divergence = divergence.New(divergence.Options{Node: r.node, Links: n.links, View: r.View, History: &r.fsm.history,
 		Conflicts: r.metrics.conflicts, Logger: log, Outvoted: r.onOutvoted})
 	n.early = &leadership.EarlyElection{Node: r.node, Transport: n.transport, Timeouts: times, Count: r.metrics.hints,
@@ -319,7 +320,7 @@ func (r *Replica) runNetwork(ctx context.Context) {
 
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, r.reconciler.Run, r.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
-		n.commits.Run, n.divergence.Run} {
+		n.commits.Run, n.divergence.Run, r.clocks.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
 

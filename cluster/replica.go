@@ -50,6 +50,7 @@ type Replica struct {
 
 	clock    logtime.Clock
 	timeSync *logtime.Synchronizer
+	clocks   *logtime.Comparer
 	reads    *readindex.Finder
 
 	segments  *segmentsync.Server // serves sealed segments to other nodes
@@ -215,6 +216,7 @@ func (r *Replica) startRaft() (err error) {
 			return err
 		}
 		timeOptions.AheadMs = n.control.ClockAheadMs
+		timeOptions.ClockOf = n.control.ClockOf
 	case raftPeers == nil:
 		raftPeers = singlePeers(conf, cmp.Or(r.options.Election, singleElection))
 	}
@@ -243,6 +245,7 @@ func (r *Replica) startRaft() (err error) {
 
 	// Log time and linearizable reads.
 	r.timeSync = logtime.NewSynchronizer(timeOptions)
+	r.clocks = logtime.NewComparer(timeOptions)
 	r.reads = readindex.New(readindex.Options{Node: r.node, Progress: n.progress, Links: n.links,
 		CurrentAuth: r.fsm.authVersion, Applied: r.fsm.applied, Logger: log, Registerer: r.options.Registerer})
 

@@ -129,6 +129,10 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 	return f
 }
 
+// CheckClock returns an error if this node's wall clock disagrees with the majority of the voters. It may ask them. A
+// node that reaches no majority passes.
+func (r *Replica) CheckClock(ctx context.Context) error { return r.clocks.Check(ctx) }
+
 // Status is the state of a replica.
 type Status struct {
 	Group   string

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -28,20 +29,38 @@ func WithoutFallback(ctx context.Context) context.Context {
 // Dial opens a link to a node. If the address fails or is slow, it also tries where the node was last known and where
 // it is configured: the certificate and the hello prove the node, not the address. An error is a *RefusedError if the
 // other node said why, a TLS or network error otherwise; ctx bounds all of it.
-func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn, error) {
+func (l *Links) Dial(ctx context.Context, node, address string, key Key) (c *Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
 	defer cancel()
 
 	d := &dial{links: l, node: node, given: address, key: key}
 	addresses := []string{address}
-	if key.Purpose != protocol.PeerFence && ctx.Value(noFallback{}) == nil { // a fence goes to another cluster
+	anywhere := key.Purpose != protocol.PeerFence && ctx.Value(noFallback{}) == nil // a fence goes to another cluster
+	if anywhere {
 		addresses = l.addresses(node, address)
 	}
 
 	if len(addresses) == 1 {
-		return d.tryAddress(ctx, address)
+		c, err = d.tryAddress(ctx, address)
+	} else {
+		c, err = d.race(ctx, addresses)
 	}
-	return d.race(ctx, addresses)
+
+	if anywhere && identity.IsUntimely(err) {
+		l.endLinksTo(node, err)
+	}
+	return c, err
+}
+
+// endLinksTo ends the links to a node whose present certificate is not valid by this node's clock. Links from before
+// its renewal would keep raft content, while everything that needs a new link fails.
+func (l *Links) endLinksTo(node string, why error) {
+	for _, c := range l.list() {
+		if c.Node() == node && c.key.Purpose != protocol.PeerFence {
+			l.log.Warn("peer link ended; compare the clocks of both nodes", "peer", node, "error", why)
+			c.Close()
+		}
+	}
 }
 
 // addresses returns where a node may be, beginning with the given address.

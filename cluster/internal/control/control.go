@@ -166,6 +166,15 @@ func (c *Client) ClockAheadMs(ctx context.Context, to raft.ServerAddress) (int64
 	return s.Figures.AheadMs, nil
 }
 
+// ClockOf asks a node for its wall clock.
+func (c *Client) ClockOf(ctx context.Context, node raft.ServerAddress) (time.Time, error) {
+	s, err := c.State(ctx, node)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return time.UnixMilli(s.Figures.ClockMs), nil
+}
+
 // How often, and at which interval, FollowerState asks.
 const (
 	followerTries = 5

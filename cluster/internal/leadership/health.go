@@ -32,12 +32,13 @@ type HealthOptions struct {
 	Lock       Lock
 	Disk       func() protocol.NodeFull // describes this node's disk
 	Applied    func() uint64            // the last entry that the state machine has applied
+	WrongClock func() bool              // whether this node refuses a voter because its own clock is wrong
 	Logger     *slog.Logger
 }
 
-// HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full, or it
-// applies nothing. Each node tells the leader when its disk gets full, so that the leader takes no publishes for which
-// only a minority has room (docs/decisions/0078).
+// HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full, it
+// applies nothing, or its wrong clock shuts a voter out. Each node tells the leader when its disk gets full, so that
+// the leader takes no publishes for which only a minority has room (docs/decisions/0078).
 type HealthMonitor struct {
 	options HealthOptions
 	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil
@@ -98,8 +99,9 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 		}
 
 		h.countFullDisks(disk)
-		if (stuck || disk.Full) && time.Now().After(retry) {
-			h.transfer(ctx, stuck)
+		why := h.whyUnfit(stuck, disk.Full)
+		if why != "" && time.Now().After(retry) {
+			h.transfer(ctx, why)
 			retry = time.Now().Add(transferRetry)
 		}
 	}
@@ -121,12 +123,21 @@ func (a *applyProgress) isStuck(applied, committed uint64, lastApplicable func(u
 	return a.idle >= stuckAfter
 }
 
-// transfer makes a healthy node lead.
-func (h *HealthMonitor) transfer(ctx context.Context, stuck bool) {
-	why := "the disk is below its guard"
-	if stuck {
-		why = fmt.Sprintf("nothing was applied for %v", stuckAfter)
+// whyUnfit says why this node should not lead, or returns "".
+func (h *HealthMonitor) whyUnfit(stuck, full bool) string {
+	switch {
+	case stuck:
+		return fmt.Sprintf("nothing was applied for %v", stuckAfter)
+	case full:
+		return "the disk is below its guard"
+	case h.options.WrongClock():
+		return "its clock is wrong, so it refuses the certificate of another node"
 	}
+	return ""
+}
+
+// transfer makes a healthy node lead.
+func (h *HealthMonitor) transfer(ctx context.Context, why string) {
 	if h.options.Lock.Acquire(ctx) != nil {
 		return
 	}

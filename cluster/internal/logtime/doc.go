@@ -3,5 +3,5 @@
 //
 // Each node has a Clock that runs on elapsed time. The leader's Synchronizer compares it with the wall clocks of all
 // voters, and changes log time only if a majority of them is on one side of it. So a single wrong clock changes
-// nothing.
+// nothing. A Comparer tells a node whether its own wall clock is such a wrong one.
 package logtime

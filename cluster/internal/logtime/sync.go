@@ -28,7 +28,7 @@ const (
 	warnAbove = 5 * time.Second // a node logs a warning if its wall clock is further from log time
 )
 
-// Options of a Synchronizer.
+// Options of a Synchronizer and of a Comparer.
 type Options struct {
 	Clock     *Clock
 	Node      *raftnode.Node
@@ -36,6 +36,9 @@ type Options struct {
 
 	// AheadMs asks another node how far its wall clock is ahead of log time; nil on a single node.
 	AheadMs func(ctx context.Context, of raft.ServerAddress) (int64, error)
+
+	// ClockOf asks another node for its wall clock; nil on a single node.
+	ClockOf func(ctx context.Context, node raft.ServerAddress) (time.Time, error)
 
 	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 	Logger  *slog.Logger
@@ -212,7 +215,7 @@ func (s *Synchronizer) checkWallClock() {
 			"run: waxwing cluster accept-clock; otherwise set the clock", "ahead", ahead)
 	} else if wrong {
 		s.options.Logger.Warn("the clock of this node is not near log time, which a majority of the nodes agrees on; set "+
-			"it, and see: waxwing cluster status", "ahead", ahead)
+			"it if it is wrong, and see docs/runbooks/clocks.md", "ahead", ahead)
 	} else {
 		s.options.Logger.Info("the clock of this node is near log time again", "ahead", ahead)
 	}
