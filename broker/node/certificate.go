@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
@@ -18,7 +17,7 @@ import (
 )
 
 // startRenewal starts the issuer, and keeps the node's certificate current. It runs before peer links are opened: an
-// issuing node renews its certificate here if that is due. Other nodes wait for an issuing one in the background.
+// issuing node renews its certificate here if it must. Other nodes wait for an issuing one in the background.
 func (n *Node) startRenewal(ctx, background context.Context) error {
 	file := n.options.Identity.CertFile
 	if n.options.Issuer != nil {
@@ -27,10 +26,8 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry})
 		n.run("issuer", func() error { return n.issuer.Run(background) })
 
-		// A failed renewal is fatal only if the certificate has expired. Otherwise the loop below tries again.
-		_, err := renew.IfDue(ctx, file, n.renewCertificate)
-		if err != nil && !errors.Is(err, renew.ErrBusy) && n.certificateError() != nil {
-			return optionsError{fmt.Errorf("renew the expired certificate %s: %w", file, err)}
+		if err := n.renewAtStart(ctx); err != nil {
+			return err
 		}
 	}
 
@@ -109,6 +106,11 @@ func (o *Options) renews() bool {
 
 // renewCertificate replaces the node's certificate and key, and puts them in use.
 func (n *Node) renewCertificate(ctx context.Context) error {
+	fellBack := n.prepareRenewal(ctx)
+	if fellBack {
+		return nil
+	}
+
 	var err error
 	if n.issuer != nil {
 		err = n.atOwnIssuer(ctx).Renew()
@@ -144,7 +146,7 @@ func (n *Node) afterRenewal(renewed bool, err error) error {
 // atOwnIssuer returns a holder that renews the node's certificate at the node's own issuer, without a connection.
 func (n *Node) atOwnIssuer(ctx context.Context) *renew.Holder {
 	own := &n.options.Identity
-	return &renew.Holder{Files: renew.Files{Cert: own.CertFile, Key: own.KeyFile}, CAFile: own.CAFile,
+	return &renew.Holder{Files: n.ownFiles(), CAFile: own.CAFile,
 		Ask: func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
 			chain, err := identity.ReadCertificates(own.CertFile)
 			if err != nil {

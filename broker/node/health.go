@@ -85,15 +85,24 @@ func (n *Node) certificateError() error {
 		return fmt.Errorf("the node's certificate ended at %s; renew it or replace its files",
 			end.UTC().Format("2006-01-02T15:04:05.000Z07:00"))
 	}
+	if err := n.identity.CheckPeriod(false); err != nil {
+		return fmt.Errorf("%w; %s", err, clockAdvice)
+	}
 	return nil
 }
 
-var errOpening = apierror.New(protocol.CodeNoQuorum, "the node is starting")
+var (
+	errOpening = apierror.New(protocol.CodeNoQuorum, "the node is starting")
+	errWaiting = apierror.New(protocol.CodeNoQuorum, waitingText)
+)
 
 // policyFor is the policy that decides whether a client may read metrics and health.
 func (n *Node) policyFor(client *identity.Peer) (*policy.Policy, *apierror.Error) {
 	b := n.serving.Load()
 	if b == nil {
+		if n.certificateError() != nil {
+			return nil, errWaiting
+		}
 		return nil, errOpening
 	}
 	fail := b.Authority().CheckDisk(client)

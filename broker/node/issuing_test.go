@@ -31,6 +31,7 @@ type issuingCluster struct {
 	network *memnet.Network
 	files   map[string]identitytest.Files
 	hosts   ca.Hosts // issuer.hosts at the next start
+	ahead   sync.Map // by ID, the time.Duration by which a node's clock seems ahead; TLS does not see it
 
 	started map[string]*brokertest.Node // by start
 	latest  sync.Map                    // of launch, by ID
@@ -40,10 +41,20 @@ type issuingCluster struct {
 
 // withCluster runs a test in virtual time. The certificates of the nodes have the given lifetime.
 func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*testing.T, *issuingCluster)) {
+	withClusterOf(t, nil, ids, lifetime, test)
+}
+
+// withClusterOf is withCluster with a CA that exists already, unless that is nil.
+func withClusterOf(t *testing.T, authority *ca.Authority, ids []string, lifetime time.Duration,
+	test func(*testing.T, *issuingCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		o := brokertest.Options{Memory: true, Policy: string(policy.Dev(identitytest.TrustDomain))}
 		if len(ids) > 1 {
 			o.Nodes = len(ids)
+		}
+		if authority != nil {
+			o.PKI = identitytest.New(t)
+			o.PKI.Authority = authority
 		}
 
 		nodes := brokertest.NewCluster(t, o)
@@ -77,6 +88,12 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 	if o.Peers != nil { // one network, because a node renews its certificate at the client port of another
 		o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
 		o.Peers.Dial = c.network.DialContext
+	}
+
+	o.Replica.WallClock = func() time.Time {
+		stored, _ := c.ahead.Load(id)
+		ahead, _ := stored.(time.Duration)
+		return time.Now().Add(ahead)
 	}
 
 	o.IssuerHosts = c.hosts

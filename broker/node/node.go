@@ -117,11 +117,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.openIdentity(); err != nil {
 		return nil, err
 	}
-	if err := n.listen(); err != nil {
+	if err := n.listenAt("listen.https", o.Listen.HTTPS, &n.listeners.https); err != nil {
 		return nil, err
 	}
-
-	n.advertised = cmp.Or(o.AdvertiseClient, n.defaultAddress())
 
 	// ctx limits only the start. The parts run until Stop, which ends them in the right order.
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -132,6 +130,16 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 
 	n.registerMetrics(background)
 	n.serveHTTPS(background) // Health and metrics must answer during the replay, which may take long.
+
+	// The other ports stay closed during this wait, so that clients go to the next node at once.
+	if err := n.awaitCertificate(ctx); err != nil {
+		return nil, err
+	}
+	if err := n.listen(); err != nil {
+		return nil, err
+	}
+
+	n.advertised = cmp.Or(o.AdvertiseClient, n.defaultAddress())
 	if err := n.startStore(ctx, background); err != nil {
 		return nil, err
 	}
@@ -182,6 +190,7 @@ func (n *Node) openIdentity() (err error) {
 	o.Metrics = tlsmetrics.New(n.registry)
 	o.Issues = n.options.Issuer != nil
 	o.Renews = n.options.renews()
+	o.Waits = true
 
 	// A bad file is a mistake in the options. The agent behind a provider may only be late, so a restart can help.
 	n.identity, err = identity.Open(o)
@@ -191,27 +200,30 @@ func (n *Node) openIdentity() (err error) {
 	return err
 }
 
-// listen opens the ports. It runs early, so that an address in use is reported before a long replay of the log.
-func (n *Node) listen() (err error) {
-	l := &n.listeners
+// listen opens the ports besides HTTPS. It runs early, so that an address in use is reported before a long replay.
+func (n *Node) listen() error {
 	at := n.options.Listen
-	for _, port := range []struct {
-		name, address string
-		to            *net.Listener
-	}{
-		{"listen.client", at.Client, &l.client},
-		{"listen.peer", at.Peer, &l.peer},
-		{"listen.https", at.HTTPS, &l.https},
-		{"listen.kafka", at.Kafka, &l.kafka},
-	} {
-		if port.address == "" {
-			continue
-		}
-		if *port.to, err = n.options.NewListener("tcp", port.address); err != nil {
-			return fmt.Errorf("%s: %w", port.name, err)
-		}
+	if err := n.listenAt("listen.client", at.Client, &n.listeners.client); err != nil {
+		return err
+	}
+	if err := n.listenAt("listen.peer", at.Peer, &n.listeners.peer); err != nil {
+		return err
+	}
+	return n.listenAt("listen.kafka", at.Kafka, &n.listeners.kafka)
+}
+
+// listenAt opens the port of a setting, unless it has no address.
+func (n *Node) listenAt(setting, address string, to *net.Listener) error {
+	if address == "" {
+		return nil
 	}
 
+	listener, err := n.options.NewListener("tcp", address)
+	if err != nil {
+		return fmt.Errorf("%s: %w", setting, err)
+	}
+
+	*to = listener
 	return nil
 }
 

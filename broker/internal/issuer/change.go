@@ -2,17 +2,20 @@ package issuer
 
 import (
 	"bytes"
+	"context"
 	"crypto/x509"
 	"errors"
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -151,7 +154,8 @@ func (i *Issuer) mayBeForged(t *state.Token) bool {
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and
 // every holder sends it regularly, so it is neither audited nor counted against the limit of renewals.
-func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (*protocol.CertIssued, *apierror.Error) {
+func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
+	m *protocol.CertRequest) (*protocol.CertIssued, *apierror.Error) {
 	if !i.knowsRevocations() {
 		return nil, authz.ErrNoQuorum
 	}
@@ -163,7 +167,8 @@ func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (
 	}
 
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
-	if _, fail := i.successor(id, presented); fail != nil && fail.Code() != protocol.CodeDenied {
+	_, fail := i.successor(id, presented)
+	if fail != nil && fail.Code() != protocol.CodeDenied {
 		return nil, fail
 	}
 
@@ -179,6 +184,11 @@ func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (
 		return slices.ContainsFunc(source.RootsOf(i.options.Config().CA.Chain()), root.Equal)
 	})
 	answer.Renew = i.changesIssuer(presented[0]) && (id.Role != identity.RoleBroker || sameRoot)
+
+	// A holder whose clock is behind would renew too late.
+	if fail == nil && renew.IsUrgent(presented[0], time.Now()) && i.checkClock(ctx) == nil {
+		answer.Renew = true
+	}
 	return answer, nil
 }
 

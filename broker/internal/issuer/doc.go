@@ -6,4 +6,6 @@
 //
 // There is one exception. Nodes with expired certificates cannot form a quorum. So without a quorum, a node's
 // certificate is renewed if nothing on this node's disk revokes it, and is recorded later. Clients must wait.
+//
+// A node whose clock disagrees with the majority signs nothing.
 package issuer

@@ -51,6 +51,9 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if fail := i.checkHosts(issuingCA, ca.HostsOf(r.DNS, r.IPs)); fail != nil {
 		return nil, fail
 	}
+	if fail := i.checkClock(ctx); fail != nil {
+		return nil, fail
+	}
 
 	signed, fail := i.sign(issuingCA, r, m.CSR)
 	if fail != nil {

@@ -102,6 +102,14 @@ func (i *Issuer) sign(issuingCA *ca.Authority, r ca.Request, csr []byte) (*issue
 	return &issued{chain: chain, command: state.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
 }
 
+// checkClock refuses to sign with a clock that disagrees with the majority. The code sends clients to the next node.
+func (i *Issuer) checkClock(ctx context.Context) *apierror.Error {
+	if err := i.options.Replica.CheckClock(ctx); err != nil {
+		return apierror.New(protocol.CodeNoQuorum, "this node signs nothing: "+err.Error())
+	}
+	return nil
+}
+
 // quorumTimeout is how long a request waits for a leader.
 const quorumTimeout = 3 * time.Second
 

@@ -16,7 +16,7 @@ import (
 func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate,
 	m *protocol.CertRequest) (*protocol.CertIssued, *apierror.Error) {
 	if len(m.CSR) == 0 {
-		return i.check(chain, m)
+		return i.check(ctx, chain, m)
 	}
 
 	signed, fail := i.renew(ctx, chain, policy.Connection{}, m.CSR)
@@ -36,6 +36,9 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 		return nil, apierror.FromIdentity(err)
 	}
 	if fail := i.identities.allow(string(id.Principal)); fail != nil {
+		return nil, fail
+	}
+	if fail := i.checkClock(ctx); fail != nil {
 		return nil, fail
 	}
 
@@ -62,6 +65,11 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 		// Check the chain again, now with the latest revocations. The state machine does not check its issuers.
 		if _, err := i.options.Identity.Renewable(presented); err != nil {
 			return nil, apierror.FromIdentity(err)
+		}
+
+		// The majority may have been out of reach at the first check.
+		if fail := i.checkClock(ctx); fail != nil {
+			return nil, fail
 		}
 		return signed, i.record(ctx, version, &signed.command)
 	case id.Role == identity.RoleBroker:

@@ -37,7 +37,7 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	switch {
 	case fail != nil:
 	case cs.NegotiatedProtocol == identity.ALPNRenew && len(m.CSR) == 0:
-		answer, fail := i.check(cs.PeerCertificates, m)
+		answer, fail := i.check(ctx, cs.PeerCertificates, m)
 		reply(conn, answer, fail)
 		return
 	case cs.NegotiatedProtocol == identity.ALPNRenew:

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
+	"github.com/waxwing-mq/waxwing/internal/renew"
 )
 
 // NewHealthcheckCommand returns `waxwing healthcheck`.
@@ -65,6 +66,12 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 			return err
 		}
 		leaf = chain[0]
+	}
+
+	// No handshake can succeed while the node waits for its certificate, so the node cannot say this itself.
+	if now := time.Now(); !renew.ValidAt(leaf, now) {
+		return fmt.Errorf("the node waits until its certificate is valid: that is from %s to %s, and the clock shows %s; "+
+			"see docs/runbooks/clocks.md", cli.FormatTime(leaf.NotBefore), cli.FormatTime(leaf.NotAfter), cli.FormatTime(now))
 	}
 
 	// The node's certificate need not cover the local address. In that case, verify a name that it does have.
