@@ -25,9 +25,13 @@ func New(t testing.TB) *Clock {
 		t.Skip("the wall clock of a process can only be set on amd64")
 	}
 
-	file, err := os.Create(filepath.Join(t.TempDir(), "clock"))
+	// The program may run as another user, who cannot enter the test's own folder.
+	file, err := os.CreateTemp("/tmp", "wallclock")
 	must(t, err)
 	defer file.Close()
+	t.Cleanup(func() { must(t, os.Remove(file.Name())) })
+
+	must(t, file.Chmod(0o644))
 	must(t, file.Truncate(pageBytes))
 
 	page, err := syscall.Mmap(int(file.Fd()), 0, pageBytes, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
