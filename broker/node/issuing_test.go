@@ -55,6 +55,7 @@ func withClusterOf(t *testing.T, authority *ca.Authority, ids []string, lifetime
 		if authority != nil {
 			o.PKI = identitytest.New(t)
 			o.PKI.Authority = authority
+			wantError(t, os.WriteFile(filepath.Join(o.PKI.Dir, ca.RootsFile), authority.RootsPEM(), 0o644), nil)
 		}
 
 		nodes := brokertest.NewCluster(t, o)

@@ -35,6 +35,7 @@ var testedCommands = []struct {
 	{"docs/runbooks/lost-region.md", `^\$ `, "TestLostRegionPage"},
 	{"docs/runbooks/archive.md", `^\$ `, "TestArchiveRunbook"},
 	{"docs/operations/cluster.md", `^\$ `, "TestClusterPage"},
+	{"docs/runbooks/clocks.md", `^\$ `, "TestClocksPage"},
 	{"docs/guides/compose.md", `.`, ".ci/compose"},
 	{"docs/guides/apply.md", `^\$ waxwing `, "TestApplyPage"},
 	{"docs/operations/audit.md", `^waxwing audit verify `, "TestAuditFile"},
