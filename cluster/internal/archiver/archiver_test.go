@@ -341,6 +341,24 @@ func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
 	})
 }
 
+// Log time jumps in the same way after a stop, and when most clocks are ahead.
+func TestAJumpOfLogTimeDeletesNoBase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := archivetest.StartSite(t, 0)
+		first := s.Status().Restorable
+		s.Work(archivetest.Keep / 3)
+		if bases := s.Objects("base"); len(bases) < 2 {
+			t.Fatalf("the bases are %v, want at least two", bases)
+		}
+
+		s.Kill("n1")
+		time.Sleep(2 * time.Hour)
+		s.Start("n1")
+		s.Work(archivetest.Keep / 2)
+		s.Verify(first)
+	})
+}
+
 // wantOnlyOneBase checks that the bucket has one base, and nothing that this does not need.
 func wantOnlyOneBase(s *archivetest.Site) {
 	s.T.Helper()
