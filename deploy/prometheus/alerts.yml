@@ -256,7 +256,7 @@ groups:
           description: >-
             One wrong clock does no harm to records, but the node checks certificates with it. Repair NTP on that
             machine. If all nodes report this after a stop of more than 7 days, check their clocks and run `waxwing
-            cluster accept-clock`.
+            cluster accept-clock`. See docs/runbooks/clocks.md.
 
       - alert: WaxwingCertificateNotRenewed
         expr: |-
