@@ -46,7 +46,9 @@ func clusterProblems(info *client.ClusterInfo) []string {
 		problems = append(problems, info.Advice)
 	}
 
+	leadMs := logTimeLeadMs(info.Members)
 	for _, m := range info.Members {
+		m.AheadMs += leadMs
 		for _, problem := range nodeProblems(&m, info.Leader != "") {
 			problems = append(problems, "node "+m.ID+": "+problem)
 		}
@@ -69,6 +71,23 @@ func clusterProblems(info *client.ClusterInfo) []string {
 	}
 
 	return problems
+}
+
+// logTimeLeadMs returns how far log time is ahead of the median clock, if most nodes answer and it is ahead. That lasts
+// for hours after wrong clocks were corrected, and no operator can shorten it.
+func logTimeLeadMs(members []client.MemberInfo) int64 {
+	var ahead []int64
+	for _, m := range members {
+		if m.Error == "" {
+			ahead = append(ahead, m.AheadMs)
+		}
+	}
+	if len(ahead) <= len(members)/2 {
+		return 0
+	}
+
+	slices.Sort(ahead)
+	return max(-ahead[len(ahead)/2], 0)
 }
 
 // nodeProblems returns the problems that a node reports, and those that its figures show.
