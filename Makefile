@@ -8,7 +8,8 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients tls kafka browser soak compose fuzz
+FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients tls kafka browser
+FULL    += life soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += soak-long fuzz-long
 
@@ -160,6 +161,9 @@ kafka: report ## the matrix of Kafka clients
 
 browser: report ## the web page in Chromium
 	$(call test_module,test/browsertest)
+
+life: report ## one cluster from `cluster init` to a restore, by the pages; STAGES=regex selects stages; needs root
+	$(TEST) -timeout 1h -run '^TestClusterLife$$' ./cmd/waxwing -life='$(or $(STAGES),.)'
 
 soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=failover or restore chooses how it ends
 	$(GO) vet -C test/soak .

@@ -1,5 +1,5 @@
 // Package clients tests the Go, Python and TypeScript libraries with one suite, against three nodes that are real
-// processes. `make clients` runs it, and test/soak uses the same programs.
+// processes. `make clients` runs it, and test/soak and `make life` use the same programs.
 //
 // Each language has a small program that only calls its library: test/clients/golang, client/python/tests/program.py
 // and client/typescript/test/program.mjs. It reads one Command from each line of its input, and writes lines of

@@ -25,6 +25,9 @@ type Options struct {
 	Log     io.Writer     // gets its standard error
 
 	DisableDiscovery bool
+
+	// Command, if set, prepares the process and its environment, for example on another machine.
+	Command func(words []string) *exec.Cmd
 }
 
 // Environment returns the variables that name servers and certificate.
@@ -64,6 +67,10 @@ func (l Language) Start(o Options) (*Program, error) {
 	p := &Program{Language: l, cmd: exec.Command(l.command[0], args...), done: make(chan struct{}),
 		open: map[int64]*Call{}}
 	p.cmd.Env = o.Environment()
+	if o.Command != nil {
+		p.cmd = o.Command(append([]string{p.cmd.Path}, args...))
+	}
+
 	p.cmd.Stderr = o.Log
 	input, inputErr := p.cmd.StdinPipe()
 	output, outputErr := p.cmd.StdoutPipe()
