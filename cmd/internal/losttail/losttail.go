@@ -31,7 +31,7 @@ const itemsShown = 50
 // cluster is a new one, and tiered records still lie in the old cluster's bucket.
 func Advise(a *cli.App, d *recovery.Descendant) {
 	a.Infof(`
-The new cluster has leader epoch %d. New records get offsets that lost ones may have had. The Go client, HTTPS
+The new cluster has leader epoch %d. New records get offsets that lost ones may have had. Native clients, HTTPS
 cursors, Kafka groups and Kafka consumers that check leader epochs notice that. Left to do:
 - Rewind all other readers, or they skip new records: Kafka consumers without a group that use librdkafka before
   2.1, kafka-python 2.0, sarama or kafka-go; groups without a committed offset; programs that store offsets.
