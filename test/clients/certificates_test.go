@@ -176,7 +176,7 @@ func checkTrustDomains(s *site, l clients.Language) {
 // keepWorkingCertificate writes a certificate as an issuer does whose clock is ahead, and then ends the connection.
 func keepWorkingCertificate(s *site, l clients.Language) {
 	if l.Name == "go" {
-		s.Skip("the Go library renews by itself, and internal/renew decides which certificate it takes")
+		s.Skip("the Go library checks a certificate when it renews, and has no fallback for files that others write")
 	}
 
 	node := s.standIn(script{cluster: "a"})
