@@ -4,10 +4,12 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -15,7 +17,15 @@ import (
 
 func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Policy: fencePolicy})
+		// A join needs an address with a port, and the peers in memory have none.
+		const port = ":7421"
+		ignorePort := func(o *node.Options) {
+			dial := o.Peers.Dial
+			o.Peers.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				return dial(ctx, network, strings.TrimSuffix(address, port))
+			}
+		}
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Policy: fencePolicy, Change: ignorePort})
 		time.Sleep(5 * time.Second)
 
 		n := c.Followers()[0]
@@ -36,10 +46,10 @@ func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 		wantList(n.Addr, c.Leader().Addr, third.Addr)
 
 		admin := c.Native("admin").Cluster()
-		wantError(t, admin.JoinStandby(t.Context(), third.ID, third.ID), nil)
+		wantError(t, admin.JoinStandby(t.Context(), third.ID, third.ID+port), nil)
 		wantList(n.Addr, c.Leader().Addr)
 
-		wantError(t, admin.Join(t.Context(), third.ID, third.ID), nil)
+		wantError(t, admin.Join(t.Context(), third.ID, third.ID+port), nil)
 		wantList(n.Addr, c.Leader().Addr, third.Addr)
 
 		older.Send(&protocol.Ping{})

@@ -154,7 +154,7 @@ func TestReplaceCommand(t *testing.T) {
 	s.Spawn("n1")
 	s.Spawn("n2")
 	for end := time.Now().Add(2 * time.Minute); ; {
-		out, code := s.waxwing("cluster", "status", "-o", "json", "--server", s.client(2))
+		out, code := s.waxwing("cluster", "status", "-o", "json", "--server", s.client(2), "--discovery", "off")
 		if code == cli.ExitNoQuorum && strings.Contains(out, "waxwing cluster recover") {
 			break
 		}

@@ -135,7 +135,7 @@ func (n *threeNodes) run(node string, list ...string) ([]byte, error) {
 func (n *threeNodes) readsFrom(node string, records int64) {
 	n.t.Helper()
 	c, err := client.Dial(n.t.Context(), client.Options{CertFile: n.path("orders.crt"), KeyFile: n.path("orders.key"),
-		CAFile: n.path("roots.crt"), Servers: []string{n.Process(node).Ready.Client}})
+		CAFile: n.path("roots.crt"), Servers: []string{n.Process(node).Ready.Client}, DisableDiscovery: true})
 	if err != nil {
 		n.t.Fatal(err)
 	}

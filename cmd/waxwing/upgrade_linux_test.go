@@ -161,7 +161,7 @@ func (u *upgrade) command(ctx context.Context, program string, args ...string) *
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir = u.Dir
 	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR=config", "WAXWING_SERVER="+u.client(0),
-		"WAXWING_CERT=load0.crt", "WAXWING_KEY=load0.key", "WAXWING_CA=roots.crt")
+		"WAXWING_CERT=load0.crt", "WAXWING_KEY=load0.key", "WAXWING_CA=roots.crt", "WAXWING_DISCOVERY=off")
 	return cmd
 }
 

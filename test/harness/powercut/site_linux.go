@@ -51,6 +51,6 @@ func (s *site) connect(ctx context.Context, name string, servers []string,
 		return nil, fmt.Errorf("dial: %w", err)
 	}
 	return client.Dial(ctx, client.Options{Servers: servers, CertPEM: issued.CertPEM, KeyPEM: issued.KeyPEM,
-		CAPEM: s.Authority.RootsPEM(), RequestTimeout: -1, Dialer: dialer,
+		CAPEM: s.Authority.RootsPEM(), RequestTimeout: -1, Dialer: dialer, DisableDiscovery: true,
 		DisableCompression: true}) // its bodies repeat, and must keep their size
 }
