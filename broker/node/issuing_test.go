@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -89,6 +90,13 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 	if o.Peers != nil { // one network, because a node renews its certificate at the client port of another
 		o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
 		o.Peers.Dial = c.network.DialContext
+
+		// A request to join takes only an address with a port.
+		o.Listen.Peer = id + ":7421"
+		o.Peers.Join = slices.Clone(o.Peers.Join)
+		for i, member := range o.Peers.Join {
+			o.Peers.Join[i].Address = member.ID + ":7421"
+		}
 	}
 
 	o.Replica.WallClock = func() time.Time {
