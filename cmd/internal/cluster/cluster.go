@@ -166,8 +166,9 @@ func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo
 				a.Infof("%s", a.Wrap(archiveLine(s), statusColumns))
 			}
 			if info.Leader == "" {
-				return &cli.ExitError{Code: cli.ExitNoQuorum,
-					Err: fmt.Errorf("no quorum: node %s knows no leader; %s", info.Node, info.Advice)}
+				text := fmt.Sprintf("no quorum: node %s knows no leader; %s", info.Node, info.Advice)
+				text = a.Wrap(text, statusColumns-len("waxwing: "))
+				return &cli.ExitError{Code: cli.ExitNoQuorum, Err: errors.New(text)}
 			}
 			return nil
 		})

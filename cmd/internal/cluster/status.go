@@ -12,7 +12,7 @@ import (
 
 const (
 	statusColumns  = 100 // the width of the status without --wide
-	versionColumns = 16  // a build between releases has a much longer version
+	versionColumns = 14  // a build between releases has a much longer version
 )
 
 func newClusterStatus(a *cli.App) *cobra.Command {
