@@ -61,8 +61,9 @@ func TestAddedHostsNeedNoNewRoot(t *testing.T) {
 		wantText(t, err, "do not permit")
 		renewed := must(before.WithCertificatesOf(chainOf(late), before.Roots()).Renew(late.CertPEM, 0))
 
+		kept := must(after.Renew(early.CertPEM, 0))
 		rotated := must(ca.Rotate(dir, ca.Rotation{}))
-		for _, issued := range []*ca.Issued{late, renewed, must(after.Renew(early.CertPEM, 0)),
+		for _, issued := range []*ca.Issued{late, renewed, kept,
 			must(rotated.Renew(early.CertPEM, 0)), must(rotated.Renew(late.CertPEM, 0))} {
 			for _, root := range before.Roots() {
 				wantText(t, verify(chainOf(issued), root), "")

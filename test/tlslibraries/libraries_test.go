@@ -29,8 +29,12 @@ var libraries = []struct {
 		printf "$REQUEST" | openssl s_client -quiet -connect "$HOST:$PORT" -alpn http/1.1 -verify_return_error \
 			-x509_strict $verify "$HOST" -CAfile trusted.crt -cert me.crt -cert_chain me.crt -key me.key`},
 	{name: "GnuTLS", unknownRoot: "issuer is unknown", script: `
-		printf "$REQUEST" | gnutls-cli --port "$PORT" --alpn http/1.1 --x509cafile trusted.crt \
-			--x509certfile me.crt --x509keyfile me.key "$HOST"`},
+		# The input stays open, because at its end gnutls-cli closes its side, which cancels the request.
+		mkfifo input
+		exec 3<>input
+		printf "$REQUEST" >&3
+		gnutls-cli --port "$PORT" --alpn http/1.1 --x509cafile trusted.crt \
+			--x509certfile me.crt --x509keyfile me.key "$HOST" <&3`},
 	{name: "Java", unknownRoot: "PKIX path building failed", script: `
 		keytool -importcert -noprompt -file trusted.crt -keystore trusted.p12 -storepass secret
 		java -Djavax.net.ssl.trustStore=trusted.p12 -Djavax.net.ssl.trustStorePassword=secret \
