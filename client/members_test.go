@@ -289,3 +289,48 @@ func TestFencedClusterIsALastResortAndIsLeft(t *testing.T) {
 		s.wantAt(c, 5*time.Second, memberA)
 	})
 }
+
+func TestPublishingLeavesTheLeaderOfTheOldCluster(t *testing.T) {
+	withSites(t, func(t *testing.T, s *sites) {
+		const leaderAddress = memberA
+		startNode := func(address string) *site {
+			n := s.start("old")
+			n.onFrame = func(conn *fakeConn, id uint64, m protocol.Message) bool {
+				if m.Kind() != protocol.KindHello {
+					return false
+				}
+				conn.send(id, &protocol.Welcome{Version: 1, Limits: n.limits, Cluster: "old", Node: address,
+					Leader: leaderAddress})
+				return true
+			}
+			s.routes.Store(address, route{to: n})
+			return n
+		}
+		follower := startNode(configured)
+		leader := startNode(leaderAddress)
+
+		s.options.Servers = []string{configured, leaderAddress}
+		c := s.dial()
+		check(t, errOf(c.Publish(t.Context(), "orders", client.Record{Body: body(0)})))
+		time.Sleep(5 * time.Second)
+		synctest.Wait()
+		if leader.connectionCount() != 1 {
+			t.Fatal("publishing has not moved to the leader")
+		}
+
+		// The connection to the old leader stays intact.
+		s.routes.Delete(leaderAddress)
+		s.routes.Store(configured, route{to: s.start("new")})
+		follower.cut()
+		s.wantAt(c, 5*time.Second, configured)
+		if leader.connectionCount() != 0 {
+			t.Error("the client still publishes to the old cluster")
+		}
+	})
+}
+
+func (b *site) connectionCount() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.conns)
+}

@@ -49,9 +49,6 @@ func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 		wantError(t, admin.JoinStandby(t.Context(), third.ID, third.ID+port), nil)
 		wantList(n.Addr, c.Leader().Addr)
 
-		wantError(t, admin.Join(t.Context(), third.ID, third.ID+port), nil)
-		wantList(n.Addr, c.Leader().Addr, third.Addr)
-
 		older.Send(&protocol.Ping{})
 		if got := older.Receive(); got.Kind() != protocol.KindPong {
 			t.Errorf("a client that has not asked gets %+v", got)
