@@ -98,11 +98,13 @@ func (n *Node) keepPrevious() error {
 	files := n.ownFiles()
 	if previous, err := identity.ReadCertificates(files.PreviousFile()); err == nil {
 		now := time.Now()
-		onlyValid := renew.ValidAt(previous[0], now) && !renew.ValidAt(n.identity.Leaf(), now)
+		present := n.identity.Leaf()
+		onlyValid := renew.ValidAt(previous[0], now) && !renew.ValidAt(present, now)
 
-		// If it has not begun, the clock has gone back. Only with other nodes can this one tell that it is right now.
+		// The present pair may have been signed after the clock went back. A node alone cannot tell which time was right.
+		wentBack := previous[0].NotBefore.After(now) && previous[0].NotBefore.After(present.NotBefore)
 		alone := n.options.Peers == nil || n.store.Replica.Status().Leader == ""
-		if onlyValid || alone && now.Before(previous[0].NotBefore) {
+		if onlyValid || wentBack && alone {
 			return nil
 		}
 	}

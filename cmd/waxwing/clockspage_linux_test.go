@@ -43,6 +43,7 @@ func TestClocksPage(t *testing.T) {
 	s.allFollowIntoTheFuture()
 	s.leaderIsBehind()
 	s.allSleep()
+	s.oneBootsBehindTwice()
 
 	// An attempt that has timed out may have published its record, too. So the reader stops at a last one.
 	s.admin.await("waxwing pub orders last")
@@ -135,7 +136,23 @@ func (s *clockSite) leaderIsBehind() {
 
 // allSleep lets every certificate expire under running nodes, as when virtual machines are paused.
 func (s *clockSite) allSleep() {
-	s.set(60*24*time.Hour, s.all...)
+	s.set(75*24*time.Hour, s.all...)
+	s.publishAt(s.hosts...)
+}
+
+// oneBootsBehindTwice makes a node sign itself two certificates that are too old for a renewal.
+func (s *clockSite) oneBootsBehindTwice() {
+	const day = 24 * time.Hour
+	right := s.certificate(0)
+
+	for _, ahead := range []time.Duration{12 * day, 10 * day} {
+		before := s.certificate(0)
+		s.bootAt(ahead, s.hosts[0])
+		s.awaitCertificate(0, before, false)
+	}
+
+	s.bootAt(75*day, s.hosts[0])
+	s.awaitCertificate(0, right, true)
 	s.publishAt(s.hosts...)
 }
 
