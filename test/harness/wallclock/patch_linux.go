@@ -105,8 +105,8 @@ func (c *code) refer(instruction string, address uint64) {
 	c.bytes = binary.LittleEndian.AppendUint32(c.bytes, uint32(address-c.next()-4))
 }
 
-// mapFile emits code that maps one page of a file at an address. If that fails, the program ends with SIGILL, so that it
-// never runs with the real time unnoticed.
+// mapFile emits code that maps one page of a file at an address. If that fails, the program ends with SIGILL, so that
+// it never runs with the real time unnoticed.
 func (c *code) mapFile(name, address uint64) {
 	c.emit("\x52") // PUSHQ DX, which holds an argument of the dynamic linker
 
