@@ -123,6 +123,8 @@ func (s *clockSite) allFollowIntoTheFuture() {
 // leaderIsBehind lets the followers renew, so that their certificates have not begun by the leader's clock.
 func (s *clockSite) leaderIsBehind() {
 	const due = 20 * 24 * time.Hour
+	before := [][]byte{s.certificate(0), s.certificate(1), s.certificate(2)}
+
 	s.set(due-time.Hour, s.all...)
 	s.admin.await("waxwing cluster transfer-leader node-1")
 
@@ -131,6 +133,9 @@ func (s *clockSite) leaderIsBehind() {
 	s.publishAt(s.hosts[1:]...)
 
 	s.set(due+time.Hour, s.hosts[0])
+	for i := range s.hosts {
+		s.awaitCertificate(i, before[i], false)
+	}
 	s.publishAt(s.hosts...)
 }
 
