@@ -141,8 +141,8 @@ func checkTrustDomains(s *site, l clients.Language) {
 	neutral, other := s.mint(nil, authority("neutral", "Operations")), s.mint(nil, authority("other", otherDomain))
 	s.writePEM(s.files.CA, "CERTIFICATE", s.root.Leaf.Raw, neutral.Leaf.Raw, other.Leaf.Raw)
 
-	// The decoy has the name and key of the real CA, and claims to come from the program's own root. Verification skips it
-	// because it has expired.
+	// The decoy has the name and key of the real CA, and claims to come from the program's own root. Verification
+	// skips it because it has expired.
 	hidden := s.mint(other, authority("issuing"))
 	decoy := authority("issuing")
 	decoy.Key = hidden.PrivateKey.(crypto.Signer)
