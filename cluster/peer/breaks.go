@@ -17,6 +17,9 @@ const (
 	breakingPeriod = 5 * time.Minute
 )
 
+// expirySlack is how much earlier the other node may see a certificate expire, because its clock is ahead.
+const expirySlack = 2 * time.Second
+
 // lastingPurposes are those of the links that carry the work of clients, and that stay open while both nodes run.
 var lastingPurposes = []protocol.PeerPurpose{protocol.PeerForward, protocol.PeerGroup, protocol.PeerRequest}
 

@@ -18,6 +18,7 @@ type Conn struct {
 	peer     identity.Peer
 	hello    *protocol.PeerHello // the other node's hello
 	key      Key
+	ends     time.Time   // when the first of the two certificates expires
 	accepted bool        // Guarded by Links.mu. Counted in Links.accepted.
 	expiry   *time.Timer // Guarded by Links.mu. nil until it is registered.
 	once     sync.Once
@@ -26,7 +27,9 @@ type Conn struct {
 }
 
 func newConn(l *Links, t *tls.Conn, peer identity.Peer, hello *protocol.PeerHello) *Conn {
-	return &Conn{Conn: t, links: l, peer: peer, hello: hello, key: Key{hello.Group, hello.Purpose}}
+	left := min(time.Until(peer.NotAfter), time.Until(l.options.Identity.Leaf().NotAfter))
+	return &Conn{Conn: t, links: l, peer: peer, hello: hello, key: Key{hello.Group, hello.Purpose},
+		ends: time.Now().Add(left)}
 }
 
 func (c *Conn) expire() {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -203,6 +205,34 @@ func TestLinkThatKeepsBreakingIsReported(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		if got := n1.Breaking(); got != "" {
 			t.Errorf("after 5 quiet minutes the report is %q", got)
+		}
+	})
+}
+
+func TestLinkThatEndsWithItsCertificateHasNotBroken(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, _ := w.startAnswering(peer.LinkOptions{FrameBytesMax: 1 << 10})
+
+		for range 6 {
+			w.pki.Save("n1", w.pki.Must(ca.Request{Name: "n1", Role: identity.RoleBroker, TTL: 30 * time.Second}))
+			if err := n1.identity.Reload(); err != nil {
+				t.Fatal(err)
+			}
+
+			link, ended := w.runGroupLink(n1, peer.LinkOptions{FrameBytesMax: 1 << 10})
+			if _, err := link.Call(t.Context(), &protocol.ReadIndex{}); err != nil {
+				t.Fatal(err)
+			}
+
+			select {
+			case <-ended:
+			case <-time.After(time.Minute):
+				t.Fatal("the link has outlived its certificate")
+			}
+		}
+
+		if got := n1.Breaking(); got != "" {
+			t.Errorf("the report is %q, want none", got)
 		}
 	})
 }

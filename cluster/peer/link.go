@@ -267,6 +267,9 @@ func (l *Link) isBreak(err error) bool {
 	switch {
 	case !slices.Contains(lastingPurposes, l.conn.key.Purpose), l.conn.closed.Load():
 		return false
+	case time.Until(l.conn.ends) < expirySlack:
+		// Every link ends with a certificate, and short-lived certificates end often.
+		return false
 	case l.conn.accepted && errors.Is(err, ErrClosed):
 		// The dialing node closes a link that it no longer needs.
 		return false
