@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/wallclock"
@@ -27,7 +28,7 @@ const (
 
 // TestClusterLife follows the pages through the life of one cluster, while workers in three languages publish and
 // consume. The workers know only sharedName. It points at the first three hosts until the restore, even when those are
-// gone. The test changes only names and lifetimes in the pages' commands.
+// gone. In the pages' commands, the test changes names and lifetimes, and stands in for chrony.
 func TestClusterLife(t *testing.T) {
 	if *lifeStages == "" {
 		t.Skip("`make life` runs it")
@@ -94,7 +95,7 @@ func beginLife(t *testing.T) *life {
 		host.sh("install " + l.clocks[host].Program(m.program) + " /usr/local/bin/waxwing")
 	}
 
-	languages := lifeLanguages(t) // This may take longer than a certificate lasts.
+	languages := append(clients.Foreign(t), clients.Go(t)) // This may take longer than a certificate lasts.
 
 	l.point(sharedName, l.voters...)
 	l.startCluster("cluster init", "cluster init --shared-name "+sharedName+" --ttl "+lifeTTL+" --admin-ttl "+lifeTTL)
@@ -206,9 +207,7 @@ func (l *life) misleadLeader(ahead time.Duration) {
 
 	l.awaitSuccessors(l.workers.certificates())
 	l.workers.awaitTraffic()
-	if out, err := l.admin.try("waxwing cluster status --check"); err == nil {
-		l.t.Fatalf("the status does not show the wrong clock:\n%s", out)
-	}
+	l.t.Log(l.admin.await("waxwing cluster status | grep '^problem: node " + id + ":'"))
 
 	l.setClocksRight()
 }
@@ -262,10 +261,10 @@ func (l *life) onNodes(script string) {
 // restore loses all hosts, and restores the archive on new ones.
 func (l *life) restore() {
 	// An acknowledged record that is not in the archive would be lost, so the publishers pause until the hosts are gone.
-	resume := l.workers.pause()
+	l.workers.pause()
 	l.awaitArchive()
 	l.onNodes("ip link set eth0 down; systemctl kill -s KILL waxwing")
-	resume()
+	l.workers.resume()
 
 	first := l.nextHost()
 	l.voters, l.standbys = []*machine{first}, nil

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -30,13 +29,12 @@ type lifeWorker struct {
 	// Guarded by the mu of lifeWorkers.
 	outcomes []string        // of each record that it has begun to publish; "" while it waits
 	handled  map[string]bool // by body
+	resumed  bool            // its next outcome is the first after a pause
 }
 
 func (w *lifeWorker) body(n int) string { return fmt.Sprint(w.Name, "-", n) }
 
 func (w *lifeWorker) waits() bool { return len(w.outcomes) > 0 && w.outcomes[len(w.outcomes)-1] == "" }
-
-func lifeLanguages(t *testing.T) []clients.Language { return append(clients.Foreign(t), clients.Go(t)) }
 
 // startLifeWorkers enrols the services as docs/operations/cluster.md says, and starts them.
 func startLifeWorkers(host *machine, languages []clients.Language) *lifeWorkers {
@@ -125,13 +123,20 @@ func (s *lifeWorkers) publish(ctx context.Context, w *lifeWorker) {
 		return
 	}
 
-	if took := time.Since(began); took > 5*time.Second || result.Outcome != clients.OK {
-		s.t.Logf("%s after %v: %s %s", w.body(n), took.Round(time.Second), result.Outcome, result.Error)
+	if took := time.Since(began); took > 5*time.Second {
+		s.t.Logf("the publish of %s took %v", w.body(n), took.Round(time.Second))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// The first record after the pause may go to the lost cluster, and no library can know what has become of it.
+	inDoubt := w.resumed && result.Outcome == clients.Unknown
+	if result.Outcome != clients.OK && !inDoubt {
+		s.t.Errorf("publish %s: %v", w.body(n), result.Err())
+	}
 	w.outcomes[n] = result.Outcome
+	w.resumed = false
 }
 
 func (s *lifeWorkers) certificates() (files []certificateFile) {
@@ -178,16 +183,22 @@ func (s *lifeWorkers) awaitTraffic() {
 }
 
 // pause returns when no publish is in progress, and none will begin.
-func (s *lifeWorkers) pause() (resume func()) {
-	set := func(paused bool) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.paused = paused
-	}
+func (s *lifeWorkers) pause() {
+	s.mu.Lock()
+	s.paused = true
+	s.mu.Unlock()
 
-	set(true)
 	s.awaitEach("finish its publish", func(w *lifeWorker) bool { return !w.waits() })
-	return func() { set(false) }
+}
+
+func (s *lifeWorkers) resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.paused = false
+	for _, w := range s.all {
+		w.resumed = true
+	}
 }
 
 // wantNothingLost checks that the topic has each acknowledged record once and in order, and that each worker has
@@ -205,10 +216,10 @@ func (s *lifeWorkers) wantNothingLost() {
 		last := -1
 		for n, outcome := range w.outcomes {
 			found := offsets[w.body(n)]
-			if outcome != clients.OK && len(found) == 0 {
+			if outcome == clients.Unknown && len(found) == 0 {
 				continue
 			}
-			if outcome == clients.Rejected || len(found) != 1 || found[0] < last {
+			if len(found) != 1 || found[0] < last {
 				s.t.Fatalf("%s (%s) is at the offsets %v, and the record before it at %d", w.body(n), outcome, found, last)
 			}
 			last = found[0]
