@@ -45,6 +45,8 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		{"by 600h", func() { m.AheadMs = -600 * 3_600_000 }},
 		{"expired", func() { m.CertUntil = time.UnixMilli(1) }},
 		{"make room", func() { m.DiskGuard = m.DiskFree + 1 }},
+		{"no voter issues", func() { m.NeedsIssuer, info.Members[2].IssuingCA = true, "ca" }},
+		{"", func() { m.Voter, m.IssuingCA, info.Members[2].NeedsIssuer = true, "ca", true }},
 		{"is fenced", func() { info.ReplacedBy = "B" }},
 		{"not confirmed", func() { info.Unfenced = []string{"A"} }},
 		{"tier fails", func() { m.Tier = &protocol.TierStatus{Error: "denied"} }},

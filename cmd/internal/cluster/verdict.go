@@ -56,6 +56,11 @@ func clusterProblems(info *client.ClusterInfo) []string {
 
 	problems = append(problems, slices.Concat(keyProblems(info.Members), fenceProblems(info))...)
 
+	if lacksIssuer(info.Members) {
+		problems = append(problems, "no voter issues certificates, so clients cannot enrol or renew here; add a voter "+
+			"as docs/runbooks/nodes.md says")
+	}
+
 	if tier := info.Tier(); tier != nil {
 		for _, problem := range tier.Errors {
 			problems = append(problems, "the tier fails on "+problem)
@@ -71,6 +76,14 @@ func clusterProblems(info *client.ClusterInfo) []string {
 	}
 
 	return problems
+}
+
+// lacksIssuer reports whether nodes depend on an issuer, and no voter can be one. After a failover the nodes may not
+// notice that, because what is left of the old cluster still renews their own certificates.
+func lacksIssuer(members []client.MemberInfo) bool {
+	needs := func(m client.MemberInfo) bool { return m.NeedsIssuer }
+	mayIssue := func(m client.MemberInfo) bool { return m.Voter && (m.IssuingCA != "" || m.Error != "") }
+	return slices.ContainsFunc(members, needs) && !slices.ContainsFunc(members, mayIssue)
 }
 
 // logTimeLeadMs returns how far log time is ahead of the median clock, if most nodes answer and it is ahead. That lasts
