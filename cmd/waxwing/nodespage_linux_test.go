@@ -85,6 +85,8 @@ func TestNodesPage(t *testing.T) {
 	s.operate(fmt.Sprintf(update, "*"))
 	s.admin.await("waxwing cluster status --check")
 
+	s.find("still has the issuing key", s.operate("waxwing cluster join node-2@n2.example.org:7421 --standby --wait"))
+
 	// A node says at once that nothing will renew its certificate.
 	alone := s.hosts[5]
 	status := "waxwing cluster status -s n6.example.org"

@@ -103,7 +103,7 @@ func (o *addHost) run(ctx context.Context, a *cli.App, dir, host string) error {
 			return err
 		}
 
-		saved.LastNode = max(saved.LastNode, nodeNumber(h.id))
+		saved.noteAdded(h.host, h.id)
 		return saved.save(dir)
 	})
 	if err != nil {
@@ -194,15 +194,15 @@ func nodeNumber(id string) int {
 	return n
 }
 
-// chooseID gives the host the ID of the member that is there, or else one that no node has ever had.
+// chooseID gives the host the ID of the member that is there, or else one that no member has ever had.
 func (h *hostFolder) chooseID(info *client.ClusterInfo) error {
-	last := h.LastNode
+	var used []string
 	for _, r := range info.Removed {
-		last = max(last, nodeNumber(r.ID))
+		used = append(used, r.ID)
 	}
 
 	for _, m := range info.Members {
-		last = max(last, nodeNumber(m.ID))
+		used = append(used, m.ID)
 		if memberHost(&m) != h.host {
 			continue
 		}
@@ -210,6 +210,15 @@ func (h *hostFolder) chooseID(info *client.ClusterInfo) error {
 			return fmt.Errorf("%s is the host of node %s; use that ID, or remove the node first", h.host, m.ID)
 		}
 		h.id = m.ID
+	}
+
+	if earlier := h.AddedAs[h.host]; !slices.Contains(used, earlier) {
+		h.id = cmp.Or(h.id, earlier)
+	}
+
+	last := h.LastNode
+	for _, id := range used {
+		last = max(last, nodeNumber(id))
 	}
 
 	h.id = cmp.Or(h.id, nodeID(last+1))

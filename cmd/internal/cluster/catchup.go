@@ -23,6 +23,9 @@ const unansweredMax = 10
 // startTimeout is how long cluster replace --wait waits for a node that was just started.
 const startTimeout = 30 * time.Second
 
+// explainAfter is how long a wait lasts before it prints what is wrong with the node. Until then it may be starting.
+const explainAfter = 10 * time.Second
+
 const waitUsage = "wait until the node can vote or, as a standby, has caught up, and show its progress"
 
 // awaitNode shows the progress of a new node, and returns once it can vote or, as a standby, has caught up. standby
@@ -39,6 +42,7 @@ func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (cl
 
 	var goal uint64
 	unanswered := 0
+	explainAt := time.Now().Add(explainAfter)
 	for range tick.Every(ctx, statusInterval) {
 		// Copying the data loads the cluster, and leadership may move, so one slow answer does not end the wait.
 		info, err = status(ctx)
@@ -75,6 +79,12 @@ func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (cl
 				return nil
 			case m.Error != "", m.Stuck != "": // the node does not answer, or says why it cannot catch up
 				progress.Setf("waiting for node %s: %s", node, m.Error+m.Stuck)
+
+				// The line of progress is too short for most reasons, and a script does not get it at all.
+				if time.Now().After(explainAt) {
+					progress.Infof("still waiting for node %s: %s", node, cli.Printable(m.Error+m.Stuck))
+					explainAt = time.Now().Add(time.Minute)
+				}
 			case m.ToFetch > 0:
 				progress.Setf("node %s has %v of segments left to copy", node, cli.Bytes(m.ToFetchBytes))
 			default:

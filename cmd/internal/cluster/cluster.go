@@ -248,6 +248,11 @@ node stays a standby until it is removed.`,
 					return err
 				}
 				a.Infof("node %s is expected at %s; %s; see: waxwing cluster status", n.ID, n.Address, role)
+
+				if standby {
+					info, _ := c.Cluster().Status(request) // an admin may lack the right to observe
+					warnOfIssuingStandby(a, info.Members, n.ID)
+				}
 				if !wait {
 					return nil
 				}
@@ -260,6 +265,13 @@ node stays a standby until it is removed.`,
 	c.Flags().BoolVar(&standby, "standby", false, "the node never votes, and no acknowledgement waits for it")
 	c.Flags().BoolVar(&force, "force", false, "with --standby: even if no other voter issues certificates")
 	return c
+}
+
+// warnOfIssuingStandby says that a former voter still has the issuing key, which only an operator can take away.
+func warnOfIssuingStandby(a *cli.App, members []client.MemberInfo, node string) {
+	if slices.ContainsFunc(members, func(m client.MemberInfo) bool { return m.ID == node && m.IssuingCA != "" }) {
+		a.Infof("warning: the standby %s still has the issuing key; docs/runbooks/nodes.md says how to remove it", node)
+	}
 }
 
 func newClusterReplace(a *cli.App) *cobra.Command {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -34,6 +35,9 @@ type hostSettings struct {
 
 	// LastNode is the highest number in an ID so far. The cluster cannot tell it while a node has not joined yet.
 	LastNode int `json:"last_node"`
+
+	// AddedAs has the ID that add-host last gave to each host, so that the command can be repeated before the join.
+	AddedAs map[string]string `json:"added_as,omitempty"`
 }
 
 func defaultSettings() hostSettings {
@@ -57,6 +61,17 @@ func loadSettings(dir string) (hostSettings, error) {
 		return s, fmt.Errorf("%s: %w", file, err)
 	}
 	return s, nil
+}
+
+// noteAdded remembers the ID of a further host.
+func (s *hostSettings) noteAdded(host, id string) {
+	s.LastNode = max(s.LastNode, nodeNumber(id))
+
+	if s.AddedAs == nil {
+		s.AddedAs = map[string]string{}
+	}
+	maps.DeleteFunc(s.AddedAs, func(_, other string) bool { return other == id })
+	s.AddedAs[host] = id
 }
 
 func (s *hostSettings) save(dir string) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -88,4 +89,57 @@ func TestWaitOutlastsASlowStatus(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestARepeatedHostKeepsAnUnusedID(t *testing.T) {
+	for earlier, want := range map[string]string{"node-9": "node-9", "node-7": "node-8", "node-1": "node-8"} {
+		h := hostFolder{host: "c"}
+		h.noteAdded("c", earlier)
+
+		err := h.chooseID(voterAndStandby())
+		if err != nil || h.id != want {
+			t.Errorf("after %s: got %s (%v), want %s", earlier, h.id, err, want)
+		}
+	}
+}
+
+func TestAStaleOrFutureCAIsNotHandedOut(t *testing.T) {
+	authority, err := ca.New("example.org")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	own := authority.Issuer().Subject.String()
+	now := time.Now().UnixMilli()
+	for want, voter := range map[string]protocol.NodeFigures{
+		"<nil>":           {IssuingCA: "one that has never worked", CertIssuer: own, ClockMs: now},
+		"its latest copy": {IssuingCA: "newer", CertIssuer: "newer", ClockMs: now},
+		"the wrong clock": {IssuingCA: own, CertIssuer: own, ClockMs: now - time.Hour.Milliseconds()},
+	} {
+		members := voterAndStandby().Members
+		members[0].NodeFigures = voter
+		members[1].CertIssuer = own
+
+		got := fmt.Sprint(checkCAFits(authority, members))
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestWaitTellsAScriptWhatIsWrong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		status := func(context.Context) (client.ClusterInfo, error) {
+			return client.ClusterInfo{Members: []client.MemberInfo{{ID: "node-4", Error: "it is node-5"}}}, nil
+		}
+
+		var out strings.Builder
+		err := awaitNode(ctx, &cli.App{Stderr: &out}, status, "node-4", false)
+		if err == nil || strings.Count(out.String(), "it is node-5") != 1 {
+			t.Errorf("got %v, and the output %q", err, &out)
+		}
+	})
 }

@@ -175,6 +175,11 @@ func askCluster(ctx context.Context, a *cli.App, authority *ca.Authority, advice
 	var info client.ClusterInfo
 	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
 		info, err = c.Cluster().Status(ctx)
+
+		// A node without peers does not record its address, but announces it as that of the leader.
+		if len(info.Members) == 1 {
+			info.Members[0].Client = cmp.Or(c.Welcome().Leader, info.Members[0].Client)
+		}
 		return err
 	})
 	if err != nil {
@@ -186,14 +191,38 @@ func askCluster(ctx context.Context, a *cli.App, authority *ca.Authority, advice
 			info.Node)
 	}
 
-	// The context may be that of another cluster, or the folder a copy from before a rotation.
+	if err := checkCAFits(authority, info.Members); err != nil {
+		return info, cli.UsageError("%w", err)
+	}
+	return info, nil
+}
+
+// checkCAFits refuses a CA that would do harm on the members. The context may be that of another cluster, the folder a
+// copy from before a rotation, or the clock of the offline machine wrong.
+func checkCAFits(authority *ca.Authority, members []client.MemberInfo) error {
 	known := []string{authority.Issuer().Subject.String()}
 	for _, former := range authority.Former() {
 		known = append(known, former.Subject.String())
 	}
-	if !slices.ContainsFunc(info.Members, func(m client.MemberInfo) bool { return slices.Contains(known, m.CertIssuer) }) {
-		return info, cli.UsageError("no node has a certificate of this CA (%s); use the latest copy of its folder, and "+
-			"the admin of the same cluster; if the nodes' CA is lost, use 'waxwing pki export'", known[0])
+
+	if !slices.ContainsFunc(members, func(m client.MemberInfo) bool { return slices.Contains(known, m.CertIssuer) }) {
+		return fmt.Errorf("no node has a certificate of this CA (%s); use the latest copy of its folder, and the admin "+
+			"of the same cluster; if the nodes' CA is lost, use 'waxwing pki export'", known[0])
 	}
-	return info, nil
+
+	for _, m := range members {
+		// A member that a thief has added must not hold up the replacement of the stolen key.
+		movedOn := m.IssuingCA != "" && m.IssuingCA == m.CertIssuer && !slices.Contains(known, m.IssuingCA)
+		if movedOn && authority.Stolen().IsZero() {
+			return fmt.Errorf("node %s issues from %s, which this folder of the CA does not know; use its latest copy",
+				m.ID, m.IssuingCA)
+		}
+	}
+
+	begins := authority.Issuer().NotBefore
+	if !slices.ContainsFunc(members, func(m client.MemberInfo) bool { return m.ClockMs >= begins.UnixMilli() }) {
+		return fmt.Errorf("the issuing CA begins at %s, which no node's clock has reached, so nothing would be renewed; "+
+			"wait until then, or set the wrong clock and rotate an earlier copy of the folder", cli.FormatTime(begins))
+	}
+	return nil
 }
