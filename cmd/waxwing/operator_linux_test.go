@@ -16,10 +16,6 @@ import (
 
 // startCluster returns the cluster that the runbooks assume: that of docs/operations/cluster.md, on the first three
 // hosts. Further hosts have only the package. edits are pairs of a text in the page's commands and its replacement.
-func startCluster(t *testing.T, hosts int, edits ...string) *machines {
-	return newMachines(t, hosts).startCluster(edits...)
-}
-
 func (m *machines) startCluster(edits ...string) *machines {
 	m.startByPage(strings.NewReplacer(edits...).Replace)
 	for _, host := range m.hosts[3:] {
