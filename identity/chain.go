@@ -124,6 +124,7 @@ type trust struct {
 	issuers []*x509.Certificate // CAs that may have signed a trusted root or a revocation list
 	lists   []*revocationList
 	usages  usageRules
+	domain  string // the trust domain in which a leaf without a SPIFFE ID would act; "" = unknown
 }
 
 // usageRules are the settings that let a leaf have fewer extended key usages.
@@ -159,7 +160,7 @@ func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 
 	v := make(validChains, 0, len(chains))
 	for _, chain := range chains {
-		err = checkTrustDomains(chain)
+		err = t.checkDomains(chain)
 		if err == nil {
 			v = append(v, t.newValidChain(chain))
 		}

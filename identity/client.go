@@ -38,13 +38,12 @@ type ClientSource struct {
 
 // clientFiles is one consistent set of files.
 type clientFiles struct {
-	cert        *tls.Certificate
-	cas         []*x509.Certificate
-	trust       trust
-	trustDomain string
-	principal   Principal
-	hash        [32]byte   // covers certificate, key and roots, to detect a change
-	verified    chainCache // broker chains that were verified against these roots
+	cert      *tls.Certificate
+	cas       []*x509.Certificate
+	trust     trust
+	principal Principal
+	hash      [32]byte   // covers certificate, key and roots, to detect a change
+	verified  chainCache // broker chains that were verified against these roots
 }
 
 // OpenClient loads and checks the files. An incomplete set is an error; the client never connects without a
@@ -127,7 +126,7 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 	}
 
 	// The hash lets Reload keep the TLS sessions when nothing has changed.
-	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: CertPool(cas...)}, trustDomain: o.TrustDomain,
+	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: CertPool(cas...), domain: o.TrustDomain},
 		hash: sha256.Sum256(bytes.Join([][]byte{certPEM, keyPEM, caPEM}, []byte{0}))}
 
 	// If the options name no trust domain, readIdentity takes it from the client's own SPIFFE ID.
@@ -155,8 +154,8 @@ func (f *clientFiles) readIdentity() error {
 	}
 	if len(uris) == 1 {
 		f.principal = Principal(uris[0])
-		if u := f.cert.Leaf.URIs; f.trustDomain == "" && len(u) == 1 && u[0].Scheme == "spiffe" {
-			f.trustDomain = u[0].Host
+		if u := f.cert.Leaf.URIs; f.trust.domain == "" && len(u) == 1 && u[0].Scheme == "spiffe" {
+			f.trust.domain = u[0].Host
 		}
 	}
 	return nil
@@ -255,7 +254,7 @@ func (f *clientFiles) verifyServer(cs tls.ConnectionState, serverName string) er
 // checkBroker makes sure that a server is not a client. A certificate with a SPIFFE ID must be a broker's, in the trust
 // domain if that is known. Without one, the certificate is an ordinary server's, and only its host name can be checked.
 func (f *clientFiles) checkBroker(leaf *x509.Certificate) error {
-	trustDomain := f.trustDomain
+	trustDomain := f.trust.domain
 	uris, err := identityURIs(leaf)
 	if err == nil && len(uris) == 0 {
 		return nil

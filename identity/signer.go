@@ -133,7 +133,7 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	}
 
 	// The node may have had a separate server certificate, so only the usage "client authentication" is required.
-	roots := trust{roots: CertPool(t.Roots...), usages: usageRules{nodesAreClients: true}}
+	roots := trust{roots: CertPool(t.Roots...), usages: usageRules{nodesAreClients: true}, domain: t.TrustDomain}
 	chains, err := roots.verify(s.chain, peerUsages, at)
 	if err != nil {
 		return err

@@ -3,8 +3,10 @@ package identity_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -46,6 +48,7 @@ func TestACACertifiesOnlyItsTrustDomain(t *testing.T) {
 		}
 
 		files := filesBelow(t, authorityOf(t, "root", nil, nil, nil), nil, root)
+		files.Rules = []identity.Rule{{From: "dns", Match: "localhost", Node: "n2"}}
 		source := opened(t, files)
 		client := issuing.leaf(identitytest.Odd{}, issuing)
 		_, err := presentTo(source, &client)
@@ -57,12 +60,22 @@ func TestACACertifiesOnlyItsTrustDomain(t *testing.T) {
 		// On a resumed connection, nothing but VerifyConnection sees the chain.
 		node := issuing.leaf(identitytest.Odd{URIs: []string{own + "/broker/n2"}, DNS: []string{"localhost"},
 			Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}})
+		mapped := issuing.leaf(identitytest.Odd{URIs: []string{"urn:no-identity"}, DNS: node.Leaf.DNSNames,
+			Usages: node.Leaf.ExtKeyUsage})
 		dialer := clientSource(t, identitytest.Files{Cert: files.CertFile, Key: files.KeyFile, CA: files.CAFile})
 		for where, config := range map[string]*tls.Config{"client": dialer.Config("localhost"),
 			"peer link": source.DialConfig("n2")} {
 			check(where, config.VerifyConnection(tls.ConnectionState{DidResume: true,
 				NegotiatedProtocol: config.NextProtos[0], PeerCertificates: []*x509.Certificate{node.Leaf, issuing.cert}}))
+			check(where+" without a SPIFFE ID", config.VerifyConnection(tls.ConnectionState{
+				NegotiatedProtocol: config.NextProtos[0], PeerCertificates: []*x509.Certificate{mapped.Leaf, issuing.cert}}))
 		}
+
+		signer, err := identity.ParseSigner(slices.Concat(mapped.Leaf.Raw, issuing.cert.Raw))
+		if err != nil {
+			t.Fatal(err)
+		}
+		check("signature without a SPIFFE ID", source.SignerTrust().Check(signer, "n2", time.Now()))
 	}
 
 	if got := identity.TrustDomainsOf(partner.Root()); len(got) != 1 || got[0] != "other.example" {

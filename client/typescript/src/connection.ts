@@ -66,7 +66,7 @@ export class Connection {
       ALPNProtocols: [protocol],
       rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
       checkServerIdentity: (_, cert) =>
-        checkBroker(name, cert, credentials.trustDomain) ?? checkIssuers(cert, credentials.roots),
+        checkBroker(name, cert, credentials.trustDomain) ?? checkIssuers(cert, credentials),
     });
     credentials.tickets.delete(ticketKey); // a ticket is used only once
     this.#socket = socket.setNoDelay().unref();

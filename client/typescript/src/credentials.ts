@@ -91,9 +91,9 @@ export function checkBroker(name: string, cert: PeerCertificate, trustDomain: st
   return new Error(`the server is ${ids.join(" and ")}, not spiffe://${trustDomain ?? "TRUST-DOMAIN"}/broker/NODE`);
 }
 
-/** Checks that no CA of a server's chain is for another trust domain than the server's identity. */
-export function checkIssuers(cert: PeerCertificate, roots: X509Certificate[]): Error | undefined {
-  const domain = domainOf(cert.subjectaltname);
+/** Checks that no CA of a server's chain is for another trust domain than its SPIFFE ID, or else the client's. */
+export function checkIssuers(cert: PeerCertificate, { roots, trustDomain }: Credentials): Error | undefined {
+  const domain = domainOf(cert.subjectaltname) ?? trustDomain;
   if (!domain) return undefined;
 
   const issuers = issuersOf(cert as DetailedPeerCertificate, roots);
@@ -102,7 +102,7 @@ export function checkIssuers(cert: PeerCertificate, roots: X509Certificate[]): E
   for (const issuer of issuers) {
     const units = [issuer.toLegacyObject().subject?.OU ?? []].flat();
     const other = units.find((unit) => unit.startsWith("spiffe://") && unit !== `spiffe://${domain}`);
-    if (other) return new Error(`the server is in spiffe://${domain}, but its CA certifies only ${other}`);
+    if (other) return new Error(`the server must be in spiffe://${domain}, but its CA certifies only ${other}`);
   }
   return undefined;
 }

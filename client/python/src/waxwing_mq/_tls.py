@@ -115,7 +115,9 @@ class Credentials:
 
         uris = _uris(tls.getpeercert(True) or b"")
         if not any("spiffe" in uri.lower() for uri in uris):
-            return  # An ordinary server's certificate has only its host name.
+            # An ordinary server's certificate has only its host name, but would serve as a broker of the own domain.
+            _check_issuers(tls, self._trust_domain)
+            return
 
         domain = re.escape(self._trust_domain) or "[a-z0-9._-]+"
         if len(uris) > 1 or not re.fullmatch(rf"spiffe://{domain}/broker/(?!\.\.?$)[A-Za-z0-9._-]+", uris[0]):
@@ -124,14 +126,16 @@ class Credentials:
                 "check the address and server_trust_domain"
             )
 
-        # A resumed session has no chain. It was kept only because it had passed this check with the same roots.
-        if not tls.session_reused:
-            _check_issuers(tls, uris[0])
+        _check_issuers(tls, uris[0].split("/")[2])
 
 
-def _check_issuers(tls: Any, identity: str) -> None:
-    """Checks that no CA of the verified chain is for another trust domain than the server's identity."""
-    domain = "spiffe://" + identity.split("/")[2]
+def _check_issuers(tls: Any, trust_domain: str) -> None:
+    """Checks that no CA of the verified chain is for another trust domain than the server's, if that is known."""
+    # A resumed session has no chain. It was kept only because it had passed this check with the same roots.
+    if tls.session_reused or not trust_domain:
+        return
+
+    domain = "spiffe://" + trust_domain
 
     # The public method of this name needs Python 3.13, and does not decode the certificates.
     for issuer in tls._sslobj.get_verified_chain()[1:]:
@@ -139,7 +143,7 @@ def _check_issuers(tls: Any, identity: str) -> None:
         others = [unit for unit in units if unit.startswith("spiffe://") and unit != domain]
         if others:
             raise RefusedError(
-                f"the server is {identity}, but its CA certifies only {others[0]}; "
+                f"the server must be in {domain}, but its CA certifies only {others[0]}; "
                 "check the address, and who has issued that certificate"
             )
 
