@@ -141,6 +141,9 @@ func TestWhereAClientReconnects(t *testing.T) {
 		"not to the old site if the new one has revoked it": {func(s *sites, old *site) routes {
 			return routes{configured: {to: s.start("new").revokeAll()}, memberA: {to: old}}
 		}, time.Minute, ""},
+		"nor if that refusal comes during the attempt at the old site": {func(s *sites, old *site) routes {
+			return routes{configured: {s.start("new").revokeAll(), 2 * time.Second}, memberA: {old, 2 * time.Second}}
+		}, time.Minute, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSites(t, func(_ *testing.T, s *sites) {

@@ -78,7 +78,7 @@ type search[T any] struct {
 	refused atomic.Bool // a configured server has refused the client permanently
 }
 
-var errNotTried = errors.New("not tried, because a configured server has refused the client")
+var errNotUsed = errors.New("not used, because a configured server has refused the client")
 
 // run returns the first success, or an error once every server has failed.
 func (s *search[T]) run(ctx context.Context) (*T, error) {
@@ -86,13 +86,7 @@ func (s *search[T]) run(ctx context.Context) (*T, error) {
 
 	r := race[T]{discard: s.discard, pause: s.pause}
 	for _, server := range s.configured {
-		r.add(attemptDelay, func(ctx context.Context) (*T, error) {
-			result, err := s.tryServer(ctx, server, "")
-			if isPermanent(err) {
-				s.refused.Store(true)
-			}
-			return result, err
-		})
+		r.add(attemptDelay, func(ctx context.Context) (*T, error) { return s.tryServer(ctx, server, "") })
 	}
 
 	delay := headStart
@@ -100,7 +94,7 @@ func (s *search[T]) run(ctx context.Context) (*T, error) {
 		r.add(delay, func(ctx context.Context) (*T, error) {
 			// A client that the new cluster has revoked must not return to the old one.
 			if s.refused.Load() {
-				return nil, errNotTried
+				return nil, errNotUsed
 			}
 			return s.tryServer(ctx, server, s.learned.Cluster)
 		})
@@ -121,7 +115,7 @@ func (s *search[T]) tryServer(ctx context.Context, server, cluster string) (*T, 
 	for _, address := range moveToEnd(addresses, s.tryLast) {
 		r.add(attemptDelay, func(ctx context.Context) (*T, error) {
 			a := &attempt{server: server, address: address, cluster: cluster, turn: s.turn}
-			result, err := s.try(ctx, a)
+			result, err := s.tryAddress(ctx, a)
 			if a.hasTurn && !endsSearch(err) {
 				<-s.turn
 			}
@@ -130,6 +124,21 @@ func (s *search[T]) tryServer(ctx context.Context, server, cluster string) (*T, 
 	}
 
 	return r.run(ctx, joinErrors)
+}
+
+// tryAddress makes one attempt. A refusal at a configured address counts at once, even if other addresses of that name
+// are silent, and also for the attempts at learned addresses that have already begun.
+func (s *search[T]) tryAddress(ctx context.Context, a *attempt) (*T, error) {
+	result, err := s.try(ctx, a)
+	if !a.isLearned() && isPermanent(err) {
+		s.refused.Store(true)
+	}
+
+	if err == nil && a.isLearned() && s.refused.Load() {
+		s.discard(result)
+		return nil, errNotUsed
+	}
+	return result, err
 }
 
 // explain joins the errors of all servers. A refusal does not name its cluster, so that of a learned address may come
