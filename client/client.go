@@ -72,6 +72,7 @@ type lastSession struct {
 	server  string
 	welcome protocol.Welcome
 	state   tls.ConnectionState
+	source  *identity.ClientSource
 }
 
 // Dial connects to the first server that accepts the client. It tries every server
@@ -207,6 +208,9 @@ func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 
 	pause := next(wait)
 	for sleep(ctx, pause) == nil {
+		// watchFiles reports bad files, but may not have seen the latest change yet.
+		_ = c.source.Reload()
+
 		s, err := c.connect(ctx, nil, meanwhile)
 		if err == nil {
 			c.attach(s)
@@ -226,7 +230,7 @@ func (c *Client) attach(s *session) {
 	c.sess = s
 	c.refused = nil
 	c.lastErr = nil
-	c.last = lastSession{s.server, s.welcome, s.state}
+	c.last = lastSession{s.server, s.welcome, s.state, s.source}
 	leader := c.leaderSession
 	c.changedLocked()
 	c.mu.Unlock()

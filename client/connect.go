@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -130,9 +131,49 @@ func (c *Client) connectTo(ctx context.Context, server string, first *firstRecor
 		func(ctx context.Context, a *attempt) (*session, error) { return c.connectAt(ctx, a, first) })
 }
 
-// connectAt makes one attempt at one address of a server: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's
-// handshake succeeds before the broker has checked its certificate, so only WELCOME means success.
+// connectAt connects to one address of a server. If the broker refuses a new certificate, it tries the last one that
+// has worked. Only the broker can tell which one works, because the clock of this machine may be the wrong one.
 func (c *Client) connectAt(ctx context.Context, a *attempt, first *firstRecord) (*session, error) {
+	newest := c.source.Snapshot()
+	s, err := c.connectWith(ctx, newest, a, first)
+	if !refusesCertificate(err) {
+		return s, err
+	}
+
+	c.mu.Lock()
+	previous := c.last.source
+	c.mu.Unlock()
+	if previous == nil || previous.Leaf().Equal(newest.Leaf()) {
+		return nil, err
+	}
+
+	// Only the first connection carries a record, and this client has been connected before.
+	s, previousErr := c.connectWith(ctx, newest.WithCertificateOf(previous), a, nil)
+	if refusesCertificate(previousErr) {
+		return nil, err
+	}
+	if previousErr == nil {
+		c.log.Warn("the previous certificate stays in use", "error", err)
+	}
+	return s, previousErr
+}
+
+// refusesCertificate reports whether a broker has found fault with the certificate itself. A revocation does not count:
+// the client must not evade that with an older certificate.
+func refusesCertificate(err error) bool {
+	refused, ok := errors.AsType[*RefusedError](err)
+	if ok {
+		return refused.Code == protocol.CodeExpired || refused.Code == protocol.CodeIdentity
+	}
+
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error" // a TLS alert
+}
+
+// connectWith makes one attempt with a snapshot of the files: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's
+// handshake succeeds before the broker has checked its certificate, so only WELCOME means success.
+func (c *Client) connectWith(ctx context.Context, source *identity.ClientSource, a *attempt,
+	first *firstRecord) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
 
@@ -142,12 +183,10 @@ func (c *Client) connectAt(ctx context.Context, a *attempt, first *firstRecord) 
 		return nil, &ConnectError{Server: server, Err: err}
 	}
 
-	// Note the certificate before the handshake. If it is replaced meanwhile, followCertificate then sees a change.
-	leaf := c.source.Leaf()
-	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(server))
+	conn, err := source.Handshake(ctx, raw, c.opts.serverName(server))
 	if err != nil {
 		raw.Close()
-		return nil, connectFailed(c.source.Explain, server, attemptError(ctx, err))
+		return nil, connectFailed(source.Explain, server, attemptError(ctx, err))
 	}
 
 	if first != nil {
@@ -181,14 +220,15 @@ func (c *Client) connectAt(ctx context.Context, a *attempt, first *firstRecord) 
 
 	if err != nil {
 		raw.Close()
-		err = connectFailed(c.source.Explain, server, attemptError(ctx, err))
+		err = connectFailed(source.Explain, server, attemptError(ctx, err))
 		if first != nil {
 			err = first.failed(err) // an unknown outcome, unless the broker has refused the client
 		}
 		return nil, err
 	}
 
-	s.leaf, s.address = leaf, a.address
+	s.source = source
+	s.address = a.address
 	return s, nil
 }
 

@@ -34,7 +34,7 @@ func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 			return s
 		}
 
-		if s.leaf.Equal(c.source.Leaf()) || time.Now().Before(retry) {
+		if s.source.Leaf().Equal(c.source.Leaf()) || time.Now().Before(retry) {
 			continue
 		}
 
@@ -70,7 +70,7 @@ func (c *Client) connectAgain(ctx context.Context, s *session) (*session, error)
 	})
 	defer stopWatching()
 
-	next, err := c.connectAt(ctx, &attempt{server: s.server, address: s.address}, nil)
+	next, err := c.connectWith(ctx, c.source.Snapshot(), &attempt{server: s.server, address: s.address}, nil)
 	if err == nil && (next.welcome.Identity != s.welcome.Identity || next.welcome.Cluster != s.welcome.Cluster) {
 		next.conn.Close()
 		return nil, fmt.Errorf("the new connection has another identity or cluster: %s in cluster %s",

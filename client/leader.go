@@ -105,7 +105,8 @@ func (c *Client) target() (target, current string) {
 
 		// Once the main session has moved to a new certificate, this connection must follow. The suffix makes it differ from
 		// every target, so leaderLoop connects again.
-		if leaf := c.source.Leaf(); c.sess != nil && c.sess.leaf.Equal(leaf) && !c.leaderSession.leaf.Equal(leaf) {
+		leaf := c.source.Leaf()
+		if c.sess != nil && c.sess.source.Leaf().Equal(leaf) && !c.leaderSession.source.Leaf().Equal(leaf) {
 			current += " with the old certificate"
 		}
 	}

@@ -43,6 +43,7 @@ type Options struct {
 
 	// CertFile, KeyFile and CAFile are PEM files: the client's certificate with its
 	// intermediates, its private key, and the roots that the broker must chain to.
+	// If brokers refuse a new certificate in them, a running client reconnects with the last one that has worked.
 	CertFile, KeyFile, CAFile string
 	// CertPEM, KeyPEM and CAPEM hold the same as bytes and take precedence over the files.
 	CertPEM, KeyPEM, CAPEM []byte

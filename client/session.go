@@ -3,13 +3,13 @@ package client
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -32,7 +32,7 @@ type session struct {
 	conn    *tls.Conn
 	state   tls.ConnectionState
 	welcome protocol.Welcome
-	leaf    *x509.Certificate // the client's certificate when the handshake began
+	source  *identity.ClientSource // a snapshot with the certificate that the client has presented
 	created time.Time
 	number  uint64         // a newer session of the client has a higher number
 	applied *atomic.Uint64 // shared by all sessions with this cluster; set by start

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
 )
@@ -149,19 +150,27 @@ func checkTrustDomains(s *site, l clients.Language) {
 	decoy.NotBefore, decoy.NotAfter = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
 	hidden.Certificate = append(s.mint(s.mint(nil, authority("root", ownDomain)), decoy).Certificate, hidden.Leaf.Raw)
 
+	broker := holder("/broker/n1")
+	ordinary := broker // It has only its host name.
+	ordinary.URIs = []string{"urn:no-identity"}
+
 	for _, row := range []struct {
 		name    string
 		issuer  *tls.Certificate
+		server  identitytest.Odd
 		refusal string
 	}{
-		{"the own domain", s.mint(s.root, authority("issuing", ownDomain)), ""},
-		{"no domain", s.mint(neutral, authority("issuing")), ""},
-		{"another domain", s.mint(neutral, authority("issuing", otherDomain)), "certifies only"},
-		{"two domains", s.mint(neutral, authority("issuing", ownDomain, otherDomain)), "certifies only"},
-		{"the root of another domain", s.mint(other, authority("issuing", ownDomain)), "certifies only"},
-		{"a decoy", hidden, " CA "},
+		{"the own domain", s.mint(s.root, authority("issuing", ownDomain)), broker, ""},
+		{"no domain", s.mint(neutral, authority("issuing")), broker, ""},
+		{"another domain", s.mint(neutral, authority("issuing", otherDomain)), broker, "certifies only"},
+		{"two domains", s.mint(neutral, authority("issuing", ownDomain, otherDomain)), broker, "certifies only"},
+		{"the root of another domain", s.mint(other, authority("issuing", ownDomain)), broker, "certifies only"},
+		{"a decoy", hidden, broker, " CA "},
+		{"the own domain, for an ordinary server", s.root, ordinary, ""},
+		{"no domain, for an ordinary server", neutral, ordinary, ""},
+		{"another domain, for an ordinary server", other, ordinary, "certifies only"},
 	} {
-		o := s.optionsFor(s.standIn(script{cluster: "a", cert: s.mint(row.issuer, holder("/broker/n1"))}))
+		o := s.optionsFor(s.standIn(script{cluster: "a", cert: s.mint(row.issuer, row.server)}))
 		p, err := l.Start(o)
 		s.must(err)
 
@@ -175,10 +184,6 @@ func checkTrustDomains(s *site, l clients.Language) {
 
 // keepWorkingCertificate writes a certificate as an issuer does whose clock is ahead, and then ends the connection.
 func keepWorkingCertificate(s *site, l clients.Language) {
-	if l.Name == "go" {
-		s.Skip("the Go library checks a certificate when it renews, and has no fallback for files that others write")
-	}
-
 	node := s.standIn(script{cluster: "a"})
 	s.publishAt(l, node)
 
