@@ -77,6 +77,14 @@ func TestStandbyPage(t *testing.T) {
 		return strings.Contains(fmt.Sprint(err), "is fenced")
 	}))
 
+	// An agent that got an answer there would never hear of the new cluster's CA.
+	poll.Until(t, "the old site to refuse an agent", 100*time.Millisecond, time.Minute, poll.True(func() bool {
+		_, err := client.CheckCA(t.Context(), service)
+		return strings.Contains(fmt.Sprint(err), "is fenced")
+	}))
+
+	s.restartUnderPub(n4, firstSite[0])
+
 	// The journal publishes as fast as its acknowledgements are taken.
 	stop := tick.Start(t.Context(), func(ctx context.Context) {
 		for tick.Pause(ctx, 5*time.Millisecond) {
@@ -104,4 +112,34 @@ func TestStandbyPage(t *testing.T) {
 	wantRecords(s.admin.sh("waxwing sub orders --from earliest --stop-at-end"), shared)
 	s.admin.sh("waxwing cert renew")
 	n4.sh("test ! -e /etc/waxwing/tls/issuer.pem")
+}
+
+// restartUnderPub restarts the only node of a new cluster under a running pub of the admin, which also has the address
+// of a fenced node. That node would accept an admin, but none of its records.
+func (m *machines) restartUnderPub(serving, fenced *machine) {
+	const read = "waxwing sub lines --from earliest --stop-at-end -o raw"
+	m.admin.sh("waxwing topic create lines")
+
+	pub := m.admin.cmd("waxwing pub lines --lines --verbose --timeout 3m -s " + serving.name + "," + fenced.name +
+		" >pub.log 2>&1")
+	input, err := pub.StdinPipe()
+	m.check(err)
+	m.check(pub.Start())
+
+	fmt.Fprintln(input, "before")
+	m.admin.await(read + " | grep before")
+
+	serving.kill()
+	fmt.Fprintln(input, "meanwhile")
+	m.admin.await("grep 'reconnect failed.*is fenced' pub.log")
+
+	serving.sh("systemctl start waxwing")
+	fmt.Fprintln(input, "after")
+	m.check(input.Close())
+
+	err = pub.Wait()
+	got := m.admin.await(read)
+	if err != nil || got != "before\nmeanwhile\nafter" {
+		m.t.Fatalf("pub has stored %q, and ended with %v:\n%s", got, err, m.admin.sh("cat pub.log"))
+	}
 }

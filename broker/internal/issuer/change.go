@@ -166,6 +166,12 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 		return nil, apierror.FromIdentity(err)
 	}
 
+	// A client must take roots and addresses from the cluster that has replaced this one. The code sends it on.
+	fenced := i.options.Replica.Fenced()
+	if fenced != nil && id.Role != identity.RoleBroker {
+		return nil, apierror.New(protocol.CodeNoQuorum, fenced.Error())
+	}
+
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
 	_, fail := i.successor(id, presented)
 	if fail != nil && fail.Code() != protocol.CodeDenied {
