@@ -63,6 +63,8 @@ func startLifeWorkers(host *machine, languages []clients.Language) *lifeWorkers 
 
 		s.sh("useradd --system --user-group " + name)
 		for _, line := range onHost {
+			// The agent gets its default timeout. With that of the tests, it would wait minutes for a lost host.
+			line = strings.Replace(line, "systemctl", "WAXWING_TIMEOUT= systemctl", 1)
 			s.sh(strings.Replace(edit(line), "TOKEN", token, 1))
 		}
 		s.start(language)
