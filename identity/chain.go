@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -268,9 +269,10 @@ func (r usageRules) problem(leaf *x509.Certificate, usages []x509.ExtKeyUsage) s
 func untrusted(presented []*x509.Certificate, err error) error {
 	leaf := presented[0]
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-		return &RefusedError{Reason: ReasonExpired,
-			Detail: "valid from " + leaf.NotBefore.UTC().Format(time.RFC3339) + " to " + leaf.NotAfter.UTC().Format(
-				time.RFC3339) + ": " + err.Error(), Err: err}
+		// The certificate that is out of its period may be a CA's.
+		from := invalid.Cert.NotBefore.UTC().Format(time.RFC3339)
+		to := invalid.Cert.NotAfter.UTC().Format(time.RFC3339)
+		return &RefusedError{Reason: ReasonExpired, Detail: fmt.Sprintf("valid from %s to %s: %v", from, to, err), Err: err}
 	}
 	detail := "issuer " + leaf.Issuer.String() + ": " + err.Error()
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown && len(presented) == 1 {
