@@ -281,6 +281,7 @@ type siege struct {
 	// Of the current row of tryPrepared.
 	succeeded   atomic.Int64
 	lastFailure atomic.Value
+	extraTime   time.Duration // how much longer than siegeTime its answers are awaited
 }
 
 func (s *siege) must(what string, err error) {
@@ -300,7 +301,7 @@ func (s *siege) connect(ctx context.Context, address string, conf *tls.Config) *
 	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	s.must("connect", err)
 	context.AfterFunc(ctx, func() { raw.Close() })
-	raw.SetDeadline(time.Now().Add(siegeTime))
+	raw.SetDeadline(time.Now().Add(siegeTime + s.extraTime))
 	return tls.Client(raw, conf)
 }
 

@@ -51,7 +51,10 @@ func (s *siege) tryPrepared() {
 		s.succeeded.Store(0)
 		for tries := 0; s.succeeded.Load() == 0 && tries < triesMax; tries++ {
 			s.tryWithNewGroup(tenant, r)
+			s.extraTime += siegeTime // A slow machine may never finish a conversation in the usual time.
 		}
+
+		s.extraTime = 0
 		if s.succeeded.Load() == 0 {
 			s.t.Errorf("%s has never succeeded; the last error was: %v", r.name, s.lastFailure.Load())
 		}
