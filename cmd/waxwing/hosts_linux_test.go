@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
@@ -241,17 +242,27 @@ func (m *machines) inNetwork(open func() error) error {
 	}
 	defer space.Close()
 
-	var work sync.WaitGroup
-	work.Go(func() {
-		runtime.LockOSThread() // the thread ends with the goroutine
-		err = unix.Setns(int(space.Fd()), unix.CLONE_NEWNET)
-		if err == nil {
-			err = open()
-		}
-	})
+	// The thread must return instead of ending: that would kill the brokers which other tests have started from it,
+	// because Linux sends the signal for a parent's death when the parent's thread ends.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 
-	work.Wait()
-	return err
+	home, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return err
+	}
+	defer home.Close()
+
+	if err := unix.Setns(int(space.Fd()), unix.CLONE_NEWNET); err != nil {
+		return err
+	}
+	defer func() {
+		if err := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); err != nil {
+			panic(fmt.Sprint("a thread cannot return to the test's network: ", err))
+		}
+	}()
+
+	return open()
 }
 
 // dialContext connects the test's process to a host with a DNS name, as if it ran on the admin's machine.
@@ -393,4 +404,28 @@ func (m *machine) awaitLog(text string) {
 	poll.Until(m.t, m.name+" to log "+text, 100*time.Millisecond, 3*time.Minute, poll.True(func() bool {
 		return strings.Contains(string(m.file("/run/log")), text)
 	}))
+}
+
+func TestEnteringANetworkEndsNoThread(t *testing.T) {
+	lane.Need(t, 2, "needs network namespaces")
+	m := newMachines(t, 1)
+
+	var threads []int
+	for range 100 {
+		err := m.inNetwork(func() error {
+			threads = append(threads, unix.Gettid())
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	entered, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", m.admin.pid))
+	for _, thread := range threads {
+		network, err := os.Readlink(fmt.Sprintf("/proc/self/task/%d/ns/net", thread))
+		if err != nil || network == entered {
+			t.Fatalf("thread %d has ended, or has not returned from %s: %v", thread, entered, err)
+		}
+	}
 }

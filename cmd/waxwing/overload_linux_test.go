@@ -350,6 +350,10 @@ func anonymousMemory(pid int) int64 {
 // verify reads the topic back, compares it with the answers, and deletes it.
 func (o *overload) verify(c *client.Client) {
 	o.s.t.Helper()
+	if o.s.t.Failed() {
+		o.s.t.FailNow() // A reader would wait for ever for brokers that have ended.
+	}
+
 	sub, err := c.Subscribe(o.s.t.Context(), client.SubscribeOptions{Topics: []string{o.topic}, From: client.Earliest(),
 		StopAtEnd: true})
 	if err != nil {
