@@ -47,6 +47,7 @@ type conn struct {
 	sent               uint64 // Owned by writeLoop. Bytes.
 
 	// Owned by readLoop.
+	progress   progressReader
 	frames     *protocol.FrameReader
 	frameBegan time.Time // when the first byte of the incomplete frame arrived
 	keepAlive  keepAlive // runs while a frame blocks the reader
@@ -59,11 +60,9 @@ type conn struct {
 
 // newConn builds a connection; serve runs it.
 func (s *Server) newConn(t *tls.Conn, peer identity.Peer) *conn {
-	c := &conn{
-		server: s, tls: t, peer: peer,
-		out:    newOutbox(),
-		frames: protocol.NewFrameReader(t, protocol.HelloBytesMax),
-	}
+	c := &conn{server: s, tls: t, peer: peer, out: newOutbox()}
+	c.progress.conn = c
+	c.frames = protocol.NewFrameReader(&c.progress, protocol.HelloBytesMax)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }

@@ -145,6 +145,10 @@ func (c *conn) hello() *apierror.Error {
 		welcome.Features = append(welcome.Features, protocol.FeatureMembers)
 		c.server.subscribeToMembers(c)
 	}
+	if slices.Contains(hello.Features, progressFeature) {
+		welcome.Features = append(welcome.Features, progressFeature)
+		c.progress.wanted = true
+	}
 
 	// Admit may have used up the first deadline. Only an admitted client may send frames of full size.
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
