@@ -23,7 +23,7 @@ const (
 // If fn returns nil, the record is acknowledged. If fn returns an error, the record is delivered again after the
 // group's backoff, and Consume continues (see ConsumeOptions.OnError). If that was its last delivery, the dead record
 // keeps the text of the error. The acknowledgement does not wait for records that fn has published with PublishAsync:
-// fn must call Flush with its own context, and return that error.
+// fn must call Flush with its own context, and return that error. To wait without using up an attempt, return Postpone.
 //
 // fn may take as long as it needs, because Consume keeps extending the record's lease. If the lease is lost
 // nevertheless, the context of fn ends with the cause ErrLeaseLost (see Delivery.KeepAliveContext), and an error of fn
@@ -114,7 +114,10 @@ func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) error {
 	scope := newHandlerScope(leaseCtx)
 	defer scope.ended.Store(true)
 
-	switch err := w.fn(scope, d); {
+	err := w.fn(scope, d)
+	postponement, postponed := errors.AsType[*PostponeError](err)
+
+	switch {
 	case err == nil:
 		d.settle(d.item(protocol.SettleAck), func(err error) {
 			if errors.Is(err, ErrStaleDelivery) {
@@ -122,17 +125,26 @@ func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) error {
 					"offset", d.Offset, "attempt", d.Attempt)
 			}
 		})
+	case postponed:
+		return w.postpone(ctx, d, postponement.delay)
 	case ctx.Err() != nil || leaseCtx.Err() != nil:
 		// The shutdown or the lost lease may have caused the error, so the record is not charged with a failed delivery.
 		d.Release()
 	default:
 		d.NackWith(NackOptions{Reason: err.Error()})
-		w.onErrorMu.Lock()
-		defer w.onErrorMu.Unlock()
-		if err := w.onError(d, err); err != nil {
-			return withContextError(ctx,
-				fmt.Errorf("%s: record %s/%d@%d: %w", w.describe(), d.Topic, d.Partition, d.Offset, err))
-		}
+		return w.report(ctx, d, err)
+	}
+	return nil
+}
+
+// report passes an error to OnError. It returns an error only if OnError wants Consume to end.
+func (w *workers) report(ctx context.Context, d *Delivery, cause error) error {
+	w.onErrorMu.Lock()
+	defer w.onErrorMu.Unlock()
+
+	if err := w.onError(d, cause); err != nil {
+		return withContextError(ctx,
+			fmt.Errorf("%s: record %s/%d@%d: %w", w.describe(), d.Topic, d.Partition, d.Offset, err))
 	}
 	return nil
 }

@@ -413,7 +413,7 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 // heldLocked lists the records that the consumer holds.
 func (c *Consumer) heldLocked() (list []protocol.HeldRecord) {
 	for p, d := range c.held.All() {
-		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: (*d).Attempt})
+		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: (*d).number})
 	}
 	return list[:min(len(list), consumeWindowMax)] // there are more only if the program lets leases expire
 }
@@ -485,7 +485,7 @@ func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	defer c.wakeLocked()
 
 	for i := range m.Runs {
-		if err := c.addRunLocked(&m.Runs[i]); err != nil {
+		if err := c.addRunLocked(&m.Runs[i], m.CanPostpone); err != nil {
 			return err
 		}
 	}
@@ -493,7 +493,7 @@ func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 }
 
 // addRunLocked decodes consecutive records of one batch, and buffers them for the program. An error ends the session.
-func (c *Consumer) addRunLocked(run *protocol.Run) error {
+func (c *Consumer) addRunLocked(run *protocol.Run, canPostpone bool) error {
 	// Check the count before allocating for it; a record has at least one byte. The window gets some slack, because
 	// records whose lease has expired are still held here.
 	if c.held.Len()+int(run.Count) > c.window+consumeWindowMax || int(run.Count) > len(run.Records) {
@@ -512,7 +512,8 @@ func (c *Consumer) addRunLocked(run *protocol.Run) error {
 	deliveries := make([]Delivery, run.Count)
 	for i := range int64(run.Count) {
 		d := &deliveries[i]
-		*d = Delivery{consumer: c, partitionID: run.ID, generation: c.generation, Attempt: run.Attempt,
+		*d = Delivery{consumer: c, partitionID: run.ID, generation: c.generation, number: run.Attempt,
+			Attempt: run.Attempt - run.Postponed, Postponed: run.Postponed, canPostpone: canPostpone,
 			Message: Message{Topic: run.Topic, Partition: run.Partition, Incarnation: run.Incarnation, Offset: run.Offset + i,
 				Time: timeOf(run.TimeMs), Publisher: run.Publisher, PublisherSPKI: run.SPKI,
 				PolicyVersion: run.PolicyVer,

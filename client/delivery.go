@@ -8,15 +8,20 @@ import (
 )
 
 // Delivery is a record that this member holds until it settles the record or the lease ends. To settle it, call Ack,
-// Nack, Term or Release, from any goroutine. Settling twice is not an error; the first settlement counts.
+// Nack, Postpone, Term or Release, from any goroutine. Settling twice is not an error; the first settlement counts.
 type Delivery struct {
 	Message
 	// Attempt is the number of this delivery, from 1. A delivery that ends with a failover or with the crash of a member
-	// may not be counted.
+	// may not be counted. Postponed deliveries never are.
 	Attempt uint64
+
+	// Postponed is how often the record was postponed. The broker sets no limit, so a handler can use this for its own.
+	Postponed uint64
 
 	consumer    *Consumer
 	partitionID uint64
+	number      uint64 // names the delivery on the wire; unlike Attempt, it counts postponed ones
+	canPostpone bool
 	generation  int // Consumer.generation when the record arrived
 
 	// Guarded by consumer.mu.
@@ -34,7 +39,7 @@ const (
 )
 
 func (d *Delivery) item(op uint8) protocol.Settlement {
-	return protocol.Settlement{Op: op, ID: d.partitionID, Offset: d.Offset, Count: 1, Attempt: d.Attempt}
+	return protocol.Settlement{Op: op, ID: d.partitionID, Offset: d.Offset, Count: 1, Attempt: d.number}
 }
 
 // Ack acknowledges the record. It does not wait: acks are sent together, and again after a lost connection. If the

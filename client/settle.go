@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// settlement is an ack, nack, term, release or extension that the broker has not answered yet.
+// settlement is an ack, nack, postponement, term, release or extension that the broker has not answered yet.
 type settlement struct {
 	generation int // Delivery.generation of its record
 	item       protocol.Settlement
@@ -301,7 +301,7 @@ func (c *Consumer) forgetSettled(sent []settlement, stale map[uint64]bool, refus
 		item := &sent[i].item
 		for at := item.Offset; at < item.Offset+int64(item.Count); at++ {
 			switch d := c.held.Get(item.ID, at); {
-			case d == nil || (*d).Attempt != item.Attempt || item.Op == protocol.SettleRelease:
+			case d == nil || (*d).number != item.Attempt || item.Op == protocol.SettleRelease:
 				// The delivery was dropped already. If the record is held, that is a newer delivery.
 			case item.Op != protocol.SettleExtend && (*d).state == finished:
 				c.dropLocked(*d)

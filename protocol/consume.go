@@ -91,12 +91,17 @@ type Leased struct {
 	Resets    uint64 // how often the group was reset
 	AckWaitMs uint64 // how long the member may hold the records, unless it extends their leases
 	Runs      []Run
+
+	CanPostpone bool // the cluster accepts SettlePostpone
 }
 
 func (*Leased) Kind() Kind { return KindLeased }
 func (m *Leased) fields(f *codec.Fields) {
 	f.Uints(&m.Sub, &m.Resets, &m.AckWaitMs)
 	codec.Structs(f, &m.Runs, RunsMax, (*Run).fields)
+	if !f.Missing() {
+		f.Bool(&m.CanPostpone)
+	}
 }
 
 // RunsMax is how many runs a frame can have.
@@ -117,6 +122,7 @@ type Run struct {
 	PolicyVer   uint64
 	Origin      []Origin // where the broker has moved the records from; empty if they were published here
 	Records     []byte
+	Postponed   uint64 // how many earlier deliveries were postponed, and so are no attempts; less than Attempt
 }
 
 func (r *Run) fields(f *codec.Fields) {
@@ -132,6 +138,11 @@ func (r *Run) fields(f *codec.Fields) {
 	codec.Uint(f, &r.PolicyVer)
 	codec.Structs(f, &r.Origin, originsMax, (*Origin).fields)
 	f.Bin(&r.Records, leasedBytes)
+
+	// Few runs have postponed records, so the others leave the field out.
+	if r.Postponed > 0 || f.Reading() && !f.Missing() {
+		codec.Uint(f, &r.Postponed)
+	}
 }
 
 // Origin says where records came from that the broker itself moved. The header of a stored batch has the same fields.
@@ -159,12 +170,20 @@ func (o *Origin) fields(f *codec.Fields) {
 
 // Ways to settle.
 const (
-	SettleAck     uint8 = 1 // the record is done
-	SettleNack    uint8 = 2 // the delivery has failed
-	SettleTerm    uint8 = 3 // the record is rejected, and becomes a dead record
-	SettleExtend  uint8 = 4 // does not settle: restarts the lease
-	SettleRelease uint8 = 5 // returns the record at once, and this delivery does not count
+	SettleAck      uint8 = 1 // the record is done
+	SettleNack     uint8 = 2 // the delivery has failed
+	SettleTerm     uint8 = 3 // the record is rejected, and becomes a dead record
+	SettleExtend   uint8 = 4 // does not settle: restarts the lease
+	SettleRelease  uint8 = 5 // returns the record at once, and this delivery does not count
+	SettlePostpone uint8 = 6 // returns the record after a delay, and this delivery is no attempt
 )
+
+// PostponeMsMax is the longest delay of SettlePostpone: a year.
+const PostponeMsMax = 365 * 24 * 3_600_000
+
+// CannotPostpone is the text of the error for a postponement without Leased.CanPostpone.
+const CannotPostpone = "this cluster cannot postpone records; upgrade all nodes, and then run: " +
+	"waxwing cluster finalize-upgrade 2"
 
 // RejoinTime is how long a member keeps its records without a connection, and after an election.
 const RejoinTime = 5 * time.Second
@@ -176,9 +195,9 @@ type Settlement struct {
 	Offset   int64
 	Count    uint32 // records from Offset on, of the same attempt; at least 1
 	Attempt  uint64
-	HasDelay bool   // with SettleNack: use DelayMs instead of the group's backoff
+	HasDelay bool   // with SettleNack: use DelayMs instead of the group's backoff; SettlePostpone needs it
 	DelayMs  uint64 // the time until the next delivery
-	Reason   string // for SettleTerm and SettleNack; between nodes, also why a SettleAck skips the records
+	Reason   string // for SettleTerm, SettleNack and SettlePostpone; between nodes, also why SettleAck skips records
 }
 
 func (s *Settlement) fields(f *codec.Fields) {

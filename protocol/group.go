@@ -141,7 +141,7 @@ type GroupInfo struct {
 	Lag       *GroupLag       `json:"lag,omitempty" doc:"In lists only on request."`
 	Members   GroupMembers    `json:"members,omitzero" doc:"Like lag, if the leader answers. Lists only count them."`
 
-	Retries   GroupRetries   `json:"retries,omitzero" doc:"Failed records that will be delivered again. Not in lists."`
+	Retries   GroupRetries   `json:"retries,omitzero" doc:"Failed or postponed records that wait. Not in lists."`
 	Scheduled GroupScheduled `json:"scheduled,omitzero" doc:"Records that will be published to its topics. Not in lists."`
 
 	Unattached []string `json:"unattached,omitempty" doc:"Queues that it matches, but that keep no records for it."`
@@ -155,7 +155,7 @@ type GroupRecord struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"`
-	Attempt   uint64 `json:"attempt" doc:"The number of its latest delivery."`
+	Attempt   uint64 `json:"attempt" doc:"The number of its latest delivery, without earlier postponed ones."`
 }
 
 // GroupWork is a record that a member holds.
@@ -166,17 +166,19 @@ type GroupWork struct {
 	AgeMs    int64  `json:"age_ms" doc:"For how long, at most since the last election."`
 }
 
-// GroupRetries describes the failed records of a group, without those in GroupMembers.Work.
+// GroupRetries describes the failed and postponed records of a group, without those in GroupMembers.Work.
 type GroupRetries struct {
 	Count uint64       `json:"count"`
 	List  []GroupRetry `json:"list" doc:"At most 50: those that are due first."`
 }
 
-// GroupRetry is a record whose delivery has failed.
+// GroupRetry is a record whose delivery has failed or was postponed.
 type GroupRetry struct {
 	GroupRecord
 	Due    time.Time `json:"due"`
 	Reason string    `json:"reason" doc:"Its first 200 bytes. Empty without the right consume, or if thousands wait."`
+
+	Postponed bool `json:"postponed,omitempty" doc:"The delivery has not failed, and its attempt will be repeated."`
 }
 
 // GroupScheduled describes the scheduled records for the topics of a group.

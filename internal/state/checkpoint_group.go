@@ -17,7 +17,7 @@ const (
 
 	// These items describe the cursor that precedes them.
 	settledTag    = 2 // settled ranges, as pairs of a gap and a length
-	attemptTag    = 3 // a failed delivery: offset, count, due time, reason
+	attemptTag    = 3 // a failed or postponed delivery: offset, count, due time, reason, postponements if any
 	parkedTag     = 4 // a parked record
 	replayTag     = 5 // a record that will be delivered again; must come before the attempts
 	holderTag     = 7 // offset and holder of a detached lease
@@ -90,6 +90,13 @@ func (a *Attempt) fields(f *codec.Fields) {
 	f.Require(a.Count > 0, codec.ErrRange)
 	codec.UintMax(f, &a.DueMs, timeMsMax+DelayMsMax)
 	codec.Str(f, &a.Reason, retryReasonBytesMax)
+
+	// A record that was never postponed has the item of cluster version 1.
+	if a.Postponed > 0 || f.Reading() && !f.Missing() {
+		codec.UintMax(f, &a.Postponed, a.Count)
+		f.Require(a.Postponed > 0, codec.ErrRange)
+		f.Bool(&a.LastPostponed)
+	}
 }
 
 func (p *ParkedRecord) fields(f *codec.Fields) {

@@ -95,6 +95,7 @@ const (
 	kindGiveUpRecords     kind = 134
 	kindBeginWriter       kind = 135
 	kindResumeDeletions   kind = 136
+	kindSettleAndPostpone kind = 139
 
 	kindCreateAttachedGroup kind = 140
 	kindAlterAttachedGroup  kind = 141
@@ -175,6 +176,8 @@ var addedInVersion2 = map[kind]handler{
 		func(c *GiveUpRecords) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindResumeDeletions: change("resume deletions in the bucket", (*Machine).onResumeDeletions, 0,
 		func(c *ResumeDeletions) *DescribedChange { return changeOf("", c.By) }),
+
+	kindSettleAndPostpone: handle("settle and postpone deliveries", (*Machine).onSettleAndPostpone, aboutData),
 
 	kindAttachGroup: handle("attach a group", (*Machine).onAttachGroup, tried|aboutData),
 	kindReviewQueue: handle("review a queue", (*Machine).onReviewQueue, tried|aboutData),

@@ -25,7 +25,7 @@ type Cursor struct {
 	base        topic.Offset           // the offset of bit 0 of acked; AckFloor-base fits in 32 bits
 	acked       *roaring.Bitmap        // the settled records above AckFloor; nil if there are none
 	ranges      int                    // the number of runs of consecutive bits in acked
-	attempts    *sparse[Attempt]       // the unsettled records whose delivery has failed
+	attempts    *sparse[Attempt]       // the unsettled records whose delivery has failed or was postponed
 	parked      *sparse[ParkedRecord]  // dead records that are not in a dead-letter topic
 	replays     *sparse[pendingReplay] // settled records to deliver again, listed because AckFloor cannot fall
 	holders     *sparse[Holder]        // the unsettled records that have a detached lease
@@ -53,11 +53,15 @@ func (c *Cursor) recordBytes() int {
 		c.deadLetters.size()
 }
 
-// Attempt describes a record whose delivery failed.
+// Attempt describes a record whose delivery failed or was postponed.
 type Attempt struct {
-	Count  uint64 // deliveries so far
+	Count  uint64 // deliveries so far, including the postponed ones
 	DueMs  int64  // not to be delivered again before this log time, unix ms
-	Reason string // why the last delivery failed; may be empty
+	Reason string // why the last delivery ended; may be empty
+
+	// From cluster version 2 on.
+	Postponed     uint64 // how many of the deliveries were postponed
+	LastPostponed bool   // whether the last one was
 }
 
 // ParkedRecord is a dead record that stays in its topic. It counts as settled.
@@ -103,14 +107,17 @@ func (c *Cursor) SettledCount() uint64 {
 	return c.acked.GetCardinality()
 }
 
-// Attempt looks up how often a record failed.
+// Attempt looks up how often a record failed or was postponed.
 func (c *Cursor) Attempt(at topic.Offset) Attempt {
 	a, _ := c.attempts.get(at)
 	return a
 }
 
-// Attempts yields the unsettled records whose delivery failed, in order.
+// Attempts yields the unsettled records whose delivery failed or was postponed, in order.
 func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return c.attempts.from(0) }
+
+// MayHaveRetries is false if no delivery has ever failed, and no record is postponed.
+func (c *Cursor) MayHaveRetries() bool { return c.Retries > 0 || c.attempts.len() > 0 }
 
 // Parked yields the parked records, in order.
 func (c *Cursor) Parked() iter.Seq2[topic.Offset, ParkedRecord] { return c.parked.from(0) }
@@ -304,13 +311,20 @@ func (c *Cursor) extendBitmap(end topic.Offset) {
 	}
 }
 
-// noteRetry notes that a delivery of a record failed. It ignores a repeated or late report. c must be a copy.
+// noteRetry notes that a delivery failed or was postponed. It ignores a repeated or late report. c must be a copy.
 func (c *Cursor) noteRetry(at topic.Offset, a Attempt) {
-	if old := c.Attempt(at); c.Settled(at) || old.Count >= a.Count {
+	old := c.Attempt(at)
+	if c.Settled(at) || old.Count >= a.Count {
 		return
 	}
 
-	c.Retries++
+	a.Postponed = old.Postponed
+	if a.LastPostponed {
+		a.Postponed++
+	} else {
+		c.Retries++
+	}
+
 	c.holders = c.holders.without(c.edit, at, at+1)
 	c.attempts = c.attempts.with(c.edit, at, a)
 }

@@ -39,7 +39,7 @@
 // A record, as the Cursor of a native group sees it. Leases are kept by the coordinator, not here, unless they are
 // detached (lease.go):
 //
-//	SettleRetry
+//	SettleRetry, SettlePostpone
 //	  +-----+
 //	  v     |
 //	 unsettled ------------------------SettleAck------------------------> settled

@@ -127,6 +127,8 @@ func commandsOfVersion2() [][]byte {
 		state.Encode(&state.ResumeDeletions{StoredMs: 1 << 40, By: "admin"}),
 		state.Encode(&state.ChangeGCSnapshots{ID: "marker", Add: state.GCSnapshot{Index: 1, TimeMs: 2, Location: part},
 			Forget: []uint64{300}, Swept: 1}),
+		state.Encode(&state.SettleAndPostpone{Settle: state.Settle{Group: "g", ID: 1,
+			Items: []state.Settlement{{Op: state.SettlePostpone, Partition: 1, Count: 1, Attempt: 1, DelayMs: 5}}}}),
 		state.Encode(&state.SettleSkipped{Group: "g", ID: 1,
 			Items: []state.Settlement{{Skipped: state.SkipExpired, Partition: 1, Count: 2}}}),
 	}

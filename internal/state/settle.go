@@ -25,7 +25,14 @@ const (
 
 	// SettleRelease ends the detached lease of one record. Its delivery does not count as an attempt.
 	SettleRelease SettleOp = 4
+
+	// SettlePostpone is like SettleRetry, but the delivery does not count as an attempt. Only the command
+	// SettleAndPostpone can have it.
+	SettlePostpone SettleOp = 5
 )
+
+// Delays reports whether the records stay unsettled, and are delivered again after Settlement.DelayMs.
+func (op SettleOp) Delays() bool { return op == SettleRetry || op == SettlePostpone }
 
 // retryReasonBytesMax is how much is kept of the reason for a retry.
 const retryReasonBytesMax = 200
@@ -37,14 +44,14 @@ type Settlement struct {
 	Offset     topic.Offset
 	Count      uint32      // 1 for SettleDead
 	Attempt    uint64      // number of the delivery, from 1; 0 for SettleAck
-	DelayMs    uint64      // only for SettleRetry
-	Reason     string      // only for SettleRetry
+	DelayMs    uint64      // only for SettleRetry and SettlePostpone
+	Reason     string      // only for SettleRetry and SettlePostpone
 	DeadLetter *DeadLetter // only for SettleDead
 	Skipped    SkipReason  // only for SettleAck in the command SettleSkipped
 }
 
-func (s *Settlement) fields(f *codec.Fields) {
-	codec.UintMax(f, &s.Op, uint64(SettleRelease))
+func (s *Settlement) fieldsUpTo(f *codec.Fields, lastOp SettleOp) {
+	codec.UintMax(f, &s.Op, uint64(lastOp))
 	codec.Uint(f, &s.Partition)
 	codec.UintMax(f, &s.Offset, math.MaxInt64)
 	codec.UintMax(f, &s.Count, settledAheadMax)
@@ -56,7 +63,7 @@ func (s *Settlement) fields(f *codec.Fields) {
 	case SettleAck:
 	case SettleRelease:
 		f.Require(s.Count == 1, codec.ErrCount)
-	case SettleRetry:
+	case SettleRetry, SettlePostpone:
 		codec.UintMax(f, &s.DelayMs, DelayMsMax)
 		f.Text(&s.Reason, retryReasonBytesMax)
 		f.Require(s.Count <= countMax, codec.ErrCount) // A retry stores state for each record of its range.
@@ -111,14 +118,17 @@ type Settle struct {
 	Items         []Settlement
 }
 
-func (c *Settle) fields(f *codec.Fields) {
+func (c *Settle) fields(f *codec.Fields) { c.fieldsUpTo(f, SettleRelease) }
+
+// fieldsUpTo visits the fields of a kind of command that has the operations up to lastOp.
+func (c *Settle) fieldsUpTo(f *codec.Fields, lastOp SettleOp) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	codec.Uint(f, &c.ID)
 	codec.Uint(f, &c.Resets)
 	codec.Str(f, &c.By, principalBytesMax)
 	f.Fixed(c.SPKI[:])
 	codec.Uint(f, &c.PolicyVersion)
-	codec.Packed(f, &c.Items, SettleItemsMax, (*Settlement).fields)
+	codec.Packed(f, &c.Items, SettleItemsMax, func(s *Settlement, f *codec.Fields) { s.fieldsUpTo(f, lastOp) })
 }
 
 // SettleItemsMax is the most settlements of one command.

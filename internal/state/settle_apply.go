@@ -93,13 +93,13 @@ func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement)
 	case s.Op == SettleDead && m.next.inQueue(part.id) && !cur.Redelivered(s.Offset):
 		// A queue remembers where the dead letter is. For a redelivered record, that replaces its attempt or replay.
 		recordBytes = deadLetterRef{}.size()
-	case s.Op == SettleRetry && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
-		// Only the first failure of a record adds an attempt. A range is charged in full, without looking at each record.
+	case s.Op.Delays() && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
+		// Only the first delay of a record adds an attempt. A range is charged in full, without looking at each record.
 		recordBytes = int(s.Count) * Attempt{}.size()
 	}
 
 	// Records that touch neither the ack floor nor another settled range begin a new range.
-	if s.Op != SettleRetry && s.Offset > cur.AckFloor && cur.rangesIn(s.Offset, end) == 0 {
+	if !s.Op.Delays() && s.Offset > cur.AckFloor && cur.rangesIn(s.Offset, end) == 0 {
 		recordBytes += rangeBytes
 	}
 	return m.reserveGroupBytes(g, recordBytes, cursorBytes)
@@ -130,8 +130,9 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 		if s.Skipped != SkipNone {
 			cur.countSkipped(s.Skipped, OffsetRange{s.Offset, end}, part.tier)
 		}
-	case SettleRetry:
-		a := Attempt{s.Attempt, m.next.timeMs + int64(s.DelayMs), m.reasonIfRoom(g, s)}
+	case SettleRetry, SettlePostpone:
+		a := Attempt{Count: s.Attempt, DueMs: m.next.timeMs + int64(s.DelayMs), Reason: m.reasonIfRoom(g, s),
+			LastPostponed: s.Op == SettlePostpone}
 		for at := s.Offset; at < end; at++ {
 			cur.noteRetry(at, a)
 		}
@@ -177,10 +178,12 @@ func (m *Machine) deadLetterPartition(g *Group, l *DeadLetter) *partition {
 // appendDeadLetter appends a dead letter to its topic, or parks the record if there is no such topic.
 func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settlement, e *Effects) {
 	cur.Dead++
+	attempts := cur.Attempt(s.Offset).Counted(s.Attempt)
+
 	target := m.deadLetterPartition(g, s.DeadLetter)
 	if target == nil {
 		cur.parked = cur.parked.with(cur.edit, s.Offset,
-			ParkedRecord{Count: s.Attempt, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
+			ParkedRecord{Count: attempts, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
 		return
 	}
 
@@ -190,7 +193,7 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 
 	origin := s.DeadLetter.Origin
 	origin.Reason = s.DeadLetter.Reason
-	origin.Count = s.Attempt
+	origin.Count = attempts
 
 	// The epoch field holds the id of the group, which tells apart the dead letters of several groups in one topic. A dead
 	// letter does not inherit the record's time to live.

@@ -3,7 +3,7 @@ package state
 import "strconv"
 
 // Status says how a command ended. Every status but StatusOK and StatusDuplicate means that the command had no effect.
-// Settle, SettleSkipped, DetachLeases, CreateTopics and ReviewQueue are exceptions: they can be applied in part.
+// The Settle commands, DetachLeases, CreateTopics and ReviewQueue are exceptions: they can be applied in part.
 type Status uint8
 
 // Statuses.

@@ -42,7 +42,7 @@ func firstRedeliverable(view *state.View, id topic.PartitionID) topic.Offset {
 		}
 
 		// A member may be working on any unsettled record. A group that has left the topic keeps its retries.
-		if g.Spec.Matches(part.Topic) || cursor.Retries > 0 {
+		if g.Spec.Matches(part.Topic) || cursor.MayHaveRetries() {
 			first = min(first, cursor.AckFloor)
 		}
 	}

@@ -73,6 +73,8 @@ func httpsAction(b behaviour) string {
 		return "nack"
 	case rejects:
 		return "reject"
+	case postpones:
+		return "postpone"
 	case releases:
 		return "release"
 	}
@@ -95,7 +97,12 @@ func (h httpsGroup) keepAlive(lease string, interval time.Duration) (stop func()
 
 func (h httpsGroup) settle(ctx context.Context, lease, action string) error {
 	var answer struct{ Results []struct{ Outcome string } }
-	body := fmt.Appendf(nil, `{"leases": [{"lease": %q, "action": %q}]}`, lease, action)
+	delay := ""
+	if action == "postpone" {
+		delay = postponeDelay.String()
+	}
+
+	body := fmt.Appendf(nil, `{"leases": [{"lease": %q, "action": %q, "delay": %q}]}`, lease, action, delay)
 	err := h.post(ctx, "settle", body, &answer)
 	if err == nil && answer.Results[0].Outcome != "done" {
 		return fmt.Errorf("%s: the outcome is %s", action, answer.Results[0].Outcome)

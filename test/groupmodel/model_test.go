@@ -14,6 +14,9 @@ const (
 	cleanupTime  = 15 * time.Second // for a queue to empty, and for the figures of a group to be right
 )
 
+// postponeDelay is the delay of every postponement.
+const postponeDelay = 4 * time.Second
+
 // behaviour is what a job does to the member that runs it.
 type behaviour string
 
@@ -22,6 +25,7 @@ const (
 	lingers   behaviour = "lingers"   // it succeeds after about the ack wait, or longer
 	publishes behaviour = "publishes" // it succeeds after publishing beyond the member's quota
 	releases  behaviour = "releases"
+	postpones behaviour = "postpones"
 	fails     behaviour = "fails"
 	rejects   behaviour = "rejects"
 	hangs     behaviour = "hangs"   // the member neither settles it nor extends its lease
@@ -81,17 +85,22 @@ type job struct {
 	status    status
 	runs      int
 	opened    time.Time // when it was published or replayed
-	notBefore time.Time // the end of its backoff
+	notBefore time.Time // the end of its backoff or postponement
+	postponed uint64    // the attempt that its last run has postponed, or 0
 	due       time.Time // from then on, only other jobs can delay it
 	current   *run      // nil = no member works on it
 
 	ackSent  bool // an acknowledgement may have reached the broker
 	culprit  bool // its last run gave the broker a reason to declare it dead
-	retried  bool // a failure or a replay is stored, so its time to live does not apply any more
+	retried  bool // a failure, a postponement or a replay is stored, so its time to live does not apply any more
 	replayed bool
 }
 
 func (j *job) mayHang() bool { return j.behaviour == hangs && j.status == open && j.runs > 0 }
+
+func (j *job) mayHarmOthers() bool {
+	return j.behaviour == hangs || j.behaviour == panics || j.behaviour == crashes
+}
 
 // run is one delivery that a member's program has got.
 type run struct {
@@ -176,6 +185,7 @@ func (m *model) start(j *job, attempt uint64) (*run, error) {
 		r.behaviour = j.behaviour
 	}
 	j.current = r
+	j.postponed = 0
 	j.retried = j.retried || attempt > 1
 	if m.safeSince(j.opened) {
 		j.culprit = false
@@ -198,6 +208,9 @@ func (m *model) checkDelivery(j *job, attempt uint64) error {
 		return fmt.Errorf("one member at a time: %v is delivered while a healthy member works on it", j)
 	case time.Until(j.notBefore) > time.Second && m.safeSince(j.opened):
 		return fmt.Errorf("backoff: %v is delivered %v early", j, time.Until(j.notBefore))
+	case j.postponed > 0 && attempt != j.postponed && m.safeSince(j.opened) &&
+		!slices.ContainsFunc(m.jobs, (*job).mayHarmOthers):
+		return fmt.Errorf("postponing is free: %v has postponed attempt %d, and gets attempt %d", j, j.postponed, attempt)
 	}
 
 	for _, earlier := range m.jobs[:j.id] {
@@ -211,9 +224,12 @@ func (m *model) checkDelivery(j *job, attempt uint64) error {
 
 func (m *model) sameKey(a, b *job) bool { return m.byKey && a.key != "" && a.key == b.key }
 
-// backoffAfter returns the delay after a failed delivery.
-func (m *model) backoffAfter(attempt uint64) time.Duration {
-	return m.backoff[min(int(attempt), len(m.backoff))-1]
+// delayAfter returns the delay after a run that has failed or was postponed.
+func (m *model) delayAfter(r *run) time.Duration {
+	if r.behaviour == postpones {
+		return postponeDelay
+	}
+	return m.backoff[min(int(r.attempt), len(m.backoff))-1]
 }
 
 // conclude notes that a member is about to do what the job's behaviour says.
@@ -228,6 +244,8 @@ func (m *model) conclude(r *run) {
 	switch r.behaviour {
 	case succeeds, lingers, publishes:
 		j.ackSent = true
+	case postpones:
+		j.postponed = r.attempt
 	case rejects:
 		j.culprit = true
 	case fails:
@@ -253,11 +271,11 @@ func (m *model) finish(r *run, stored bool) {
 	switch {
 	case !stored:
 		m.allowExpiry(0)
-	case r.behaviour == fails:
-		j.due = time.Now().Add(m.backoffAfter(r.attempt))
+	case r.behaviour == fails || r.behaviour == postpones:
+		j.due = time.Now().Add(m.delayAfter(r))
 		if m.safeSince(r.started) && !j.culprit && !r.started.Before(j.opened) {
 			j.retried = true
-			j.notBefore = r.started.Add(m.backoffAfter(r.attempt))
+			j.notBefore = r.started.Add(m.delayAfter(r))
 		}
 	case r.behaviour != rejects && r.behaviour != releases && j.status == open && m.safeSince(r.started):
 		j.status = acknowledged

@@ -97,6 +97,8 @@ func (m *member) nativeLease(c *client.Client, d *client.Delivery, flush func(co
 		case fails:
 			d.Nack()
 			return flush(ctx)
+		case postpones:
+			return errors.Join(d.Postpone(postponeDelay), flush(ctx))
 		case releases:
 			d.Release()
 			return flush(ctx)

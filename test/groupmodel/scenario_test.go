@@ -75,7 +75,7 @@ func startScenario(w *world, number int) *scenario {
 	}
 	for range 2 {
 		s.behaviours = append(s.behaviours, pick(d, fails, fails, fails, fails, rejects, rejects, releases, lingers,
-			publishes, hangs, panics, crashes))
+			postpones, postpones, publishes, hangs, panics, crashes))
 	}
 
 	s.noteSettings("topic: %d partitions, queue %v, local_age %v, max_records %d, max_age %v, erasure %v",

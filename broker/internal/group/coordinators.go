@@ -269,6 +269,9 @@ func (c *Coordinators) newTable(g *state.Group) *lease.Table {
 	}
 
 	t.LocalTime = c.timeOfLog
+	t.Counted = func(r lease.Record, delivery uint64) uint64 {
+		return countedAttempts(c.options.Replica.View(), g.ID, r, delivery)
+	}
 	t.RemovedBelow = func(id topic.PartitionID) topic.Offset {
 		p, _ := c.options.Replica.View().Partition(id)
 

@@ -14,7 +14,7 @@
 //	    |                          expiry, or       |       record is
 //	    |                          member gone      |       in the log
 //	    +-------------------------------------------+
-//	            retry or release is in the log
+//	     retry, postponement or release is in the log
 //
 // # States of a member
 //

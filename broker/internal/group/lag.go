@@ -108,7 +108,7 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 	}
 
 	at := lagPosition{partition: id, settled: cursor.SettledCount()}
-	if at.settled > 0 || len(g.Spec.Filters) > 0 || cursor.Retries > 0 {
+	if at.settled > 0 || len(g.Spec.Filters) > 0 || cursor.MayHaveRetries() {
 		at.group = g
 	}
 

@@ -65,7 +65,7 @@ func (c *Coordinators) localLeases(g *state.Group) (result protocol.GroupMembers
 		holder := members[h.Member]
 		result.Work = append(result.Work, protocol.GroupWork{Identity: holder.Identity, Member: holder.ID,
 			AgeMs: time.Since(h.Since).Milliseconds(), GroupRecord: protocol.GroupRecord{Topic: string(p.Topic),
-				Partition: p.Index, Offset: int64(h.Offset), Attempt: h.Attempt}})
+				Partition: p.Index, Offset: int64(h.Offset), Attempt: countedAttempts(view, g.ID, h.Record, h.Attempt)}})
 	}
 	return result
 }

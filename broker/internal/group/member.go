@@ -101,8 +101,8 @@ func NotNative(view *state.View, name topic.Name) *apierror.Error {
 func CheckSettlements(items []protocol.Settlement) *apierror.Error {
 	records := 0
 	for i := range items {
-		if op := items[i].Op; op < protocol.SettleAck || op > protocol.SettleRelease {
-			return apierror.Invalid("settlement %d: unknown operation %d", i, op)
+		if fail := checkOperation(i, &items[i]); fail != nil {
+			return fail
 		}
 		records += int(items[i].Count)
 		if items[i].Count == 0 || records > protocol.SettledMax {
@@ -111,6 +111,17 @@ func CheckSettlements(items []protocol.Settlement) *apierror.Error {
 		}
 	}
 
+	return nil
+}
+
+// checkOperation checks the operation of the settlement with the given index in its request.
+func checkOperation(index int, s *protocol.Settlement) *apierror.Error {
+	switch {
+	case s.Op < protocol.SettleAck || s.Op > protocol.SettlePostpone:
+		return apierror.Invalid("settlement %d: unknown operation %d", index, s.Op)
+	case s.Op == protocol.SettlePostpone && (!s.HasDelay || s.DelayMs > protocol.PostponeMsMax):
+		return apierror.Invalid("settlement %d: postpone needs a delay of at most a year", index)
+	}
 	return nil
 }
 

@@ -123,7 +123,8 @@ func (c *settleCheck) addSettlement(s *protocol.Settlement) (stale []uint64) {
 // table, and a record that is settled already adds no item. addRecord returns false if the settlement is stale, which
 // means that the member can no longer settle this delivery.
 func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *state.Cursor) bool {
-	over := s.Attempt <= cursor.Attempt(r.Offset).Count // The state has counted this delivery as failed.
+	past := cursor.Attempt(r.Offset)
+	over := s.Attempt <= past.Count // The state has this delivery as failed or postponed.
 	switch {
 	case over && c.now.Before(c.leasesFrom):
 		// A late settlement counts only if nobody holds the record. Just after an election, the current holder may
@@ -131,6 +132,9 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 		return false
 	case over && s.Op == protocol.SettleRelease:
 		// A release asks not to count the delivery, and it is too late for that.
+		return false
+	case over && s.Op == protocol.SettlePostpone && !past.WasPostponed(s.Attempt):
+		// The same holds for a postponement, unless it is a repeat.
 		return false
 	case s.Op == protocol.SettleExtend:
 		return c.table.Extend(c.now, c.holder, r, s.Attempt) || cursor.Settled(r.Offset)
@@ -154,7 +158,7 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 		// Consecutive acks become one range, which keeps the command small.
 		last := len(c.items) - 1
 		if s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r, skipReasonOf(s)) {
-			c.items = append(c.items, settlementOf(c.spec, s, r))
+			c.items = append(c.items, settlementOf(c.spec, s, r, past.Counted(s.Attempt)))
 		} else {
 			c.items[last].Count++
 		}
@@ -168,8 +172,8 @@ func extends(s *state.Settlement, r lease.Record, reason state.SkipReason) bool 
 		s.Offset+topic.Offset(s.Count) == r.Offset
 }
 
-// settlementOf converts a settlement to its form in the log.
-func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record) state.Settlement {
+// settlementOf converts a settlement to its form in the log. counted is as in applyMaxDeliver.
+func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record, counted uint64) state.Settlement {
 	out := state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: s.Attempt}
 	switch s.Op {
 	case protocol.SettleAck:
@@ -177,11 +181,15 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 	case protocol.SettleNack:
 		out.Op = state.SettleRetry
 		out.Reason = s.Reason
-		out.DelayMs = backoff(nackDelays(spec), s.Attempt)
+		out.DelayMs = backoff(nackDelays(spec), counted)
 		if s.HasDelay {
 			out.DelayMs = min(s.DelayMs, state.DelayMsMax)
 		}
-		return applyMaxDeliver(spec, out)
+		return applyMaxDeliver(spec, out, counted)
+	case protocol.SettlePostpone:
+		out.Op = state.SettlePostpone
+		out.Reason = s.Reason
+		out.DelayMs = s.DelayMs
 	case protocol.SettleTerm:
 		out.Op = state.SettleDead
 		out.DeadLetter = &state.DeadLetter{Reason: s.Reason}
@@ -199,7 +207,8 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 		return
 	}
 
-	g, fail := c.group(c.options.Replica.View())
+	view := c.options.Replica.View()
+	g, fail := c.group(view)
 	if fail != nil {
 		return // The group was deleted or reset, so its deliveries no longer matter.
 	}
@@ -209,15 +218,16 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 		for _, e := range batch {
 			s := state.Settlement{Op: state.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
 				Attempt: e.Attempt, Reason: cause}
+			counted := countedAttempts(view, c.id, e.Record, e.Attempt)
 
 			// Only an expired lease backs off. The records of a member that is gone are delivered again at once.
 			if cause == causeLate {
-				s.DelayMs = backoff(g.Spec.Backoff, e.Attempt)
+				s.DelayMs = backoff(g.Spec.Backoff, counted)
 			}
 			if !e.Counts {
 				s.Op = state.SettleRelease
 			}
-			items = append(items, applyMaxDeliver(&g.Spec, s))
+			items = append(items, applyMaxDeliver(&g.Spec, s, counted))
 		}
 
 		// Nothing is retried here: after an error, onProposed restores the leases, and they expire again. No client sees a
@@ -230,6 +240,15 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 	}
 }
 
+// countedAttempts returns how many of a record's deliveries, up to the one with the given number, count as attempts.
+func countedAttempts(view *state.View, id state.GroupID, r lease.Record, delivery uint64) uint64 {
+	cursor, ok := view.Cursor(id, r.Partition)
+	if !ok {
+		return delivery
+	}
+	return cursor.Attempt(r.Offset).Counted(delivery)
+}
+
 func nackDelays(spec *state.GroupSpec) []time.Duration {
 	if len(spec.Backoff) == 0 {
 		return protocol.DefaultBackoff()
@@ -239,16 +258,17 @@ func nackDelays(spec *state.GroupSpec) []time.Duration {
 
 // backoff returns the delay after a delivery attempt: the group's setting, give or take a tenth, up to the maximum.
 func backoff(delays []time.Duration, attempt uint64) uint64 {
-	if len(delays) == 0 {
+	if len(delays) == 0 || attempt == 0 {
 		return 0
 	}
 	ms := uint64(delays[min(attempt-1, uint64(len(delays)-1))].Milliseconds())
 	return min(ms-ms/10+rand.Uint64N(ms/5+1), state.DelayMsMax)
 }
 
-// applyMaxDeliver turns the retry after a last allowed delivery into a dead record.
-func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement {
-	if s.Op != state.SettleRetry || spec.MaxDeliver == 0 || s.Attempt < spec.MaxDeliver {
+// applyMaxDeliver turns the retry after a last allowed delivery into a dead record. counted is the number of the
+// delivery without the postponed ones.
+func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement, counted uint64) state.Settlement {
+	if s.Op != state.SettleRetry || spec.MaxDeliver == 0 || counted < spec.MaxDeliver {
 		return s
 	}
 	s.Op = state.SettleDead
@@ -293,8 +313,12 @@ func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, it
 		}
 	}
 
-	return state.Encode(&state.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,
-		PolicyVersion: c.options.Authority.Policy().Version(), Items: items})
+	settle := state.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,
+		PolicyVersion: c.options.Authority.Policy().Version(), Items: items}
+	if slices.ContainsFunc(items, func(s state.Settlement) bool { return s.Op == state.SettlePostpone }) {
+		return state.Encode(&state.SettleAndPostpone{Settle: settle})
+	}
+	return state.Encode(&settle)
 }
 
 // proposalError is nil if a command took effect.
@@ -324,7 +348,7 @@ func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error,
 	for i := range items {
 		s := &items[i]
 		due := time.Time{} // Zero tells Done that the record is settled for good.
-		if s.Op == state.SettleRetry {
+		if s.Op.Delays() {
 			due = now.Add(time.Duration(s.DelayMs) * time.Millisecond)
 		}
 		if len(leftOut) > 0 && leftOut[0] == topic.Offset(i) {

@@ -147,8 +147,12 @@ func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedS
 
 func checkTakeSettlements(list []protocol.TakeSettlement) *apierror.Error {
 	for i := range list {
-		if s := &list[i].Settlement; s.Count != 1 || s.Op < protocol.SettleAck || s.Op > protocol.SettleRelease {
-			return apierror.Invalid("settlement %d must name one record and a known operation", i)
+		s := &list[i].Settlement
+		if s.Count != 1 {
+			return apierror.Invalid("settlement %d must name one record", i)
+		}
+		if fail := checkOperation(i, s); fail != nil {
+			return fail
 		}
 	}
 	return nil
@@ -204,6 +208,8 @@ func tookEffect(s *protocol.Settlement, cursor *state.Cursor) bool {
 		return true
 	case s.Op == protocol.SettleRelease:
 		return !cursor.IsDetached(at)
+	case s.Op == protocol.SettlePostpone:
+		return cursor.Attempt(at).WasPostponed(s.Attempt)
 	default:
 		return s.Op == protocol.SettleNack && cursor.Attempt(at).Count >= s.Attempt
 	}

@@ -45,13 +45,19 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 			cur, _ := view.Cursor(g.ID, id)
 			for at, a := range cur.Attempts() {
 				r := protocol.GroupRetry{Due: codec.TimeOf(a.DueMs), GroupRecord: protocol.GroupRecord{Topic: string(t.Name),
-					Partition: uint32(i), Offset: int64(at), Attempt: a.Count}}
+					Partition: uint32(i), Offset: int64(at), Attempt: a.Counted(a.Count)}}
+				if held[r.GroupRecord] {
+					continue
+				}
+
+				if a.LastPostponed {
+					r.Postponed = true
+					r.Attempt++ // Show the attempt that the member has seen.
+				}
 				if mayConsume {
 					r.Reason = a.Reason
 				}
-				if !held[r.GroupRecord] {
-					addRetry(&info.Retries, &r)
-				}
+				addRetry(&info.Retries, &r)
 			}
 		}
 

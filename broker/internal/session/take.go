@@ -51,6 +51,9 @@ func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *apierro
 		return nil, apierror.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
 	}
 	for i := range m.Items {
+		if fail := c.checkCanPostpone(&m.Items[i].Settlement); fail != nil {
+			return nil, fail
+		}
 		dropSkipReason(&m.Items[i].Settlement)
 	}
 

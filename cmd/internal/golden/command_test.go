@@ -140,6 +140,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	if version >= 2 {
 		l.tiers(orders)
 		l.attachments()
+		l.postponed(orders)
 		l.skipped(orders)
 	}
 
@@ -241,6 +242,14 @@ func (l *commandLog) groups(orders, dead topic.PartitionID) {
 	l.do(state.Encode(&state.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
 		Items: []state.Span{{Position: state.Position{Partition: dead}, Count: 1}}}))
 	l.do(state.Encode(&state.PauseGroup{Name: g.Name, Paused: true, By: someone}))
+}
+
+func (l *commandLog) postponed(orders topic.PartitionID) {
+	g, _ := l.machine.View().Group("billing")
+	item := state.Settlement{Op: state.SettlePostpone, Partition: orders, Offset: 2, Count: 1, Attempt: 1, DelayMs: 300,
+		Reason: "rate limit"}
+	l.do(state.Encode(&state.SettleAndPostpone{Settle: state.Settle{Group: g.Name, ID: g.ID, Resets: g.Resets,
+		By: someone, Items: []state.Settlement{item}}}))
 }
 
 func (l *commandLog) skipped(orders topic.PartitionID) {

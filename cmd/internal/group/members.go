@@ -61,7 +61,14 @@ func showWork(a *cli.App, info *client.GroupInfo) {
 	}
 
 	for _, r := range info.Retries.List {
-		a.Infof("  %s: failed with %q; again from %s", place(r.GroupRecord), r.Reason, cli.FormatTime(r.Due))
+		outcome := fmt.Sprintf("failed with %q", r.Reason)
+		if r.Postponed && r.Reason != "" {
+			outcome = fmt.Sprintf("postponed with %q", r.Reason)
+		} else if r.Postponed {
+			outcome = "postponed"
+		}
+
+		a.Infof("  %s: %s; again from %s", place(r.GroupRecord), outcome, cli.FormatTime(r.Due))
 	}
 
 	if n := info.Scheduled.Count; n > 0 {

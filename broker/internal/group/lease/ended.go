@@ -23,9 +23,9 @@ func (t *Table) Expire(now time.Time) []Ended {
 
 	silent := map[*holder]bool{} // the members that have let a lease expire
 	isExpired := func(h *heldRecord) bool { return !h.until.After(now) }
-	list := t.endDeliveries(now, isExpired, func(h *heldRecord) bool {
+	list := t.endDeliveries(now, isExpired, func(h *heldRecord, attempt uint64) bool {
 		silent[h.holder] = true
-		return t.blame(h, false)
+		return t.blame(h, attempt, false)
 	})
 
 	// Extending or ending a lease does not update earliestExpiry, so it is computed again from the remaining leases.
@@ -44,21 +44,22 @@ func (t *Table) Expire(now time.Time) []Ended {
 // Leave ends the deliveries to a member that has left, and returns them like Expire. A failing program often still
 // leaves cleanly, so any of its records may be the cause, as after a crash.
 func (t *Table) Leave(now time.Time, m Member) []Ended {
-	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m }, func(h *heldRecord) bool {
+	ofMember := func(h *heldRecord) bool { return h.holder.name == m }
+	return t.endDeliveries(now, ofMember, func(h *heldRecord, attempt uint64) bool {
 		// Delivering records alone is slow. Without MaxDeliver no record can become dead, so it is worth the time only from a
 		// record's second delivery on.
-		harmless := t.MaxDeliver == 0 && h.attempt == 1
+		harmless := t.MaxDeliver == 0 && attempt == 1
 		if !h.suspect && (harmless || h.isOnly()) {
 			return true
 		}
-		return t.blame(h, true)
+		return t.blame(h, attempt, true)
 	})
 }
 
 // Crash is like Leave, for a member that has lost its connection and has not come back.
 func (t *Table) Crash(now time.Time, m Member) []Ended {
 	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m },
-		func(h *heldRecord) bool { return t.blame(h, true) })
+		func(h *heldRecord, attempt uint64) bool { return t.blame(h, attempt, true) })
 }
 
 // isOnly reports whether the member cannot have been working on another record.
@@ -66,14 +67,14 @@ func (h *heldRecord) isOnly() bool { return h.holder.active == 1 && !h.inDoubt }
 
 // blame judges a delivery that has ended without a settlement: it reports whether the delivery counts towards
 // MaxDeliver, and sets whether the record is a suspect from now on. crashed is true if the member is gone, and false if
-// only the lease has expired.
+// only the lease has expired. attempt is the result of Counted for the delivery.
 //
 // A poison record must use up its deliveries, but must not take along the records that the member held beside it. So
 // the last delivery, after which a record is dead, counts only if the member is known to have worked on that very
 // record. In doubt the record becomes a suspect, whose next delivery gives a clear answer.
-func (t *Table) blame(h *heldRecord, crashed bool) (counts bool) {
+func (t *Table) blame(h *heldRecord, attempt uint64, crashed bool) (counts bool) {
 	only := h.isOnly()
-	last := t.MaxDeliver > 0 && h.attempt >= t.MaxDeliver
+	last := t.MaxDeliver > 0 && attempt >= t.MaxDeliver
 
 	switch {
 	case h.toStalled && !h.started:
@@ -92,16 +93,17 @@ func (t *Table) blame(h *heldRecord, crashed bool) (counts bool) {
 
 	// The record is a likely cause, and has deliveries left. If the next one is its last, that one must be alone in order
 	// to count.
-	h.suspect = crashed || !h.started || h.attempt+1 == t.MaxDeliver
+	h.suspect = crashed || !h.started || attempt+1 == t.MaxDeliver
 	return true
 }
 
 // endDeliveries marks the selected leases as settling, and returns them by partition and offset. counts judges each
 // delivery, and may make its record a suspect.
-func (t *Table) endDeliveries(now time.Time, selected, counts func(*heldRecord) bool) (list []Ended) {
+func (t *Table) endDeliveries(now time.Time, selected func(*heldRecord) bool,
+	counts func(h *heldRecord, attempt uint64) bool) (list []Ended) {
 	for p, h := range t.held.All() {
 		if !h.settling && selected(h) {
-			failed := counts(h)
+			failed := counts(h, t.Counted(recordAt(p), h.attempt))
 			list = append(list, Ended{recordAt(p), h.holder.name, h.attempt, failed, h.suspect})
 		}
 	}

@@ -70,6 +70,10 @@ type Table struct {
 	// scanned, so that removed ones are skipped without a lease. It may be nil.
 	RemovedBelow func(topic.PartitionID) topic.Offset
 
+	// Counted returns how many of a record's deliveries, up to the one with the given number, count towards MaxDeliver.
+	// Postponed ones do not. By default all do.
+	Counted func(r Record, delivery uint64) uint64
+
 	MaxDeliver uint64 // The group's limit of deliveries for each record; 0 means no limit.
 	LowMemory  bool   // While it is set, each partition queues only a few records behind their keys.
 
@@ -90,7 +94,7 @@ type Table struct {
 
 	// The records that wait for a delivery.
 	next     waitingHeap // records that have not failed: returned, replayed, or now first in the queue of their key
-	retries  waitingHeap // records whose delivery has failed
+	retries  waitingHeap // records whose delivery has failed or was postponed
 	suspects waitingHeap // records that must be delivered alone
 
 	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
@@ -110,7 +114,7 @@ type Table struct {
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{},
-		lastDelivery: map[Record]delivery{}}
+		lastDelivery: map[Record]delivery{}, Counted: func(_ Record, number uint64) uint64 { return number }}
 }
 
 // NewScanning returns a table that leases a record only after it was scanned (AddScanned), and leases records with the

@@ -111,7 +111,7 @@ func (t *takeCall) takeFailed() {
 // takeSuspect leases a suspect to the member, or puts it back while the member finishes its other records. That wait is
 // limited; see isolation. Either way the member gets nothing more from this call.
 func (t *takeCall) takeSuspect(w waitingRecord, attempt uint64) {
-	wait := t.isolation(attempt)
+	wait := t.isolation(max(t.Counted(w.Record, attempt), 1))
 	if overdue := w.due.Add(wait); t.holder.active > 0 && overdue.After(t.now) {
 		heap.Push(&t.suspects, w)
 		t.recheckBy(overdue)
@@ -184,7 +184,7 @@ func (t *takeCall) nextDue(from *waitingHeap) (_ waitingRecord, attempt uint64, 
 			if h.orderKey == unknownKey {
 				h.orderKey = w.orderKey
 			}
-		case due.After(t.now): // A later settlement has postponed the record again.
+		case due.After(t.now): // A later settlement has delayed the record again.
 			later = append(later, waitingRecord{w.Record, due, w.orderKey})
 			t.recheckBy(due)
 		case !t.MayRead(w.Partition):

@@ -23,7 +23,7 @@ func Calls() []api.Call {
 	}, {
 		Name: "settleLeases", Method: http.MethodPost, Keeps: apierror.KeepsRecords, Path: "/v1/groups/{group}/settle",
 		Right:   "consume",
-		Summary: "Ack, nack, extend, reject or release leased records",
+		Summary: "Ack, nack, postpone, extend, reject or release leased records",
 		Body:    api.JSON(Settlements{}), Answer: api.JSON(Settled{}),
 		Example: api.Example{Path: "/v1/groups/billing/settle", ContentType: api.MediaJSON,
 			Body: `{"leases": [{"lease": "LEASE", "action": "ack"}]}`},

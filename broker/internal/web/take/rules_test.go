@@ -20,6 +20,7 @@ import (
 //	take N a/1 ...   asks for N records and gets these deliveries
 //	ack a/1          settles a delivery, as do nack, extend, reject and release; with "!" it is refused
 //	later a/1        nacks with a reason and a delay of 30 s
+//	postpone a/1     postpones by 30 s
 //	wait 11s         lets time pass
 //	shows TEXT       compares the state of the group
 var leaseRules = map[string]string{
@@ -31,6 +32,14 @@ var leaseRules = map[string]string{
 	"release":           "take 1 a/1; release a/1; take 1 a/1; release a/1; take 9 a/1 b/1; shows members 1, pending 2",
 	"reason and delay":  "take 9 a/1 b/1; ack b/1; later a/1; shows retry a/1 why; wait 29s; take 1; wait 1s; take 1 a/2",
 	"only culprits die": "take 9 a/1 b/1; wait 11s; take 9 a/2; wait 11s; take 9 b/2; ack b/2; shows pending 0, dead 1",
+
+	"postpone": "take 9 a/1 b/1; ack b/1; postpone a/1; postpone a/1; ack a/1; shows postponed a/1; wait 29s; take 1; " +
+		"wait 1s; take 1 a/1; shows dead 0, held a/1; wait 11s; take 1 a/2",
+	"postpone the last attempt": "take 9 a/1 b/1; ack b/1; nack a/1; take 1 a/2; postpone a/2; wait 30s; take 1 a/2; " +
+		"nack a/2; shows pending 0, dead 1",
+	"postpone beside a retry": "take 9 a/1 b/1; postpone a/1; later b/1; wait 31s; take 9 a/1 b/2",
+	"postpone, then hang": "take 9 a/1 b/1; postpone a/1; postpone b/1; wait 31s; take 9 a/1 b/1; " +
+		"wait 11s; take 9 a/2",
 }
 
 // leaser is a worker of one protocol.
@@ -78,7 +87,14 @@ func (f fixture) play(l leaser, words []string) (got string, ok bool) {
 		info, err := f.native.Groups().Get(f.Context(), f.name)
 		got = fmt.Sprintf("members %d, pending %d, dead %d", info.Members.Count, info.Lag.Records, info.Lag.Dead)
 		for _, r := range info.Retries.List {
-			got += fmt.Sprintf(", retry %c/%d %s", 'a'+rune(r.Offset), r.Attempt, r.Reason)
+			kind := "retry"
+			if r.Postponed {
+				kind = "postponed"
+			}
+			got += fmt.Sprintf(", %s %c/%d %s", kind, 'a'+rune(r.Offset), r.Attempt, r.Reason)
+		}
+		for _, w := range info.Members.Work {
+			got += fmt.Sprintf(", held %c/%d", 'a'+rune(w.Offset), w.Attempt)
 		}
 		return got, err == nil && strings.Contains(got, rest)
 	}
@@ -111,6 +127,10 @@ func (l webLeaser) settle(action, delivery string) bool {
 		s.Reason = "why"
 		s.Delay = "30s"
 	}
+	if action == "postpone" {
+		s.Delay = "30s"
+	}
+
 	body, _ := json.Marshal(take.Settlements{Leases: []take.Settlement{s}})
 	var answer take.Settled
 	l.post("settle", string(body)).Want(http.StatusOK).Decode(&answer)
@@ -164,11 +184,34 @@ func (l nativeLeaser) settle(action, delivery string) bool {
 		d.Nack()
 	case "later":
 		d.NackWith(client.NackOptions{Reason: "why", Delay: new(30 * time.Second)})
+	case "postpone":
+		return d.Postpone(30*time.Second) == nil
 	case "release":
 		d.Release()
 	}
 
 	return true
+}
+
+func TestAPostponementNeedsADelayAndALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
+		f := fixture{t, c, c.Native("orders"), webtest.Dial(t, c.Nodes["n1"], "user"), "late"}
+		f.create(f.name, "")
+		f.publish("a")
+		l := webLeaser{f, map[string]string{}}
+		l.take(1)
+
+		for _, delay := range []string{"", "-1s", "9000h"} {
+			body := fmt.Sprintf(`{"leases": [{"lease": %q, "action": "postpone", "delay": %q}]}`, l.leases["a/1"], delay)
+			f.post("settle", body).Want(http.StatusBadRequest)
+		}
+
+		time.Sleep(time.Minute)
+		if l.settle("postpone", "a/1") {
+			t.Error("a delivery that has counted as failed was postponed")
+		}
+	})
 }
 
 func TestScheduledRecordIsStoredOnce(t *testing.T) {

@@ -22,9 +22,9 @@ type Settlements struct {
 // Settlement says what to do with one lease.
 type Settlement struct {
 	Lease  string `json:"lease" doc:"The token from take."`
-	Action string `json:"action" enum:"ack,nack,extend,reject,release" doc:"After release, the delivery does not count."`
-	Delay  string `json:"delay,omitempty" doc:"For nack: the time until redelivery, like 30s. Default: the back-off."`
-	Reason string `json:"reason,omitempty" doc:"For nack and reject: a dead letter keeps its first 512 bytes."`
+	Action string `json:"action" enum:"ack,nack,extend,reject,release,postpone" doc:"The last two use up no attempt."`
+	Delay  string `json:"delay,omitempty" doc:"Until redelivery, like 30s. Postpone needs it. Nack defaults to back-off."`
+	Reason string `json:"reason,omitempty" doc:"For nack, postpone and reject. A dead letter keeps its first 512 bytes."`
 }
 
 // Settled is the answer of settle.
@@ -95,20 +95,23 @@ func readSettlements(r *api.Request) ([]*Settlement, error) {
 }
 
 var actions = map[string]uint8{"ack": protocol.SettleAck, "nack": protocol.SettleNack,
-	"extend": protocol.SettleExtend, "reject": protocol.SettleTerm, "release": protocol.SettleRelease}
+	"postpone": protocol.SettlePostpone, "extend": protocol.SettleExtend, "reject": protocol.SettleTerm,
+	"release": protocol.SettleRelease}
 
 // parse converts everything but the lease.
 func (s *Settlement) parse() (protocol.Settlement, error) {
 	out := protocol.Settlement{Op: actions[s.Action], Reason: s.Reason}
+	delays := out.Op == protocol.SettleNack || out.Op == protocol.SettlePostpone
+
 	switch {
 	case out.Op == 0:
-		return out, fmt.Errorf("the action is %.40q; use ack, nack, extend, reject or release", s.Action)
-	case s.Reason != "" && out.Op != protocol.SettleTerm && out.Op != protocol.SettleNack:
-		return out, errors.New("only nack and reject take a reason")
-	case s.Delay == "":
+		return out, fmt.Errorf("the action is %.40q; use ack, nack, postpone, extend, reject or release", s.Action)
+	case s.Reason != "" && out.Op != protocol.SettleTerm && !delays:
+		return out, errors.New("only nack, postpone and reject take a reason")
+	case s.Delay == "" && out.Op != protocol.SettlePostpone:
 		return out, nil
-	case out.Op != protocol.SettleNack:
-		return out, errors.New("only nack takes a delay")
+	case !delays:
+		return out, errors.New("only nack and postpone take a delay")
 	}
 
 	delay, err := units.ParseDuration(s.Delay)

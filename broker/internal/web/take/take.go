@@ -25,7 +25,7 @@ type Taken struct {
 // Delivery is a leased record.
 type Delivery struct {
 	Lease     string `json:"lease" doc:"An opaque token for settle."`
-	Attempt   uint64 `json:"attempt" doc:"The number of this delivery, from 1."`
+	Attempt   uint64 `json:"attempt" doc:"The number of this delivery, from 1. Released and postponed ones do not count."`
 	AckWaitMs uint64 `json:"ack_wait_ms" doc:"How long the lease lasts unless it is extended."`
 	recordjson.Record
 }
@@ -104,8 +104,8 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 			}
 
 			l := lease{m.GroupID, m.Resets, run.ID, uint64(offset), run.Attempt}
-			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), run.Attempt,
-				m.AckWaitMs)
+			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r),
+				run.Attempt-run.Postponed, m.AckWaitMs)
 			out = encoder.Append(out, offset, &record)
 			out = write(append(out, '}'))
 			comma = ","
