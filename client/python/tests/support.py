@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
-from waxwing_mq import Client, NoRespondersError, Options
+from waxwing_mq import Client, Consumer, Job, NoRespondersError, Options
 from waxwing_mq.testing import Broker
 
 T = TypeVar("T")
@@ -57,6 +57,16 @@ def fill(client: Client, name: str, count: int, **settings: Any) -> None:
     for body in numbers(count):
         client.send(name, body)
     client.flush()
+
+
+def fetch_all(consumer: Consumer, count: int) -> list[Job]:
+    """Fetches until it has `count` jobs, and sorts them by offset."""
+    jobs: list[Job] = []
+    while len(jobs) < count:
+        batch = consumer.fetch(count - len(jobs), PATIENCE)
+        assert batch, f"only {len(jobs)} of {count} jobs have come"
+        jobs += batch
+    return sorted(jobs, key=lambda job: job.offset)
 
 
 def settled(client: Client, group: str) -> None:

@@ -4,6 +4,7 @@ from ._async_client import AsyncClient
 from ._client import Client
 from ._config import Options
 from ._connection import Session
+from ._consumer import AsyncConsumer, Consumer, ConsumerOptions, Job, Settlement
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions
 from ._producer import Receipt
@@ -14,9 +15,11 @@ from .errors import (
     ConfigError,
     ConflictError,
     DeniedError,
+    LeaseLostError,
     MissedRecordsError,
     NoRespondersError,
     NotFoundError,
+    Postpone,
     RefusedError,
     Reject,
     RejectedError,
@@ -32,18 +35,23 @@ from .records import Ack, Cursor, Delivery, Last, Message, Notice, Origin, Recor
 __all__ = [
     "Ack",
     "AsyncClient",
+    "AsyncConsumer",
     "AsyncSubscription",
     "Client",
     "ClosedError",
     "ConfigError",
     "ConflictError",
     "ConsumeOptions",
+    "Consumer",
+    "ConsumerOptions",
     "Cursor",
     "Delivery",
     "DeniedError",
     "GroupInfo",
     "GroupSettings",
+    "Job",
     "Last",
+    "LeaseLostError",
     "Message",
     "MissedRecordsError",
     "NoRespondersError",
@@ -51,6 +59,7 @@ __all__ = [
     "Notice",
     "Options",
     "Origin",
+    "Postpone",
     "Receipt",
     "Record",
     "RefusedError",
@@ -63,6 +72,7 @@ __all__ = [
     "Retry",
     "Scheduled",
     "Session",
+    "Settlement",
     "StuckError",
     "SubscribeOptions",
     "Subscription",

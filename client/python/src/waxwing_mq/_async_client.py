@@ -9,6 +9,7 @@ from typing import Any, Self, TypeVar, Unpack
 
 from . import _manage
 from ._connection import Session
+from ._consumer import AsyncConsumer, ConsumerOptions, Fetcher
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions, Member
 from ._process import CLOSE_SECONDS, BaseClient, Core
@@ -175,10 +176,14 @@ class AsyncClient(BaseClient):
     ) -> None:
         """Calls the handler for the records of a group, until the task is cancelled, or the client is closed.
 
-        If the handler returns, the record is acknowledged. If it raises, the record comes again; see Retry and Reject.
+        If the handler returns, the record is acknowledged. If it raises, it comes again; see Retry, Postpone, Reject.
         An async handler runs in this event loop, and any other in threads.
         """
         await Member(self._core().engine, group, options).run_async(handler)
+
+    def open_consumer(self, group: str, **options: Unpack[ConsumerOptions]) -> AsyncConsumer:
+        """Joins a group, to fetch batches and settle them by hand. Use it with `async with`."""
+        return AsyncConsumer(Fetcher(self._core().engine, group, options), self)
 
     async def request(
         self,

@@ -6,6 +6,7 @@ from typing import Any, Self, TypeVar, Unpack
 
 from . import _manage
 from ._connection import Session
+from ._consumer import Consumer, ConsumerOptions, Fetcher
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions, Member
 from ._process import CLOSE_SECONDS, BaseClient, Core
@@ -144,10 +145,18 @@ class Client(BaseClient):
     def consume(self, group: str, handler: Callable[[Delivery], object], **options: Unpack[ConsumeOptions]) -> None:
         """Calls the handler for the records of a group, until a signal stops it, or the client is closed.
 
-        If the handler returns, the record is acknowledged. If it raises, the record comes again; see Retry and Reject.
+        If the handler returns, the record is acknowledged. If it raises, it comes again; see Retry, Postpone, Reject.
         Handlers run in threads.
         """
         Member(self._core().engine, group, options).run(handler)
+
+    def open_consumer(self, group: str, **options: Unpack[ConsumerOptions]) -> Consumer:
+        """Joins a group, to fetch batches and settle them by hand. Use it with `with`."""
+        core = self._core()
+        fetcher = Fetcher(core.engine, group, options)
+        consumer = Consumer(fetcher, self)  # If the wait is interrupted, its destructor leaves the group.
+        _run(core, fetcher.open())
+        return consumer
 
     def request(
         self,

@@ -14,16 +14,21 @@ from ._connection import Answer, Connection, log
 from ._engine import Engine
 from ._wire import Fields
 from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, reason_of
-from .errors import Failure, Reject, Retry, StuckError
+from .errors import Failure, Postpone, Reject, Retry, StuckError
 from .records import Delivery, Duration
 
-_ACK, _NACK, _REJECT, _EXTEND, _RELEASE = range(1, 6)  # The operations of SETTLE. The first three are outcomes.
+_ACK, _NACK, _REJECT, _EXTEND, _RELEASE, _POSTPONE = range(1, 7)  # The operations of SETTLE.
+_OUTCOMES = _ACK, _NACK, _REJECT, _POSTPONE
 _REJOIN_SECONDS = 5  # For this long the broker keeps the records of a member without a connection.
 _STUCK_SECONDS = 5  # How long a handler may take to return after its time limit.
 _SETTLE_FRAMES_MAX = 2  # The most SETTLE frames in flight. Further settlements are merged meanwhile.
 _SETTLE_ITEMS_MAX = 1000  # The protocol's limit for one SETTLE.
 _RECORDS_MAX = 10_000  # The protocol's limit for one SETTLE, and for a list of held records.
-_YEAR = 365 * 86_400
+_HOLD_SECONDS_MAX = 5  # How long a member keeps a record that the cluster cannot postpone.
+
+CANNOT_POSTPONE = (
+    "this cluster cannot postpone records; upgrade all nodes, and then run: waxwing cluster finalize-upgrade 2"
+)
 
 
 class ConsumeOptions(WorkerOptions, total=False):
@@ -40,6 +45,8 @@ class Member(Worker[Delivery]):
     broker has not answered.
     """
 
+    delivery = Delivery  # The type that the program gets.
+
     def __init__(self, engine: Engine, group: str, options: ConsumeOptions) -> None:
         super().__init__(engine, f"consume {group}", checked(options, ConsumeOptions), 1)
         self._group = group
@@ -48,6 +55,7 @@ class Member(Worker[Delivery]):
         self._time_limit: float = self.options.get("time_limit", 900)
 
         self._cluster = ""
+        self.can_postpone = False  # As in the last LEASED.
         self._resets = 0
         self._ack_wait = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -59,6 +67,7 @@ class Member(Worker[Delivery]):
         self._in_flight: dict[int, list[Fields]] = {}  # The settlements of each unanswered SETTLE, by id() of the list.
         self._send_scheduled = False
         self._forgotten: set[Delivery] = set()  # Running handlers whose outcome must not be sent.
+        self._release_at: dict[Slot[Delivery], float] = {}  # The records of _hold_locked.
 
     def registration(self, connection: Connection) -> tuple[int, Fields]:
         # Another cluster may have other records at the same offsets.
@@ -74,7 +83,7 @@ class Member(Worker[Delivery]):
         return wire.CONSUME, [*member, held, self._resets, wire.LINEARIZABLE, self.epoch + 1, True]
 
     def _running_locked(self) -> list[tuple[Slot[Delivery], Delivery]]:
-        return [(slot, slot.job) for slot in self.slots if slot.job and not slot.abandoned]
+        return [(slot, slot.job) for slot in (*self.slots, *self._release_at) if slot.job and not slot.abandoned]
 
     def _held_locked(self, leaving: bool = False) -> list[Fields]:
         """Lists the records that the member holds. The broker takes all others back."""
@@ -83,11 +92,11 @@ class Member(Worker[Delivery]):
         self._outbox = [item for item in self._outbox if item[0] != _RELEASE]
 
         jobs = [] if leaving else [*(job for _, job in self._running_locked()), *self.queue]
-        held = {(job._run[wire.RUN_PARTITION_ID], job.offset): job.attempt for job in jobs}
+        held = {(job._run[wire.RUN_PARTITION_ID], job.offset): job._run[wire.RUN_ATTEMPT] for job in jobs}
 
         for items in self._outbox, *self._in_flight.values():
             for op, partition, offset, count, attempt, *_ in items:
-                if op in (_ACK, _NACK, _REJECT):
+                if op in _OUTCOMES:
                     for at in range(offset, offset + count):
                         held[partition, at] = max(attempt, held.get((partition, at), 0))
 
@@ -123,6 +132,7 @@ class Member(Worker[Delivery]):
             self._generation += 1
             self._outbox = []
             self._in_flight = {}
+            self._release_at = {}
             for slot in self.slots:
                 if slot.job:
                     self._forgotten.add(slot.job)
@@ -140,7 +150,7 @@ class Member(Worker[Delivery]):
 
     def on_frame(self, kind: int, fields: Fields) -> None:
         if kind == wire.LEASED:
-            self._on_leased(*fields[1:4])
+            self._on_leased(*fields[1:5])
         elif kind == wire.EVENT and fields[0] == wire.RECALL:
             self._on_recall()
         elif kind == wire.EVENT and fields[0] == wire.EXTENDED:
@@ -168,11 +178,12 @@ class Member(Worker[Delivery]):
         if self.accepted and demand:
             self.accepted.send(wire.DEMAND, [self.id, demand, False, []])
 
-    def _on_leased(self, resets: int, ack_wait_ms: int, runs: list[Fields]) -> None:
+    def _on_leased(self, resets: int, ack_wait_ms: int, runs: list[Fields], can_postpone: bool = False) -> None:
         """Queues the records of a LEASED frame, and makes sure that the timer for their extension runs."""
         if self.stopping:
             return
 
+        self.can_postpone = can_postpone
         jobs: list[Delivery] = []
         redelivered: set[tuple[int, int]] = set()
         for run in runs:
@@ -180,7 +191,7 @@ class Member(Worker[Delivery]):
             count = run[wire.RUN_COUNT]
             records = wire.records_of(run[wire.RUN_RECORDS], count)
             run[wire.RUN_RECORDS] = None  # The deliveries refer to the run, and need not keep the encoded records.
-            jobs += [Delivery(run, offset, record) for offset, record in enumerate(records, first)]
+            jobs += [self.delivery(run, offset, record) for offset, record in enumerate(records, first)]
             if run[wire.RUN_ATTEMPT] > 1:
                 redelivered.update((run[wire.RUN_PARTITION_ID], offset) for offset in range(first, first + count))
 
@@ -208,7 +219,7 @@ class Member(Worker[Delivery]):
 
     def _on_timer(self) -> None:
         self._timer = None
-        if not self.ended and not self._is_idle():
+        if not self.ended and (not self._is_idle() or self._release_at):
             self._set_timer()
             self._extend()
 
@@ -227,6 +238,7 @@ class Member(Worker[Delivery]):
         now = monotonic()
         limit = self._time_limit
         with self.lock:
+            self._release_held_locked(now)
             for slot, job in self._running_locked():
                 if now - slot.since > limit:
                     reason = f"the handler has run for longer than its time limit of {limit:g} s"
@@ -249,6 +261,11 @@ class Member(Worker[Delivery]):
         if isinstance(error, Reject):
             op = _REJECT
             reason = reason_of(error)
+        elif isinstance(error, Postpone):
+            op = _POSTPONE if self.can_postpone else _RELEASE
+            delay = error.delay
+            if op == _RELEASE:
+                log.warning("%s: %r is released: %s", self.what, job, CANNOT_POSTPONE, exc_info=error)
         elif error is not None and job.lease_lost:  # The interruption may be the cause, so no attempt is counted.
             op = _RELEASE
         elif isinstance(error, Retry):
@@ -263,8 +280,10 @@ class Member(Worker[Delivery]):
         with self.lock:
             slot.job = None
 
-            # An abandoned record is still acknowledged after a success, because the broker may accept a late ack.
-            if not slot.abandoned or (op == _ACK and job not in self._forgotten):
+            if op == _RELEASE and delay is not None and not slot.abandoned:
+                self._hold_locked(job, delay)
+            elif not slot.abandoned or (op == _ACK and job not in self._forgotten):
+                # An abandoned record is still acknowledged after a success, because the broker may accept a late ack.
                 self._settle_locked(op, job, reason, delay)
             if slot.abandoned:
                 self._forgotten.discard(job)
@@ -277,6 +296,19 @@ class Member(Worker[Delivery]):
 
         if self.stopping:
             self.signal.notify()
+
+    def _hold_locked(self, job: Delivery, delay: float) -> None:
+        """Keeps the lease of a record that the cluster cannot postpone. Released at once, it would run in a loop."""
+        slot: Slot[Delivery] = Slot()
+        slot.job = job
+        slot.since = float("inf")  # No handler runs, so the time limit does not apply.
+        self._release_at[slot] = monotonic() + min(delay, _HOLD_SECONDS_MAX)
+
+    def _release_held_locked(self, now: float) -> None:
+        for slot in [slot for slot, due in self._release_at.items() if due <= now]:
+            del self._release_at[slot]
+            if slot.job and not slot.abandoned:
+                self._settle_locked(_RELEASE, slot.job)
 
     def _settle_locked(self, op: int, job: Delivery, reason: str = "", delay: float | None = None) -> None:
         """Queues a settlement. Acknowledgements of consecutive records are merged into one."""
@@ -294,7 +326,7 @@ class Member(Worker[Delivery]):
                 last[3] = count + 1
                 return
 
-        delay_ms = wire.milliseconds("delay", min(delay, _YEAR)) if delay and delay > 0 else 0
+        delay_ms = wire.milliseconds("delay", min(delay, wire.DELAY_SECONDS_MAX)) if delay and delay > 0 else 0
         self._outbox.append(
             [op, partition, job.offset, 1, attempt, delay is not None, delay_ms, wire.truncate(reason, 512)]
         )
@@ -328,6 +360,7 @@ class Member(Worker[Delivery]):
             return
 
         current = epoch == self.epoch and self.accepted is not None
+        final = answer
         with self.lock:
             del self._in_flight[id(items)]
             if isinstance(answer, list):
@@ -335,7 +368,11 @@ class Member(Worker[Delivery]):
             elif answer is None or answer.retry or answer.unknown or not current:
                 # Settling twice is harmless. Extensions and releases are not repeated: the next registration says which
                 # records are held.
-                self._outbox[:0] = [item for item in items if item[0] in (_ACK, _NACK, _REJECT)]
+                self._outbox[:0] = [item for item in items if item[0] in _OUTCOMES]
+                final = None
+
+        if final:
+            self.on_final_answer(items, final)
 
         if current and isinstance(answer, Failure) and (answer.retry or answer.unknown):
             self.on_refused(answer)
@@ -347,6 +384,9 @@ class Member(Worker[Delivery]):
         self._send()
         if self.stopping:
             self.signal.notify()
+
+    def on_final_answer(self, items: list[Fields], answer: Fields | Failure) -> None:
+        """Tells a subclass the answer to settlements that are not sent again."""
 
     def _on_stale_locked(self, items: list[Fields], stale: list[int]) -> None:
         """Handles the records whose settlement the broker has refused. `stale` numbers them through all items."""
@@ -360,7 +400,7 @@ class Member(Worker[Delivery]):
         ]
         refused = {records[number] for number in stale}
         for slot, job in self._running_locked():
-            if (_EXTEND, job._run[wire.RUN_PARTITION_ID], job.offset, job.attempt) in refused:
+            if (_EXTEND, job._run[wire.RUN_PARTITION_ID], job.offset, job._run[wire.RUN_ATTEMPT]) in refused:
                 self._abandon_locked(slot, job, "the broker has ended it")
 
         if late := sum(record[0] == _ACK for record in refused):

@@ -52,9 +52,11 @@ RUN_OFFSET: Final = 4
 RUN_COUNT: Final = 5
 RUN_ATTEMPT: Final = 6
 RUN_RECORDS: Final = 12
+RUN_POSTPONED: Final = 13
 
 LINEARIZABLE = 2**53 - 1  # As the field `after`, it asks for an answer that shows every acknowledged change.
 FRAME_BYTES_MAX = 17 << 20
+DELAY_SECONDS_MAX = 365 * 86_400  # Of a retry or a postponement.
 
 Fields = list[Any]
 

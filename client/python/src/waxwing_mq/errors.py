@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
+from ._wire import DELAY_SECONDS_MAX, seconds
+
 
 class WaxwingError(Exception):
     """The base of all errors. `code` is a name from docs/reference/errors.md, or "" if the broker has said nothing."""
@@ -56,7 +58,11 @@ class RefusedError(RejectedError):
 
 
 class ClosedError(RejectedError):
-    """The client or the subscription is closed."""
+    """The client, the subscription or the consumer is closed."""
+
+
+class LeaseLostError(RejectedError):
+    """The outcome of a fetched job did not count: its lease or time limit had ended, or the group was reset."""
 
 
 class MissedRecordsError(WaxwingError):
@@ -81,6 +87,19 @@ class Retry(Exception):
             self.delay = delay.total_seconds()
         elif delay is not None:
             self.delay = float(delay)
+
+
+class Postpone(Exception):
+    """Raise it in a handler to get the record again after `delay` seconds, at most a year. It uses up no attempt.
+
+    It needs cluster version 2. Before that, the worker logs a warning, and releases the record within 5 s.
+    """
+
+    def __init__(self, delay: float | timedelta) -> None:
+        super().__init__(delay)
+        self.delay = seconds("delay", delay, zero=True)
+        if self.delay > DELAY_SECONDS_MAX:
+            raise ValueError(f"delay is {delay!r}; it must be at most 365 days")
 
 
 class Reject(Exception):

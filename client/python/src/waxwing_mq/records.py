@@ -255,8 +255,14 @@ class Delivery(Message):
 
     @property
     def attempt(self) -> int:
-        """The number of this delivery, from 1."""
-        return self._run[6]
+        """The number of this delivery, from 1. Postponed deliveries do not count."""
+        return self._run[6] - self.postponed
+
+    @property
+    def postponed(self) -> int:
+        """How often the record was postponed."""
+        run: tuple[Any, ...] = self._run
+        return int(run[wire.RUN_POSTPONED]) if len(run) > wire.RUN_POSTPONED else 0  # 0.1.0 lacks the field.
 
 
 class Request(Content):
