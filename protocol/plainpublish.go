@@ -27,6 +27,10 @@ type PlainPublish struct {
 	Digest      [16]byte // tells a repeat from another request with the same Key
 	Memo        uint64   // any value; the answer to a repeat returns the Memo of the first request
 	Batches     []PlainBatch
+
+	// UntracedDigest is a digest that leaves out trace headers; a repeat may match it instead of Digest. If it is zero,
+	// the broker derives it for a single record.
+	UntracedDigest [16]byte
 }
 
 func (*PlainPublish) Kind() Kind { return KindPlainPublish }
@@ -37,6 +41,9 @@ func (m *PlainPublish) fields(f *codec.Fields) {
 	f.Fixed(m.Digest[:])
 	codec.Uint(f, &m.Memo)
 	codec.Structs(f, &m.Batches, FramePartitionsMax, (*PlainBatch).fields)
+	if !f.Missing() {
+		f.Fixed(m.UntracedDigest[:])
+	}
 }
 
 // PlainBatch is one batch for one partition.

@@ -95,6 +95,7 @@ type ScheduledRecord struct {
 	Publisher string    `json:"publisher,omitempty"`
 	Postponed string    `json:"held,omitempty" doc:"Why it was not delivered when it was due."`
 	Next      time.Time `json:"next,omitzero" doc:"When the delivery is tried."`
+	Duplicate bool      `json:"duplicate,omitempty" doc:"An earlier attempt has scheduled it. Never set in a list."`
 }
 
 // Schedules answers ScheduleList. More is set if the list continues after the last id.

@@ -42,7 +42,7 @@ import (
 //	17 lineages *     issued certificates with their renewals, by ID
 //	34 origins *      the certificate that authorised a lineage, by the lineage's ID
 //	19 layout *       [0] the number of merges; [2] the recent merges; [1] the sealed segments, the oldest first
-//	24 idempotency *  hash of the principal, key, digest, memo, time, offsets; the oldest first
+//	24 idempotency *  hash of the principal, key, digest, memo, time, offsets, any untraced digest; the oldest first
 //	26 kafka *        node id and Kafka address, by member number
 //	28 kafka group *  [0] a Kafka group, by name; after each, [1] its members, [2] its committed offsets, and [3] its
 //	                  offsets in open transactions. Offsets that let a queue delete records have [4] and [5] instead.

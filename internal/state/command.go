@@ -102,6 +102,9 @@ const (
 	kindAttachGroup         kind = 142
 	kindDetachGroup         kind = 143
 	kindReviewQueue         kind = 144
+
+	kindUntracedPublish  kind = 160
+	kindUntracedSchedule kind = 161
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -168,6 +171,9 @@ func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]ha
 
 // addedInVersion2 has the commands that a cluster refuses until its upgrade from 0.1.0 is finalized.
 var addedInVersion2 = map[kind]handler{
+	kindUntracedPublish:  inPlace("plain publish", decodeUntracedPublish, (*Machine).plainPublish),
+	kindUntracedSchedule: inPlace("schedule a record", decodeUntracedSchedule, (*Machine).schedule),
+
 	kindBeginTiering:      handle("begin the tier", (*Machine).onBeginTiering, 0),
 	kindChangeTiers:       handle("change tiers", (*Machine).onChangeTiers, 0),
 	kindChangeGCSnapshots: handle("change the GC snapshots of the tier", (*Machine).onChangeGCSnapshots, 0),
@@ -195,10 +201,9 @@ var addedInVersion2 = map[kind]handler{
 var addedInVersion1 = map[kind]handler{
 	kindPublish: {name: "publish", flags: aboutData, checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
 	kindProduce: {name: "produce", flags: aboutData, checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
-	kindPlainPublish: {name: "plain publish", flags: aboutData, checkInPlace: checkPlainPublish,
-		applyInPlace: (*Machine).plainPublish},
-	kindSchedule: {name: "schedule a record", flags: aboutData, checkInPlace: checkSchedule,
-		applyInPlace: (*Machine).schedule},
+
+	kindPlainPublish: inPlace("plain publish", decodePlainPublish, (*Machine).plainPublish),
+	kindSchedule:     inPlace("schedule a record", decodeSchedule, (*Machine).schedule),
 
 	kindSettle:            handle("settle deliveries", (*Machine).onSettle, aboutData),
 	kindDetachLeases:      handle("detach leases", (*Machine).onDetachLeases, aboutData),
@@ -305,6 +310,25 @@ func handle[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) R
 		commandType: reflect.TypeFor[P](),
 		empty:       func() command { return P(new(C)) },
 		apply:       func(m *Machine, c command, e *Effects) Result { return on(m, c.(P), e) },
+	}
+}
+
+// inPlace makes the row of a publish whose decoder copies no records.
+func inPlace[C any](name string, decode func([]byte) (C, error), on func(*Machine, C, *Effects) Result) handler {
+	return handler{
+		name:  name,
+		flags: aboutData,
+		checkInPlace: func(body []byte) error {
+			_, err := decode(body)
+			return err
+		},
+		applyInPlace: func(m *Machine, body []byte, e *Effects) (Result, error) {
+			c, err := decode(body)
+			if err != nil {
+				return Result{}, err
+			}
+			return on(m, c, e), nil
+		},
 	}
 }
 
@@ -477,7 +501,8 @@ func CommandKind(cmd []byte) uint64 {
 // IsPublish reports whether a command is a publish of any kind.
 func IsPublish(cmd []byte) bool {
 	k := kind(CommandKind(cmd))
-	return k == kindPublish || k == kindSchedule || k == kindPlainPublish || k == kindProduce
+	return k == kindPublish || k == kindSchedule || k == kindPlainPublish || k == kindProduce ||
+		k == kindUntracedPublish || k == kindUntracedSchedule
 }
 
 // applyCommand applies one command. A malformed command changes nothing and gets StatusInvalid. That is deterministic,

@@ -21,7 +21,11 @@ func Recode(cmd []byte) ([]byte, error) {
 	case kindProduce:
 		return recode(body, decodeProduce, AppendProduce)
 	case kindSchedule:
-		return recode(body, publicSchedule, AppendSchedule)
+		return recode(body, decodeSchedule, appendDecodedSchedule)
+	case kindUntracedPublish:
+		return recode(body, decodeUntracedPublish, AppendPlainPublish)
+	case kindUntracedSchedule:
+		return recode(body, decodeUntracedSchedule, appendDecodedSchedule)
 	}
 
 	h, err := handlerOf(k)
@@ -44,9 +48,9 @@ func recode[C any](body []byte, decode func([]byte) (C, error), encode func([]by
 	return encode(nil, &c), nil
 }
 
-func publicSchedule(body []byte) (Schedule, error) {
-	s, err := decodeSchedule(body)
-	return Schedule{DueMs: s.dueMs, DelayMs: uint64(s.delayMs), Publish: s.Publish}, err
+func appendDecodedSchedule(dst []byte, s *schedule) []byte {
+	return AppendSchedule(dst, &Schedule{DueMs: s.dueMs, DelayMs: uint64(s.delayMs), Publish: s.Publish, Key: s.key,
+		Digest: s.digest, UntracedDigest: s.untracedDigest})
 }
 
 func decodePublish(body []byte) (Publish, error) {

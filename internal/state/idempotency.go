@@ -22,6 +22,8 @@ type idempotencyKey struct {
 	memo    uint64
 	timeMs  int64
 	offsets []topic.Offset // one for each batch
+
+	untracedDigest [16]byte // zero if it equals digest
 }
 
 // idempotencyID has a hash of the principal, so that a long name costs no more than a short one.
@@ -81,7 +83,8 @@ func (m *Machine) deduplicate(c *PlainPublish, store func() Result) Result {
 	// Only a success is remembered, so that the client can retry a refused command with the same key.
 	r := store()
 	if r.Status == StatusOK {
-		k := &idempotencyKey{id, c.Digest, cmp.Or(r.Memo, c.Memo), r.TimeMs, make([]topic.Offset, len(r.Batches))}
+		k := &idempotencyKey{id: id, digest: c.Digest, untracedDigest: c.UntracedDigest, memo: cmp.Or(r.Memo, c.Memo),
+			timeMs: r.TimeMs, offsets: make([]topic.Offset, len(r.Batches))}
 		for i := range r.Batches {
 			k.offsets[i] = r.Batches[i].Offset
 		}
@@ -92,7 +95,9 @@ func (m *Machine) deduplicate(c *PlainPublish, store func() Result) Result {
 
 // repeat answers a later command with the same key.
 func (k *idempotencyKey) repeat(c *PlainPublish) Result {
-	if c.Digest != k.digest {
+	// The digests of the whole requests still count, because one of the commands may be from before an upgrade.
+	sameUntraced := cmp.Or(c.UntracedDigest, c.Digest) == cmp.Or(k.untracedDigest, k.digest)
+	if c.Digest != k.digest && !sameUntraced {
 		return Result{Status: StatusConflict,
 			Text: "the idempotency key was used for a different request; use a new key for each request"}
 	}
@@ -112,6 +117,12 @@ func (k *idempotencyKey) item(f *codec.Fields) {
 	codec.UintMax(f, &k.timeMs, timeMsMax)
 	codec.List(f, &k.offsets, protocol.FramePartitionsMax,
 		func(f *codec.Fields, at *topic.Offset) { codec.UintMax(f, at, math.MaxInt64) })
+
+	// Without an untraced digest, the item is that of cluster version 1.
+	if k.untracedDigest != [16]byte{} || f.Reading() && !f.Missing() {
+		f.Fixed(k.untracedDigest[:])
+		f.Require(k.untracedDigest != [16]byte{}, codec.ErrRange)
+	}
 }
 
 func (r *restorer) readIdempotencyKey(c *codec.Cursor) error {

@@ -15,16 +15,20 @@ type PlainPublish struct {
 	Digest  [16]byte // a hash of the client's request; a repeat must have the same
 	Memo    uint64   // an opaque value that is kept with the key, and returned to a repeat
 	Publish Publish
+
+	// UntracedDigest is a hash of the request without its trace headers; a repeat may match it instead. Zero means that
+	// it equals Digest. Any other value needs View.KeepsUntracedDigests.
+	UntracedDigest [16]byte
 }
 
 const plainPublishFields = 4
 
 // PlainPublishOverheadBytes is the most that AppendPlainPublish adds to AppendPublish.
-const PlainPublishOverheadBytes = 1 + 18 + 18 + 9
+const PlainPublishOverheadBytes = 1 + 18 + 18 + 9 + untracedOverheadBytes
 
 // AppendPlainPublish encodes c.
 func AppendPlainPublish(dst []byte, c *PlainPublish) []byte {
-	dst = appendHead(dst, kindPlainPublish, plainPublishFields)
+	dst = appendKeyedHead(dst, kindPlainPublish, kindUntracedPublish, plainPublishFields, c.UntracedDigest)
 	dst = codec.AppendBin(codec.AppendBin(dst, c.Key[:]), c.Digest[:])
 	return appendPublishFields(codec.AppendArray(codec.AppendUint(dst, c.Memo), publishFields), &c.Publish)
 }
@@ -47,21 +51,12 @@ func decodePlainPublish(body []byte) (p PlainPublish, err error) {
 	return p, err
 }
 
-func checkPlainPublish(body []byte) error {
-	_, err := decodePlainPublish(body)
-	return err
-}
-
 // plainPublish applies a PlainPublish.
-func (m *Machine) plainPublish(body []byte, e *Effects) (Result, error) {
-	c, err := decodePlainPublish(body)
-	switch {
-	case err != nil:
-		return Result{}, err
-	case c.Key == [16]byte{}:
-		return m.storeAll(&c, e), nil
+func (m *Machine) plainPublish(c PlainPublish, e *Effects) Result {
+	if c.Key == [16]byte{} {
+		return m.storeAll(&c, e)
 	}
-	return m.deduplicate(&c, func() Result { return m.storeAll(&c, e) }), nil
+	return m.deduplicate(&c, func() Result { return m.storeAll(&c, e) })
 }
 
 // storeAll stores all batches or none: it checks every batch before it stores the first.

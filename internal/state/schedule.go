@@ -41,7 +41,7 @@ type Schedule struct {
 	DelayMs uint64 // after the time of the entry
 	Publish Publish
 
-	Key, Digest [16]byte // as in PlainPublish
+	Key, Digest, UntracedDigest [16]byte // as in PlainPublish
 }
 
 // PublishScheduled appends a scheduled record to its target and removes it from the schedule, in one entry.
@@ -97,11 +97,12 @@ func (c *RequeueScheduled) fields(f *codec.Fields) { (*PublishScheduled)(c).fiel
 const scheduleFields = 5
 
 // ScheduleOverheadBytes is the most that AppendSchedule adds to principal and records.
-const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 2*18 + 5
+const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 2*18 + 5 + untracedOverheadBytes
 
 // AppendSchedule encodes c.
 func AppendSchedule(dst []byte, c *Schedule) []byte {
-	dst = codec.AppendUint(appendHead(dst, kindSchedule, scheduleFields), uint64(c.DueMs))
+	dst = appendKeyedHead(dst, kindSchedule, kindUntracedSchedule, scheduleFields, c.UntracedDigest)
+	dst = codec.AppendUint(dst, uint64(c.DueMs))
 	dst = codec.AppendBin(codec.AppendBin(codec.AppendUint(dst, c.DelayMs), c.Key[:]), c.Digest[:])
 	return codec.AppendBin(dst, AppendPublish(nil, &c.Publish)[2:])
 }
@@ -112,12 +113,7 @@ type schedule struct {
 	dueMs   int64
 	delayMs int64
 
-	key, digest [16]byte
-}
-
-func checkSchedule(body []byte) error {
-	_, err := decodeSchedule(body)
-	return err
+	key, digest, untracedDigest [16]byte
 }
 
 // decodeSchedule reads a Schedule without copying its record.

@@ -10,18 +10,15 @@ import (
 )
 
 // schedule applies a Schedule.
-func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
-	c, err := decodeSchedule(body)
-	if err != nil {
-		return Result{}, err
-	}
+func (m *Machine) schedule(c schedule, e *Effects) Result {
 	if c.key == [16]byte{} {
-		return m.scheduleRecord(&c, e), nil
+		return m.scheduleRecord(&c, e)
 	}
 
 	// An idempotency key remembers the offsets of batches and a memo. So the record's id and due time are passed through
 	// those two fields, and moved back afterwards.
-	r := m.deduplicate(&PlainPublish{Key: c.key, Digest: c.digest, Publish: c.Publish}, func() Result {
+	keyed := &PlainPublish{Key: c.key, Digest: c.digest, UntracedDigest: c.untracedDigest, Publish: c.Publish}
+	r := m.deduplicate(keyed, func() Result {
 		r := m.scheduleRecord(&c, e)
 		r.Batches = []BatchResult{{Offset: r.Offset}}
 		r.Memo = uint64(r.DueMs)
@@ -34,7 +31,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 
 	r.Batches = nil
 	r.Memo = 0
-	return r, nil
+	return r
 }
 
 // scheduleRecord appends a record to the partition of the schedule, and indexes it by its due time. The result's Offset

@@ -29,7 +29,7 @@ var layers = [][]string{
 	{"internal/recordjson"},
 	{"protocol", "identity", "internal/snapshot"},
 	{"internal/renew", "internal/tlsmetrics", "internal/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
-		"internal/position",
+		"internal/position", "internal/idempotency",
 		"internal/accept"},
 	{"internal/setting"},
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -27,8 +28,12 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {
 			return nil, fail
 		}
-		return state.AppendPlainPublish(make([]byte, 0, size+len(cmd.Principal)),
-			&state.PlainPublish{Key: m.Key, Digest: m.Digest, Memo: m.Memo, Publish: cmd}), nil
+
+		plain := &state.PlainPublish{Key: m.Key, Digest: m.Digest, Memo: m.Memo, Publish: cmd}
+		if c.Node.Replica.View().KeepsUntracedDigests() {
+			plain.UntracedDigest = idempotency.UntracedPublish(m, cmd.Batches[0].Records)
+		}
+		return state.AppendPlainPublish(make([]byte, 0, size+len(cmd.Principal)), plain), nil
 	}, p.answerPlain)
 }
 
@@ -36,7 +41,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message,
 	*apierror.Error) {
 	if fail != nil {
-		return nil, fail
+		return nil, p.explainConflict(fail)
 	}
 
 	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == state.StatusDuplicate, TimeMs: r.TimeMs,
@@ -49,6 +54,20 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.
 		n.countPublished(p.caller.Node.Metrics)
 	}
 	return m, nil
+}
+
+// explainConflict adds to the conflict of an idempotency key that trace headers may be its cause, while that is so.
+func (p *publication) explainConflict(fail *apierror.Error) *apierror.Error {
+	if fail.Code() != protocol.CodeConflict || p.caller.Node.Replica.View().KeepsUntracedDigests() {
+		return fail
+	}
+	return apierror.Rejected(protocol.CodeConflict,
+		fail.Text()+". Trace headers also count as a difference until you run: waxwing cluster finalize-upgrade 2")
+}
+
+// KeepsUntracedDigests reports whether the cluster uses the UntracedDigest of a PlainPublish.
+func (a *Access) KeepsUntracedDigests() bool {
+	return a.caller.Node.Replica.View().KeepsUntracedDigests()
 }
 
 // CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -23,7 +24,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 		return pub.scheduleCommand(auth, p, publish, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 		if fail != nil {
-			return nil, fail
+			return nil, pub.explainConflict(fail)
 		}
 		n.countPublished(c.Node.Metrics)
 		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: r.DueMs,
@@ -51,6 +52,9 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 		return nil, fail
 	}
 
-	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key,
-		Digest: m.Digest}), nil
+	schedule := &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key, Digest: m.Digest}
+	if p.caller.Node.Replica.View().KeepsUntracedDigests() {
+		schedule.UntracedDigest = idempotency.UntracedSchedule(m, cmd.Batches[0].Records)
+	}
+	return state.AppendSchedule(nil, schedule), nil
 }

@@ -142,6 +142,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.attachments()
 		l.postponed(orders)
 		l.skipped(orders)
+		l.untraced(orders)
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
@@ -258,6 +259,13 @@ func (l *commandLog) skipped(orders topic.PartitionID) {
 		{Skipped: state.SkipRemoved, Partition: orders, Offset: 2, Count: 1},
 		{Skipped: state.SkipExpired, Partition: orders, Offset: 4, Count: 3},
 		{Skipped: state.SkipFiltered, Partition: orders, Offset: 8, Count: 1}}}))
+}
+
+func (l *commandLog) untraced(orders topic.PartitionID) {
+	l.do(state.AppendPlainPublish(nil, &state.PlainPublish{Key: [16]byte{20}, Digest: [16]byte{1},
+		UntracedDigest: [16]byte{2}, Publish: publish(0, orders, 1)}))
+	l.do(state.AppendSchedule(nil, &state.Schedule{DelayMs: 300, Key: [16]byte{21}, Digest: [16]byte{1},
+		UntracedDigest: [16]byte{2}, Publish: publish(21, orders, 1)}))
 }
 
 func (l *commandLog) schedules(orders topic.PartitionID) {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -62,10 +62,8 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 		return nil, err
 	}
 	if key != "" {
-		// The digest covers the request as the client wrote it, so a later repeat with the same delay still matches.
-		m.Key = api.DigestOf("0", []byte(key))
-		m.Digest = api.DigestOf(fmt.Sprintf("%q due %d %d in %d", m.Topic, m.DueMs, m.DelayMs, line.PartitionIn(m.Topic)),
-			m.Records)
+		m.Key = idempotency.ScheduleKey(key)
+		m.Digest = idempotency.ScheduleDigest(m, line.PartitionIn(m.Topic), m.Records)
 	}
 
 	if err := choosePartition(r, m, line); err != nil {
@@ -78,7 +76,8 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 
 	m.Producer, m.Epoch = p.id, p.epoch
 	return ask(r, m, func(a *protocol.Scheduled) *protocol.ScheduledRecord {
-		return &protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition, Due: codec.TimeOf(a.DueMs).UTC()}
+		return &protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition, Duplicate: a.Duplicate,
+			Due: codec.TimeOf(a.DueMs).UTC()}
 	})
 }
 

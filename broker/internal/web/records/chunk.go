@@ -2,14 +2,13 @@ package records
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"strconv"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -23,6 +22,7 @@ type chunk struct {
 	topic      *state.Topic
 	partitions uint32
 	keyless    uint32 // the partition of records without a key
+	lines      int    // as in idempotency.Memo
 
 	entries []entry
 	encoded []byte // the valid records, in the order of entries
@@ -112,19 +112,12 @@ func (c *chunk) finish() []protocol.PlainBatch {
 	return c.batches
 }
 
-// layout sums up how the records are spread over batches. The high 32 bits are the topic's number of partitions, and
-// the low 32 bits are a checksum of each batch's partition and count. The cluster keeps the layout with the idempotency
-// key, so that any node can tell which record a remembered offset belongs to.
-func (c *chunk) layout() uint64 {
-	var shape []byte
-	for _, b := range c.batches {
-		shape = binary.BigEndian.AppendUint32(shape, b.Partition)
-		shape = binary.BigEndian.AppendUint32(shape, b.Count)
-	}
-	return uint64(c.partitions)<<32 | uint64(crc32.ChecksumIEEE(shape))
+// memo sums up how the records are spread over batches.
+func (c *chunk) memo() idempotency.Memo {
+	memo := idempotency.MemoOf(c.partitions, c.batches)
+	memo.Lines = c.lines
+	return memo
 }
-
-func partitionsOf(layout uint64) uint32 { return max(uint32(layout>>32), 1) }
 
 // ackBytes is about the size of an Ack without its topic.
 const ackBytes = 120

@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -35,13 +36,17 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 	var answers []byte
 	var refusals leadingRefusals
 	for firstLine := 1; len(rest) > 0; {
-		var text lines
-		text, rest = cutLines(rest, firstLine)
+		text := cutLines(rest, firstLine, chunkLines, chunkBytes)
 		if failed != nil {
 			answers = text.unsent(failed)
 		} else {
 			var c *chunk
-			c, failed = p.store(firstLine, text.fill)
+			c, failed = p.store(firstLine, text.count, func(c *chunk) {
+				if c.lines != 0 { // A chunk that is stored already ends where it did then.
+					text = cutLines(rest, firstLine, c.lines, len(rest))
+				}
+				text.fill(c)
+			})
 			if failed != nil && !refusals.anyStored {
 				return failed
 			}
@@ -49,6 +54,7 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 			answers = append(answers, c.answers(failed)...)
 		}
 		firstLine += text.count
+		rest = rest[len(text.text):]
 
 		// As long as every line was refused, hold the answers back: writing them would send the status 200.
 		if !refusals.anyStored {
@@ -109,10 +115,17 @@ func (p *publication) readLines() ([]byte, error) {
 			"clients of this identity have not read their responses; read them, and try again")
 	}
 
-	if p.key != "" {
-		p.digest = api.DigestOf(string(p.name), body)
+	if err := p.resolve(); err != nil {
+		return nil, err
 	}
-	return body, p.resolve()
+
+	if p.key != "" {
+		p.digest = idempotency.Hash(string(p.name), body)
+		if p.caller.KeepsUntracedDigests() {
+			p.untracedDigest = p.untracedDigestOf(body)
+		}
+	}
+	return body, nil
 }
 
 // lines is the text of one chunk.
@@ -121,17 +134,17 @@ type lines struct {
 	first, count int
 }
 
-// cutLines splits the next chunk off the body. first is the number of its first line.
-func cutLines(body []byte, first int) (l lines, rest []byte) {
+// cutLines returns the first chunk of the body. first is the number of its first line.
+func cutLines(body []byte, first, linesMax, bytesMax int) lines {
 	size, count := 0, 0
 	for line := range bytes.Lines(body) {
-		if count == chunkLines || count > 0 && size+len(line) > chunkBytes {
+		if count == linesMax || count > 0 && size+len(line) > bytesMax {
 			break
 		}
 		size += len(line)
 		count++
 	}
-	return lines{body[:size], first, count}, body[size:]
+	return lines{body[:size], first, count}
 }
 
 // all yields the lines that are not blank, with their numbers.

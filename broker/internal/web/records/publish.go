@@ -1,17 +1,16 @@
 package records
 
 import (
-	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -26,6 +25,9 @@ type publication struct {
 	topic  *state.Topic // set by resolve
 	key    string       // the idempotency key, or "" if the request has none
 	digest [16]byte     // hash of the request's content; set only with a key
+
+	// untracedDigest is set only for NDJSON with a key. For a single record, the session derives it.
+	untracedDigest [16]byte
 }
 
 func publish(w http.ResponseWriter, r *api.Request) error {
@@ -65,32 +67,37 @@ func (p *publication) resolve() error {
 }
 
 // store stores the valid records of a chunk, all or none. fill adds the records. It may be called twice, and must add
-// the same records each time. number tells the chunks of a request apart, and gives each its own idempotency key.
-func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error) {
-	m := &protocol.PlainPublish{Topic: string(p.name), Incarnation: uint64(p.topic.Incarnation), Digest: p.digest}
+// the same records each time, unless chunk.lines has changed. number tells the chunks of a request apart, and gives
+// each its own idempotency key. lineCount is 0 unless the request is NDJSON.
+func (p *publication) store(number, lineCount int, fill func(*chunk)) (c *chunk, err error) {
+	m := &protocol.PlainPublish{Topic: string(p.name), Incarnation: uint64(p.topic.Incarnation), Digest: p.digest,
+		UntracedDigest: p.untracedDigest}
+	if p.untracedDigest == [16]byte{} {
+		lineCount = 0 // Nodes of cluster version 1 cannot read a memo with lines.
+	}
 
 	// Records without a key all go to one random partition. With an idempotency key the partition is derived from that
 	// key, so that a repeated request builds the same batches.
 	keyless := rand.Uint32()
 	if p.key != "" {
-		m.Key = api.DigestOf(strconv.Itoa(number), []byte(p.key))
-		keyless = binary.BigEndian.Uint32(m.Key[:])
+		m.Key = idempotency.PublishKey(p.key, number)
+		keyless = idempotency.KeylessHash(m.Key)
 	}
 
-	build := func(partitions uint32) *chunk {
+	build := func(partitions uint32, lineCount int) *chunk {
 		c := &chunk{caller: p.caller, topic: p.topic, partitions: partitions, keyless: keyless % partitions,
-			open: map[uint32]int{}}
+			lines: lineCount, open: map[uint32]int{}}
 		fill(c)
 		return c
 	}
 
-	c = build(uint32(len(p.topic.Partitions)))
+	c = build(uint32(len(p.topic.Partitions)), lineCount)
 	if len(c.batches) == 0 { // no record is valid
 		return c, nil
 	}
 
 	m.Batches = c.finish()
-	m.Memo = c.layout() // The cluster keeps this summary of the batches with the idempotency key.
+	m.Memo = c.memo().Encode() // The cluster keeps this summary of the batches with the idempotency key.
 
 	// Stop at the first batch that does not shrink, because the others are probably alike.
 	for i, compress := 0, true; compress && i < len(m.Batches); i++ {
@@ -102,12 +109,14 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		return c, err
 	}
 
-	// For a repeated request, the cluster returns the layout and the offsets of the first attempt. If the topic has gained
-	// partitions since then, rebuild the chunk as it was, to match each record with its offset.
+	// For a repeated request, the cluster returns the memo and the offsets of the first attempt. The topic may have gained
+	// partitions since then, or other trace headers may have moved the chunk's end. Rebuild the chunk as it was, to match
+	// each record with its offset.
 	if stored.Memo != m.Memo {
-		c = build(partitionsOf(stored.Memo))
+		first := idempotency.DecodeMemo(stored.Memo)
+		c = build(first.Partitions, min(first.Lines, chunkLines))
 	}
-	if stored.Memo != c.layout() || len(stored.Offsets) != len(c.batches) {
+	if stored.Memo != c.memo().Encode() || len(stored.Offsets) != len(c.batches) {
 		return c, apierror.Unknown(protocol.CodeConflict,
 			"an earlier attempt was stored under other limits, so the offsets are unknown; read the topic")
 	}

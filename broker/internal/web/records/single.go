@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/guard"
+	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -54,7 +55,7 @@ func (p *publication) publishSingle(w http.ResponseWriter, media string) error {
 }
 
 func (p *publication) storeOne(r *batch.Record, partition int64) (*chunk, error) {
-	c, err := p.store(1, func(c *chunk) { c.add(0, r, partition) })
+	c, err := p.store(1, 0, func(c *chunk) { c.add(0, r, partition) })
 	if fail := c.entries[0].fail; fail != nil {
 		return nil, fail
 	}
@@ -96,7 +97,7 @@ func (p *publication) readSingle(media string) (*single, error) {
 		s.Body = []byte{}
 	}
 	if p.key != "" {
-		p.digest = api.DigestOf(fmt.Sprintf("%s %d", p.name, s.partition), batch.AppendRecord(nil, &s.Record))
+		p.digest = idempotency.PublishDigest(string(p.name), s.partition, batch.AppendRecord(nil, &s.Record))
 	}
 	return s, p.resolve()
 }

@@ -228,7 +228,10 @@ func TestScheduledRecordIsStoredOnce(t *testing.T) {
 		schedule("1m", "k").Want(http.StatusOK).Decode(&again)
 		schedule("2m", "k").Want(http.StatusConflict)
 		schedule("1m", "l").Want(http.StatusOK).Decode(&other)
-		if again != first || other.ID != first.ID+1 {
+
+		want := first
+		want.Duplicate = true
+		if first.Duplicate || again != want || other.ID != first.ID+1 {
 			t.Errorf("%+v is repeated as %+v, and followed by %+v", first, again, other)
 		}
 	})

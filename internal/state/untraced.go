@@ -1,0 +1,70 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// A PlainPublish or Schedule with an UntracedDigest has a kind of its own, which wraps the usual fields:
+//
+//	[untraced digest, [the fields of the usual kind]]
+const (
+	untracedFields        = 2
+	untracedOverheadBytes = 1 + 18
+)
+
+// KeepsUntracedDigests reports whether the cluster version allows commands with an UntracedDigest.
+func (v *View) KeepsUntracedDigests() bool {
+	return v.clusterVersion >= handlers[kindUntracedPublish].since
+}
+
+// appendKeyedHead begins a command of the kind usual, or of the kind wrapper if it has an untraced digest.
+func appendKeyedHead(dst []byte, usual, wrapper kind, fields int, untraced [16]byte) []byte {
+	if untraced == [16]byte{} {
+		return appendHead(dst, usual, fields)
+	}
+
+	dst = appendHead(dst, wrapper, untracedFields)
+	dst = codec.AppendBin(dst, untraced[:])
+	return codec.AppendArray(dst, fields)
+}
+
+// cutUntraced splits the body of a wrapper into the digest and the body of the usual kind.
+func cutUntraced(body []byte) (untraced [16]byte, rest []byte, err error) {
+	c := codec.NewCursor(body)
+	if c.Array(untracedFields) != untracedFields {
+		c.Fail(codec.ErrCount)
+	}
+
+	c.Fixed(untraced[:])
+	if untraced == [16]byte{} {
+		c.Fail(codec.ErrRange)
+	}
+	if c.Err() != nil {
+		return untraced, nil, fmt.Errorf("%w: untraced digest: %w", ErrMalformed, c.Err())
+	}
+	return untraced, c.Rest(), nil
+}
+
+func decodeUntracedPublish(body []byte) (PlainPublish, error) {
+	untraced, rest, err := cutUntraced(body)
+	if err != nil {
+		return PlainPublish{}, err
+	}
+
+	c, err := decodePlainPublish(rest)
+	c.UntracedDigest = untraced
+	return c, err
+}
+
+func decodeUntracedSchedule(body []byte) (schedule, error) {
+	untraced, rest, err := cutUntraced(body)
+	if err != nil {
+		return schedule{}, err
+	}
+
+	c, err := decodeSchedule(rest)
+	c.untracedDigest = untraced
+	return c, err
+}
