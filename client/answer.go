@@ -138,7 +138,7 @@ func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) err
 	for i, b := range batches {
 		if failure := failures.take(i); failure != nil {
 			p.rejectLocked(b, failure)
-		} else if m.Batches[i].Duplicate && !b.unknown {
+		} else if m.Batches[i].Duplicate && !b.unknown && b.keyed == nil {
 			p.rejectLocked(b, &errClonedProducer)
 		} else {
 			p.acceptLocked(b, m.Batches[i:i+len(b.parts)])

@@ -36,6 +36,13 @@ type AtomicRecord struct {
 // Errors are those of Publish, and *OffsetError if ExpectOffset does not hold. Retries of the client never store a
 // record twice.
 func (c *Client) PublishAtomic(ctx context.Context, records ...AtomicRecord) ([]Ack, error) {
+	for _, r := range records {
+		if optionsOf(r.Options).hasKey {
+			return nil, &RejectedError{Op: "publish", Resource: r.Topic, Code: protocol.CodeInvalid,
+				Text: "IdempotencyKey needs Publish or Schedule; nothing was sent"}
+		}
+	}
+
 	futures, err := c.producer.publishAtomic(ctx, records, nil)
 	if err != nil {
 		return nil, err
@@ -67,11 +74,10 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 	}
 
 	for wait := (backoff{}); ; {
-		b, err := p.buildAtomic(ctx, records)
+		b, err := p.buildAtomic(ctx, records, schedule)
 		if err != nil {
 			return nil, err
 		}
-		b.schedule = schedule
 		futures := b.futures // finishLocked clears the field
 		err = p.sendAtomic(ctx, b)
 
@@ -86,7 +92,8 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 
 // buildAtomic encodes records into one batch, with a part for each partition. It fails if a record is invalid or the
 // batch exceeds the broker's limits.
-func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pubBatch, error) {
+func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord,
+	schedule *protocol.Schedule) (*pubBatch, error) {
 	if len(records) == 0 {
 		return nil, &RejectedError{Op: "publish", Code: protocol.CodeInvalid,
 			Text: "an atomic publish needs at least one record"}
@@ -96,7 +103,7 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 	bytesMax := welcome.Limits.AtomicBytes()
 
 	// With this capacity, add keeps all futures in one slice, in the order of the records.
-	b := &pubBatch{producer: p, created: time.Now(), futures: make([]Future, 0, len(records))}
+	b := &pubBatch{producer: p, schedule: schedule, created: time.Now(), futures: make([]Future, 0, len(records))}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -126,7 +133,7 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 }
 
 // place adds a record to the part for its partition, and starts that part if needed. Records without a key all go to
-// the topic's sticky partition.
+// the topic's sticky partition, unless an idempotency key chooses one.
 func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) error {
 	opt := optionsOf(r.Options)
 	rec := batch.Record(r.Record)
@@ -139,7 +146,14 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 	if err != nil {
 		return err
 	}
-	if !chosen {
+
+	if opt.hasKey {
+		b.keyed, err = newKeyedRecord(r, &opt, count, b.schedule)
+		if err != nil {
+			return err
+		}
+		n = b.keyed.partitionAmong(count)
+	} else if !chosen {
 		n = t.sticky % count
 	}
 

@@ -135,6 +135,11 @@ func (q *batchQueue) number(b *pubBatch) {
 		return
 	}
 
+	if b.keyed != nil {
+		q.numberKeyed(b)
+		return
+	}
+
 	// An atomic batch is alone in its queue, so every earlier sequence has its outcome.
 	for i := range b.parts {
 		p := &b.parts[i]

@@ -34,6 +34,7 @@ type pubBatch struct {
 	// Guarded by producer.mu.
 	parts    []protocol.PublishBatch
 	schedule *protocol.Schedule // set if the batch is one scheduled record
+	keyed    *keyedRecord       // set if the batch is one record with an idempotency key
 	producer *producer          // never changes
 	queue    *batchQueue        // nil while its topic is not resolved
 	merged   []*pubBatch        // batches whose records were moved into this one
@@ -88,19 +89,23 @@ func (b *pubBatch) bytes() (n int) {
 // scheduleRequest returns the request that carries a scheduled record.
 func (b *pubBatch) scheduleRequest() protocol.Message {
 	m, p := *b.schedule, &b.parts[0]
-	m.Topic = p.Topic
 	m.Partition = p.Partition
 	m.Incarnation = p.Incarnation
 	m.Records = p.Records
 	m.Producer = b.queue.producerID
 	m.Epoch = p.Epoch
 	m.Sequence = p.Sequence
+
+	if b.keyed != nil {
+		m.Key = b.keyed.key
+		m.Digest = b.keyed.digest
+	}
 	return &m
 }
 
 // refusal turns the broker's error for this batch into the error for the program.
 func (b *pubBatch) refusal(identity string, m *protocol.Error) error {
-	if m.Code != protocol.CodeConflict || int(m.Part) >= len(b.parts) {
+	if m.Code != protocol.CodeConflict || b.keyed != nil || int(m.Part) >= len(b.parts) {
 		return translate("publish", b.parts[0].Topic, identity, m)
 	}
 	p := &b.parts[m.Part]

@@ -161,6 +161,9 @@ func (p *producer) appendFrameLocked(s *session, buf []byte, batches []*pubBatch
 	if batches[0].schedule != nil {
 		return protocol.AppendFrame(buf, batches[0].scheduleRequest(), id)
 	}
+	if b := batches[0]; b.keyed != nil {
+		return protocol.AppendFrame(buf, b.keyed.request(&b.parts[0]), id)
+	}
 
 	m := &s.publish
 	q := batches[0].queue

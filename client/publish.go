@@ -15,9 +15,14 @@ import (
 //
 // Errors: *UnknownOutcomeError says that the record may be stored, for example because ctx ended first. Test for it
 // first, because it can wrap the others. Any other error, such as *DeniedError or *RejectedError, says that the record
-// is not stored. A record is never stored twice by the client's own retries.
+// is not stored. A record is never stored twice by the client's own retries. To repeat the call itself, see
+// IdempotencyKey.
 func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts ...PublishOption) (Ack, error) {
-	if opt := optionsOf(opts); opt.atomic() {
+	opt := optionsOf(opts)
+	if opt.hasKey {
+		return c.publishKeyed(ctx, AtomicRecord{topicName, r, opts})
+	}
+	if opt.atomic() {
 		acks, err := c.PublishAtomic(ctx, AtomicRecord{topicName, r, opts})
 		if err != nil {
 			return Ack{}, err
@@ -57,7 +62,7 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 	opt := optionsOf(opts)
 	if opt.atomic() {
 		return nil, &RejectedError{Op: "publish", Resource: topicName, Code: protocol.CodeInvalid,
-			Text: "ExpectOffset and ExpectIncarnation need Publish and PublishAtomic; nothing was sent"}
+			Text: "ExpectOffset, ExpectIncarnation and IdempotencyKey need Publish; nothing was sent"}
 	}
 
 	rec := batch.Record(r)
@@ -65,9 +70,9 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 }
 
 // Flush waits until every record that was published before has its outcome, except those of running calls of
-// PublishAtomic, Schedule, or Publish with an expected offset or incarnation. It returns nil only if each earlier
-// record of PublishAsync in its scope is stored, or Future.Wait or Flush has already returned the failure in that
-// scope.
+// PublishAtomic, Schedule, or Publish with an expected offset, incarnation or idempotency key. It returns nil only if
+// each earlier record of PublishAsync in its scope is stored, or Future.Wait or Flush has already returned the failure
+// in that scope.
 //
 // If ctx is or derives from the context of a handler of Consume or Respond, the scope is that run of the handler: the
 // records that were published with such a context. Otherwise the scope is the whole client. A handler still gets its

@@ -46,8 +46,8 @@ type Ack struct {
 	Partition uint32
 	Offset    int64
 	Time      time.Time // when the broker appended it
-	// Duplicate says that the broker already had the record from an earlier attempt
-	// whose answer was lost; Offset is where that one is. The record is stored once.
+	// Duplicate says that the broker already had the record, from an attempt whose answer was lost or from a call with
+	// the same IdempotencyKey. Offset is where that one is. The record is stored once.
 	Duplicate bool
 }
 
@@ -58,6 +58,9 @@ type PublishOption struct {
 	expect       int64
 	expects      bool
 	incarnation  uint64
+	key          string
+	untraced     *Headers
+	hasKey       bool
 }
 
 // ToPartition sends the record to this partition, whatever its key says. A partition that was added less than five
@@ -80,7 +83,7 @@ func ExpectIncarnation(n uint64) PublishOption {
 }
 
 // atomic reports whether the record must be sent alone.
-func (o *PublishOption) atomic() bool { return o.expects || o.incarnation != 0 }
+func (o *PublishOption) atomic() bool { return o.expects || o.incarnation != 0 || o.hasKey }
 
 // optionsOf joins options; the last one of a kind counts.
 func optionsOf(opts []PublishOption) (all PublishOption) {
@@ -92,6 +95,13 @@ func optionsOf(opts []PublishOption) (all PublishOption) {
 		if o.expects {
 			all.expect = o.expect
 			all.expects = true
+		}
+		if o.untraced != nil {
+			all.untraced = o.untraced
+		}
+		if o.hasKey {
+			all.key = o.key
+			all.hasKey = true
 		}
 		if o.incarnation != 0 {
 			all.incarnation = o.incarnation

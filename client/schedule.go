@@ -25,13 +25,14 @@ func DueAt(t time.Time) When { return When{at: t} }
 type Scheduled = protocol.ScheduledRecord
 
 // Schedule publishes a record later, within a year. The broker checks the right to publish now and again when the
-// record is due; if the publisher has lost it, the record is postponed. The result has only ID, Topic, Partition and
-// Due.
+// record is due; if the publisher has lost it, the record is postponed. The result has only ID, Topic, Partition,
+// Due and Duplicate.
 //
-// Errors are those of Publish. Retries of the client never schedule a record twice.
+// Errors are those of Publish. Retries of the client never schedule a record twice. To repeat the call itself, see
+// IdempotencyKey.
 func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at When,
 	opts ...PublishOption) (Scheduled, error) {
-	var m protocol.Schedule
+	m := protocol.Schedule{Topic: topicName}
 	if at.at.IsZero() {
 		m.DelayMs = uint64(max(at.delay.Milliseconds(), 0))
 	} else {
@@ -50,7 +51,8 @@ func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at Wh
 
 	// session.onFrame has put the record's ID in the place of the offset, and its due time in that of the append time.
 	done, _ := futures[0].outcome()
-	return Scheduled{ID: uint64(done.Offset), Topic: topicName, Partition: done.Partition, Due: done.Time}, nil
+	return Scheduled{ID: uint64(done.Offset), Topic: topicName, Partition: done.Partition, Due: done.Time,
+		Duplicate: done.Duplicate}, nil
 }
 
 // SchedulesOptions are the options of Client.Schedules.

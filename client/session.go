@@ -258,6 +258,9 @@ func (s *session) onFrame(body []byte) error {
 		s.useful.Store(true)
 		return s.client.producer.onPublished(s, id, &protocol.Published{Applied: m.Applied,
 			Batches: []protocol.PublishedBatch{{Offset: int64(m.ID), TimeMs: m.DueMs, Duplicate: m.Duplicate}}})
+	case *protocol.PlainPublished:
+		s.useful.Store(true)
+		return s.client.producer.onPlainPublished(s, id, m)
 	case *protocol.Error:
 		return s.onError(id, m)
 	case *protocol.Event:
