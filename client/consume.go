@@ -25,9 +25,12 @@ const (
 // keeps the text of the error. The acknowledgement does not wait for records that fn has published with PublishAsync:
 // fn must call Flush with its own context, and return that error. To wait without using up an attempt, return Postpone.
 //
-// fn may take as long as it needs, because Consume keeps extending the record's lease. If the lease is lost
-// nevertheless, the context of fn ends with the cause ErrLeaseLost (see Delivery.KeepAliveContext), and an error of fn
-// is ignored. An acknowledgement that came too late is logged to Options.Logger.
+// Each failure is logged. So is a panic of fn, with its stack; Consume does not stop the panic.
+//
+// Without ConsumeOptions.Timeout, fn may take as long as it needs, because Consume keeps extending the record's lease.
+// If the lease is lost nevertheless, the context of fn ends with the cause ErrLeaseLost (see
+// Delivery.KeepAliveContext), and an error of fn is ignored. An acknowledgement that came too late is logged to
+// Options.Logger.
 //
 // To stop, end ctx. The context of fn has the values of ctx, and ends ConsumeOptions.Grace later. Records that fn never
 // got return to the group, and do not count as delivered. So does the record that fn is working on, if fn fails after
@@ -44,6 +47,9 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 		return fmt.Errorf("%s: %w: Concurrency is %d; it must be from 1 to the Window of %d", describeOp("consume", group),
 			ErrOptions, o.Concurrency, o.Window)
 	}
+	if o.Timeout < 0 {
+		return fmt.Errorf("%s: %w: Timeout is %v; use 0 for no limit", describeOp("consume", group), ErrOptions, o.Timeout)
+	}
 
 	consumer, err := c.openConsumer(ctx, group, o.Window, o.Concurrency)
 	if err != nil {
@@ -51,10 +57,7 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	}
 	defer consumer.leave()
 
-	w := &workers{Consumer: consumer, fn: fn, onError: o.OnError}
-	if w.onError == nil {
-		w.onError = consumer.logFailure
-	}
+	w := &workers{Consumer: consumer, fn: fn, onError: o.OnError, timeout: o.Timeout}
 
 	// The end of ctx stops the workers from taking new records. handlerCtx lasts longer, so that running handlers can
 	// finish.
@@ -80,7 +83,8 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 type workers struct {
 	*Consumer
 	fn      func(context.Context, *Delivery) error
-	onError func(*Delivery, error) error
+	onError func(*Delivery, error) error // may be nil
+	timeout time.Duration                // 0 means no limit
 	stop    context.CancelFunc
 
 	onErrorMu sync.Mutex // keeps calls of onError from overlapping
@@ -90,31 +94,38 @@ type workers struct {
 
 // run handles one record after the other until ctx ends. The first worker that ends stops the others.
 func (w *workers) run(ctx, handlerCtx context.Context) {
-	var end error
 	for d, err := range w.Deliveries(ctx) {
-		end = err
-		if end == nil {
-			end = w.handle(ctx, handlerCtx, d)
+		if err != nil {
+			w.stopWith(err)
+			return
 		}
-		if end != nil {
-			break
-		}
+
+		w.handle(ctx, handlerCtx, d)
 	}
-	w.once.Do(func() { w.err = end })
+	w.stopWith(nil)
+}
+
+// stopWith stops all workers. Consume returns the error of the first call.
+func (w *workers) stopWith(err error) {
+	w.once.Do(func() { w.err = err })
 	w.stop()
 }
 
-// handle calls the handler while it keeps the record's lease alive, and then settles the record. It returns an error
-// only if OnError wants Consume to end.
-func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) error {
+// handle calls the handler while it keeps the record's lease alive, and then settles the record.
+func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) {
 	leaseCtx, stop := d.keepAlive(handlerCtx, true)
 	defer stop() // also after a panic, which is a failed delivery
 
-	// The scope lets a Flush in the handler report just the records that this run has published.
-	scope := newHandlerScope(leaseCtx)
-	defer scope.ended.Store(true)
+	w.callWithin(leaseCtx, d, func(outcome error) {
+		err := w.settle(ctx, leaseCtx, d, outcome)
+		if err != nil {
+			w.stopWith(err)
+		}
+	})
+}
 
-	err := w.fn(scope, d)
+// settle settles a record whose handler has ended with err. It returns an error only if OnError wants Consume to end.
+func (w *workers) settle(ctx, leaseCtx context.Context, d *Delivery, err error) error {
 	postponement, postponed := errors.AsType[*PostponeError](err)
 
 	switch {
@@ -130,6 +141,11 @@ func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) error {
 	case ctx.Err() != nil || leaseCtx.Err() != nil:
 		// The shutdown or the lost lease may have caused the error, so the record is not charged with a failed delivery.
 		d.Release()
+	case w.client.producer.closing():
+		// Client.Close refuses the handler's publishes before it ends the consumer. Wait for that end, because a record
+		// that is released earlier would come straight back.
+		<-leaseCtx.Done()
+		d.Release()
 	default:
 		d.NackWith(NackOptions{Reason: err.Error()})
 		return w.report(ctx, d, err)
@@ -137,22 +153,27 @@ func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) error {
 	return nil
 }
 
-// report passes an error to OnError. It returns an error only if OnError wants Consume to end.
-func (w *workers) report(ctx context.Context, d *Delivery, cause error) error {
+// report logs the error of a delivery, and passes it to OnError. It returns an error if that wants Consume to end.
+func (w *workers) report(ctx context.Context, d *Delivery, failure error) error {
+	w.loggerFor(d).Warn("handler failed", "error", failure)
+	if w.onError == nil {
+		return nil
+	}
+
 	w.onErrorMu.Lock()
 	defer w.onErrorMu.Unlock()
 
-	if err := w.onError(d, cause); err != nil {
-		return withContextError(ctx,
-			fmt.Errorf("%s: record %s/%d@%d: %w", w.describe(), d.Topic, d.Partition, d.Offset, err))
+	err := w.onError(d, failure)
+	if err == nil {
+		return nil
 	}
-	return nil
+	return withContextError(ctx, fmt.Errorf("%s: record %s/%d@%d: %w", w.describe(), d.Topic, d.Partition, d.Offset, err))
 }
 
-func (c *Consumer) logFailure(d *Delivery, err error) error {
-	cmp.Or(c.client.opts.Logger, slog.Default()).Warn("handler failed", "group", c.group, "topic", d.Topic,
-		"partition", d.Partition, "offset", d.Offset, "attempt", d.Attempt, "error", err)
-	return nil
+// loggerFor returns the logger for the failure of a delivery. Unlike the client's, it does not discard by default.
+func (c *Consumer) loggerFor(d *Delivery) *slog.Logger {
+	return cmp.Or(c.client.opts.Logger, slog.Default()).With("group", c.group, "topic", d.Topic,
+		"partition", d.Partition, "offset", d.Offset, "attempt", d.Attempt)
 }
 
 // withGrace returns the context for handlers, which ends grace after ctx. If a handler still runs interruptTimeout

@@ -35,13 +35,18 @@ type ConsumeOptions struct {
 	Window int
 
 	// OnError gets each error of the handler of Consume, after the record was nacked. If it returns nil, Consume
-	// continues; otherwise Consume returns that error. Default: Consume logs a warning and continues. Without
-	// Options.Logger that goes to slog.Default. Calls do not overlap. OpenConsumer does not use it.
+	// continues; otherwise Consume returns that error. With or without it, Consume logs a warning to Options.Logger, or
+	// else to slog.Default. Calls do not overlap. OpenConsumer does not use it.
 	OnError func(*Delivery, error) error
 
 	// Grace is how long the handler of Consume may go on after the context of Consume has ended. The default is
 	// DefaultConsumeGrace, and a negative value allows no time. OpenConsumer does not use it.
 	Grace time.Duration
+
+	// Timeout limits each run of the handler of Consume; 0 means no limit. The handler's context then ends with the cause
+	// ErrHandlerTimeout. If the handler has not returned a second later, the delivery fails without it, and the record
+	// may run elsewhere. The handler counts against Concurrency until it returns. OpenConsumer does not use it.
+	Timeout time.Duration
 }
 
 // ErrStaleDelivery says that a settlement did not count, because the record had been delivered again, perhaps to
@@ -384,11 +389,11 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	}
 
 	// Only the records that UNSUBSCRIBE lists count as delivered. Leave out those that the program never received, and
-	// those whose handler is interrupted by an orderly close. alive.records has the records whose leases are being
+	// those whose handler is interrupted by this end. alive.records has the records whose leases are being
 	// extended, which includes those of all running handlers.
 	c.dropQueueLocked(0)
 	for d := range c.alive.records {
-		if d.viaConsume && err == ErrClosed {
+		if d.viaConsume {
 			c.dropLocked(d)
 		}
 	}

@@ -117,7 +117,7 @@ func (c *Consumer) expectAnswerLocked(within time.Duration) {
 		defer c.mu.Unlock()
 		if c.alive.deadline.Equal(deadline) { // otherwise an answer has come, or another deadline applies
 			c.alive.deadline = time.Time{}
-			c.loseAllLocked()
+			c.interruptAllLocked()
 		}
 	})
 }
@@ -146,12 +146,17 @@ func (c *Consumer) loseAll() {
 	c.loseAllLocked()
 }
 
-// loseAllLocked ends the work on all records that are kept alive. They stay held until the program settles or releases
-// them, since the broker may still have them for this member.
-func (c *Consumer) loseAllLocked() {
+// interruptAllLocked ends the work on all records that are kept alive. The broker may still have them for this member,
+// so they stay held, and are extended until the work has stopped: an expired lease would count as a failure.
+func (c *Consumer) interruptAllLocked() {
 	for _, cancel := range c.alive.records {
 		cancel(ErrLeaseLost)
 	}
+}
+
+// loseAllLocked ends the work on all records that are kept alive, and stops extending their leases.
+func (c *Consumer) loseAllLocked() {
+	c.interruptAllLocked()
 	clear(c.alive.records)
 }
 

@@ -352,6 +352,13 @@ func (p *producer) inUse() bool {
 	return len(p.topics) > 0
 }
 
+// closing reports whether Client.Close has been called.
+func (p *producer) closing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.closed
+}
+
 // refuseNew refuses new records from now on.
 func (p *producer) refuseNew() {
 	p.mu.Lock()
