@@ -12,6 +12,7 @@ from ._connection import Session
 from ._consumer import AsyncConsumer, ConsumerOptions, Fetcher
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions, Member
+from ._pending import Watchdog
 from ._process import CLOSE_SECONDS, BaseClient, Core
 from ._producer import Receipt
 from ._responder import Responder, request
@@ -39,9 +40,9 @@ T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _run(core: Core, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+def _run(core: Core, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> Awaitable[T]:
     """Runs a coroutine in the engine's thread. The caller awaits the result in its own event loop."""
-    return asyncio.wrap_future(core.engine.submit(work))
+    return core.engine.submit(work, timeout)
 
 
 def _coroutine_function(function: F) -> F:
@@ -197,7 +198,7 @@ class AsyncClient(BaseClient):
         """Asks one responder, at most once. Nothing is stored."""
         core = self._core()
         record = Packed.of(topic, fields_of(body, key, headers))
-        return await _run(core, request(core.engine, topic, record.blob, timeout))
+        return await _run(core, request(core.engine, topic, record.blob, timeout), timeout)
 
     async def respond(
         self,
@@ -241,7 +242,7 @@ class AsyncClient(BaseClient):
         """
         if core := self._begin_close(timeout):
             report = core.producer.begin_close()
-            await core.signal.wait(lambda: core.closed)
+            await Watchdog(core.engine, timeout).wait(core.signal, lambda: core.closed)
             report()
 
     async def __aenter__(self) -> Self:

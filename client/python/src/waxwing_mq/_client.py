@@ -9,6 +9,7 @@ from ._connection import Session
 from ._consumer import Consumer, ConsumerOptions, Fetcher
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions, Member
+from ._pending import Watchdog
 from ._process import CLOSE_SECONDS, BaseClient, Core
 from ._producer import Receipt
 from ._responder import Responder, request
@@ -35,9 +36,9 @@ from .records import (
 T = TypeVar("T")
 
 
-def _run(core: Core, work: Coroutine[Any, Any, T]) -> T:
+def _run(core: Core, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> T:
     """Runs a coroutine in the engine's thread, and blocks until it has a result."""
-    return core.engine.submit(work).result()
+    return core.engine.submit(work, timeout).result()
 
 
 class Client(BaseClient):
@@ -170,7 +171,7 @@ class Client(BaseClient):
         """Asks one responder, at most once. Nothing is stored."""
         core = self._core()
         record = Packed.of(topic, fields_of(body, key, headers))
-        return _run(core, request(core.engine, topic, record.blob, timeout))
+        return _run(core, request(core.engine, topic, record.blob, timeout), timeout)
 
     def respond(
         self, pattern: str, handler: Callable[[Request], Data | Response], **options: Unpack[WorkerOptions]
@@ -211,7 +212,7 @@ class Client(BaseClient):
         """
         if core := self._begin_close(timeout):
             report = core.producer.begin_close()
-            core.signal.block(lambda: core.closed)
+            Watchdog(core.engine, timeout).block(core.signal, lambda: core.closed)
             report()
 
     def __enter__(self) -> Self:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,11 +15,10 @@ import msgpack
 
 from . import _wire as wire
 from ._config import Server
+from ._log import log
 from ._tls import Credentials
 from ._wire import Fields
 from .errors import Failure, RefusedError
-
-log = logging.getLogger("waxwing_mq")
 
 TICK = 0.25  # Seconds between the engine's periodic checks.
 Answer = Fields | Failure | None
@@ -113,7 +111,7 @@ class Connection(asyncio.Protocol):
         try:
             self._read_frames()
         except Exception as error:
-            log.exception("a frame of %s:%d cannot be read", *self.server)
+            log.error("a frame of %s:%d cannot be read", *self.server, exc_info=error)
             failure = error
 
         if failure:

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import os
 from collections import deque
 from collections.abc import Generator, Iterator
-from concurrent.futures import Future
 from contextlib import contextmanager
-from time import monotonic
 from typing import Any, Self, TypedDict, cast
 
 from . import _wire as wire
 from ._config import checked
 from ._engine import Engine
 from ._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, CANNOT_POSTPONE, ConsumeOptions, Member
+from ._native import monotonic
+from ._pending import Pending
 from ._signal import Signal
 from ._wire import Fields
 from ._worker import Slot
@@ -440,9 +439,9 @@ class Consumer(BaseConsumer):
 class AsyncConsumer(BaseConsumer):
     """A Consumer for asyncio. It joins with `async with`, `await` or the first fetch."""
 
-    _opening: Future[None] | None = None
+    _opening: Pending[None] | None = None
 
-    def _open(self) -> Future[None]:
+    def _open(self) -> Pending[None]:
         self._fetcher.check_process()
         self._opening = self._opening or self._fetcher.engine.submit(self._fetcher.open())
         return self._opening
@@ -472,7 +471,7 @@ class AsyncConsumer(BaseConsumer):
 
     async def __aenter__(self) -> Self:
         try:
-            await asyncio.wrap_future(self._open())
+            await self._open()
         except BaseException:
             self._fetcher.request_stop()
             raise

@@ -6,26 +6,28 @@ The application's code never runs here. So a blocked handler or event loop delay
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
+import contextvars
 import itertools
 import os
 import random
-import selectors
-import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from time import monotonic
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _wire as wire
 from ._config import Config, Server
-from ._connection import TICK, Connection, log
+from ._connection import TICK, Connection
+from ._log import LogThread, log
+from ._loop import Loop
+from ._native import Lock, is_held, monotonic, start_thread, thread_id
+from ._pending import Pending
 from ._round import Round
 from ._servers import Servers
 from ._signal import Signal
 from ._tls import Credentials, stamp
 from ._wire import Fields
 from .errors import ClosedError, ConfigError, Failure, RefusedError, UnavailableError, WaxwingError, unknown
+from .records import Duration
 
 if TYPE_CHECKING:
     from ._stream import Stream
@@ -67,7 +69,9 @@ class Engine:
         self.on_tick: Callable[[], None] = lambda: None
         self.on_change: Callable[[], None] = lambda: None
         self.closed = False
-        self._closing = threading.Lock()  # Nothing is submitted once closed is set.
+        self._closing = Lock()  # Nothing is submitted once closed is set.
+        self.locks = {self._closing}  # The locks that this thread shares with the program's threads.
+        self.ticks = 0  # Shows waiting callers that this thread runs.
 
         self._servers = Servers(config.servers)
         self._fences: dict[str, Fields] = {}  # FENCE statements, by the ID of the replaced cluster.
@@ -76,27 +80,39 @@ class Engine:
         self._connected_at: float | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
-        # A forked child shares an epoll instance with its parent, and could remove the parent's sockets from it.
-        self.loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
-        self.loop.call_soon(self._tick, 1)
-        threading.Thread(target=self._run, name="waxwing", daemon=True).start()
+        self._thread_id: int | None = None
+        self._context = contextvars.Context()  # That of a caller would live for as long as the connection.
+        self.log_thread = LogThread()
+        self.loop = Loop()
+        self.soon(self._tick)
+
+        # As a greenlet, the loop would seem to run in all other greenlets too, and Django would refuse their queries.
+        start_thread("waxwing", self._run, native=True)
 
     def _run(self) -> None:
-        self.loop.run_forever()
-        self.loop.close()
+        self._thread_id = thread_id()
+        with self.log_thread.attached():
+            self.loop.run_forever()
+            self.loop.close()
+        self._thread_id = None
+
+    def waits_for_caller(self) -> bool:
+        """Whether the caller is a signal handler or a destructor that has interrupted this thread or holds its lock."""
+        return self._thread_id == thread_id() or any(map(is_held, self.locks.copy()))
 
     def soon(self, function: Callable[..., object], *arguments: object) -> None:
         """Calls a function in the engine's thread. Does nothing in a forked child, where that thread does not exist."""
         if self.pid == os.getpid():
             with suppress(RuntimeError):  # The loop is closed.
-                self.loop.call_soon_threadsafe(function, *arguments)
+                self.loop.call_soon_threadsafe(function, *arguments, context=self._context)
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    def submit(self, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> Pending[T]:
+        """Starts work from any thread. Pass `timeout` if the work limits itself to another time than the client's."""
         with self._closing:
             if self.closed:
                 work.close()
                 raise ClosedError("the client is closed")
-            return asyncio.run_coroutine_threadsafe(work, self.loop)
+            return Pending(self, work, timeout)
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task and keeps a reference to it, because the event loop has only a weak one."""
@@ -105,9 +121,10 @@ class Engine:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def _tick(self, number: int) -> None:
-        self.loop.call_later(TICK, self._tick, number + 1)
-        if number % 4 == 0:  # Once a second.
+    def _tick(self) -> None:
+        self.loop.call_later(TICK, self._tick)
+        self.ticks += 1
+        if self.ticks % 4 == 0:  # Once a second.
             self._reload()
 
         for connection in list(self.connections):
@@ -207,7 +224,7 @@ class Engine:
         self.connections.add(connection)
         try:
             async with asyncio.timeout(_DIAL_SECONDS):
-                await self.loop.create_connection(lambda: connection, address, server[1])
+                await self.loop.connect(lambda: connection, address, server[1])
                 welcome = await connection.welcome
                 if isinstance(welcome, Exception):
                     raise welcome
@@ -411,6 +428,9 @@ class Engine:
         await asyncio.sleep(0)
         while others := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(others)
+
+        # The wait is short, because the caller may be closing the very logging handler that must write these lines.
+        await self.log_thread.signal.wait(self.log_thread.is_idle, 1)
 
         # Stop two turns later, so that the callbacks of the last tasks still run.
         self.loop.call_soon(self.loop.call_soon, self.loop.stop)

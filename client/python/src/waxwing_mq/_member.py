@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 from functools import partial
-from time import monotonic
 from typing import Any
 
 from . import _wire as wire
 from ._config import checked
-from ._connection import Answer, Connection, log
+from ._connection import Answer, Connection
 from ._engine import Engine
+from ._log import log
+from ._native import monotonic
 from ._wire import Fields
 from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, reason_of
 from .errors import Failure, Postpone, Reject, Retry, StuckError
@@ -143,8 +144,7 @@ class Member(Worker[Delivery]):
         slot.interrupt()
 
     def _abandon_locked(self, slot: Slot[Delivery], job: Delivery, why: str) -> None:
-        # Logging runs the application's log handlers, so it waits until the lock is released.
-        self.engine.loop.call_soon(log.warning, "%s: the lease of %r is lost: %s", self.what, job, why)
+        log.warning("%s: the lease of %r is lost: %s", self.what, job, why)
         slot.abandoned = True
         self.interrupt_locked(slot, job)
 
@@ -404,7 +404,7 @@ class Member(Worker[Delivery]):
                 self._abandon_locked(slot, job, "the broker has ended it")
 
         if late := sum(record[0] == _ACK for record in refused):
-            self.engine.loop.call_soon(log.warning, "%s: %d records were acknowledged too late", self.what, late)
+            log.warning("%s: %d records were acknowledged too late", self.what, late)
 
     async def withdraw(self) -> None:
         with self.lock:

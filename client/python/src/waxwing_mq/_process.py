@@ -6,7 +6,6 @@ import asyncio
 import atexit
 import os
 import sys
-import threading
 import weakref
 from contextlib import suppress
 from typing import Unpack, cast
@@ -76,43 +75,43 @@ class BaseClient:
     def __init__(self, **options: Unpack[Options]) -> None:
         """Touches neither files nor the network, so a module can create its client when it is imported."""
         self._options = cast(Options, checked(options, Options))
-        self._started: Core | None = None
+        self._cores: dict[int, Core] = {}  # By process ID.
         self._closed = False
 
     def _core(self) -> Core:
         """Returns the Core of this process. It is created at the first use, and again after a fork."""
-        core = self._started
-        if core and core.engine.pid == os.getpid():
+        core = self._cores.get(os.getpid())
+        if core:
             return core
+        if self._closed:
+            raise ClosedError("the client is closed")
 
-        with _starting.setdefault(os.getpid(), threading.Lock()):
-            if not self._started or self._started.engine.pid != os.getpid():
-                if self._closed:
-                    raise ClosedError("the client is closed")
-                self._started = Core(self._options)
-
-                # A client that is garbage collected closes itself. At exit, _close_all does that instead.
-                weakref.finalize(self, self._started.close).atexit = False
-            return self._started
+        # With a lock, a signal handler or a destructor could wait for its own thread. So callers race, and one wins.
+        new = Core(self._options)
+        core = self._cores.setdefault(os.getpid(), new)
+        if core is not new or self._closed:
+            new.close()
+        else:
+            # A client that is garbage collected closes itself. At exit, _close_all does that instead.
+            weakref.finalize(self, core.close).atexit = False
+        return core
 
     def _begin_close(self, timeout: Duration) -> Core | None:
         """Starts closing. Returns the Core that the caller must wait for, if there is one."""
         timeout = seconds("timeout", timeout, zero=True)
-        with _starting.setdefault(os.getpid(), threading.Lock()):
-            self._closed = True
-            core = self._started
-        if not core or core.engine.pid != os.getpid():
+        self._closed = True
+        core = self._cores.get(os.getpid())
+        if not core:
             return None
 
         core.close(timeout)
 
-        # Closing waits for the workers' handlers, and needs the lock that a signal handler's thread may be holding.
-        would_deadlock = handling.get() is core.engine or core.producer.is_interrupted()
+        # Closing waits for the workers' handlers, and for the engine.
+        would_deadlock = handling.get() is core.engine or core.engine.waits_for_caller()
         return None if would_deadlock else core
 
 
 _cores: set[Core] = set()  # A forked child also keeps its parent's cores here, so that their destructors never run.
-_starting: dict[int, threading.Lock] = {}  # One lock for each process ID, since a fork may copy a lock that is held.
 
 
 @atexit.register
@@ -123,6 +122,7 @@ def _close_all() -> None:
         core.close(grace=0)
     for core in cores:
         core.signal.block(lambda core=core: core.closed, 3 * CLOSE_SECONDS)  # type: ignore[misc]
+        core.engine.log_thread.signal.block(core.engine.log_thread.is_idle, CLOSE_SECONDS)
 
 
 def _drop_inherited_sockets() -> None:

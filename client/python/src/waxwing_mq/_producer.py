@@ -14,19 +14,23 @@ from collections import deque
 from collections.abc import Callable, Generator
 from functools import partial
 from math import inf
-from time import monotonic
-from typing import Any
+from typing import Any, TypeVar
 
 import msgpack
 
 from . import _wire as wire
-from ._connection import Answer, log
+from ._connection import Answer
 from ._engine import Engine, backoff
-from ._scope import ClientFailures, FailedRecord, Failures, Scope, Tally, current_scope
+from ._log import log
+from ._native import Lock, is_held, monotonic
+from ._pending import STALLED, Watchdog
+from ._scope import ClientFailures, FailedRecord, Failures, LogRun, Scope, Tally, current_scope
 from ._signal import Signal
 from ._wire import Fields
-from .errors import ClosedError, Failure, WaxwingError, shared_producer_error
+from .errors import ClosedError, Failure, WaxwingError, shared_producer_error, unknown
 from .records import Ack, time_of
+
+T = TypeVar("T")
 
 _BATCH_BYTES = 1 << 20
 _RECORD_OVERHEAD = 64  # The memory of a record beyond its bytes. It also keeps a batch below 65,535 records.
@@ -126,7 +130,7 @@ class Receipt:
         """Blocks until the record is stored, or raises RejectedError or UnknownOutcomeError."""
         while not self.done():
             self._producer.check_process()
-            self._batch.signal.block(self._batch.is_done)
+            Watchdog(self._producer.engine).block(self._batch.signal, self._batch.is_done)
 
         batch = self._batch
         if error := batch.error:
@@ -140,7 +144,7 @@ class Receipt:
     async def _wait(self) -> Ack:
         while not self.done():
             self._producer.check_process()
-            await self._batch.signal.wait(self._batch.is_done)
+            await Watchdog(self._producer.engine).wait(self._batch.signal, self._batch.is_done)
         return self.result()
 
     def __await__(self) -> Generator[Any, None, Ack]:
@@ -157,7 +161,9 @@ class Producer:
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
         self._limit = engine.config.buffer_bytes
-        self._lock = threading.RLock()  # An RLock knows its owner, which is_interrupted needs.
+        self._lock = Lock()
+        self._lock_seconds = min(max(engine.config.timeout / 2, 1), threading.TIMEOUT_MAX)  # See _with_lock.
+        engine.locks.add(self._lock)
 
         # Guarded by _lock, as are all partitions and batches.
         self._pack = msgpack.Packer().pack
@@ -174,24 +180,56 @@ class Producer:
         if self.engine.pid != os.getpid():
             raise ClosedError("the record belongs to the parent process, and only that learns its outcome")
 
-    def is_interrupted(self) -> bool:
-        """Whether the caller is a signal handler that runs in the middle of `add`."""
-        return bool(self._lock._is_owned())  # type: ignore[attr-defined]
+    def _with_lock(self, function: Callable[..., T], *arguments: object) -> T:
+        """Calls a function under the lock, for a thread of the program.
+
+        A destructor may interrupt the lock's holder and wait for this very caller, for example in order to log. So the
+        wait is limited. It has two halves, because a frozen process uses one of them up.
+        """
+        try:
+            if self._lock.acquire(True, self._lock_seconds) or self._lock.acquire(True, self._lock_seconds):
+                return function(*arguments)
+            raise unknown("wait for the buffer", STALLED, "timeout")
+        finally:
+            # Any call before the release would let a KeyboardInterrupt skip it.
+            try:  # noqa: SIM105
+                self._lock.release()
+            except RuntimeError:  # It was not acquired.
+                pass
 
     def add(self, name: str, record: Fields, number: int | None, scope: Failures | None) -> Receipt | None:
         """Queues a record, from any thread. If it returns None, the caller must await `prepare` and try again."""
-        with self._lock:
-            topic = self._topics.get(name)
-            if topic is None or topic.stale or self._size >= self._limit or self.closing:
-                return None
+        return self._with_lock(self._add_locked, name, record, number, scope, is_held(self._lock))
 
-            blob = self._pack(record)
-            if len(blob) > self.engine.record_bytes:
-                self.check_size(f"publish to {name}", len(blob), self.engine.record_bytes)
+    def _add_locked(
+        self, name: str, record: Fields, number: int | None, scope: Failures | None, nested: bool
+    ) -> Receipt | None:
+        """`nested` says that a signal handler or a destructor has interrupted code that holds the lock."""
+        topic = self._topics.get(name)
+        if topic is None or topic.stale or self._size >= self._limit or self.closing:
+            return None
 
-            if number is not None:
-                blob = ExplicitlyPartitioned(blob)
-            return self._append_locked(topic, topic.choose(record[0], number), blob, scope)
+        blob = msgpack.packb(record) if nested else self._pack(record)
+        if len(blob) > self.engine.record_bytes:
+            self.check_size(f"publish to {name}", len(blob), self.engine.record_bytes)
+
+        if number is not None:
+            blob = ExplicitlyPartitioned(blob)
+        append = self._append_later if nested else self._append_locked
+        return append(topic, topic.choose(record[0], number), blob, scope)
+
+    def _append_later(self, topic: Topic, number: int, blob: bytes, scope: Failures | None) -> Receipt:
+        """Lets the engine's thread append a record, because the batches are in the middle of a change."""
+        placeholder = Batch(Partition(topic, number), inf)
+
+        def append() -> None:
+            with self._lock:
+                placeholder.moved = [self._append_locked(topic, number, blob, scope)]
+                placeholder.done = True
+            placeholder.signal.notify()
+
+        self.engine.soon(append)
+        return Receipt(self, placeholder, 0)
 
     def _append_locked(self, topic: Topic, number: int, blob: bytes, scope: Failures | None) -> Receipt:
         size = len(blob) + _RECORD_OVERHEAD
@@ -457,8 +495,8 @@ class Producer:
             for index, scope in enumerate(batch.scopes):
                 if scope:
                     batch.failed[index] = self._failures.add(error, scope)
-            if batch.failed:
-                self.engine.loop.call_soon(log.error, "%d records are not acknowledged: %s", len(batch.records), error)
+            if any(scope and not isinstance(scope.owner, LogRun) for scope in batch.scopes):
+                log.error("%d records are not acknowledged: %s", len(batch.records), error)
 
         self._size -= batch.size
 
@@ -526,23 +564,21 @@ class Producer:
         if self.engine.pid != os.getpid():  # A fork may have copied the lock while it was held.
             return
 
-        with self._lock:
-            record.mark_seen(self.failures_of(current_scope()))
+        self._with_lock(record.mark_seen, self.failures_of(current_scope()))
 
     def begin_flush(self, scope: Scope) -> Callable[[], None]:
         """Returns the function that raises a failure once the records have their outcomes."""
         failures = self.failures_of(scope)
-        return partial(self._report, failures, failures.reported)
+        return partial(self._with_lock, self._report_locked, failures, failures.reported)
 
     def begin_close(self) -> Callable[[], None]:
         """Like `begin_flush`, but for all failures of the client that no caller has seen."""
-        return partial(self._report, self._failures.unseen, self._failures.unseen.reported)
+        return partial(self._with_lock, self._report_locked, self._failures.unseen, self._failures.unseen.reported)
 
-    def _report(self, failures: Failures, before: Tally | None) -> None:
-        with self._lock:
-            if failures.owner:
-                self._failures.adopt(failures)
-            error = failures.report(before)
+    def _report_locked(self, failures: Failures, before: Tally | None) -> None:
+        if failures.owner:
+            self._failures.adopt(failures)
+        error = failures.report(before)
         if error:
             raise _copy_of(error)
 

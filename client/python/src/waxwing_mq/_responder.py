@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from time import monotonic
 from typing import Any
 
 import msgpack
 
 from . import _wire as wire
 from ._config import checked
-from ._connection import Connection, log
+from ._connection import Connection
 from ._engine import Engine
+from ._log import log
+from ._native import monotonic
 from ._producer import Producer
 from ._wire import Fields
 from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, reason_of

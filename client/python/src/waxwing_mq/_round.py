@@ -5,10 +5,10 @@ import itertools
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from time import monotonic
 from typing import Any
 
 from ._config import Server
+from ._native import monotonic
 from .errors import RefusedError
 
 _STAGGER_SECONDS = 0.25

@@ -7,8 +7,10 @@ import contextvars
 import itertools
 import threading
 from collections.abc import MutableMapping
+from typing import Any
 from weakref import WeakKeyDictionary, WeakSet, ref
 
+from ._native import current_greenlet
 from .errors import RejectedError, WaxwingError
 
 Kind = tuple[type[WaxwingError], str]
@@ -33,20 +35,29 @@ class Run:
         self.ended = True
 
 
-class Caller:
-    """A task or thread outside handlers. This does not keep it alive."""
+class LogRun(Run):
+    """The writing of one line of the client's own log. If a logging handler sends it, a failure is not logged again."""
 
-    def __init__(self, caller: asyncio.Task[object] | threading.Thread) -> None:
+
+Greenlet = Any  # The package does not depend on greenlet.
+
+
+class Caller:
+    """A task, thread or greenlet outside handlers. This does not keep it alive."""
+
+    def __init__(self, caller: asyncio.Task[object] | threading.Thread | Greenlet) -> None:
         self._caller = ref(caller)
-        self.loop = None if isinstance(caller, threading.Thread) else ref(caller.get_loop())
+        self.loop = ref(caller.get_loop()) if asyncio.isfuture(caller) else None
 
     @property
     def ended(self) -> bool:
-        caller = self._caller()
+        caller: Any = self._caller()
+        if caller is None:
+            return True
         if isinstance(caller, threading.Thread):
             # A thread of asyncio.to_thread works for another task with each call.
             return caller.name.startswith("asyncio_") or caller not in threading.enumerate()
-        return caller is None or caller.done()
+        return bool(caller.done() if self.loop else caller.dead)
 
 
 class Tally:
@@ -197,7 +208,7 @@ class ClientFailures:
         errors = list(scope.missed.values())
         scope.missed.clear()
         for other in self._failed:
-            if isinstance(other.owner, Run):
+            if type(other.owner) is Run:
                 errors += other.errors()
 
         for error in errors:
@@ -226,6 +237,10 @@ class ClientFailures:
         """
         scopes = [_scope_of(thread) for thread in threading.enumerate()]
         scopes += [_scope_of(task) for loop in self._loops for task in asyncio.all_tasks(loop)]
+
+        # Greenlets cannot be listed, so only those that have a scope are found.
+        known = [reference() for reference in _scopes.keyrefs()]
+        scopes += [_scope_of(caller) for caller in known if not getattr(caller, "dead", True)]
         return {scope.failures_in(self.unseen) for scope in scopes}
 
 
@@ -245,17 +260,27 @@ class Scope:
 
 # The tasks that a handler starts inherit its context, and so its scope.
 handler_scope: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("waxwing_scope", default=None)
-_scopes: WeakKeyDictionary[object, Scope] = WeakKeyDictionary()  # By task or thread.
+_scopes: WeakKeyDictionary[object, Scope] = WeakKeyDictionary()  # By task, thread or greenlet.
 
 
 def current_scope() -> Scope:
     if scope := handler_scope.get():
         return scope
 
-    return _scope_of(_current_task() or threading.current_thread())
+    task = _current_task()
+    greenlet = None if task else current_greenlet()
+    if greenlet is None:
+        return _scope_of(task or threading.current_thread())
+
+    # The greenlet that has spawned this one must learn what it leaves behind. Only gevent says which one that is.
+    reference = getattr(greenlet, "spawning_greenlet", None)
+    spawner = reference() if reference else None
+    if spawner is not None:
+        _scope_of(spawner)
+    return _scope_of(greenlet)
 
 
-def _scope_of(caller: asyncio.Task[object] | threading.Thread) -> Scope:
+def _scope_of(caller: asyncio.Task[object] | threading.Thread | Greenlet) -> Scope:
     return _scopes.get(caller) or _scopes.setdefault(caller, Scope(Caller(caller)))
 
 

@@ -51,11 +51,8 @@ class Servers:
     async def look_up(self, server: Server) -> list[str]:
         """Returns a server's addresses in random order. If the lookup fails, it returns the last known ones."""
         try:
-            try:
-                async with asyncio.timeout(_LOOKUP_SECONDS):
-                    found = await asyncio.get_running_loop().getaddrinfo(*server, type=socket.SOCK_STREAM)
-            except RuntimeError:  # Executors take no work once the main thread has ended, but other threads go on.
-                found = socket.getaddrinfo(*server, type=socket.SOCK_STREAM)
+            async with asyncio.timeout(_LOOKUP_SECONDS):
+                found = await asyncio.get_running_loop().getaddrinfo(*server, type=socket.SOCK_STREAM)
             self._addresses[server] = list({str(entry[4][0]) for entry in found})
         except (OSError, ValueError) as error:
             if server not in self._addresses:

@@ -1,14 +1,74 @@
-"""A condition that threads and the tasks of any event loop can wait for."""
+"""A condition that threads, greenlets and the tasks of any event loop can wait for."""
 
 import asyncio
+import importlib
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from time import monotonic
+from typing import Any
+
+from ._native import current_greenlet, green_library, monotonic, original
 
 # Python runs signal handlers in the main thread, between two of its steps. A signal that reaches another thread, or
 # that arrives just before the main thread goes to sleep, does not wake it. So no thread sleeps for longer than this.
 SLEEP_SECONDS_MAX = 0.5
+
+_plain_lock: Callable[[], threading.Lock] = original("_thread", "allocate_lock")
+
+
+class Sleeper:
+    """Lets a thread sleep until any other thread wakes it. It is used once."""
+
+    def __init__(self) -> None:
+        self._lock = _plain_lock()
+        self._lock.acquire()
+
+    def wake(self) -> None:
+        self._lock.release()
+
+    def sleep(self, seconds: float) -> None:
+        self._lock.acquire(timeout=seconds)
+
+
+class GeventSleeper(Sleeper):
+    """Lets the other greenlets run meanwhile."""
+
+    def __init__(self, hub: Any) -> None:
+        self._hub = hub
+        self._event = importlib.import_module("gevent.event").Event()
+
+    def wake(self) -> None:
+        loop = self._hub.loop
+        if loop is not None:  # The hub of a thread that has ended has none.
+            loop.run_callback_threadsafe(self._event.set)
+
+    def sleep(self, seconds: float) -> None:
+        self._event.wait(seconds)
+
+
+class EventletSleeper(Sleeper):
+    """Polls at growing intervals of up to 20 ms, because another thread cannot wake the hub of eventlet."""
+
+    def sleep(self, seconds: float) -> None:
+        began = monotonic()
+        waited = 0.0
+        while self._lock.locked() and waited < seconds:
+            sys.modules["eventlet"].sleep(min(0.001 + waited / 4, 0.02))
+            waited = monotonic() - began
+
+
+def _new_sleeper() -> Sleeper:
+    """A hub runs signal handlers and destructors too. It cannot switch to itself, so there the thread must sleep."""
+    match green_library():
+        case "gevent":
+            hub = sys.modules["gevent"].get_hub()
+            if current_greenlet() is not hub:
+                return GeventSleeper(hub)
+        case "eventlet":
+            if current_greenlet() is not sys.modules["eventlet.hubs"].get_hub().greenlet:
+                return EventletSleeper()
+    return Sleeper()
 
 
 class Signal:
@@ -20,17 +80,17 @@ class Signal:
     __slots__ = ("_waiters",)
 
     def __init__(self) -> None:
-        self._waiters: dict[threading.Lock | asyncio.Future[None], bool] = {}
+        self._waiters: dict[Sleeper | asyncio.Future[None], bool] = {}
 
     def notify(self) -> None:
         loops: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
         for waiter in self._waiters.copy():
             if not self._waiters.pop(waiter, False):  # The waiter has left, or another thread has woken it.
                 continue
-            if isinstance(waiter, asyncio.Future):
-                loops.setdefault(waiter.get_loop(), []).append(waiter)
+            if isinstance(waiter, Sleeper):
+                waiter.wake()
             else:
-                waiter.release()
+                loops.setdefault(waiter.get_loop(), []).append(waiter)
 
         # Waking an event loop costs a system call, so each loop is woken only once.
         for loop, futures in loops.items():
@@ -38,12 +98,11 @@ class Signal:
                 loop.call_soon_threadsafe(_wake, *futures)
 
     def block(self, ready: Callable[[], object], timeout: float | None = None) -> bool:
-        """Blocks the thread until `ready()` is true. Returns False after the timeout."""
+        """Blocks the thread or greenlet until `ready()` is true. Returns False after the timeout."""
         deadline = None if timeout is None else monotonic() + timeout
         while True:
-            lock = threading.Lock()
-            lock.acquire()
-            self._waiters[lock] = True
+            sleeper = _new_sleeper()
+            self._waiters[sleeper] = True
             try:
                 if ready():
                     return True
@@ -51,9 +110,9 @@ class Signal:
                 left = SLEEP_SECONDS_MAX if deadline is None else deadline - monotonic()
                 if left <= 0:
                     return False
-                lock.acquire(timeout=min(left, SLEEP_SECONDS_MAX))
+                sleeper.sleep(min(left, SLEEP_SECONDS_MAX))
             finally:
-                self._waiters.pop(lock, False)
+                self._waiters.pop(sleeper, False)
 
     async def wait(self, ready: Callable[[], object], timeout: float | None = None) -> bool:
         """Like `block`, but suspends the calling task instead of its thread."""

@@ -7,14 +7,14 @@ import itertools
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
-from concurrent.futures import Future
-from time import monotonic
 from typing import Any, Self, TypedDict, cast
 
 from . import _wire as wire
 from ._config import checked
 from ._connection import Connection
 from ._engine import Engine
+from ._native import monotonic
+from ._pending import Pending
 from ._stream import Stream
 from ._wire import Fields
 from .errors import ClosedError, Failure, MissedRecordsError
@@ -192,6 +192,10 @@ class Feed(Stream):
             self._credit = [self._credit[0] + free[0], self._credit[1] + free[1]]
             self.accepted.send(wire.CREDIT, [self.id, *free])
 
+    def tick(self) -> None:
+        """Lets readers look at their timeouts. The timers of their event loop stand still under freezegun."""
+        self.signal.notify()
+
     def ready(self) -> bool:
         return bool(self._messages or self._queue or self.ended or self.discarded)
 
@@ -280,10 +284,10 @@ class AsyncSubscription:
     def __init__(self, feed: Feed, client: object) -> None:
         self._feed = feed
         self._client = client
-        self._opening: Future[None] | None = None
+        self._opening: Pending[None] | None = None
         self._turns = itertools.count(1)
 
-    def _open(self) -> Future[None]:
+    def _open(self) -> Pending[None]:
         self._opening = self._opening or self._feed.engine.submit(self._feed.open())
         return self._opening
 
@@ -314,7 +318,7 @@ class AsyncSubscription:
 
     async def __aenter__(self) -> Self:
         try:
-            await asyncio.wrap_future(self._open())
+            await self._open()
         except BaseException:
             self.close()
             raise

@@ -108,7 +108,7 @@ class Credentials:
             raise RefusedError(f"the server does not speak {ALPN}; check that this is the client port of a broker")
 
         cert: dict[str, Any] = tls.getpeercert() or {}
-        if ssl.cert_time_to_seconds(cert["notAfter"]) < time.time():
+        if tls.session_reused and ssl.cert_time_to_seconds(cert["notAfter"]) < time.time():
             raise ConnectionError("the certificate of the resumed session has expired")
         if not self._context.check_hostname:
             _check_common_name(cert, self._config.server_name)

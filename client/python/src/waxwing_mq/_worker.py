@@ -5,20 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
-import signal
 import threading
 from abc import abstractmethod
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
-from time import monotonic
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, Generic, TypedDict, TypeVar
 
-from ._connection import log
 from ._engine import Engine
+from ._log import log
+from ._native import Lock, monotonic
 from ._scope import Run
-from ._signal import SLEEP_SECONDS_MAX
 from ._stream import Stream
+from ._termination import stopped_by_signals, wake_for_signals
 from .errors import Reject, Retry
 from .records import Duration
 
@@ -36,7 +35,7 @@ class WorkerOptions(TypedDict, total=False):
     grace: Duration
     """Seconds for which running handlers may go on after a stop; 10 by default."""
     handle_signals: bool
-    """Stop and return at SIGTERM or SIGINT. It works only in the main thread."""
+    """Stop and return at SIGTERM or SIGINT, and then stop the other workers too. It works only in the main thread."""
 
 
 class Slot(Generic[Job]):
@@ -72,7 +71,7 @@ class Worker(Stream, Generic[Job]):
         self.options = options
         self.slots: list[Slot[Job]] = [Slot() for _ in range(concurrency)]
         self.stopping = False
-        self.lock = threading.Lock()  # Guards the queue and the slots.
+        self.lock = Lock()  # Guards the queue and the slots.
         self.queue: deque[Job] = deque()
 
     @abstractmethod
@@ -86,6 +85,11 @@ class Worker(Stream, Generic[Job]):
     @abstractmethod
     async def leave(self) -> None:
         """Sends the last outcomes."""
+
+    async def open(self) -> None:
+        if not self.ended:
+            self.engine.locks.add(self.lock)
+        await super().open()
 
     def _take(self, slot: Slot[Job]) -> Job | None:
         with self.lock:
@@ -136,6 +140,7 @@ class Worker(Stream, Generic[Job]):
     def end(self, error: BaseException | None) -> None:
         super().end(error)
         self.interrupt_all()
+        self.engine.locks.discard(self.lock)
 
     def request_stop(self) -> None:
         """Starts a graceful stop. Any thread or signal handler may call it."""
@@ -217,16 +222,10 @@ class Worker(Stream, Generic[Job]):
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is async; use AsyncClient")
 
-        with self._signals():
+        with stopped_by_signals(self.request_stop, self.options.get("handle_signals", False)):
             try:
                 self._start_threads(handler, None)
-
-                # Unlike Future.result, Signal.block wakes up regularly, so that Python can run signal handlers.
-                opening = self.engine.submit(self.open())
-                opening.add_done_callback(lambda _: self.signal.notify())
-                self.signal.block(opening.done)
-                opening.result()
-
+                self.engine.submit(self.open()).result()
                 self.signal.block(lambda: self.ended)
             finally:
                 # After an exception such as KeyboardInterrupt, the worker still stops gracefully.
@@ -238,8 +237,8 @@ class Worker(Stream, Generic[Job]):
 
     async def run_async(self, handler: Callable[[Job], Any]) -> None:
         _check_handler(handler)
-        with self._signals():
-            waker = asyncio.create_task(_wake_for_signals())
+        with stopped_by_signals(self.request_stop, self.options.get("handle_signals", False)):
+            waker = asyncio.create_task(wake_for_signals())
             try:
                 if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__):
                     for slot in self.slots:
@@ -247,7 +246,7 @@ class Worker(Stream, Generic[Job]):
                 else:
                     self._start_threads(handler, asyncio.get_running_loop())
 
-                await asyncio.wrap_future(self.engine.submit(self.open()))
+                await self.engine.submit(self.open())
                 await self.signal.wait(lambda: self.ended)
             finally:
                 waker.cancel()
@@ -262,45 +261,6 @@ class Worker(Stream, Generic[Job]):
         if self.engine.closed:  # The engine may have stopped before it knew this worker.
             self.ended = True
             self.signal.notify()
-
-    @contextmanager
-    def _signals(self) -> Iterator[None]:
-        """With `handle_signals`, lets SIGTERM and SIGINT stop this worker while the context is active."""
-        if not self.options.get("handle_signals"):
-            yield
-            return
-
-        if not _signalled:
-            _previous.update({n: signal.signal(n, _on_signal) for n in (signal.SIGTERM, signal.SIGINT)})
-        _signalled.add(self)
-        try:
-            yield
-        finally:
-            _signalled.discard(self)
-            if not _signalled:
-                _restore_signals()
-
-
-# Signal handlers belong to the process, so all workers share them.
-_signalled: set[Worker[Any]] = set()
-_previous: dict[int, Any] = {}
-
-
-def _on_signal(*_: object) -> None:
-    _restore_signals()  # A second signal ends the process.
-    for worker in list(_signalled):
-        worker.request_stop()
-
-
-def _restore_signals() -> None:
-    while _previous:
-        signal.signal(*_previous.popitem())
-
-
-async def _wake_for_signals() -> None:
-    """Wakes the event loop now and then, so that Python can run the handler of a signal that has not woken it."""
-    while _signalled:
-        await asyncio.sleep(SLEEP_SECONDS_MAX)
 
 
 async def _awaited(result: Awaitable[Any]) -> Any:
