@@ -86,6 +86,14 @@ def cli(broker: Broker, *arguments: str | Path) -> str:
     return done.stdout
 
 
+def deny(broker: Broker, verb: str, topic: str) -> None:
+    """Applies the policy of 'waxwing dev' without one right."""
+    policy = (broker.dir / "dev/policy.yaml").read_text()
+    rule = f"    deny:\n      - verbs: [{verb}]\n        topics: [{topic}]\n    allow:\n"
+    (broker.dir / "denying.yaml").write_text(policy.replace("    allow:\n", rule))
+    cli(broker, "policy", "apply", "-f", broker.dir / "denying.yaml", "--yes")
+
+
 def issue(broker: Broker, name: str, folder: Path, *flags: str, pki: Path | None = None) -> Options:
     cli(broker, "cert", "issue", name, "--pki", pki or broker.dir / "dev/pki", "-o", folder, *flags)
     return Options(cert=folder / f"{name}.crt", key=folder / f"{name}.key")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgpack
 import pytest
-from support import PATIENCE, Proxy, background, cli, issue, until
+from support import PATIENCE, Proxy, background, cli, deny, issue, until
 
 import waxwing_mq as mq
 from waxwing_mq import Client
@@ -105,11 +105,8 @@ def test_a_subscription_outlives_a_certificate_that_is_renewed_late(
         assert subscription.next(PATIENCE).text() == "meanwhile"
 
 
-def test_a_denied_call_says_what_to_do(waxwing_broker: Broker, tmp_path: Path, name: str) -> None:
-    policy = (waxwing_broker.dir / "dev/policy.yaml").read_text()
-    deny = f"    deny:\n      - verbs: [publish]\n        topics: [{name}]\n    allow:\n"
-    (tmp_path / "policy.yaml").write_text(policy.replace("    allow:\n", deny))
-    cli(waxwing_broker, "policy", "apply", "-f", tmp_path / "policy.yaml", "--yes")
+def test_a_denied_call_says_what_to_do(waxwing_broker: Broker, name: str) -> None:
+    deny(waxwing_broker, "publish", name)
     with Client() as client, pytest.raises(mq.DeniedError, match="policy explain"):
         client.publish(name, "")
 

@@ -5,6 +5,8 @@ from ._client import Client
 from ._config import Options
 from ._connection import Session
 from ._consumer import AsyncConsumer, Consumer, ConsumerOptions, Job, Settlement
+from ._engine import State
+from ._health import Health
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions
 from ._producer import Receipt
@@ -30,7 +32,22 @@ from .errors import (
     UnknownOutcomeError,
     WaxwingError,
 )
-from .records import Ack, Cursor, Delivery, Last, Message, Notice, Origin, Record, Reply, Request, Response, Scheduled
+from .records import (
+    Ack,
+    Cursor,
+    DeadRecord,
+    Delivery,
+    Last,
+    Message,
+    Notice,
+    Origin,
+    Record,
+    Reply,
+    Request,
+    Response,
+    Scheduled,
+    ScheduledRecord,
+)
 
 __all__ = [
     "Ack",
@@ -45,10 +62,12 @@ __all__ = [
     "Consumer",
     "ConsumerOptions",
     "Cursor",
+    "DeadRecord",
     "Delivery",
     "DeniedError",
     "GroupInfo",
     "GroupSettings",
+    "Health",
     "Job",
     "Last",
     "LeaseLostError",
@@ -71,8 +90,10 @@ __all__ = [
     "Response",
     "Retry",
     "Scheduled",
+    "ScheduledRecord",
     "Session",
     "Settlement",
+    "State",
     "StuckError",
     "SubscribeOptions",
     "Subscription",

@@ -3,13 +3,14 @@
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack
 
-from . import _manage
+from . import _health, _listing, _manage
 from ._connection import Session
 from ._consumer import AsyncConsumer, ConsumerOptions, Fetcher
+from ._health import Health
 from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
 from ._member import ConsumeOptions, Member
 from ._pending import Watchdog
@@ -19,11 +20,13 @@ from ._responder import Responder, request
 from ._scope import Failures, Scope, current_scope
 from ._single import Packed
 from ._subscription import AsyncSubscription, Feed, SubscribeOptions
-from ._wire import Fields
+from ._wire import Fields, seconds
 from ._worker import WorkerOptions
+from .errors import WaxwingError
 from .records import (
     Ack,
     Data,
+    DeadRecord,
     Delivery,
     Duration,
     Headers,
@@ -32,6 +35,7 @@ from .records import (
     Request,
     Response,
     Scheduled,
+    ScheduledRecord,
     Start,
     fields_of,
 )
@@ -67,6 +71,19 @@ class AsyncClient(BaseClient):
         """Connects now. Without this call, the first use does."""
         core = self._core()
         return await _run(core, core.session())
+
+    async def health(self, timeout: Duration = 2) -> Health:
+        """Checks within `timeout` seconds that the client reaches a cluster with a majority, for a readiness probe.
+
+        It connects if necessary, needs no right, and returns a failure instead of raising it.
+        """
+        timeout = seconds("timeout", timeout)
+        try:
+            core = self._core()
+            await _run(core, _health.check(core.engine, timeout), timeout)
+        except WaxwingError as error:
+            return Health(False, str(error))
+        return Health(True)
 
     async def publish(
         self,
@@ -168,6 +185,15 @@ class AsyncClient(BaseClient):
         record = Packed.of(topic, fields_of(body, key, headers, ttl), partition)
         return await _run(core, core.singles.schedule(record, when, idempotency_key))
 
+    def list_scheduled(self, *, all: bool = False) -> AsyncIterator[ScheduledRecord]:
+        """Iterates over the waiting records of this identity. Those of `all` identities need the right "admin"."""
+        return self._list(_listing.ScheduledRecords(all))
+
+    async def cancel_scheduled(self, id: int) -> None:
+        """Removes a waiting record. NotFoundError says that it was published or cancelled before."""
+        core = self._core()
+        await _run(core, _manage.cancel_scheduled(core.engine, id))
+
     def subscribe(self, topics: str | Sequence[str], **options: Unpack[SubscribeOptions]) -> AsyncSubscription:
         """Reads all records of topics or patterns. Use it with `async with`."""
         return AsyncSubscription(Feed(self._core().engine, topics, options), self)
@@ -218,6 +244,25 @@ class AsyncClient(BaseClient):
         core = self._core()
         return await _run(core, _manage.describe_topic(core.engine, name))
 
+    def list_topics(self, pattern: str = ">") -> AsyncIterator[TopicInfo]:
+        """Iterates over the matching topics on which the client has any right, by name."""
+        return self._list(_listing.Topics(pattern))
+
+    async def alter_topic(self, name: str, **settings: Unpack[TopicSettings]) -> TopicInfo:
+        """Changes only the named settings. With 0 or False, a setting gets its default again."""
+        core = self._core()
+        return await _run(core, _manage.alter_topic(core.engine, name, settings))
+
+    async def purge_topic(self, name: str) -> TopicInfo:
+        """Deletes all stored records. Settings, offsets, groups and scheduled records stay."""
+        core = self._core()
+        return await _run(core, _manage.purge_topic(core.engine, name))
+
+    async def delete_topic(self, name: str) -> None:
+        """Removes a topic with its stored and scheduled records."""
+        core = self._core()
+        await _run(core, _manage.delete_topic(core.engine, name))
+
     async def create_group(
         self,
         name: str,
@@ -234,6 +279,66 @@ class AsyncClient(BaseClient):
     async def describe_group(self, name: str) -> GroupInfo:
         core = self._core()
         return await _run(core, _manage.describe_group(core.engine, name))
+
+    def list_groups(self) -> AsyncIterator[GroupInfo]:
+        """Iterates over the groups that the client may describe or consume, by name."""
+        return self._list(_listing.Groups())
+
+    async def alter_group(
+        self, name: str, topics: str | Sequence[str] | None = None, **settings: Unpack[GroupSettings]
+    ) -> GroupInfo:
+        """Changes only what is named. With 0 or an empty value, a setting gets its default again."""
+        core = self._core()
+        return await _run(core, _manage.alter_group(core.engine, name, topics, settings))
+
+    async def pause_group(self, name: str) -> GroupInfo:
+        """Stops deliveries. Members may still settle the records that they hold."""
+        core = self._core()
+        return await _run(core, _manage.pause_group(core.engine, name))
+
+    async def resume_group(self, name: str) -> GroupInfo:
+        """Ends a pause."""
+        core = self._core()
+        return await _run(core, _manage.resume_group(core.engine, name))
+
+    async def delete_group(self, name: str) -> None:
+        """Removes a group and its positions. Its members get a NotFoundError."""
+        core = self._core()
+        await _run(core, _manage.delete_group(core.engine, name))
+
+    def list_dead(self, group: str, *, bodies: bool = True) -> AsyncIterator[DeadRecord]:
+        """Iterates over a group's dead records. If the policy may hide some, DeniedError comes after the last one."""
+        return self._list(_listing.DeadRecords(group, bodies))
+
+    async def replay_dead(self, group: str, records: Iterable[DeadRecord] | AsyncIterable[DeadRecord]) -> int:
+        """Delivers dead records again, to this group only, from attempt 1. Returns how many.
+
+        It skips records that are gone, or that were replayed before.
+        """
+        return await self._change_dead("replay", group, records)
+
+    async def purge_dead(self, group: str, records: Iterable[DeadRecord] | AsyncIterable[DeadRecord]) -> int:
+        """Forgets dead records for good. Returns how many."""
+        return await self._change_dead("purge", group, records)
+
+    async def _change_dead(
+        self, verb: str, group: str, records: Iterable[DeadRecord] | AsyncIterable[DeadRecord]
+    ) -> int:
+        if isinstance(records, AsyncIterable):
+            records = [record async for record in records]
+
+        core = self._core()
+        change = _manage.DeadChange(verb, group, records)
+        while change.items:
+            await _run(core, change.send_some(core.engine))
+        return change.count
+
+    async def _list(self, listing: _listing.Listing[T]) -> AsyncIterator[T]:
+        while listing.more:
+            core = self._core()
+            for entry in await _run(core, listing.next_page(core.engine)):
+                yield entry
+        listing.check_complete()
 
     async def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
         """Stops the workers, waits up to `timeout` seconds for queued records, and raises any unseen failure.

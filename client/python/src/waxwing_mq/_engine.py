@@ -12,7 +12,7 @@ import os
 import random
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _wire as wire
 from ._config import Config, Server
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from ._stream import Stream
 
 T = TypeVar("T")
+State = Literal["idle", "connecting", "connected", "reconnecting", "refused", "closed"]
 
 _DIAL_SECONDS = 5
 
@@ -164,6 +165,18 @@ class Engine:
         if not self.closed and not self._is_current() and not is_dialing:
             self.refusal = None
             self._dialing = self.spawn(self._dial_loop())
+
+    @property
+    def state(self) -> State:
+        if self.closed:
+            return "closed"
+        if self.connection:
+            return "connected"
+        if self.refusal:
+            return "refused"
+        if self._connected_at is not None:
+            return "reconnecting"
+        return "connecting" if self._dialing else "idle"
 
     def _is_current(self) -> bool:
         return self.connection is not None and self.connection.credentials is self._credentials

@@ -7,12 +7,13 @@ import atexit
 import os
 import sys
 import weakref
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Unpack, cast
 
 from ._config import Options, checked, resolve
 from ._connection import Session
-from ._engine import Engine
+from ._engine import Engine, State
 from ._producer import Producer
 from ._signal import Signal
 from ._single import Singles
@@ -77,6 +78,20 @@ class BaseClient:
         self._options = cast(Options, checked(options, Options))
         self._cores: dict[int, Core] = {}  # By process ID.
         self._closed = False
+        if not self._options.get("servers") and not self._options.get("context"):
+            _default_clients[id(self)] = self
+
+    @property
+    def state(self) -> State:
+        """The state of the connection in this process. Reading it sends nothing; `health` asks the cluster.
+
+        It is "idle" before the first use. With "refused", the client waits for the next call before it tries again.
+        """
+        if self._closed:
+            return "closed"
+
+        core = self._cores.get(os.getpid())
+        return core.engine.state if core else "idle"
 
     def _core(self) -> Core:
         """Returns the Core of this process. It is created at the first use, and again after a fork."""
@@ -113,11 +128,43 @@ class BaseClient:
 
 _cores: set[Core] = set()  # A forked child also keeps its parent's cores here, so that their destructors never run.
 
+# The clients whose servers come from the environment, by id(), because a subclass may have no hash.
+_default_clients: weakref.WeakValueDictionary[int, BaseClient] = weakref.WeakValueDictionary()
+
+
+@contextmanager
+def restarted_default_clients() -> Iterator[None]:
+    """Makes clients without `servers` or `context` read the environment again. Afterwards, they are as before.
+
+    So a client that a module has created at its import can use another broker in each test.
+    """
+    before = [(client, client._cores, client._closed) for client in _default_clients.values()]
+    _reset_default_clients()
+    try:
+        yield
+    finally:
+        _close_now([core for client in _default_clients.values() for core in client._cores.values()])
+        _reset_default_clients()
+        for client, cores, closed in before:
+            client._cores = cores
+            client._closed = closed
+
+
+def _reset_default_clients() -> None:
+    for client in _default_clients.values():
+        client._cores = {}
+        client._closed = False
+
 
 @atexit.register
 def _close_all() -> None:
     """Sends the buffered records at exit. The producer logs the records that are left."""
-    cores = [core for core in _cores.copy() if core.engine.pid == os.getpid()]
+    _close_now(list(_cores.copy()))
+
+
+def _close_now(cores: list[Core]) -> None:
+    """Closes those of this process, without a grace for their handlers."""
+    cores = [core for core in cores if core.engine.pid == os.getpid()]
     for core in cores:
         core.close(grace=0)
     for core in cores:

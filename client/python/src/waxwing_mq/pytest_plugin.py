@@ -22,3 +22,17 @@ def waxwing(waxwing_broker: Broker) -> Iterator[Client]:
     """A client of that broker."""
     with waxwing_broker.client() as client:
         yield client
+
+
+@pytest.fixture
+def waxwing_isolated_broker() -> Iterator[Broker]:
+    """A new broker for this test alone. Clients without `servers` use it, also those that earlier tests have used."""
+    with Broker() as broker, broker.as_default():
+        yield broker
+
+
+@pytest.fixture
+def waxwing_isolated(waxwing_isolated_broker: Broker) -> Iterator[Client]:
+    """A client of that broker."""
+    with waxwing_isolated_broker.client() as client:
+        yield client

@@ -102,6 +102,20 @@ class Scheduled(NamedTuple):
     duplicate: bool
 
 
+@dataclass(frozen=True)
+class ScheduledRecord:
+    """A record that waits in the broker, as `list_scheduled` shows it."""
+
+    id: int
+    topic: str
+    partition: int
+    due: datetime
+    created: datetime
+    publisher: str
+    held: str
+    """Why it was not published when it was due, or else empty."""
+
+
 class Cursor(NamedTuple):
     """A position from which a subscription can continue."""
 
@@ -263,6 +277,36 @@ class Delivery(Message):
         """How often the record was postponed."""
         run: tuple[Any, ...] = self._run
         return int(run[wire.RUN_POSTPONED]) if len(run) > wire.RUN_POSTPONED else 0  # 0.1.0 lacks the field.
+
+
+class DeadRecord(Content):
+    """A record that a group does not get any more. Its topic, partition and offset say where the group has read it.
+
+    It has no key, headers and body if it was listed without `bodies`, or if compaction has removed it.
+    """
+
+    def __init__(self, info: dict[str, Any]) -> None:
+        self.topic: str = info.get("topic", "")
+        self.partition: int = info.get("partition", 0)
+        self.offset: int = info.get("offset", 0)
+        self.attempts: int = info.get("attempts", 0)
+        self.reason: str = info.get("reason", "")
+        self.died: datetime = info.get("died", _EPOCH)
+        self.time: datetime | None = info.get("time")
+        """When the broker appended it. None if compaction has removed it."""
+        self.publisher: str = info.get("publisher", "")
+        self.dead_letter: str = info.get("dead_letter", "")
+        """The topic of its dead letter. Empty if the record is parked."""
+        self.gone: bool = info.get("gone", False)
+        """It cannot be replayed: it is not in its topic any more, or the group has left the topic."""
+
+        blob = info.get("record")
+        record: Any = wire.records_of(blob, 1)[0] if blob else fields_of(None, None, None)
+        self._record = record
+        self._item: dict[str, int] = info.get("item", {})
+
+    def __repr__(self) -> str:
+        return f"<DeadRecord {self.topic}/{self.partition}@{self.offset}>"
 
 
 class Request(Content):

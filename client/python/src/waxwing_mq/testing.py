@@ -6,10 +6,13 @@ import shutil
 import subprocess
 import tempfile
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self, Unpack
 
 from . import AsyncClient, Client, ConfigError, Options
+from ._process import restarted_default_clients
 
 
 class Broker:
@@ -52,6 +55,22 @@ class Broker:
 
     def async_client(self, **options: Unpack[Options]) -> AsyncClient:
         return AsyncClient(**(self.options | options))
+
+    @contextmanager
+    def as_default(self) -> Iterator[None]:
+        """Points the variables to this broker, and with them all clients without `servers` or `context`.
+
+        That includes clients that were used or closed before. At the end, their workers for this broker stop.
+        """
+        before = {name: os.environ[name] for name in self.env if name in os.environ}
+        os.environ.update(self.env)
+        try:
+            with restarted_default_clients():
+                yield
+        finally:
+            for name in self.env:
+                os.environ.pop(name, None)
+            os.environ.update(before)
 
     def close(self) -> None:
         self._process.terminate()
