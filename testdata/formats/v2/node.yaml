@@ -20,7 +20,7 @@ listen:
   # client: :7420
   # Address for other nodes; empty = none. A single node refuses all connections there. (WAXWING_LISTEN_PEER)
   # peer: :7421
-  # Address for metrics and health checks, over mutual TLS; empty = none. (WAXWING_LISTEN_HTTPS)
+  # Address for the HTTPS API, the web page, metrics and health checks, over mutual TLS; empty = none. (WAXWING_LISTEN_HTTPS)
   # https: :7422
   # Address for Kafka clients, over mutual TLS; empty = none. (WAXWING_LISTEN_KAFKA)
   # kafka: 0.0.0.0:9093
@@ -38,7 +38,7 @@ kafka:
   # publisher_header: false
   # How long an empty Kafka group waits for more members after each one that joins, so that consumers which start together need one rebalance. 0s = it does not wait. (WAXWING_KAFKA_INITIAL_REBALANCE_DELAY)
   # initial_rebalance_delay: 3s
-  # Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. So long can it hold up the readers of its partitions. (WAXWING_KAFKA_TRANSACTION_TIMEOUT_MAX)
+  # Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. An open transaction delays the readers of its partitions. (WAXWING_KAFKA_TRANSACTION_TIMEOUT_MAX)
   # transaction_timeout_max: 1h
 
 cluster:
@@ -62,15 +62,17 @@ tls:
   # server_cert: /etc/waxwing/public.crt
   # Private key of tls.server_cert, PEM. (WAXWING_TLS_SERVER_KEY)
   # server_key: /etc/waxwing/public.key
-  # required: a client's certificate needs the extended key usage clientAuth. optional: it may also have none, or any, so a server's certificate of that shape is a client's too. (WAXWING_TLS_CLIENT_USAGE)
+  # required: a client's certificate needs the extended key usage clientAuth. optional: it may also have no usage, or the usage 'any'; a server's certificate of that kind then works as a client's. (WAXWING_TLS_CLIENT_USAGE)
   # client_usage: required
   # private: only the owner and group may be able to read the key file. any: all users may, as containers often mount it. (WAXWING_TLS_KEY_MODE)
   # key_mode: private
+  # auto: a node without issuer.file and issuer.nodes reports that nothing renews its certificate, if that is from Waxwing's CA. external: another program renews it, such as 'waxwing cert agent'. (WAXWING_TLS_RENEWAL)
+  # renewal: auto
   # Root certificates that the certificates of clients and nodes must chain to, PEM. (WAXWING_TLS_CA)
   ca: /etc/waxwing/roots.crt
   # Address of a SPIFFE Workload API, such as a SPIRE agent. It replaces tls.cert, tls.key and tls.ca. (WAXWING_TLS_WORKLOAD_API)
   # workload_api: unix:///run/spire/agent.sock
-  # Revocation lists of these CAs and of the issuers below them, PEM or DER. Like the certificates, they are reloaded when the file changes. (WAXWING_TLS_CRL)
+  # Revocation lists of the roots and of the issuers below them, PEM or DER. Like the certificates, they are reloaded when the file changes. (WAXWING_TLS_CRL)
   # crl: /etc/waxwing/crl.pem
   # Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its next update). (WAXWING_TLS_CRL_EXPIRED)
   # crl_expired: accept
@@ -80,9 +82,9 @@ issuer:
   # file: /etc/waxwing/issuer.pem
   # File with the passphrase of issuer.file. It must be outside node.data_dir. (WAXWING_ISSUER_PASSPHRASE_FILE)
   # passphrase_file: /run/secrets/issuer-passphrase
-  # Host names and addresses that this node certifies for other nodes, besides those of its own certificate. (WAXWING_ISSUER_HOSTS)
+  # Host names and addresses that this node certifies for other nodes, besides those of its own certificate. "*" = all that the issuing CA permits. (WAXWING_ISSUER_HOSTS)
   # hosts: ["*.brokers.example.org", 10.0.0.0/8]
-  # Client addresses of the issuing nodes. A node without issuer.file renews its certificate there. (WAXWING_ISSUER_NODES)
+  # Client addresses of the issuing nodes. With them, a node without issuer.file renews its certificate: at the current voters, or else at these addresses. (WAXWING_ISSUER_NODES)
   # nodes: [node-1.example.org:7420, node-2.example.org:7420]
 
 policy:
@@ -110,19 +112,19 @@ limits:
   # handshakes_per_second: 2000
   # Failed requests of one identity per second, beyond which the connections that send them are slowed down. (WAXWING_LIMITS_FAILURES_PER_SECOND)
   # failures_per_second: 100
-  # Changes that one identity without admin can make per day, such as of topics and groups. (WAXWING_LIMITS_CHANGES_PER_DAY)
+  # Maximum number of changes, such as new topics, by one identity without admin, per day and node. (WAXWING_LIMITS_CHANGES_PER_DAY)
   # changes_per_day: 10000
-  # Maximum number of subscriptions of one connection. (WAXWING_LIMITS_SUBSCRIPTIONS)
+  # Maximum number of subscriptions, group memberships and responders of one connection. (WAXWING_LIMITS_SUBSCRIPTIONS)
   # subscriptions: 256
   # Maximum number of partitions that a new subscription can match. (WAXWING_LIMITS_PARTITIONS_PER_SUBSCRIPTION)
   # partitions_per_subscription: 10000
-  # Maximum number of topics. (WAXWING_LIMITS_TOPICS)
+  # Maximum number of topics. One identity may create half of them. (WAXWING_LIMITS_TOPICS)
   # topics: 100000
-  # Maximum number of partitions of all topics together. (WAXWING_LIMITS_PARTITIONS)
+  # Maximum number of partitions of all topics together. One identity may create half of them. (WAXWING_LIMITS_PARTITIONS)
   # partitions: 200000
 
 storage:
-  # A segment is sealed, and the next one started, at this size. A starting node replays about one segment. 0 = a 64th of the disk, from 4 to 256 MiB, but from 64 MiB on at most a 16th of what is retained. A cluster uses the smallest size of its nodes. (WAXWING_STORAGE_SEGMENT_BYTES)
+  # A segment is sealed, and the next one started, at this size. A starting node replays about one segment. 0 = a 64th of the disk, from 4 to 256 MiB; above 64 MiB, at most a 16th of the retained data. A cluster uses the smallest size of its nodes. (WAXWING_STORAGE_SEGMENT_BYTES)
   # segment_bytes: 0
   # A segment that contains data is sealed after this time, even if it is small. (WAXWING_STORAGE_SEGMENT_AGE)
   # segment_age: 1h
@@ -148,15 +150,15 @@ encryption:
   # key_command: [/usr/local/bin/fetch-keys, waxwing]
 
 archive:
-  # Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, files or roles. Its folder tier has the only copy of tiered records, so another URL needs a copy of that. (WAXWING_ARCHIVE_URL)
+  # Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, files or roles. Before you change it, copy its folder tier/, which has the only copy of tiered records. (WAXWING_ARCHIVE_URL)
   # url: s3://bucket/prefix
-  # Public keys of age for which the archive is encrypted. Each of their private keys can restore it; keep those off the nodes. (WAXWING_ARCHIVE_RECIPIENTS)
+  # Public age keys for which the archive is encrypted. Each of their private keys can restore it; keep those off the nodes. (WAXWING_ARCHIVE_RECIPIENTS)
   # recipients: [age1...]
   # How far back the archive can restore, at least 1m. Older objects are deleted, so deleted records stay in the archive for about this long. (WAXWING_ARCHIVE_KEEP)
   # keep: 7d
   # How often the leader uploads new entries, 100ms to 1m. A restore loses up to this much. Each upload is a request that the store may charge for: 2.6 million a month at 1s. (WAXWING_ARCHIVE_UPLOAD_EVERY)
   # upload_every: 1s
-  # In this time the leader downloads and checks all archived segments that it still needs, at up to 8 MiB/s; at least 1m. (WAXWING_ARCHIVE_CHECK_EVERY)
+  # How often the leader downloads and checks all archived segments that it still needs, at up to 8 MiB/s; at least 1m. (WAXWING_ARCHIVE_CHECK_EVERY)
   # check_every: 7d
 
 log:
