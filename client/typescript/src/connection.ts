@@ -10,6 +10,8 @@ import { decoder, EventType, encode, errorOf, errorOfEvent, Kind } from "./wire.
 export const tickMs = 250;
 /** How long the broker may take to answer a ping, or to send WELCOME. */
 const answerMs = 5000;
+/** The slowest upload that is expected if the broker does not report its progress. */
+const uploadBytesPerMs = 256;
 const frameBytesMax = 17 << 20;
 const protocol = "waxwing/1";
 
@@ -47,6 +49,8 @@ export class Connection {
   #silentMs = 0;
   /** The value of `#silentMs` when the wait for the broker's answer began. */
   #pingedAt: number | undefined;
+  /** The broker pings while a frame arrives, so a slow link is never silent. */
+  #reportsProgress = false;
 
   /** Connects to one `address` of a server. Await `welcome` before use. */
   constructor(server: Server, address: string, target: Target, credentials: Credentials, listener: Listener) {
@@ -55,7 +59,7 @@ export class Connection {
     this.#listener = listener;
 
     const name = target.serverName || server.host;
-    const features = target.discovery ? ["plain", "members"] : ["plain"];
+    const features = target.discovery ? ["plain", "progress", "members"] : ["plain", "progress"];
     const ticketKey = `${name} ${address} ${server.port}`;
     const socket = connect({
       host: address,
@@ -81,9 +85,10 @@ export class Connection {
     this.welcome = new Promise((resolve, reject) => {
       this.#expect(0, (answer: Answer<Welcome>) => {
         if (answer instanceof WaxwingError) return reject(answer);
-        const [, , cluster, , , , , , , limits] = answer;
+        const [, , cluster, , , , , , , limits, accepted] = answer;
         this.cluster = cluster;
         this.limits = limits;
+        this.#reportsProgress = accepted?.includes("progress");
         resolve(answer);
       });
     });
@@ -123,9 +128,9 @@ export class Connection {
   }
 
   /** Pings a silent broker, and closes the connection if it stays silent. The times are those of PROTOCOL.md. */
-  tick(waitsForRecords: boolean): void {
+  tick(waitsForRecords: boolean, holdsRecords: boolean): void {
     this.#silentMs += tickMs;
-    const quietMs = this.#requests.size > 0 ? 1000 : waitsForRecords ? 5000 : 15_000;
+    const quietMs = this.#requests.size > 0 || holdsRecords ? 1000 : waitsForRecords ? 5000 : 15_000;
 
     // Before WELCOME no ping is sent, but the same deadline limits the handshake.
     if (this.#pingedAt === undefined && (this.#silentMs >= quietMs || !this.cluster)) {
@@ -133,11 +138,22 @@ export class Connection {
       if (this.cluster) this.tell([Kind.ping, 0], ++this.#lastId);
     }
 
-    // On a slow link, the ping waits behind the unanswered requests. Allow for a rate of 256 kB/s.
-    const uploadMs = this.unansweredBytes / 256;
-    if (this.#silentMs - (this.#pingedAt ?? Infinity) >= answerMs + uploadMs) {
+    const overdueMs = this.#silentMs - (this.#pingedAt ?? Infinity) - answerMs;
+    if (overdueMs >= 0 && overdueMs >= this.#uploadMs()) {
       this.close(new WaxwingError("connection", "the broker does not answer"));
     }
+  }
+
+  /**
+   * Returns how long a slow upload may keep a healthy broker silent. Each answer ends the silence, so only one request
+   * counts. The sum of all would grow faster than the silence while the program keeps publishing.
+   */
+  #uploadMs(): number {
+    if (this.#reportsProgress) return 0;
+
+    let largest = 0;
+    for (const { bytes } of this.#requests.values()) largest = Math.max(largest, bytes);
+    return largest / uploadBytesPerMs;
   }
 
   close(error: WaxwingError): void {

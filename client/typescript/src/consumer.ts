@@ -101,6 +101,10 @@ export class Consumer extends Stream {
     this.#handlerTimeout = checkTimeout("handlerTimeout", options.handlerTimeout ?? 600_000);
   }
 
+  override get holdsRecords(): boolean {
+    return this.#running.size > 0;
+  }
+
   protected register({ cluster }: Connection): Request {
     if (cluster !== this.#cluster) this.#forget();
     this.#cluster = cluster;

@@ -173,10 +173,11 @@ export class Link {
   }
 
   #tick(): void {
+    const holdsRecords = [...this.streams.values()].some((stream) => stream.holdsRecords);
     for (const connection of this.#open) {
       const replaced = connection !== this.connection && !this.#dialing.has(connection);
       if (replaced && connection.idle) connection.close(new WaxwingError("closed", "the connection was replaced"));
-      else connection.tick(this.streams.size > 0);
+      else connection.tick(this.streams.size > 0, holdsRecords);
     }
 
     for (const user of this.#users) user.onTick?.();

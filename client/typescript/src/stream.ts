@@ -33,6 +33,11 @@ export abstract class Stream implements User {
     this.what = what;
   }
 
+  /** The program works on leased records, which it loses if the link notices a dead node too late. */
+  get holdsRecords(): boolean {
+    return false;
+  }
+
   /** Returns the frame that registers the stream. */
   protected abstract register(connection: Connection): Request;
   protected onAccepted(_answer: unknown[]): void {}

@@ -3,6 +3,7 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { createInterface } from "node:readline";
+import { Transform } from "node:stream";
 import { test as nodeTest } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -84,15 +85,27 @@ export async function listen(t, server) {
   return `127.0.0.1:${server.address().port}`;
 }
 
+/** Returns a stream that passes bytes on at a rate. It catches up after a pause of this process. */
+function throttle(bytesPerSecond) {
+  let due;
+  return new Transform({
+    transform(bytes, _, done) {
+      due = (due ?? performance.now()) + (1000 * bytes.length) / bytesPerSecond;
+      setTimeout(() => done(null, bytes), Math.max(due - performance.now(), 0));
+    },
+  });
+}
+
 /** Stands between a client and a node. While `deaf`, it drops what the node sends. While `down`, it takes nobody. */
-export async function proxyOf(t, address) {
+export async function proxyOf(t, address, { uploadBytesPerSecond } = {}) {
   const sockets = new Set();
   const proxy = { deaf: false, down: false, cut: () => [...sockets].map((socket) => socket.destroy()) };
   proxy.stall = () => [...sockets].map((socket) => socket.unpipe().pause());
   const server = createServer((near) => {
     if (proxy.down) return near.destroy();
     const far = connect(Number(address.split(":").pop()), "127.0.0.1");
-    near.pipe(far);
+    const upload = uploadBytesPerSecond ? near.pipe(throttle(uploadBytesPerSecond)) : near;
+    upload.pipe(far);
     far.on("data", (bytes) => proxy.deaf || near.write(bytes));
     for (const socket of [near, far]) {
       sockets.add(socket.setNoDelay());
