@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import { type ConsumeOptions, Consumer, type Handler } from "./consumer.js";
+import { type ConsumeOptions, type Handler, Worker } from "./consumer.js";
 import { checkInteger, failure, WaxwingError } from "./errors.js";
 import { Link } from "./link.js";
 import { Groups, Topics } from "./manage.js";
@@ -141,16 +141,16 @@ export class Client implements AsyncDisposable {
    * stopped it, and rejects if it cannot go on, for example because the group was deleted.
    */
   async consume(group: string, handler: Handler, options: ConsumeOptions = {}): Promise<void> {
-    const consumer = new Consumer(this.#link, group, handler, options);
+    const worker = new Worker(this.#link, group, handler, options);
     try {
-      await this.#open(consumer, options.signal);
+      await this.#open(worker, options.signal);
     } catch (error) {
       // A stop that comes before the broker has accepted the member is not an error.
-      if (options.signal?.aborted || consumer.ended?.code === "closed") return;
+      if (options.signal?.aborted || worker.ended?.code === "closed") return;
       throw error;
     }
 
-    await consumer.done();
+    await worker.done();
   }
 
   /** Asks one responder, at most once. The `publisher` of the reply is the responder. */

@@ -110,6 +110,20 @@ export function textOf(error: unknown): string {
   return Buffer.from(text.slice(0, 1000)).toString();
 }
 
+/**
+ * Returns the stacks of whatever was thrown and of its causes. It leaves out the other properties of an error, where
+ * HTTP clients keep the request with its credentials. `depth` ends a cycle of causes.
+ */
+export function stackOf(error: unknown, depth = 6): string {
+  const { stack, cause, errors } = (error ?? {}) as Partial<AggregateError>;
+  const own = typeof stack === "string" ? stack : textOf(error);
+  if (depth === 0) return own;
+
+  const aggregated = Array.isArray(errors) ? errors.slice(0, 3) : [];
+  const causes = cause === undefined ? aggregated : [cause, ...aggregated];
+  return [own, ...causes.map((inner) => stackOf(inner, depth - 1))].join("\ncaused by: ");
+}
+
 /** A handler throws this to get its record again after `delay` milliseconds, instead of the group's back-off. */
 export class Retry extends Error {
   override readonly name = "Retry";
@@ -117,8 +131,27 @@ export class Retry extends Error {
 
   constructor(reason: string, options: { delay: number }) {
     super(reason);
-    this.delay = checkInteger("delay", options.delay, 0, 365 * 86_400_000);
+    this.delay = checkDelay(options.delay);
   }
+}
+
+/**
+ * A handler throws this to get its record again after `delay` milliseconds, at most a year, without using up an
+ * attempt. Before cluster version 2, the record comes again after at most 5 s, with the warning `unsupported`.
+ */
+export class Postpone extends Error {
+  override readonly name = "Postpone";
+  readonly delay: number;
+
+  constructor(delay: number) {
+    super(`postponed by ${delay} ms`);
+    this.delay = checkDelay(delay);
+  }
+}
+
+/** Returns the delay of a redelivery in whole milliseconds, or throws if it is not from 0 to a year. */
+export function checkDelay(ms: number): number {
+  return checkInteger("delay", typeof ms === "number" ? Math.ceil(ms) : ms, 0, 365 * 86_400_000);
 }
 
 /** A handler throws this if its record can never be handled. The record is dead at once. */

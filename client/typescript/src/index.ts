@@ -1,8 +1,9 @@
 export type { AtomicRecord, PublishOptions, RequestOptions, ScheduleOptions } from "./client.js";
 export { Client } from "./client.js";
-export type { ConsumeOptions, Delivery, Handler } from "./consumer.js";
-export { type Code, type Outcome, Reject, Retry, WaxwingError } from "./errors.js";
+export type { ConsumeOptions, Handler } from "./consumer.js";
+export { type Code, type Outcome, Postpone, Reject, Retry, WaxwingError } from "./errors.js";
 export type * from "./manage.js";
+export type { Delivery } from "./member.js";
 export type { ClientOptions } from "./options.js";
 export type { Ack } from "./producer.js";
 export type { Bytes, Cursor, Message, Origin, Received, RecordOptions } from "./record.js";

@@ -1,8 +1,9 @@
 import { clearInterval, setInterval } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Answer, Connection, tickMs } from "./connection.js";
+import { outsideOfCalls } from "./context.js";
 import { type Credentials, loadCredentials } from "./credentials.js";
-import { type Code, failure, WaxwingError } from "./errors.js";
+import { type Code, failure, stackOf, WaxwingError } from "./errors.js";
 import { type ClientOptions, resolveTarget, type Server, type Target } from "./options.js";
 import { Round } from "./round.js";
 import { Servers } from "./servers.js";
@@ -64,8 +65,8 @@ export class Link {
   }
 
   warn(warning: WaxwingError): void {
-    const report = this.#options.onWarning ?? (() => console.warn(`waxwing: ${warning.message}`));
-    queueMicrotask(() => report(warning));
+    const report = this.#options.onWarning ?? logWarning;
+    outsideOfCalls(() => queueMicrotask(() => report(warning)));
   }
 
   /** Keeps the link connected and the process alive, until the user is released. */
@@ -76,9 +77,9 @@ export class Link {
     }
 
     this.#users.add(user);
-    this.#ticker ??= setInterval(() => this.#tick(), tickMs);
+    this.#ticker ??= outsideOfCalls(() => setInterval(() => this.#tick(), tickMs));
     this.#ticker.ref();
-    if (!this.connection) void this.#connect();
+    if (!this.connection) void outsideOfCalls(() => this.#connect());
   }
 
   release(user: User): void {
@@ -340,6 +341,12 @@ export class Link {
     if (answer.code === "invalid" || answer.code === "conflict") return undefined;
     throw new WaxwingError("no_quorum", `the cluster cannot decide whether it is fenced: ${answer.message}`);
   }
+}
+
+/** The default of `onWarning`. For a handler's error it adds the stack, and the chain of causes. */
+function logWarning({ code, message, cause }: WaxwingError): void {
+  const details = code === "handler_failed" ? `\n${stackOf(cause)}` : "";
+  console.warn(`waxwing: ${message}${details}`);
 }
 
 function givenUp(): WaxwingError {

@@ -29,7 +29,10 @@ export interface ClientOptions {
   timeout?: number | undefined;
   /** The most memory for records that are not yet acknowledged. Default: 64 MiB. */
   bufferBytes?: number | undefined;
-  /** Gets problems that no call reports: failed handlers, lost leases, lost connections. Default: console.warn. */
+  /**
+   * Gets problems that no call reports: failed handlers, lost leases, lost connections. The `cause` of a failed handler
+   * is what it has thrown. Default: console.warn, with the stack of that.
+   */
   onWarning?: ((warning: WaxwingError) => void) | undefined;
 }
 

@@ -1,5 +1,6 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import type { Connection } from "./connection.js";
+import { Context } from "./context.js";
 import { checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { type Bytes, encodeRecord, Received, type RecordOptions, tooLarge } from "./record.js";
@@ -45,7 +46,9 @@ export class Answerer extends Stream implements Responder {
   readonly #handler: RequestHandler;
   readonly #concurrency: number;
   readonly #grace: number;
-  readonly #running = new Set<AbortController>();
+  readonly #context = new Context();
+  /** For each running handler, the function that aborts it. */
+  readonly #running = new Set<(reason: WaxwingError) => void>();
   #stopping: Promise<void> | undefined;
 
   constructor(link: Link, pattern: string, handler: RequestHandler, options: RespondOptions) {
@@ -84,16 +87,21 @@ export class Answerer extends Stream implements Responder {
 
     const [, id, topic, timeout, publisher, , , record] = fields as CallFields;
     const controller = new AbortController();
-    const received = new Received(decoder.decode(record) as RecordFields, publisher);
-    const timer = setTimeout(() => controller.abort(timedOut(undefined)), timeout).unref();
+    const context = this.#context.copy();
+    const abort = (reason: WaxwingError) => context.run(() => controller.abort(reason));
 
-    this.#running.add(controller);
+    const received = new Received(decoder.decode(record) as RecordFields, publisher);
+    const call = Object.assign(received, { topic, signal: controller.signal });
+    const timer = setTimeout(() => abort(timedOut(undefined)), timeout).unref();
+
+    this.#running.add(abort);
     connection.calls++;
-    void this.#handle(Object.assign(received, { topic, signal: controller.signal }), connection).then((answer) => {
+    const handled = context.run(() => this.#handle(call, connection));
+    void handled.then((answer) => {
       clearTimeout(timer);
       connection.calls--;
       this.#answer(connection, id, answer, () => {
-        this.#running.delete(controller);
+        this.#running.delete(abort);
         this.changed.wake();
       });
     });
@@ -142,7 +150,7 @@ export class Answerer extends Stream implements Responder {
   override end(error: WaxwingError): void {
     if (this.opened && !this.ended && error.code !== "closed") this.link.warn(failure(this.what, error));
     super.end(error);
-    for (const controller of this.#running) controller.abort(error);
+    for (const abort of this.#running) abort(error);
   }
 
   close(): Promise<void> {

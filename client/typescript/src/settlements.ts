@@ -1,9 +1,24 @@
-import type { Delivery } from "./consumer.js";
+import { WaxwingError } from "./errors.js";
+import type { Delivery } from "./member.js";
 
-export const Op = { ack: 1, nack: 2, reject: 3, extend: 4 } as const;
+export const Op = { ack: 1, nack: 2, reject: 3, extend: 4, release: 5, postpone: 6 } as const;
+
+/** Gets the broker's answer for one record. It is called once, and an error has an outcome. */
+export type Confirm = (error?: WaxwingError) => void;
+
+export interface Details {
+  reason?: string;
+  /** Milliseconds until the next delivery. */
+  delay?: number | undefined;
+  confirm?: Confirm;
+}
 
 export interface Settlement {
   first: Delivery;
+  /** One for each record if the program waits for the answer, and otherwise none. */
+  confirms: Confirm[];
+  /** It was sent before and got no answer, so it may have counted already. */
+  repeated: boolean;
   // biome-ignore format: a table
   fields: [
     op: number, id: number, offset: number, count: number, attempt: number, hasDelay: boolean, delay: number,
@@ -32,21 +47,25 @@ export class Settlements {
     return this.#sent.size === framesMax && this.#waiting.some((item) => item.fields[Field.op] === Op.extend);
   }
 
-  add(op: number, first: Delivery, reason = "", delay?: number): void {
-    const { partitionId, offset, attempt } = first;
-    const last = this.#waiting.at(-1)?.fields;
+  add(op: number, first: Delivery, { reason = "", delay, confirm }: Details = {}): void {
+    const { partitionId, offset, number } = first;
+    const previous = this.#waiting.at(-1);
+    const last = previous?.fields;
     if (last && op === Op.ack) {
       const follows = last[Field.id] === partitionId && last[Field.offset] + last[Field.count] === offset;
-      const sameKind = last[Field.op] === op && last[Field.attempt] === attempt;
+      const sameKind = last[Field.op] === op && last[Field.attempt] === number;
       if (follows && sameKind && last[Field.count] < frameRecordsMax) {
         last[Field.count]++;
+        if (confirm) previous.confirms.push(confirm);
         return;
       }
     }
 
     this.#waiting.push({
       first,
-      fields: [op, partitionId, offset, 1, attempt, delay !== undefined, delay ?? 0, reason],
+      confirms: confirm ? [confirm] : [],
+      repeated: false,
+      fields: [op, partitionId, offset, 1, number, delay !== undefined, delay ?? 0, reason],
     });
   }
 
@@ -73,15 +92,27 @@ export class Settlements {
     this.#sent.delete(items);
   }
 
-  /** Queues the unanswered settlements again, without the extensions. Settling twice is harmless. */
+  /** Queues the unanswered settlements again, without extensions and releases. Settling twice is harmless. */
   sendAgain(): void {
+    for (const item of [...this.#sent].flat()) item.repeated = true;
     this.#waiting = this.#final();
     this.#sent.clear();
   }
 
-  clear(): void {
-    this.#waiting = [];
-    this.#sent.clear();
+  /** Gives up all settlements. Returns whether an outcome is lost that no caller learns of. */
+  clear(error: WaxwingError): boolean {
+    this.sendAgain();
+    const items = this.#waiting.splice(0);
+    for (const item of items) refuse(item, error);
+    return items.some((item) => item.confirms.length === 0);
+  }
+
+  /**
+   * A list of held records releases all others. A release must not follow it, because the record may come again with
+   * the same number, and the release would hit that delivery.
+   */
+  dropReleases(): void {
+    this.#waiting = this.#waiting.filter((item) => item.fields[Field.op] !== Op.release);
   }
 
   /** Lists the records whose settlement the broker has not confirmed, so the member still holds them. */
@@ -91,8 +122,19 @@ export class Settlements {
     );
   }
 
-  /** Returns the sent and waiting settlements that end a delivery. */
+  /** Returns the sent and waiting settlements that are the outcome of a delivery. */
   #final(): Settlement[] {
-    return [...this.#sent, this.#waiting].flat().filter((item) => item.fields[Field.op] !== Op.extend);
+    return [...this.#sent, this.#waiting].flat().filter(isOutcome);
   }
+}
+
+function isOutcome({ fields: [op] }: Settlement): boolean {
+  return op !== Op.extend && op !== Op.release;
+}
+
+/** Fails the calls that wait for a settlement: all of them, or the given ones. */
+export function refuse(item: Settlement, { code, message }: WaxwingError, confirms = item.confirms): void {
+  // After the error `limit`, the broker may have accepted a part of the frame.
+  const outcome = item.repeated || code === "limit" ? "unknown" : "rejected";
+  for (const confirm of confirms) confirm(new WaxwingError(code, message, { outcome }));
 }

@@ -50,6 +50,7 @@ export type Origin = [
 export type Run = [
   topic: string, partition: number, incarnation: number, id: number, offset: number, count: number, attempt: number,
   time: number, publisher: string, spki: Uint8Array, policy: number, origin: Origin[], records: Uint8Array,
+  postponed?: number,
 ];
 // biome-ignore format: a table
 export type RecordFields = [

@@ -67,3 +67,32 @@ test("an idle worker and a publisher leave a frozen node", async (t) => {
     process.kill(nodes[0].pid, "SIGKILL");
   }
 });
+
+test("jobs that are aborted while there is no majority keep their only attempt", async (t) => {
+  const { broker, nodes, servers } = await start(t);
+  const client = clientOf(t, broker, { servers });
+  await fill(client, "t", range(4), { maxDeliver: 1 });
+
+  const jobs = [];
+  const handler = async (job) => {
+    jobs.push(job);
+    if (jobs.length > 4) return;
+
+    await once(job.signal, "abort");
+    throw job.offset === 0 ? new Error("the driver's own word for an abort") : job.signal.reason;
+  };
+  void client.consume("t", handler, { concurrency: 4 });
+  await until("all run", () => jobs.length === 4);
+
+  for (const { pid } of nodes.slice(1)) process.kill(pid, "SIGSTOP");
+  try {
+    await until("all are aborted", () => jobs.every((job) => job.signal.aborted));
+  } finally {
+    for (const { pid } of nodes.slice(1)) process.kill(pid, "SIGCONT");
+  }
+
+  await settled(client, "t");
+  const again = jobs.slice(4).map((job) => `${job.offset} ${job.attempt}`);
+  assert.deepEqual(new Set(again), new Set(["0 1", "1 1", "2 1", "3 1"]));
+  assert.equal(client.warnings.filter((warning) => warning.code === "handler_failed").length, 1);
+});
