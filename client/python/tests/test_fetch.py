@@ -185,7 +185,7 @@ def test_a_cancelled_fetch_takes_nothing(waxwing: Client, name: str) -> None:
             await asyncio.sleep(0)
 
             # The loop is blocked, so the record reaches a call that cannot return it.
-            until(lambda: waxwing.describe_group(name).in_flight == 1)
+            until(lambda: consumer._fetcher.slots[0].job)
             fetching.cancel()
             with suppress(asyncio.CancelledError):
                 await fetching
@@ -196,3 +196,23 @@ def test_a_cancelled_fetch_takes_nothing(waxwing: Client, name: str) -> None:
             assert waxwing.describe_group(name).pending == 0
 
     asyncio.run(main())
+
+
+def test_a_job_that_fetch_has_not_returned_does_not_count_at_closing(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1)
+
+    async def main() -> None:
+        client = AsyncClient()
+        consumer = await client.open_consumer(name)
+        fetching = asyncio.create_task(consumer.fetch(1))
+        await asyncio.sleep(0)
+
+        # The loop stays blocked from before the record arrives until the client is closed.
+        until(lambda: consumer._fetcher.slots[0].job)
+        background(lambda: asyncio.run(client.close())).result(PATIENCE)
+        with pytest.raises(ClosedError):
+            await fetching
+
+    asyncio.run(main())
+    with waxwing.open_consumer(name) as consumer:
+        assert fetch_all(consumer, 1)[0].attempt == 1

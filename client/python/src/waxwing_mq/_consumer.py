@@ -91,6 +91,7 @@ class Job(Delivery):
     _slot: Slot[Delivery]
     _generation: int
     _expires: float  # When the time limit ends.
+    _returned = False  # A call of `fetch` has given it to the program.
 
     def ack(self) -> Settlement:
         """The job is done."""
@@ -320,8 +321,12 @@ class Fetcher(Member):
             self.unconfirmed.pop(settlement, None)
 
     def unsubscribe_fields(self) -> Fields:
-        # Unsettled jobs count as delivered. Otherwise a record that makes the program fail would never become dead.
+        """Lists the program's unsettled jobs, which count. Otherwise a record that makes it fail would never die."""
         with self.lock:
+            self.queue.clear()
+            for slot, job in self._running_locked():
+                if not cast(Job, job)._returned:
+                    self._free_locked(slot)
             return [self.id, True, self._held_locked()]
 
     def _is_idle(self) -> bool:
@@ -389,6 +394,8 @@ class BaseConsumer:
             yield fetch, jobs
             fetcher.check_open()
             jobs += fetch.jobs
+            for job in jobs:
+                job._returned = True
         finally:
             if not jobs:
                 fetcher.engine.soon(fetcher.cancel_fetch, fetch)
