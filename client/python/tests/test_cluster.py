@@ -6,7 +6,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import PATIENCE, Cluster, background, bodies, cli, fill, issue, numbers, responds, settled, until
+from support import (
+    PATIENCE,
+    Cluster,
+    background,
+    bodies,
+    cli,
+    fetch_all,
+    fill,
+    issue,
+    numbers,
+    responds,
+    settled,
+    until,
+)
 
 import waxwing_mq as mq
 from waxwing_mq import Delivery
@@ -123,3 +136,15 @@ def test_closing_returns_while_all_nodes_are_down(cluster: Cluster, name: str) -
         worker.result(PATIENCE)
         for waiting in reader, call, background(receipt.result):
             assert isinstance(waiting.exception(PATIENCE), mq.ClosedError)
+
+
+def test_fetched_jobs_are_settled_after_their_leader_has_died(cluster: Cluster, name: str) -> None:
+    with cluster.client(timeout=PATIENCE) as client:
+        fill(client, name, 50)
+        with client.open_consumer(name) as consumer:
+            jobs = fetch_all(consumer, 50)
+            with cluster.killed(cluster.leader()):
+                for job in jobs:
+                    job.ack()
+                consumer.flush()
+                assert client.describe_group(name).pending == 0

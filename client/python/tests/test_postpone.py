@@ -1,0 +1,98 @@
+"""Postponing a job without using up an attempt."""
+
+from datetime import timedelta
+from time import monotonic
+from typing import Any
+
+import pytest
+from support import Proxy, background, fetch_all, fill, settled, until
+
+from waxwing_mq import Client, Delivery, Postpone, RejectedError
+from waxwing_mq._member import Member
+
+
+@pytest.fixture
+def older_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Cuts LEASED to the fields of 0.1.0. The common suite in test/clients runs a real older cluster."""
+    on_leased = Member._on_leased
+
+    def without_news(member: Member, *fields: Any) -> None:
+        on_leased(member, *fields[:3])
+
+    monkeypatch.setattr(Member, "_on_leased", without_news)
+
+
+def test_postponing_keeps_the_attempt_and_the_order(
+    waxwing: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    fill(waxwing, name, 0, max_deliver=1, order="key")
+    waxwing.publish(name, "first", key="k")
+    waxwing.publish(name, "second", key="k")
+    runs = []
+
+    def handle(job: Delivery) -> None:
+        runs.append((job.text(), job.attempt, job.postponed))
+        if len(runs) < 3:
+            raise Postpone(0.05)
+
+    background(lambda: waxwing.consume(name, handle, concurrency=2))
+    settled(waxwing, name)
+    assert runs == [("first", 1, 0), ("first", 1, 1), ("first", 1, 2), ("second", 1, 0)]
+    assert name not in caplog.text
+
+
+def test_postponements_survive_a_lost_connection(waxwing: Client, name: str, proxy: Proxy) -> None:
+    fill(waxwing, name, 1, max_deliver=1)
+    with Client(servers=proxy.address, discovery=False) as client, client.open_consumer(name) as consumer:
+        (job,) = fetch_all(consumer, 1)
+        job.postpone(0).result()
+
+        # The member rejoins with a delivery whose number differs from its attempt.
+        (job,) = fetch_all(consumer, 1)
+        proxy.cut()
+        assert consumer.fetch(1, wait=1) == []
+
+        proxy.forget()
+        settlement = job.postpone(timedelta(hours=1))
+        client.health(0.1)  # The postponement is sent before this request, and is lost.
+        proxy.cut()
+        settlement.result()
+
+        assert consumer.fetch(1, wait=0.5) == []
+        group = waxwing.describe_group(name)
+        assert (group.pending, group.dead, group.in_flight) == (1, 0, 0)
+
+
+@pytest.mark.parametrize("delay", [-1, float("nan"), timedelta(days=366), None])
+def test_an_impossible_delay_is_refused(delay: Any) -> None:
+    with pytest.raises(ValueError, match="delay is"):
+        Postpone(delay)
+
+
+@pytest.mark.usefixtures("older_cluster")
+def test_an_older_cluster_leaves_a_fetched_job_unsettled(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1)
+    with waxwing.open_consumer(name) as consumer:
+        (job,) = fetch_all(consumer, 1)
+        with pytest.raises(RejectedError, match="finalize-upgrade") as refusal:
+            job.postpone(1)
+
+        assert refusal.value.code == "unsupported"
+        job.ack().result()
+
+
+@pytest.mark.usefixtures("older_cluster")
+def test_an_older_cluster_does_not_kill_a_job(waxwing: Client, name: str, caplog: pytest.LogCaptureFixture) -> None:
+    fill(waxwing, name, 1, max_deliver=1, ack_wait=3)
+    times = []
+
+    def handle(job: Delivery) -> None:
+        times.append(monotonic())
+        if len(times) == 1:
+            raise Postpone(3600)
+
+    background(lambda: waxwing.consume(name, handle, time_limit=3))
+    settled(waxwing, name)
+    assert waxwing.describe_group(name).dead == 0
+    assert times[1] - times[0] >= 5
+    until(lambda: "finalize-upgrade" in caplog.text)
