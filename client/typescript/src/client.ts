@@ -1,18 +1,20 @@
-import { setImmediate } from "node:timers/promises";
 import { type ConsumeOptions, type Handler, Worker } from "./consumer.js";
-import { checkInteger, failure, WaxwingError } from "./errors.js";
-import { Link } from "./link.js";
+import { Core, closed } from "./core.js";
+import { checkInteger, failure, textOf, WaxwingError } from "./errors.js";
+import { type Consumer, type ConsumerOptions, Fetcher } from "./fetcher.js";
+import { manage } from "./keys.js";
+import type { Link, State } from "./link.js";
 import { Groups, Topics } from "./manage.js";
 import type { ClientOptions } from "./options.js";
-import { Outbox } from "./outbox.js";
-import { type Ack, Producer } from "./producer.js";
+import type { Ack } from "./producer.js";
 import { type Bytes, bytesOf, encodeRecord, hashKey, Received, type RecordOptions } from "./record.js";
 import { Answerer, type RequestHandler, type Responder, type RespondOptions } from "./responder.js";
+import { type ListScheduledOptions, listScheduled, type ScheduledRecord } from "./scheduled.js";
 import type { Stream } from "./stream.js";
 import { type SubscribeOptions, Subscriber, type Subscription } from "./subscription.js";
 import { type CallOptions, callOptions, checkOptions, checkTimeout } from "./wait.js";
 import { decoder, Kind, type RecordFields } from "./wire.js";
-import { type Part, type Scheduled, Writer } from "./writer.js";
+import type { Part, Scheduled } from "./writer.js";
 
 interface Placement extends RecordOptions {
   /** Default: the partition of the key, or any. */
@@ -37,6 +39,12 @@ export type ScheduleOptions = Omit<PublishOptions, "expectOffset"> &
 
 export type RequestOptions = Pick<RecordOptions, "key" | "headers"> & CallOptions;
 
+export interface Health {
+  ok: boolean;
+  /** Why it is not ok, for people. Otherwise it is empty. */
+  reason: string;
+}
+
 // biome-ignore format: a table
 const clientOptions = [
   "servers", "certFile", "keyFile", "caFile", "cert", "key", "ca", "serverName", "trustDomain", "keyMode", "context",
@@ -53,20 +61,44 @@ const atomicFields = ["topic", "body", ...recordOptions, "expectOffset"] as cons
 export class Client implements AsyncDisposable {
   readonly topics: Topics;
   readonly groups: Groups;
-  readonly #link: Link;
-  readonly #outbox: Outbox;
-  readonly #producer: Producer;
-  readonly #writer: Writer;
-  #closing: Promise<void> | undefined;
+  readonly #ownCore: Core;
 
   constructor(options: ClientOptions = {}) {
     checkOptions(options, clientOptions);
-    this.#link = new Link({ ...options });
-    this.#outbox = new Outbox(checkInteger("bufferBytes", options.bufferBytes ?? 64 << 20, 1));
-    this.#producer = new Producer(this.#link, this.#outbox);
-    this.#writer = new Writer(this.#link, this.#outbox);
-    this.topics = new Topics(this.#link);
-    this.groups = new Groups(this.#link);
+    this.#ownCore = new Core({ ...options });
+    this.topics = new Topics(() => this.#link);
+    this.groups = new Groups(() => this.#link);
+  }
+
+  get #core(): Core {
+    return this.#ownCore.current();
+  }
+
+  get #link(): Link {
+    return this.#core.link;
+  }
+
+  /** The state of the connection, without asking the broker. A connected node may lack a majority: see `health`. */
+  get state(): State {
+    return this.#core.closing ? "closed" : this.#link.state;
+  }
+
+  /**
+   * Checks that the client reaches a cluster with a majority, as a readiness probe needs it. It connects if it must,
+   * needs no right, and resolves within `timeout`: by default 2,000 ms. It rejects only for wrong options.
+   */
+  async health(options: CallOptions = {}): Promise<Health> {
+    checkOptions(options, callOptions);
+    const timeout = checkTimeout("timeout", options.timeout ?? 2000);
+    if (this.#core.closing) return { ok: false, reason: closed().message };
+
+    try {
+      // A read needs a majority. No name sorts after "~", so the list is empty and costs nothing.
+      await manage(this.#link, "reach a majority of the nodes", { ...options, timeout }, Kind.topicList, { from: "~" });
+      return { ok: true, reason: "" };
+    } catch (error) {
+      return { ok: false, reason: textOf(error) };
+    }
   }
 
   /** Connects now, to find wrong settings early. It returns the identity that the broker sees. */
@@ -90,9 +122,9 @@ export class Client implements AsyncDisposable {
         throw new WaxwingError("invalid", "use either idempotencyKey or expectOffset");
       }
 
-      if (idempotencyKey !== undefined) return this.#writer.keyed(part, idempotencyKey, options);
-      if (expectOffset !== undefined) return this.#writer.atomic([part], options).then((acks) => acks[0] as Ack);
-      return this.#producer.publish(topic, part, options);
+      if (idempotencyKey !== undefined) return this.#core.writer.keyed(part, idempotencyKey, options);
+      if (expectOffset !== undefined) return this.#core.writer.atomic([part], options).then((acks) => acks[0] as Ack);
+      return this.#core.producer.publish(topic, part, options);
     } catch (error) {
       return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
     }
@@ -104,7 +136,7 @@ export class Client implements AsyncDisposable {
       checkOptions(options, callOptions);
       for (const record of records) checkOptions(record, atomicFields);
       const parts = records.map((record) => partOf(record.topic, record.body, record));
-      return parts.length === 0 ? Promise.resolve([]) : this.#writer.atomic(parts, options);
+      return parts.length === 0 ? Promise.resolve([]) : this.#core.writer.atomic(parts, options);
     } catch (error) {
       return Promise.reject(failure("publish", error, "rejected"));
     }
@@ -120,15 +152,27 @@ export class Client implements AsyncDisposable {
 
       const at = options.at === undefined ? 0 : checkInteger("at", Number(options.at), 1);
       const delay = at ? 0 : checkInteger("delay", Math.ceil(options.delay as number));
-      return this.#writer.schedule(partOf(topic, body, options), at, delay, options);
+      return this.#core.writer.schedule(partOf(topic, body, options), at, delay, options);
     } catch (error) {
       return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
     }
   }
 
+  /** Yields the waiting records of this identity, oldest first. The timeout applies to each page. */
+  listScheduled(options: ListScheduledOptions = {}): AsyncGenerator<ScheduledRecord, void> {
+    return listScheduled(this.#link, options);
+  }
+
+  /** Removes a waiting record. It fails with `not_found` if the record was published or cancelled before. */
+  async cancelScheduled(id: number, options: CallOptions = {}): Promise<void> {
+    checkInteger("id", id);
+    await manage(this.#link, `cancel scheduled record ${id}`, options, Kind.scheduleCancel, { id });
+  }
+
   /** Waits until at most half of `bufferBytes` is used. Await it in a loop that does not await its publishes. */
   async drain(): Promise<void> {
-    if (this.#outbox.overHalfFull) await this.#outbox.changed.within(Infinity, () => !this.#outbox.overHalfFull);
+    const { outbox } = this.#core;
+    if (outbox.overHalfFull) await outbox.changed.within(Infinity, () => !outbox.overHalfFull);
   }
 
   /** Reads topics or patterns. After a lost connection it continues without loss or repetition. */
@@ -151,6 +195,11 @@ export class Client implements AsyncDisposable {
     }
 
     await worker.done();
+  }
+
+  /** Joins a consumer group, to fetch batches and settle them by hand. It resolves when the broker has accepted it. */
+  async openConsumer(group: string, options: ConsumerOptions = {}): Promise<Consumer> {
+    return this.#open(new Fetcher(this.#link, group, options), undefined);
   }
 
   /** Asks one responder, at most once. The `publisher` of the reply is the responder. */
@@ -183,7 +232,7 @@ export class Client implements AsyncDisposable {
   }
 
   async #open<T extends Stream>(stream: T, signal: AbortSignal | undefined): Promise<T> {
-    if (this.#closing) throw failure(stream.what, closed());
+    if (this.#core.closing) throw failure(stream.what, closed());
     await stream.open({ signal });
     return stream;
   }
@@ -193,30 +242,12 @@ export class Client implements AsyncDisposable {
    * with the code `closed`. An earlier failure that nobody handles is reported as an unhandled rejection by then.
    */
   async close({ timeout = 5000 }: { timeout?: number | undefined } = {}): Promise<void> {
-    this.#closing ??= this.#close(checkTimeout("timeout", timeout));
-    await this.#closing;
-  }
-
-  async #close(timeout: number): Promise<void> {
-    // The streams stop first, because their handlers may still publish.
-    await Promise.all([...this.#link.streams.values()].map((stream) => stream.stop()));
-    await this.#outbox.changed.within(timeout, () => this.#outbox.count === 0);
-
-    const left = this.#outbox.count;
-    if (left > 0) this.#link.warn(new WaxwingError("closed", `closed with ${left} unacknowledged publishes`));
-    this.#link.close(closed());
-
-    // Node reports unhandled rejections only between turns. A process.exit right after closing would hide them.
-    await setImmediate();
+    await this.#core.close(checkTimeout("timeout", timeout));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-}
-
-function closed(): WaxwingError {
-  return new WaxwingError("closed", "the client is closed");
 }
 
 function partOf(topic: string, body: Bytes, options: Placement): Part {

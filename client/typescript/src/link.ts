@@ -22,6 +22,12 @@ const fencesMax = 32;
 /** After these refusals of a new certificate, the previous one may still work. */
 const fallbackCodes: Code[] = ["expired", "identity", "tls"];
 
+/**
+ * The state of a client's connection. An `idle` client has none and needs none. After `refused`, a person must correct
+ * the settings or the certificate; the next call tries again.
+ */
+export type State = "idle" | "connecting" | "connected" | "reconnecting" | "refused" | "closed";
+
 /** Work that needs a connection. While there is any, the link reconnects and keeps the process alive. */
 export interface User {
   onConnected?(connection: Connection): void;
@@ -54,6 +60,8 @@ export class Link {
   #fallback: Credentials | undefined;
   #round: Round | undefined;
   #connecting = false;
+  /** The last attempt to connect has failed in a way that waiting does not cure. */
+  #refused = false;
   #failures = 0;
   #ticker: NodeJS.Timeout | undefined;
   #ticks = 0;
@@ -62,6 +70,13 @@ export class Link {
   constructor(options: ClientOptions) {
     this.#options = options;
     this.timeout = checkTimeout("timeout", options.timeout ?? 30_000);
+  }
+
+  get state(): Exclude<State, "closed"> {
+    if (this.connection) return "connected";
+    if (this.#refused) return "refused";
+    if (this.#users.size === 0) return "idle";
+    return this.identity ? "reconnecting" : "connecting";
   }
 
   warn(warning: WaxwingError): void {
@@ -230,7 +245,8 @@ export class Link {
       if (!problem || this.closed) continue;
 
       // While the old connection works, a refused renewal is only a warning.
-      if (problem.code !== "connection" && !this.connection) {
+      this.#refused = problem.code !== "connection" && !this.connection;
+      if (this.#refused) {
         for (const user of [...this.#users]) user.end(problem);
       } else {
         this.#warnOnce(problem);
@@ -320,6 +336,7 @@ export class Link {
 
     this.connection = connection;
     this.reason = undefined;
+    this.#refused = false;
     this.#lastProblem = "";
     for (const user of this.#users) user.onConnected?.(connection);
     this.#connected.wake();

@@ -1,8 +1,11 @@
+import { type DeadRecord, type DeadRecords, type ListDeadOptions, listDead, settleDead } from "./dead.js";
+import type { WaxwingError } from "./errors.js";
+import { fill, type Keys, keysOf, manage, pages, snake } from "./keys.js";
 import type { Link } from "./link.js";
 import { type Bytes, bytesOf } from "./record.js";
 import { type Start, startOf } from "./subscription.js";
-import type { CallOptions } from "./wait.js";
-import { Kind, linearizable } from "./wire.js";
+import { type CallOptions, callOptions, checkOptions } from "./wait.js";
+import { Kind } from "./wire.js";
 
 /** Durations are milliseconds. 0 is the default, which for a limit means none. */
 export interface TopicSettings {
@@ -62,7 +65,11 @@ export interface GroupInfo extends GroupSettings {
   positions: { topic: string; partition: number; ackFloor: number; end: number; pending: number; parked: number }[];
   lag: { records: number; seconds: number; dead: number };
   members: { count: number; inFlight: number };
-  retries: { count: number; list: { topic: string; partition: number; offset: number; reason: string }[] };
+  /** The failed and postponed records that wait. The list has the first 50; `due` is in Unix milliseconds. */
+  retries: {
+    count: number;
+    list: { topic: string; partition: number; offset: number; reason: string; due: number; postponed: boolean }[];
+  };
 }
 
 export interface CreateOptions extends CallOptions {
@@ -78,94 +85,178 @@ export interface CreateGroupOptions extends CreateOptions, Partial<GroupSettings
   filterHeaders?: Readonly<Record<string, Bytes>> | undefined;
 }
 
-// The broker leaves out zero values. These are the shapes of its answers; a list shows the shape of its items.
+// These are the shapes of settings and answers, as `fill` uses them.
+// biome-ignore format: a table
+const topicSettings: TopicSettings = {
+  partitions: 0, maxAge: 0, maxBytes: 0, maxRecords: 0, maxMessageBytes: 0, maxEventAhead: 0, compact: false, minAge: 0,
+  tombstoneAge: 0, compactWithin: 0, queue: false, appendTime: false, tiered: false, localAge: 0,
+};
+const topicSpec = { ...topicSettings, kafkaCompression: "", kafkaConfigs: "" };
 // biome-ignore format: a table
 const topicShape: TopicInfo = {
-  name: "", createdBy: "", partitions: 0, maxAge: 0, maxBytes: 0, maxRecords: 0, maxMessageBytes: 0, maxEventAhead: 0,
-  compact: false, minAge: 0, tombstoneAge: 0, compactWithin: 0, queue: false, appendTime: false, records: 0, bytes: 0,
-  tiered: false, localAge: 0, tieredBytes: 0, offsets: [{ partition: 0, low: 0, next: 0 }],
+  name: "", createdBy: "", ...topicSettings, records: 0, bytes: 0, tieredBytes: 0,
+  offsets: [{ partition: 0, low: 0, next: 0 }],
 };
+const groupChanges = { topics: [""], ackWait: 0, maxDeliver: 0, backoff: [0], maxInFlight: 0, deadLetter: "" };
+const groupSettings: GroupSettings = { ...groupChanges, order: "none" };
 // biome-ignore format: a table
 const groupShape: GroupInfo = {
-  name: "", createdBy: "", paused: false, topics: [""], ackWait: 0, maxDeliver: 0, backoff: [0], maxInFlight: 0,
-  order: "none", deadLetter: "", positions: [{ topic: "", partition: 0, ackFloor: 0, end: 0, pending: 0, parked: 0 }],
+  name: "", createdBy: "", paused: false, ...groupSettings,
+  positions: [{ topic: "", partition: 0, ackFloor: 0, end: 0, pending: 0, parked: 0 }],
   lag: { records: 0, seconds: 0, dead: 0 }, members: { count: 0, inFlight: 0 },
-  retries: { count: 0, list: [{ topic: "", partition: 0, offset: 0, reason: "" }] },
+  retries: { count: 0, list: [{ topic: "", partition: 0, offset: 0, reason: "", due: 0, postponed: false }] },
 };
 
-function snake(name: string): string {
-  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+/**
+ * Refuses an option that is not a setting of `shape` or one of `others`. The broker would take it for a setting of a
+ * later release, and advise an upgrade. A setting may also be spelt as in the protocol.
+ */
+function checkSettings(options: object, shape: object, ...others: string[]): void {
+  const names = Object.keys(shape);
+  const aliases = names.map(snake).filter((key) => !names.includes(key) && key in Object(options));
+  checkOptions(options as Keys, [...names, ...aliases, ...others, ...callOptions]);
 }
 
-function specOf(settings: object): object {
-  return Object.fromEntries(Object.entries(settings).map(([name, value]) => [snake(name), value]));
+/** Returns the keys of an alter. The broker checks a zero in `spec`, but applies it only if `reset` names it. */
+function changesOf(settings: object): Keys {
+  const spec = keysOf(settings);
+  const isZero = (value: unknown) => (Array.isArray(value) ? value.length === 0 : value !== undefined && !value);
+  return { spec, reset: Object.keys(spec).filter((key) => isZero(spec[key])) };
 }
 
-/** Converts an answer to the given shape: keys get their camel case names, and missing values their defaults. */
-function fill(shape: unknown, value: unknown): unknown {
-  if (Array.isArray(shape)) return ((value ?? []) as unknown[]).map((item) => fill(shape[0], item));
-  if (typeof shape !== "object" || shape === null) return value ?? shape;
-  const map = (value ?? {}) as Record<string, unknown>;
-  return Object.fromEntries(Object.entries(shape).map(([name, inner]) => [name, fill(inner, map[snake(name)])]));
-}
-
-function manage<T>(link: Link, what: string, options: CallOptions, shape: T, kind: number, keys: object): Promise<T> {
-  const write = kind === Kind.topicCreate || kind === Kind.groupCreate;
-  return link.run(what, write, options, async (wait) => {
-    const [answer] = await link.ask<[{ info: unknown }]>(wait, [kind, keys]);
-    return fill(shape, answer.info) as T;
-  });
-}
-
+/** Changes need the right `manage`. In a list, the timeout applies to each page. */
 export class Topics {
-  readonly #link: Link;
+  readonly #link: () => Link;
 
   /** @internal */
-  constructor(link: Link) {
+  constructor(link: () => Link) {
     this.#link = link;
   }
 
   /** Repeating it with the same settings succeeds. */
-  create(name: string, options: CreateOptions & Partial<TopicSettings> = {}): Promise<TopicInfo> {
+  async create(name: string, options: CreateOptions & Partial<TopicSettings> = {}): Promise<TopicInfo> {
+    checkSettings(options, topicSpec, "ifMissing");
     const { signal, timeout, ifMissing, ...settings } = options;
-    const keys = { name, spec: specOf(settings), if_not_exists: ifMissing };
-    return manage(this.#link, `create topic ${name}`, { signal, timeout }, topicShape, Kind.topicCreate, keys);
+
+    const keys = { name, spec: keysOf(settings), if_not_exists: ifMissing };
+    return this.#info("create", { signal, timeout }, Kind.topicCreate, keys);
   }
 
-  describe(name: string, options: CallOptions = {}): Promise<TopicInfo> {
-    const keys = { name, after: linearizable };
-    return manage(this.#link, `describe topic ${name}`, options, topicShape, Kind.topicGet, keys);
+  describe(name: string, { signal, timeout }: CallOptions = {}): Promise<TopicInfo> {
+    return this.#info("describe", { signal, timeout }, Kind.topicGet, { name });
+  }
+
+  /** Yields the topics that match the pattern and on which the caller has any right, sorted by name. */
+  list(pattern = ">", options: CallOptions = {}): AsyncGenerator<TopicInfo, void> {
+    return pages("topics", topicShape, (last) =>
+      manage(this.#link(), "list topics", options, Kind.topicList, { pattern, from: last?.name }),
+    );
+  }
+
+  /** Changes only the given settings. 0 or false gives a setting its default again. */
+  async alter(name: string, options: CallOptions & Partial<TopicSettings>): Promise<TopicInfo> {
+    checkSettings(options, topicSpec);
+    const { signal, timeout, ...settings } = options;
+    return this.#info("alter", { signal, timeout }, Kind.topicAlter, { name, ...changesOf(settings) });
+  }
+
+  /** Deletes all records so far. Offsets are not used again. After a lost answer, the outcome is `unknown`. */
+  purge(name: string, options: CallOptions = {}): Promise<TopicInfo> {
+    return this.#info("purge", options, Kind.topicPurge, { name });
+  }
+
+  /** Removes the topic and its records. After a lost answer, the outcome is `unknown`. */
+  async delete(name: string, options: CallOptions = {}): Promise<void> {
+    await manage(this.#link(), `delete topic ${name}`, options, Kind.topicDelete, { name });
+  }
+
+  async #info(verb: string, options: CallOptions, kind: number, keys: Keys): Promise<TopicInfo> {
+    const { info } = await manage(this.#link(), `${verb} topic ${keys.name}`, options, kind, keys);
+    return fill(topicShape, info);
   }
 }
 
+/**
+ * Changes need the right `manage`. Only `describe` and `list` measure `lag` and `members`. In a list, the timeout
+ * applies to each page.
+ */
 export class Groups {
-  readonly #link: Link;
+  readonly #link: () => Link;
 
   /** @internal */
-  constructor(link: Link) {
+  constructor(link: () => Link) {
     this.#link = link;
   }
 
   /** Repeating it with the same settings succeeds. */
   async create(name: string, options: CreateGroupOptions): Promise<GroupInfo> {
+    checkSettings(options, groupSettings, "ifMissing", "from", "filterHeaders");
     const { signal, timeout, ifMissing, from = "earliest", filterHeaders = {}, ...settings } = options;
+
     const filters = Object.entries(filterHeaders).map(([name, value]) =>
       value === null ? { name, nil: true } : { name, value: bytesOf(`header ${name}`, value) },
     );
     const [start, value] = startOf(from);
-    const keys = { name, spec: specOf({ ...settings, filterHeaders: filters }), start, value };
+    const keys = { name, spec: keysOf({ ...settings, filterHeaders: filters }), start, value };
 
     try {
-      return await manage(this.#link, `create group ${name}`, { signal, timeout }, groupShape, Kind.groupCreate, keys);
+      return await this.#info("create", { signal, timeout }, Kind.groupCreate, keys);
     } catch (error) {
       // Unlike TOPIC_CREATE, GROUP_CREATE has no key `if_not_exists`.
-      if (ifMissing && (error as { code: string }).code === "exists") return this.describe(name, { signal, timeout });
+      if (ifMissing && (error as WaxwingError).code === "exists") return this.describe(name, { signal, timeout });
       throw error;
     }
   }
 
-  describe(name: string, options: CallOptions = {}): Promise<GroupInfo> {
-    const keys = { name, after: linearizable };
-    return manage(this.#link, `describe group ${name}`, options, groupShape, Kind.groupGet, keys);
+  describe(name: string, { signal, timeout }: CallOptions = {}): Promise<GroupInfo> {
+    return this.#info("describe", { signal, timeout }, Kind.groupGet, { name });
+  }
+
+  /** Yields the groups that the caller may describe or consume, sorted by name, without `positions` and `retries`. */
+  list(options: CallOptions = {}): AsyncGenerator<GroupInfo, void> {
+    return pages("groups", groupShape, (last) =>
+      manage(this.#link(), "list groups", options, Kind.groupList, { lag: true, from: last?.name }),
+    );
+  }
+
+  /** Changes only the given settings. 0, "" or [] gives a setting its default again. `topics` replaces the list. */
+  async alter(name: string, options: CallOptions & Partial<Omit<GroupSettings, "order">>): Promise<GroupInfo> {
+    checkSettings(options, groupChanges);
+    const { signal, timeout, ...settings } = options;
+    return this.#info("alter", { signal, timeout }, Kind.groupAlter, { name, ...changesOf(settings) });
+  }
+
+  /** Stops deliveries until `resume`. Members may still settle the records that they hold. */
+  pause(name: string, options: CallOptions = {}): Promise<GroupInfo> {
+    return this.#info("pause", options, Kind.groupPause, { name, paused: true });
+  }
+
+  resume(name: string, options: CallOptions = {}): Promise<GroupInfo> {
+    return this.#info("resume", options, Kind.groupPause, { name });
+  }
+
+  /** Removes the group, and its members fail with `not_found`. After a lost answer, the outcome is `unknown`. */
+  async delete(name: string, options: CallOptions = {}): Promise<void> {
+    await manage(this.#link(), `delete group ${name}`, options, Kind.groupDelete, { name });
+  }
+
+  /** Yields the dead records. If the caller may not consume all topics of the group, `denied` follows the last one. */
+  listDead(name: string, options: ListDeadOptions = {}): AsyncGenerator<DeadRecord, void> {
+    return listDead(this.#link(), name, options);
+  }
+
+  /** Delivers dead records again, to this group only and from attempt 1. Returns how many were still dead. */
+  replayDead(name: string, records: DeadRecords, options: CallOptions = {}): Promise<number> {
+    return settleDead(this.#link(), "replay", name, records, options);
+  }
+
+  /** Forgets dead records for good. Returns how many were still dead. */
+  purgeDead(name: string, records: DeadRecords, options: CallOptions = {}): Promise<number> {
+    return settleDead(this.#link(), "purge", name, records, options);
+  }
+
+  async #info(verb: string, options: CallOptions, kind: number, keys: Keys): Promise<GroupInfo> {
+    const { info } = await manage(this.#link(), `${verb} group ${keys.name}`, options, kind, keys);
+    return fill(groupShape, info);
   }
 }

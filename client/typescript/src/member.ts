@@ -65,12 +65,13 @@ const leaveMs = 5000; // how long a stopping member waits for the broker's last 
 
 /** A member of a consumer group. It keeps leases and sends settlements; a subclass gives the records to the program. */
 export abstract class Member<D extends Delivery> extends Stream {
+  /** Whether the cluster can postpone records, as the last LEASED has said. */
+  canPostpone = false;
   /** The deliveries that the program has got and not settled. */
   protected readonly running = new Map<Delivery, Work>();
   /** The deliveries that the program has not got yet. The broker may recall them. */
   protected queue = new Queue<D>();
   protected stopping = false;
-  protected canPostpone = false;
   readonly #group: string;
   readonly #window: number;
   readonly #timeLimit: number;
@@ -226,7 +227,8 @@ export abstract class Member<D extends Delivery> extends Stream {
   }
 
   /** Settles a delivery. It does nothing after the time limit, or once the member has stopped waiting for it. */
-  protected finish({ delivery, lease }: Work, op: number, details?: Details): void {
+  protected finish(work: Work, op: number, details?: Details): void {
+    const { delivery, lease } = work;
     const wasRunning = this.running.delete(delivery);
     if (!wasRunning) return;
 
@@ -234,8 +236,7 @@ export abstract class Member<D extends Delivery> extends Stream {
     this.schedule();
     if (lease === "lost") return;
 
-    // The abort of the signal may have caused the failure, so it must not use up an attempt.
-    if (op === Op.nack && lease === "uncertain") this.#settlements.add(Op.release, delivery);
+    if (isExcused(work, op)) this.#settlements.add(Op.release, delivery);
     else this.#settlements.add(op, delivery, details);
   }
 
@@ -345,7 +346,7 @@ export abstract class Member<D extends Delivery> extends Stream {
     }
   }
 
-  protected describe({ topic, partition, offset, attempt }: Delivery): string {
+  describe({ topic, partition, offset, attempt }: Delivery): string {
     return `${this.what}: ${topic}/${partition}@${offset}, attempt ${attempt}`;
   }
 
@@ -397,6 +398,11 @@ export abstract class Member<D extends Delivery> extends Stream {
     const unreported = this.#settlements.clear(error);
     if (unreported) this.link.warn(failure(`${this.what}: handled records may come again`, error));
   }
+}
+
+/** The abort of the signal may have caused a failure that follows it, so such a failure uses up no attempt. */
+export function isExcused({ lease }: Work, op: number): boolean {
+  return op === Op.nack && lease !== "held";
 }
 
 function abort({ context, delivery }: Work, reason: WaxwingError): void {

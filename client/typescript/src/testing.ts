@@ -4,12 +4,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { clearTimeout, setTimeout } from "node:timers";
+import { substituteCores } from "./core.js";
 
 export interface BrokerOptions {
   /** Default: 1. */
   nodes?: 1 | 3 | 5 | undefined;
   /** The program. Default: WAXWING_BINARY, or `waxwing` on the PATH. */
   binary?: string | undefined;
+  /**
+   * Until `stop`, the WAXWING_ variables point to this broker, and each client without `servers` starts anew with it,
+   * even one that was connected or closed before. `stop` ends their workers. Only one broker can be the default.
+   */
+  asDefault?: boolean | undefined;
 }
 
 export interface Broker extends AsyncDisposable {
@@ -29,7 +35,7 @@ type Ready = Pick<Broker, "nodes"> & { servers: string[]; cert: string; key: str
 const startMs = 120_000;
 
 /** Starts a real broker on free ports. It allows everything, and leaves the user's contexts alone. */
-export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Promise<Broker> {
+export async function startBroker({ nodes = 1, binary, asDefault }: BrokerOptions = {}): Promise<Broker> {
   const program = binary || process.env.WAXWING_BINARY || "waxwing";
   const dir = mkdtempSync(join(tmpdir(), "waxwing-"));
   const args = ["dev", "-o", "json", "--no-context", "--dir", dir, "--listen", "127.0.0.1:0", "--nodes", `${nodes}`];
@@ -50,7 +56,12 @@ export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Pr
     child.on("close", () => resolve(log));
   });
 
+  let endDefault: (() => Promise<void>) | undefined;
+  let defaultEnded: Promise<void> | undefined;
   const stop = async () => {
+    defaultEnded ??= endDefault?.();
+    await defaultEnded;
+
     process.off("exit", kill);
     kill();
     await ended;
@@ -69,6 +80,8 @@ export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Pr
     const files = { WAXWING_CERT: cert, WAXWING_KEY: key, WAXWING_CA: ca };
     const env = { WAXWING_SERVER: servers.join(), ...files, WAXWING_CONFIG_DIR: dir };
     const options = { servers, certFile: cert, keyFile: key, caFile: ca };
+    if (asDefault) endDefault = makeDefault(env);
+
     return { options, env, dir, nodes, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
@@ -76,4 +89,25 @@ export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Pr
   } finally {
     clearTimeout(timer);
   }
+}
+
+/** Points the process and its clients to a broker. The returned function undoes that. */
+function makeDefault(env: Broker["env"]): () => Promise<void> {
+  const restoreCores = substituteCores();
+  const before = replaceVariables(env);
+  return async () => {
+    await restoreCores();
+    replaceVariables(before);
+  };
+}
+
+/** Replaces all variables that configure clients, and returns the former ones. */
+function replaceVariables(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const before = Object.entries(process.env).filter(
+    ([name]) => name.startsWith("WAXWING_") && name !== "WAXWING_BINARY",
+  );
+  for (const [name] of before) delete process.env[name];
+
+  Object.assign(process.env, env);
+  return Object.fromEntries(before);
 }

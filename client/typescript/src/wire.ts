@@ -4,9 +4,11 @@ import { brokerError, type WaxwingError } from "./errors.js";
 
 // biome-ignore format: a table
 export const Kind = {
-  hello: 1, refused: 3, error: 4, event: 5, ping: 6, pong: 7, publish: 16, schedule: 20, subscribe: 24, credit: 27,
-  unsubscribe: 28, records: 30, topicCreate: 32, topicGet: 33, groupCreate: 40, groupGet: 41, respond: 59, request: 60,
-  call: 62, answer: 63, demand: 87, consume: 88, leased: 89, settle: 90, fence: 149, members: 163, topicResolve: 184,
+  hello: 1, refused: 3, error: 4, event: 5, ping: 6, pong: 7, publish: 16, schedule: 20, scheduleList: 22,
+  subscribe: 24, credit: 27, unsubscribe: 28, scheduleCancel: 29, records: 30, topicPurge: 31, topicCreate: 32,
+  topicGet: 33, topicList: 34, topicAlter: 35, topicDelete: 36, groupCreate: 40, groupGet: 41, groupList: 42,
+  groupPause: 43, groupDelete: 44, groupAlter: 47, respond: 59, request: 60, call: 62, answer: 63, demand: 87,
+  consume: 88, leased: 89, settle: 90, deadList: 92, deadSettle: 94, fence: 149, members: 163, topicResolve: 184,
   plainPublish: 206,
 } as const;
 

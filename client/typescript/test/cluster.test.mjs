@@ -86,12 +86,15 @@ test("jobs that are aborted while there is no majority keep their only attempt",
 
   for (const { pid } of nodes.slice(1)) process.kill(pid, "SIGSTOP");
   try {
+    await until("the health check fails", async () => !(await client.health()).ok);
     await until("all are aborted", () => jobs.every((job) => job.signal.aborted));
   } finally {
     for (const { pid } of nodes.slice(1)) process.kill(pid, "SIGCONT");
   }
 
   await settled(client, "t");
+  assert.equal((await client.health({ timeout: 90_000 })).ok, true);
+
   const again = jobs.slice(4).map((job) => `${job.offset} ${job.attempt}`);
   assert.deepEqual(new Set(again), new Set(["0 1", "1 1", "2 1", "3 1"]));
   assert.equal(client.warnings.filter((warning) => warning.code === "handler_failed").length, 1);

@@ -39,12 +39,14 @@ export async function until(what, condition) {
   }
 }
 
+export async function collect(iterable) {
+  const items = [];
+  for await (const item of iterable) items.push(item);
+  return items;
+}
+
 export async function readAll(client, topics, options) {
-  const messages = [];
-  for await (const m of await client.subscribe(topics, { from: "earliest", stopAtEnd: true, ...options })) {
-    messages.push(m);
-  }
-  return messages;
+  return collect(await client.subscribe(topics, { from: "earliest", stopAtEnd: true, ...options }));
 }
 
 export const texts = async (...args) => (await readAll(...args)).map((m) => m.text());
