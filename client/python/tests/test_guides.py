@@ -21,7 +21,7 @@ def blocks_of(page: str) -> list[tuple[str, str]]:
 
 (FRAME,) = (text for language, text in blocks_of("getting-started.md") if language == "python")
 WITH_PYTHON = {page.name for page in GUIDES.glob("*.md") if "```python" in page.read_text()}
-PAGES = sorted(WITH_PYTHON - {"getting-started.md", "kafka.md"})  # Kafka's page shows other libraries.
+PAGES = sorted(WITH_PYTHON - {"getting-started.md", "celery.md", "kafka.md"})  # Two pages show other libraries.
 
 
 def test_the_guides_are_found() -> None:

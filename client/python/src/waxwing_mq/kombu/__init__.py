@@ -1,0 +1,15 @@
+"""A transport for kombu, and so for Celery. It needs the extra `celery`; docs/guides/celery.md is its guide.
+
+    broker_transport = "waxwing_mq.kombu:Transport"
+    broker_url = "waxwing://node1:7420;waxwing://node2:7420"
+
+Once this package is imported, kombu also knows the scheme `waxwing://` by itself.
+"""
+
+from kombu.transport import TRANSPORT_ALIASES
+
+from ._transport import Transport
+
+__all__ = ["Transport"]
+
+TRANSPORT_ALIASES["waxwing"] = "waxwing_mq.kombu:Transport"

@@ -1,0 +1,244 @@
+"""The topics and groups that stand for an application's queues and exchanges, and the routing between them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import timedelta
+from typing import NamedTuple, Unpack
+
+from .._client import Client
+from .._config import Options
+from .._engine import Engine
+from .._log import log
+from .._manage import GroupInfo, TopicSettings
+from ..errors import ConfigError, DeniedError, NotFoundError, WaxwingError
+from ..records import Record
+from ._envelope import Envelope
+from ._settings import unsupported
+from ._table import Table
+
+_BROADCAST_AGE = timedelta(minutes=5)  # As long as Celery lets a control command wait.
+_REVOCATION_AGE = timedelta(days=400)  # Longer than the year for which a task can be delayed.
+_DEAD_AGE = timedelta(days=14)
+
+
+class Binding(NamedTuple):
+    exchange: str
+    kind: str  # The type of the exchange.
+    queue: str
+    pattern: str
+
+    def key(self) -> str:
+        """Returns its key in the table of bindings."""
+        return "\t".join(self)
+
+    def matches(self, routing_key: str) -> bool:
+        if self.kind != "topic":
+            return self.kind == "fanout" or self.pattern == routing_key
+
+        # `matched` has the numbers of words that the pattern so far can stand for.
+        words = routing_key.split(".")
+        matched = {0}
+        for part in self.pattern.split("."):
+            if part == "#" and matched:
+                matched = set(range(min(matched), len(words) + 1))
+            else:
+                matched = {n + 1 for n in matched if n < len(words) and part in ("*", words[n])}
+        return len(words) in matched
+
+
+class Namespace:
+    """Any number of connections, threads and forked processes may share it."""
+
+    def __init__(self, name: str, options: Options) -> None:
+        self.client = Client(**options)
+        self.revocations = Table(f"{name}.revoked")
+        self._name = name
+        self._bindings = Table(f"{name}.bindings")
+        self._unstored: set[Binding] = set()  # This process has declared them, but may not store them.
+        self._existing: set[str] = set()  # Topics that this process has seen.
+
+    @property
+    def engine(self) -> Engine:
+        return self.client._core().engine
+
+    def queue_topic(self, queue: str) -> str:
+        """Returns the name of a shared queue's topic, which is also that of its group."""
+        return f"{self._name}.queue.{_escape(queue)}"
+
+    def _broadcast_topic(self, exchange: str) -> str:
+        return f"{self._name}.broadcast.{_escape(exchange)}"
+
+    def _exists(self, topic: str) -> bool:
+        # Publishing would tell, too, but a rule of auto_create could then make a topic that nobody reads or empties.
+        if topic not in self._existing:
+            with suppress(NotFoundError):
+                self.client.describe_topic(topic)
+                self._existing.add(topic)
+        return topic in self._existing
+
+    def _create_if_missing(self, topic: str, **settings: Unpack[TopicSettings]) -> None:
+        # Creating needs the right `manage` even if the topic exists.
+        if self._exists(topic):
+            return
+
+        try:
+            self.client.create_topic(topic, exist_ok=True, **settings)
+        except DeniedError as error:
+            raise _missing(f"topic {topic}") from error
+
+    def declare_queue(self, queue: str) -> GroupInfo | None:
+        """Creates what a shared queue lacks. Returns its group, unless this identity may only publish."""
+        name = self.queue_topic(queue)
+        self._existing.discard(name)
+        self._create_if_missing(name, queue=True)
+        try:
+            return self.client.describe_group(name)
+        except DeniedError:
+            return None
+        except NotFoundError:
+            return self._create_group(name)
+
+    def _create_group(self, name: str) -> GroupInfo:
+        dead = f"{self._name}.dead"
+        try:
+            self._create_if_missing(dead, max_age=_DEAD_AGE)
+            return self.client.create_group(name, name, dead_letter=dead, exist_ok=True)
+        except DeniedError as error:
+            raise _missing(f"group {name}") from error
+
+    def delete_queue(self, queue: str) -> None:
+        name = self.queue_topic(queue)
+        self._existing.discard(name)
+        with suppress(NotFoundError):
+            self.client.delete_group(name)
+        with suppress(NotFoundError):
+            self.client.delete_topic(name)
+        self.unbind(binding for binding in self.bindings() if binding.queue == queue)
+
+    def declare_broadcast(self, exchange: str) -> str:
+        """Returns the topic that the private queues of an exchange read. Creates it if it is missing."""
+        topic = self._broadcast_topic(exchange)
+        if not self._exists(topic):
+            with suppress(DeniedError):
+                if any(binding.exchange == exchange for binding in self.bindings()):
+                    raise _mixed(exchange)
+            self._create_if_missing(topic, max_age=_BROADCAST_AGE)
+        return topic
+
+    def _is_broadcast(self, exchange: str) -> bool:
+        with suppress(DeniedError):
+            return self._exists(self._broadcast_topic(exchange))
+        return False
+
+    def bindings(self) -> set[Binding]:
+        """Returns the bindings of all shared queues. It asks the cluster, so that no new binding misses a message."""
+        self.engine.submit(self._bindings.refresh(self.engine)).result()
+        rows = (key.split("\t", 3) for key in list(self._bindings.entries))
+        stored = {Binding(*row) for row in rows if len(row) == 4}
+
+        self._unstored -= stored
+        return stored | self._unstored
+
+    def bind(self, binding: Binding) -> None:
+        """Binds a shared queue. Senders declare queues, too, but need no right to change the routing of others."""
+        try:
+            self._store_binding(binding)
+        except DeniedError:
+            self._unstored.add(binding)
+
+    def require_bindings(self, queue: str) -> None:
+        """Raises unless the bindings of a queue are stored. Otherwise its consumer would miss messages."""
+        for binding in self._unstored.copy():
+            if binding.queue == queue:
+                self._store_binding(binding)
+
+    def _store_binding(self, binding: Binding) -> None:
+        known = self.bindings()
+        if binding in known - self._unstored:
+            return
+        if self._is_broadcast(binding.exchange):
+            raise _mixed(binding.exchange)
+
+        self._create_if_missing(self._bindings.topic)
+        self._store(self._bindings, [binding.key()], b"")
+
+    def unbind(self, bindings: Iterable[Binding]) -> None:
+        removed = set(bindings)
+        self._store(self._bindings, [binding.key() for binding in removed - self._unstored], None)
+        self._unstored -= removed
+
+    def _store(self, table: Table, keys: list[str], body: bytes | None) -> None:
+        receipts = [self.client.send(table.topic, body, key=key, partition=0) for key in keys]
+        for receipt in receipts:
+            receipt.result()
+
+    def publish(self, envelope: Envelope, mandatory: bool) -> None:
+        """Returns when a majority has stored the message, unless it is an event or a reply of Celery."""
+        if envelope.is_event or envelope.is_reply:
+            self._send_unconfirmed(envelope)
+            return
+
+        topics = self._route(envelope)
+        if not topics:
+            text = f"no queue takes routing key {envelope.routing_key!r} of exchange {envelope.exchange!r}"
+            if mandatory or envelope.is_task:
+                raise NotFoundError(f"{text}; declare one, or check the route and your rights", "not_found")
+            log.warning("%s, so a message is dropped, as in AMQP", text)
+            return
+
+        # The command reaches only the workers that run now. Later ones read the table.
+        revocations = envelope.revocations()
+        if revocations:
+            self._create_if_missing(self.revocations.topic, max_age=_REVOCATION_AGE)
+            self._store(self.revocations, revocations, b"")
+
+        body = envelope.body
+        headers = envelope.record_headers()
+        due = envelope.due()
+        if due:
+            for topic in topics:
+                self.client.schedule(topic, body, headers=headers, when=due)
+        elif len(topics) == 1:
+            self.client.publish(topics[0], body, headers=headers, ttl=envelope.ttl())
+        else:
+            self.client.publish_atomic(Record(topic, body, headers=headers, ttl=envelope.ttl()) for topic in topics)
+
+    def _send_unconfirmed(self, envelope: Envelope) -> None:
+        """A worker's event loop must not wait for the disks. Nor may it see an outage, or it gives up its tasks."""
+        try:
+            topic = self.declare_broadcast(envelope.exchange)
+            self.client.send(topic, envelope.body, headers=envelope.record_headers())
+        except WaxwingError as error:
+            log.warning("a message for exchange %r is dropped: %s", envelope.exchange, error)
+
+    def _route(self, envelope: Envelope) -> list[str]:
+        """Returns the topics that get a message."""
+        exchange = envelope.exchange
+        queues = {envelope.routing_key}
+        if exchange:
+            if envelope.is_command or self._broadcast_topic(exchange) in self._existing:
+                return [self.declare_broadcast(exchange)]
+
+            bindings = [binding for binding in self.bindings() if binding.exchange == exchange]
+            if not bindings and self._is_broadcast(exchange):
+                return [self._broadcast_topic(exchange)]
+            queues = {binding.queue for binding in bindings if binding.matches(envelope.routing_key)}
+
+        return [topic for topic in map(self.queue_topic, queues) if self._exists(topic)]
+
+
+def _escape(name: str) -> str:
+    """Writes each byte that a topic may not have as `--HH`. A dash before a dash counts, so no two names collide."""
+    return re.sub(rb"[^\w.-]|-(?=-)", lambda found: b"--%02x" % found[0][0], name.encode()).decode()
+
+
+def _missing(what: str) -> DeniedError:
+    text = f"{what} does not exist, and this identity may not create it; ask an administrator to declare it"
+    return DeniedError(f"{text}, as the guide to Celery shows", "denied")
+
+
+def _mixed(exchange: str) -> ConfigError:
+    return unsupported(f"both shared and exclusive queues on exchange {exchange!r}", "give each kind its own exchange")

@@ -1,0 +1,75 @@
+"""The keys of a topic, kept in memory. Bindings and revocations are stored in this way."""
+
+import math
+from collections import OrderedDict
+from typing import NamedTuple
+
+from .. import _wire as wire
+from .._engine import Engine
+from .._native import monotonic
+from .._subscription import AsyncSubscription, Feed, SubscribeOptions
+from ..errors import NotFoundError
+from ..records import Message
+
+
+class Entry(NamedTuple):
+    offset: int
+    time: float  # When the record was stored, in Unix seconds.
+
+
+class Table:
+    """The keys in partition 0 of a topic. A tombstone removes a key, and so does the topic's retention.
+
+    Only the engine's thread changes a table. It has neither a lock nor a subscription, so it survives a fork.
+    """
+
+    def __init__(self, topic: str) -> None:
+        self.topic = topic
+        self.entries: OrderedDict[str, Entry] = OrderedDict()  # In the order of their offsets.
+        self.complete_at = -math.inf  # The table has all records that were stored before this monotonic time.
+        self._incarnation = 0
+        self._next = 0
+
+    async def refresh(self, engine: Engine) -> None:
+        """Reads all records that are stored by now. A topic that does not exist is an empty table."""
+        began = monotonic()
+        incarnation, offsets = await self._describe(engine)
+        if incarnation != self._incarnation:
+            self._incarnation = incarnation
+            self._next = 0
+            self.entries.clear()
+
+        while self.entries and next(iter(self.entries.values())).offset < offsets.start:
+            self.entries.popitem(last=False)
+
+        self._next = max(self._next, offsets.start)
+        if self._next < offsets.stop:
+            options = SubscribeOptions(start=self._next, partition=0, stop_at_end=True, on_notice=lambda _: None)
+            async with AsyncSubscription(Feed(engine, self.topic, options), None) as records:
+                async for record in records:
+                    self._apply(record)
+
+        self.complete_at = max(self.complete_at, began)
+
+    async def _describe(self, engine: Engine) -> tuple[int, range]:
+        request = {"name": self.topic, "after": wire.LINEARIZABLE}
+        try:
+            answer, _ = await engine.call(f"read {self.topic}", wire.TOPIC_GET, [request], engine.deadline())
+        except NotFoundError:
+            return 0, range(0)
+
+        info = answer[0]["info"]
+        partition = info["offsets"][0]
+        return info["incarnation"], range(partition.get("low", 0), partition.get("next", 0))
+
+    def _apply(self, record: Message) -> None:
+        if record.offset < self._next:  # A concurrent refresh was faster.
+            return
+
+        self._next = record.offset + 1
+        key = (record.key or b"").decode(errors="replace")
+        if record.body is None:
+            self.entries.pop(key, None)
+        else:
+            self.entries[key] = Entry(record.offset, record.time.timestamp())
+            self.entries.move_to_end(key)

@@ -1,0 +1,213 @@
+"""A connection of kombu: it opens channels, and delivers their messages in the program's thread."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import socket
+import weakref
+from contextlib import suppress
+from importlib import metadata
+from typing import Any, Self
+
+from kombu.transport import base
+
+from .._engine import Engine
+from .._log import log
+from .._signal import Signal
+from ..errors import RefusedError, UnavailableError, UnknownOutcomeError
+from ._channel import EXCHANGE_TYPES, Channel, Reader
+from ._namespace import Namespace
+from ._private import PrivateQueue
+from ._settings import settings_of
+
+_BURST_MAX = 100  # The most messages that are delivered before the event loop does its other work.
+
+# Celery opens a dozen connections in a process. Those with the same settings share a client, which closes with them.
+_namespaces: weakref.WeakValueDictionary[str, Namespace] = weakref.WeakValueDictionary()
+
+
+class Transport(base.Transport):
+    """Connects kombu to Waxwing.
+
+    The client reconnects by itself, and consumers see no error meanwhile. Otherwise Celery would close its channels,
+    and the tasks that are running would be delivered again.
+    """
+
+    driver_type = "waxwing"
+    driver_name = "waxwing-mq"
+    can_parse_url = True
+    implements = base.Transport.implements.extend(asynchronous=True, exchange_type=EXCHANGE_TYPES)
+
+    # kombu retries these, in places for ever. So a missing right is not among them.
+    connection_errors: Any = (
+        *base.Transport.connection_errors,
+        ConnectionError,
+        RefusedError,
+        UnavailableError,
+        UnknownOutcomeError,
+    )
+    recoverable_connection_errors = connection_errors
+
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)  # type: ignore[no-untyped-call]
+        self.channels: list[Channel] = []
+        self.exchanges = {f"amq.{kind}": kind for kind in EXCHANGE_TYPES}  # The types of the declared exchanges.
+        self.private: dict[str, PrivateQueue] = {}
+        self._namespace: Namespace | None = None
+        self._channel_ids = itertools.count(1)
+        self._signal = Signal()
+        self._waker: _Waker | None = None
+        self._refreshing = False  # The engine is reading the revocations.
+        self._error: Exception | None = None  # Why that has failed.
+
+    def driver_version(self) -> str:
+        return metadata.version("waxwing-mq")
+
+    def establish_connection(self) -> Self:
+        settings: Any = self.client
+        name, options = settings_of(settings)
+        namespace = _namespaces.setdefault(repr((name, options)), Namespace(name, options))
+
+        engine = namespace.engine
+        deadline = engine.deadline(min(settings.connect_timeout or engine.config.timeout, engine.config.timeout))
+        connection = engine.submit(engine.connected(deadline)).result()
+        if not connection:
+            raise engine.give_up("connect")
+
+        self._namespace = namespace
+        return self
+
+    def close_connection(self, connection: object) -> None:
+        for channel in self.channels.copy():
+            channel.close()
+        for queue in list(self.private):
+            self.delete_private(queue)
+        self.unregister_from_event_loop(connection, None)
+        self._namespace = None
+
+    def _connected(self) -> Namespace:
+        if not self._namespace:
+            raise ConnectionError("the connection to Waxwing is closed")
+        return self._namespace
+
+    def create_channel(self, connection: object) -> Channel:
+        channel = Channel(self, self._connected(), next(self._channel_ids))
+        self.channels.append(channel)
+        return channel
+
+    def close_channel(self, connection: Channel) -> None:
+        connection.close()
+
+    def delete_private(self, name: str) -> None:
+        queue = self.private.pop(name, None)
+        if queue:
+            queue.cancel()
+
+    def wake(self) -> None:
+        """Makes the program's thread look for messages. Any thread may call it."""
+        self._signal.notify()
+        waker = self._waker
+        if waker:
+            waker.wake()
+
+    def drain_events(self, connection: object, timeout: float | None = None, **_: Any) -> None:
+        """Delivers one message. Raises TimeoutError, which is socket.timeout, after `timeout` seconds."""
+        self._signal.block(self._next_reader, timeout)
+        reader = self._next_reader()
+        if not reader:
+            raise TimeoutError("no message has arrived in time")
+        reader.deliver()
+
+    def _next_reader(self) -> Reader | None:
+        """Returns the reader that has a message and has waited longest. It never waits for the broker."""
+        namespace = self._connected()
+        if self._error:
+            error = self._error
+            self._error = None
+            raise error
+
+        ready = []
+        for reader in [reader for channel in self.channels for reader in list(channel.readers.values())]:
+            needed = reader.peek()
+            if needed is None:
+                continue
+
+            if needed <= namespace.revocations.complete_at:
+                ready.append(reader)
+            elif not self._refreshing:
+                self._refreshing = True
+                namespace.engine.submit(self._read_revocations(namespace))
+        return min(ready, key=lambda reader: reader.served_at, default=None)
+
+    async def _read_revocations(self, namespace: Namespace) -> None:
+        try:
+            await namespace.revocations.refresh(namespace.engine)
+        except UnavailableError as error:
+            log.warning("tasks wait until the revocations can be read: %s", error)
+        except Exception as error:
+            self._error = error
+        finally:
+            self._refreshing = False
+            self.wake()
+
+    def register_with_event_loop(self, connection: object, loop: Any) -> None:
+        self.unregister_from_event_loop(connection, loop)
+        self._waker = _Waker(self._connected().engine, loop)
+        loop.add_reader(self._waker.readable, self._on_woken, self._waker)
+        self.wake()
+
+    def unregister_from_event_loop(self, connection: object, loop: object) -> None:
+        waker = self._waker
+        self._waker = None
+        if waker:
+            waker.close()
+
+    def _on_woken(self, waker: _Waker) -> None:
+        waker.reset()
+        has_more = True
+        try:
+            for _ in range(_BURST_MAX):
+                reader = self._next_reader() if self._namespace else None  # A callback may close the connection.
+                if not reader:
+                    has_more = False
+                    break
+                reader.deliver()
+        finally:
+            if has_more:
+                self.wake()
+
+
+class _Waker:
+    """Wakes kombu's event loop from the engine's thread."""
+
+    def __init__(self, engine: Engine, loop: Any) -> None:
+        self.readable, self._writable = socket.socketpair()
+        self.readable.setblocking(False)
+        self._writable.setblocking(False)
+        self._engine = engine
+        self._loop = loop
+        self._woken = False  # Saves a system call for each further message.
+
+    def wake(self) -> None:
+        if not self._woken:
+            self._woken = True
+            with suppress(OSError):
+                self._writable.send(b"\0")
+
+    def reset(self) -> None:
+        """The event loop calls it before it looks for messages."""
+        with suppress(BlockingIOError):
+            self.readable.recv(64)
+        self._woken = False
+
+    def close(self) -> None:
+        if self._engine.pid != os.getpid():  # A forked child shares the loop's epoll instance with its parent.
+            return
+
+        if self.readable.fileno() in self._loop.readers:
+            self._loop.remove(self.readable)
+
+        # The engine may be about to write. The number of a closed socket could by then belong to another file.
+        self._engine.soon(self._writable.close)
+        self._engine.soon(self.readable.close)

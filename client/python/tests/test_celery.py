@@ -1,0 +1,304 @@
+"""Celery's features, with real workers on one node."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import celery_app
+import kombu.pools
+import pytest
+from celery import Celery, chord
+from celery.exceptions import TaskRevokedError
+from kombu.common import Broadcast
+from support import PATIENCE, cli, issue, program, running, settled, until
+from test_guides import blocks_of
+
+from waxwing_mq import Client, ConfigError, DeniedError, NotFoundError, RejectedError
+from waxwing_mq.testing import Broker
+
+POOLS = ["prefork", "threads"]
+
+
+class Site:
+    """An application with a namespace of its own, and its processes."""
+
+    def __init__(self, folder: Path, stack: ExitStack) -> None:
+        self.folder = folder
+        self.name = f"c{uuid.uuid4().hex[:12]}"
+        self.queue = f"{self.name}.queue.celery"
+        self._stack = stack
+        (folder / "notes").touch()
+        self.configure()
+
+    def configure(self, **settings: Any) -> None:
+        broker = {"broker_transport": "waxwing_mq.kombu:Transport", "broker_url": f"waxwing:///{self.name}"}
+        (self.folder / "settings.json").write_text(json.dumps(broker | settings))
+        self.app = celery_app.create(self.folder)
+
+    def start(self, *arguments: str) -> subprocess.Popen[bytes]:
+        env = os.environ | {"CELERY_TEST_FOLDER": str(self.folder), "PYTHONPATH": str(Path(__file__).parent)}
+        command = [sys.executable, "-m", "celery", "--app", "celery_app", "--quiet", *arguments]
+        process = subprocess.Popen(command, env=env, cwd=self.folder, start_new_session=True)
+        self._stack.callback(kill, process)
+        return process
+
+    def worker(self, pool: str, *flags: str) -> subprocess.Popen[bytes]:
+        return self.start("worker", "--pool", pool, "--concurrency", "2", *flags)
+
+    def send(self, task: str, *arguments: Any, **options: Any) -> Any:
+        return self.app.tasks[task].apply_async(arguments, **options)
+
+    def notes(self) -> list[str]:
+        return (self.folder / "notes").read_text().split()
+
+
+def kill(process: subprocess.Popen[bytes]) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()
+
+
+def result_of(task: Any) -> Any:
+    return task.get(timeout=PATIENCE, interval=0.02)
+
+
+@contextmanager
+def open_site(folder: Path) -> Iterator[Site]:
+    with ExitStack() as stack:
+        stack.callback(kombu.pools.reset)
+        yield Site(folder, stack)
+
+
+@pytest.fixture
+def site(waxwing_broker: Broker, tmp_path: Path) -> Iterator[Site]:
+    with open_site(tmp_path) as site:
+        yield site
+
+
+@pytest.mark.parametrize("pool", [*POOLS, "solo"], scope="class")
+class TestWithOneWorker:
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def site(waxwing_broker: Broker, tmp_path_factory: pytest.TempPathFactory, pool: str) -> Iterator[Site]:
+        with open_site(tmp_path_factory.mktemp(pool)) as site:
+            worker = site.worker(pool, "--hostname", "one@test", "--task-events")
+            assert result_of(site.send("add", 1, 2)) == 3
+            yield site
+
+            site.app.control.shutdown()
+            assert worker.wait(PATIENCE) == 0
+
+    def test_chains_and_chords(self, site: Site) -> None:
+        add = site.app.tasks["add"]
+        assert result_of((add.s(1, 2) | add.s(3) | add.s(4)).delay()) == 10
+        assert result_of(chord([add.s(i, i) for i in range(20)], site.app.tasks["total"].s()).delay()) == 380
+
+    def test_a_retry_keeps_its_route(self, site: Site) -> None:
+        assert result_of(site.send("flaky", queue="mail:eu")) == [2, "mail:eu"]
+        assert result_of(site.send("flaky", exchange="media", routing_key="video.hd")) == [2, "video.hd"]
+
+    def test_a_broadcast_task_runs(self, site: Site) -> None:
+        assert result_of(site.send("add", 2, 2, queue=Broadcast("everybody"))) == 4
+
+    def test_an_expired_task_is_revoked(self, site: Site) -> None:
+        with pytest.raises(TaskRevokedError, match="expired"):
+            result_of(site.send("add", 1, 1, countdown=0.2, expires=0.001))
+
+    def test_a_task_is_requeued_and_then_dead(self, site: Site, waxwing: Client) -> None:
+        site.send("refuse")
+        origin = waxwing.subscribe(f"{site.name}.dead", start="earliest").next(PATIENCE).origin
+        assert origin and origin.attempts == 2
+
+    def test_inspect_and_control(self, site: Site) -> None:
+        asked = {"destination": ["one@test"], "timeout": PATIENCE}
+        inspect = site.app.control.inspect(**asked)
+        assert inspect.stats()["one@test"]["broker"]["hostname"] == f"waxwing:///{site.name}"
+
+        site.app.control.add_consumer("extra", reply=True, **asked)
+        assert result_of(site.send("add", 3, 3, queue="extra")) == 6
+
+        site.app.control.cancel_consumer("extra", reply=True, **asked)
+        site.send("note", "unwanted", queue="extra")
+        assert result_of(site.send("note", "wanted"))
+        assert site.notes() == ["wanted"]
+
+    def test_a_monitor_gets_events(self, site: Site) -> None:
+        events: list[dict[str, Any]] = []
+        with site.app.connection() as connection:
+            receiver = site.app.events.Receiver(connection, handlers={"task-succeeded": events.append})
+            with receiver.consumer_context() as (listening, _, _):
+                task = site.send("add", 20, 22)
+                while not events or events[-1]["uuid"] != task.id:
+                    listening.drain_events(timeout=PATIENCE)
+
+        assert events[-1]["result"] == "42"
+
+
+def test_an_eta_waits_in_the_broker(site: Site, waxwing: Client) -> None:
+    eta = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30)
+    site.configure(timezone="Asia/Tokyo")
+    site.send("add", 1, 1, eta=eta)
+    site.send("add", 1, 1, eta=eta.replace(tzinfo=None))
+    with pytest.raises(RejectedError, match="year"):
+        site.send("add", 1, 1, eta=eta + timedelta(days=365))
+
+    assert [record.due for record in waxwing.list_scheduled() if record.topic == site.queue] == [eta, eta]
+    assert waxwing.describe_topic(site.queue).records == 0
+
+
+def test_tasks_that_were_revoked_without_a_worker_never_run(site: Site) -> None:
+    stamped = site.app.tasks["note"].s("stamped")
+    stamped.stamp(tenant="a")
+    other = site.app.tasks["note"].s("other")
+    other.stamp(tenant="b")
+    revoked = [site.send("note", "queued"), site.send("note", "delayed", countdown=1), stamped.apply_async(countdown=1)]
+    kept = other.apply_async(countdown=1)
+
+    revoked[0].revoke()
+    site.app.control.revoke([revoked[1].id, "unknown"])
+    site.app.control.revoke_by_stamped_headers({"tenant": ["a", "c"]})
+    site.worker("prefork")
+
+    for task in revoked:
+        with pytest.raises(TaskRevokedError):
+            result_of(task)
+    assert result_of(kept) == "other"
+    assert site.notes() == ["other"]
+
+
+def test_a_worker_that_misses_the_command_still_discards_a_delayed_task(site: Site) -> None:
+    site.configure(worker_enable_remote_control=False)
+    site.worker("threads")
+    result_of(site.send("add", 1, 1))
+
+    site.app.control.revoke("known-id")
+    with pytest.raises(TaskRevokedError):
+        result_of(site.send("note", "delayed", task_id="known-id", countdown=0.05))
+
+
+def test_revoke_terminates_a_running_task(site: Site, waxwing: Client) -> None:
+    site.worker("prefork")
+    task = site.send("hold_late", "one")
+    until(site.notes)
+
+    task.revoke(terminate=True, signal="SIGKILL")
+    with pytest.raises(TaskRevokedError):
+        result_of(task)
+    settled(waxwing, site.queue)
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_only_the_late_task_of_a_killed_worker_returns(site: Site, waxwing: Client, pool: str) -> None:
+    first = site.worker(pool)
+    site.send("hold", "early")
+    late = site.send("hold_late", "late")
+    until(lambda: len(site.notes()) == 2 and waxwing.describe_group(site.queue).pending == 1)
+
+    kill(first)
+    (site.folder / "go").touch()
+    site.worker(pool)
+
+    assert result_of(late) == "late"
+    settled(waxwing, site.queue)
+    assert sorted(site.notes()) == ["early", "late", "late"]
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_a_warm_shutdown_acknowledges_the_running_task(site: Site, waxwing: Client, pool: str) -> None:
+    worker = site.worker(pool, "--queues", "celery,media")
+    site.send("hold_late", "one")
+    until(site.notes)
+
+    worker.terminate()
+    until(lambda: waxwing.describe_group(f"{site.name}.queue.media").members == 0)
+    assert waxwing.describe_group(site.queue).in_flight == 1
+
+    (site.folder / "go").touch()
+    assert worker.wait(PATIENCE) == 0
+    assert waxwing.describe_group(site.queue).pending == 0
+
+
+def test_a_cold_shutdown_gives_the_running_task_back(site: Site, waxwing: Client) -> None:
+    worker = site.worker("prefork")
+    site.send("hold_late", "one")
+    until(site.notes)
+
+    worker.send_signal(signal.SIGQUIT)
+    worker.wait(PATIENCE)
+    with waxwing.open_consumer(site.queue) as consumer:
+        assert [job.attempt for job in consumer.fetch(1, PATIENCE)] == [1]
+
+
+def test_beat_sends_tasks(site: Site) -> None:
+    site.configure(beat_schedule={"tick": {"task": "note", "args": ["tick"], "schedule": 0.2}})
+    site.worker("prefork", "--beat", "--max-tasks-per-child", "1")
+    until(lambda: len(site.notes()) >= 3)
+
+
+def test_a_worker_whose_group_is_deleted_fails(site: Site, waxwing: Client, capfd: pytest.CaptureFixture[str]) -> None:
+    worker = site.worker("threads")
+    result_of(site.send("add", 1, 1))
+
+    waxwing.delete_group(site.queue)
+    assert worker.wait(PATIENCE) == 1
+    assert f"NotFoundError: consume {site.queue}" in capfd.readouterr().err
+
+
+def test_purge_counts_and_deletes(site: Site, waxwing: Client) -> None:
+    site.send("add", 1, 1)
+    site.send("add", 2, 2)
+    assert site.app.control.purge() == 2
+    settled(waxwing, site.queue)
+
+
+def test_a_task_that_cannot_be_sent_as_asked_is_refused(site: Site, waxwing: Client) -> None:
+    with pytest.raises(NotFoundError, match="no queue takes routing key 'audio'"):
+        site.send("add", 1, 1, exchange="media", routing_key="audio")
+    with pytest.raises(ConfigError, match="priorities"):
+        site.send("add", 1, 1, priority=5)
+
+    app = Celery(broker=site.app.conf.broker_url, backend="rpc://", set_as_current=False)
+    with pytest.raises(ConfigError, match="rpc://"):
+        app.send_task("add")
+    assert waxwing.describe_topic(site.queue).records == 0
+
+
+def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    blocks = blocks_of("celery.md")
+    topics, policy = (text for language, text in blocks if language == "yaml")
+    tasks = next(text for language, text in blocks if language == "python")
+    monkeypatch.chdir(site.folder)
+    Path("tasks.py").write_text(tasks)
+    Path("celery.yaml").write_text(topics)
+    Path("policy.yaml").write_text(policy.replace("example.org", "dev.waxwing.local").replace("ops/*", "client/me"))
+
+    with Broker() as broker:
+        cli(broker, "policy", "apply", "-f", "policy.yaml")
+        cli(broker, "apply", "-f", "celery.yaml")
+        web = issue(broker, "web", site.folder)
+        issue(broker, "worker", site.folder)
+
+        def env_of(name: str) -> dict[str, str]:
+            return os.environ | broker.env | {"WAXWING_CERT": f"{name}.crt", "WAXWING_KEY": f"{name}.key"}
+
+        subprocess.run(program("import tasks; tasks.greet.delay('Ada')"), env=env_of("web"), check=True)
+        with running(sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c1", env=env_of("worker")) as worker:
+            assert worker.stderr
+            assert any("hello Ada" in line for line in worker.stderr)
+
+        options = json.loads(json.dumps(broker.options | web, default=str))
+        site.configure(broker_url="waxwing://", broker_transport_options=options)
+        with pytest.raises(DeniedError):
+            site.send("add", 1, 1).revoke()
+        with pytest.raises(DeniedError):
+            site.app.control.purge()
+        with pytest.raises(DeniedError, match=r"topic celery\.queue\.typo does not exist"):
+            site.send("add", 1, 1, queue="typo")

@@ -1,0 +1,255 @@
+"""The transport below Celery: settings, routing, prefetch and leases."""
+
+import sys
+import time
+import types
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from kombu.connection import Connection
+from kombu.entity import Exchange, Queue
+from support import PATIENCE, Proxy, settled, until
+
+from waxwing_mq import Client, ConfigError, NotFoundError, UnavailableError
+from waxwing_mq.kombu._namespace import Binding
+from waxwing_mq.testing import Broker
+
+
+@pytest.fixture
+def connection(name: str) -> Iterator[Connection]:
+    with Connection(f"waxwing:///{name}", connect_timeout=PATIENCE) as connection:
+        yield connection
+
+
+def put(connection: Connection, queue: str, *bodies: Any, **options: Any) -> None:
+    for body in bodies:
+        connection.Producer().publish(body, routing_key=queue, declare=[Queue(queue)], **options)
+
+
+class Inbox:
+    """Consumes queues on a channel of its own."""
+
+    def __init__(self, connection: Connection, *queues: Queue, prefetch: int = 0) -> None:
+        self._connection = connection
+        self._messages: list[Any] = []
+        self.channel = connection.channel()
+        self.consumer = self.channel.Consumer(list(queues), on_message=self._messages.append, prefetch_count=prefetch)
+        self.consumer.consume()
+
+    def next(self) -> Any:
+        while not self._messages:
+            self._connection.drain_events(timeout=PATIENCE)
+        return self._messages.pop(0)
+
+
+@pytest.mark.parametrize(
+    ("url", "settings", "text"),
+    [
+        ("waxwing://guest:secret@host", {}, "passwords"),
+        ("waxwing://host", {"ssl": {"keyfile": "a.key"}}, "broker_use_ssl"),
+        ("waxwing://host?cert=a.crt", {}, "write waxwing://"),
+        ("waxwing://a/one;waxwing://b/two", {}, "one namespace"),
+        ("waxwing://host/a*", {}, "one namespace"),
+        ("waxwing://host", {"transport_options": {"visibility_timeout": 1}}, "unknown option visibility_timeout"),
+        ("waxwing://host", {"transport_options": {"servers": "other"}}, "either"),
+        ("waxwing://host", {"transport_options": {"key": b"-----BEGIN PRIVATE KEY"}}, "would show the key"),
+    ],
+)
+def test_wrong_settings_are_refused(url: str, settings: dict[str, Any], text: str) -> None:
+    with pytest.raises(ConfigError, match=text):
+        Connection(url, **settings).connect()
+
+
+def test_any_of_the_urls_is_enough(waxwing_broker: Broker) -> None:
+    with pytest.raises(UnavailableError):
+        Connection("waxwing://127.0.0.1:1", connect_timeout=0.1).transport.establish_connection()
+
+    with Connection(f"waxwing://127.0.0.1:1;waxwing://{waxwing_broker.nodes[0]['client']}") as connection:
+        for _ in range(3):
+            connection.connect()
+            connection.maybe_switch_next()
+
+
+@pytest.mark.parametrize(
+    ("queue", "text"),
+    [
+        (Queue("q", max_priority=9), "x-max-priority"),
+        (Queue("q", message_ttl=9), "x-message-ttl"),
+        (Queue("q", queue_arguments={"x-dead-letter-exchange": "x"}), "x-dead-letter-exchange"),
+        (Queue("q", queue_arguments={"x-queue-type": "stream"}), "stream"),
+        (Queue("q", consumer_arguments={"x-priority": 1}), "x-priority"),
+        (Queue("q", auto_delete=True), "auto_delete"),
+        (Queue("q", exclusive=True), "without an exchange"),
+        (Queue("one@host.celery.pidbox"), "control_queue_durable"),
+        (Queue("q", Exchange("x", "headers")), "headers"),
+        (Queue("q", Exchange("x", arguments={"alternate-exchange": "y"})), "alternate-exchange"),
+    ],
+)
+def test_unsupported_queues_are_refused(connection: Connection, queue: Queue, text: str) -> None:
+    with pytest.raises(ConfigError, match=text):
+        Inbox(connection, queue)
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_an_exchange_has_one_kind_of_queues(connection: Connection, exclusive: bool) -> None:
+    Inbox(connection, Queue("a", Exchange("x"), exclusive=exclusive))
+    with pytest.raises(ConfigError, match="both shared and exclusive"):
+        Inbox(connection, Queue("b", Exchange("x"), exclusive=not exclusive))
+
+
+def test_a_message_arrives_as_it_was_sent(connection: Connection) -> None:
+    headers = {"when": datetime(2020, 1, 1, tzinfo=UTC), "raw": b"\xff", "waxwing-x": [1, None]}
+    put(connection, "q", b"\x00\xff", serializer="raw", headers=dict(headers), correlation_id="7")
+    put(connection, "q", {"text": "ü"}, compression="zlib")
+
+    inbox = Inbox(connection, Queue("q"))
+    message = inbox.next()
+    assert (message.body, message.headers, message.properties["correlation_id"]) == (b"\x00\xff", headers, "7")
+    assert inbox.next().payload == {"text": "ü"}
+
+
+def test_every_name_has_a_queue_of_its_own(connection: Connection) -> None:
+    names = ["a@b", "a--40b", "a-@b", "*", ">", "ü ö", ".a..b."]
+    for name in names:
+        put(connection, name, name)
+    assert [Inbox(connection, Queue(name)).next().payload for name in names] == names
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matching"),
+    [("#", "a a.b a.b.c ab"), ("a.#", "a a.b a.b.c"), ("*.b", "a.b"), ("a.#.b.#", "a.b a.b.c"), ("x.#", "")],
+)
+def test_patterns_match_as_in_amqp(pattern: str, matching: str) -> None:
+    binding = Binding("x", "topic", "q", pattern)
+    assert [key for key in ("a", "a.b", "a.b.c", "ab") if binding.matches(key)] == matching.split()
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_a_sender_follows_the_bindings_of_others(connection: Connection, exclusive: bool) -> None:
+    exchange = Exchange("x", "topic")
+    with connection.clone(transport_options={"timeout": PATIENCE}) as other:  # Other settings get another client.
+        everything = Inbox(connection, Queue("all", exchange, "#", exclusive=exclusive))
+        other.Producer().publish(1, exchange="x", routing_key="eu.paid")
+
+        europe = Inbox(connection, Queue("eu", exchange, "eu.*", exclusive=exclusive))
+        other.Producer().publish(2, exchange="x", routing_key="us.paid")
+        other.Producer().publish(3, exchange="x", routing_key="eu.paid")
+
+    assert [everything.next().payload for _ in range(3)] == [1, 2, 3]
+    assert europe.next().payload == 3
+
+
+def test_a_binding_is_stored_once_and_can_be_removed(connection: Connection, waxwing: Client, name: str) -> None:
+    queue = Queue("q", Exchange("x"), "key")(connection)
+    queue.declare()
+    queue.declare()
+    assert waxwing.describe_topic(f"{name}.bindings").records == 1
+
+    waxwing.delete_topic(f"{name}.bindings")
+    queue.declare()
+    assert waxwing.describe_topic(f"{name}.bindings").records == 1
+
+    waxwing.publish(f"{name}.bindings", "junk", key=b"\xff")
+    queue.queue_unbind()
+    with pytest.raises(NotFoundError):
+        connection.Producer().publish(1, exchange="x", routing_key="key", mandatory=True)
+
+    queue.delete()
+    assert not list(waxwing.list_topics(f"{name}.queue.>"))
+
+
+def test_a_foreign_record_is_dead(connection: Connection, waxwing: Client, name: str) -> None:
+    inbox = Inbox(connection, Queue("q"))
+    for header in None, "{", "[]", '{"headers": 1}':
+        waxwing.publish(f"{name}.queue.q", "junk", headers={"kombu": header})
+    put(connection, "q", "good")
+
+    assert inbox.next().payload == "good"
+    until(lambda: waxwing.describe_group(f"{name}.queue.q").dead == 4)
+
+
+def test_get_sees_what_was_just_sent_or_requeued(connection: Connection) -> None:
+    queue = Queue("q")(connection)
+    put(connection, "q", 1)
+    queue.get().requeue()
+
+    message = queue.get(no_ack=True)
+    assert (message.payload, message.delivery_info["redelivered"]) == (1, True)
+    assert queue.get() is None
+
+
+def test_queues_share_the_prefetch_limit_and_take_turns(connection: Connection, waxwing: Client, name: str) -> None:
+    put(connection, "a", *"aaaaaa")
+    put(connection, "b", *"bbbbbb")
+    inbox = Inbox(connection, Queue("a"), Queue("b"), prefetch=1)
+
+    order = ""
+    for _ in range(6):
+        message = inbox.next()
+        order += message.payload
+        until(lambda: sum(waxwing.describe_group(f"{name}.queue.{queue}").in_flight for queue in "ab") == 1)
+        with pytest.raises(TimeoutError):
+            connection.drain_events(timeout=0)
+        message.ack()
+
+    assert set(order[1:]) == {"a", "b"}
+
+
+def test_closing_stores_the_acks_and_returns_the_rest(connection: Connection, waxwing: Client, name: str) -> None:
+    put(connection, "q", 1, 2, 3, 4)
+    first = Inbox(connection, Queue("q"))
+    messages = [first.next() for _ in range(3)]
+    messages[1].ack(multiple=True)
+    first.channel.close()
+
+    assert waxwing.describe_group(f"{name}.queue.q").pending == 2
+    with pytest.raises(ConnectionError):
+        messages[2].ack()
+
+    second = Inbox(connection, Queue("q"))
+    assert {second.next().payload, second.next().payload} == {3, 4}
+
+
+def test_a_message_that_returns_after_an_outage_is_not_started_again(proxy: Proxy, waxwing: Client, name: str) -> None:
+    group = f"{name}.queue.q"
+    with Connection(f"waxwing://{proxy.address}/{name}", transport_options={"discovery": False}) as connection:
+        put(connection, "q", "long")
+        inbox = Inbox(connection, Queue("q"), prefetch=2)
+        running = inbox.next()
+
+        proxy.down = True
+        proxy.cut()
+        until(lambda: waxwing.describe_group(group).in_flight == 0)
+        proxy.down = False
+        until(lambda: waxwing.describe_group(group).in_flight == 1)
+
+        put(connection, "q", "next")
+        following = inbox.next()
+        assert following.payload == "next"
+
+        running.ack()
+        following.ack()
+        settled(waxwing, group)
+
+
+def test_a_revocation_ends(connection: Connection, waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    worker = types.SimpleNamespace(revoked=set())
+    monkeypatch.setitem(sys.modules, "celery.worker.state", worker)
+    inbox = Inbox(connection, Queue("q"))
+    command = {"method": "revoke", "arguments": {"task_id": ["soon", "reused", "deleted"]}}
+    connection.Producer().publish(command, exchange="celery.pidbox")
+
+    def deliver(task_id: str, hours_later: int) -> None:
+        sent = time.time() + hours_later * 3600
+        with monkeypatch.context() as patch:
+            patch.setattr(time, "time", lambda: sent)
+            put(connection, "q", [], headers={"task": "t", "id": task_id, "eta": "2020-01-01"})
+        inbox.next()
+
+    deliver("soon", 2)
+    deliver("reused", 4)
+    waxwing.purge_topic(f"{name}.revoked")
+    deliver("deleted", 0)
+    assert worker.revoked == {"soon"}
