@@ -116,6 +116,15 @@ def program(source: str) -> list[str]:
     return [sys.executable, "-c", textwrap.dedent(source)]
 
 
+def output_of(source: str) -> list[str]:
+    """Runs a program that must succeed, and returns the lines that it has printed."""
+    with running(*program(source)) as process:
+        output, errors = process.communicate(timeout=PATIENCE)
+
+    assert process.returncode == 0, output + errors
+    return output.splitlines()
+
+
 def line(process: subprocess.Popen[str]) -> str:
     assert process.stdout and process.stderr
     text: str = process.stdout.readline()

@@ -148,3 +148,27 @@ def test_fetched_jobs_are_settled_after_their_leader_has_died(cluster: Cluster, 
                     job.ack()
                 consumer.flush()
                 assert client.describe_group(name).pending == 0
+
+
+def test_jobs_that_are_interrupted_without_a_majority_have_not_failed(cluster: Cluster, name: str) -> None:
+    first_runs: list[Delivery] = []
+    done = set()
+
+    def handle(job: Delivery) -> None:
+        if len(first_runs) < 4:
+            first_runs.append(job)
+            until(lambda: job.lease_lost)
+            raise mq.Reject("interrupted") if job.offset % 2 else InterruptedError
+        done.add(job.offset)
+
+    with cluster.client(timeout=PATIENCE) as client:
+        fill(client, name, 4, max_deliver=1, ack_wait=6)
+        background(lambda: client.consume(name, handle, concurrency=4))
+        until(lambda: len(first_runs) == 4)
+
+        others = {node["id"] for node in cluster.nodes} - {client.connect().node}
+        with cluster.killed(*others):
+            until(lambda: all(job.lease_lost for job in first_runs))
+
+        until(lambda: len(done) + client.describe_group(name).dead == 4)
+        assert done == {0, 1, 2, 3}

@@ -23,7 +23,7 @@ from ._native import Lock, is_held, monotonic, start_thread, thread_id
 from ._pending import Pending
 from ._round import Round
 from ._servers import Servers
-from ._signal import Signal
+from ._signal import Signal, ticked
 from ._tls import Credentials, stamp
 from ._wire import Fields
 from .errors import ClosedError, ConfigError, Failure, RefusedError, UnavailableError, WaxwingError, unknown
@@ -48,6 +48,8 @@ def backoff(failures: int, most: float = 1) -> float:
 
 class Engine:
     """Runs the client's own event loop. Other threads only call `soon` and `submit`, and read attributes."""
+
+    __slots__ = ("__dict__", "_closing")  # See Lock.
 
     def __init__(self, config: Config) -> None:
         self.config = config
@@ -84,7 +86,7 @@ class Engine:
         self._thread_id: int | None = None
         self._context = contextvars.Context()  # That of a caller would live for as long as the connection.
         self.log_thread = LogThread()
-        self.loop = Loop()
+        self.loop = self._context.run(Loop)
         self.soon(self._tick)
 
         # As a greenlet, the loop would seem to run in all other greenlets too, and Django would refuse their queries.
@@ -125,6 +127,7 @@ class Engine:
     def _tick(self) -> None:
         self.loop.call_later(TICK, self._tick)
         self.ticks += 1
+        ticked.notify()
         if self.ticks % 4 == 0:  # Once a second.
             self._reload()
 

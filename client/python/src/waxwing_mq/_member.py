@@ -241,9 +241,7 @@ class Member(Worker[Delivery]):
             self._release_held_locked(now)
             for slot, job in self._running_locked():
                 if now - slot.since > limit:
-                    reason = f"the handler has run for longer than its time limit of {limit:g} s"
-                    self._abandon_locked(slot, job, reason)
-                    self._settle_locked(_NACK, job, reason)
+                    self._time_out_locked(slot, job)
                 elif self._answer_by and now > self._answer_by and not job.lease_lost:
                     # The record stays held, because the broker may still keep it for this member.
                     self.interrupt_locked(slot, job)
@@ -253,29 +251,36 @@ class Member(Worker[Delivery]):
         if stuck:
             self.end(StuckError(f"{self.what}: no handler has returned in {limit:g} s; repair it, or raise time_limit"))
 
+    def _time_out_locked(self, slot: Slot[Delivery], job: Delivery) -> None:
+        reason = f"the handler has run for longer than its time limit of {self._time_limit:g} s"
+        self._log_failure(job, TimeoutError(reason).with_traceback(slot.stack()))
+        self._abandon_locked(slot, job, reason)
+        self._settle_locked(_NACK, job, reason)
+
+    def _log_failure(self, job: Delivery, error: BaseException) -> None:
+        """The cause is also in the text, because some formats leave the exception out."""
+        log.warning(
+            "%s: attempt %d of %r has failed: %s", self.what, job.attempt, job, reason_of(error), exc_info=error
+        )
+
     def finish(self, slot: Slot[Delivery], job: Delivery, result: Any, error: BaseException | None) -> None:
         """Turns the outcome of a handler into a settlement, and frees its slot. It runs in the handler's thread."""
         op = _ACK
         reason = ""
         delay = None
-        if isinstance(error, Reject):
-            op = _REJECT
-            reason = reason_of(error)
-        elif isinstance(error, Postpone):
+        if isinstance(error, Postpone):
             op = _POSTPONE if self.can_postpone else _RELEASE
             delay = error.delay
             if op == _RELEASE:
                 log.warning("%s: %r is released: %s", self.what, job, CANNOT_POSTPONE, exc_info=error)
         elif error is not None and job.lease_lost:  # The interruption may be the cause, so no attempt is counted.
             op = _RELEASE
-        elif isinstance(error, Retry):
-            op = _NACK
-            reason = reason_of(error)
-            delay = error.delay
+            log.warning("%s: attempt %d of %r was interrupted", self.what, job.attempt, job, exc_info=error)
         elif error is not None:
-            op = _NACK
+            op = _REJECT if isinstance(error, Reject) else _NACK
             reason = reason_of(error)
-            log.warning("%s: attempt %d of %r has failed", self.what, job.attempt, job, exc_info=error)
+            delay = error.delay if isinstance(error, Retry) else None
+            self._log_failure(job, error)
 
         with self.lock:
             slot.job = None

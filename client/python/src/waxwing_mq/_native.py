@@ -51,6 +51,7 @@ Lock = _thread.RLock
 """For state that is shared with the engine's thread. Its holder must neither wait nor call the program's code.
 
 It is reentrant, because a signal handler or a destructor may use the client while its thread holds the lock.
+Keep it in a slot: when eventlet patches, it replaces the locks that it finds in the __dict__ of any object.
 """
 
 

@@ -152,6 +152,8 @@ class Receipt:
 
 
 class Producer:
+    __slots__ = ("__dict__", "_lock")  # See Lock.
+
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.id = os.urandom(16)

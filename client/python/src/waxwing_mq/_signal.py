@@ -130,11 +130,18 @@ class Signal:
                     if (left := deadline - monotonic()) <= 0:
                         return False
                     timer = loop.call_later(left, _wake, future)
+                    if "freezegun" in sys.modules:
+                        ticked._waiters[future] = True
                 await future
             finally:
                 self._waiters.pop(future, False)
                 if timer:
                     timer.cancel()
+                    ticked._waiters.pop(future, False)
+
+
+ticked = Signal()
+"""Each engine notifies it regularly. It stands in for the timers of the program's loop, which freezegun stops."""
 
 
 def _wake(*futures: asyncio.Future[None]) -> None:

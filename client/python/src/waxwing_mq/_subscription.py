@@ -192,10 +192,6 @@ class Feed(Stream):
             self._credit = [self._credit[0] + free[0], self._credit[1] + free[1]]
             self.accepted.send(wire.CREDIT, [self.id, *free])
 
-    def tick(self) -> None:
-        """Lets readers look at their timeouts. The timers of their event loop stand still under freezegun."""
-        self.signal.notify()
-
     def ready(self) -> bool:
         return bool(self._messages or self._queue or self.ended or self.discarded)
 

@@ -5,16 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import os
+import sys
 import threading
+import traceback
+import types
 from abc import abstractmethod
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
 from typing import Any, Generic, TypedDict, TypeVar
 
 from ._engine import Engine
 from ._log import log
-from ._native import Lock, monotonic
+from ._native import Lock, current_greenlet, green_library, monotonic, thread_id
+from ._pending import Watchdog
 from ._scope import Run
 from ._stream import Stream
 from ._termination import stopped_by_signals, wake_for_signals
@@ -45,14 +50,39 @@ class Slot(Generic[Job]):
         self.job: Job | None = None
         self.since = 0.0  # When the job started.
         self.abandoned = False  # The worker no longer waits for this job.
+        self.exited = False  # A handler has asked the program to end, so this slot takes no more jobs.
         self.task: asyncio.Task[None] | None = None
         self.cancelled = False  # The worker has cancelled the task in order to interrupt this job.
 
+        # Where the handler runs, for `stack`.
+        self.thread_id = 0
+        self.greenlet: Any = None
+        self.awaitable: Any = None
+
+    def stack(self) -> types.TracebackType | None:
+        """Returns where the handler is now. Any thread may call it."""
+        frames: list[types.FrameType] = []  # The innermost comes first.
+        coroutine = self.awaitable
+        while getattr(coroutine, "cr_suspended", False):
+            frames.insert(0, coroutine.cr_frame)
+            coroutine = coroutine.cr_await
+
+        # A greenlet has a frame of its own only while it waits.
+        innermost = getattr(self.greenlet, "gr_frame", None) or sys._current_frames().get(self.thread_id)
+        if innermost and not frames:
+            frames = [frame for frame, _ in traceback.walk_stack(innermost)]
+
+        stack = None
+        for frame in filter(None, frames):  # A coroutine that has just ended has no frame.
+            stack = types.TracebackType(stack, frame, frame.f_lasti, frame.f_lineno or 0)
+        return stack
+
     def interrupt(self) -> None:
         """Cancels an async handler, from any thread. A handler that runs in a thread cannot be interrupted."""
-        if self.task:
+        task = self.task
+        if task:
             with suppress(RuntimeError):  # The loop is closed.
-                self.task.get_loop().call_soon_threadsafe(self._cancel, self.job)
+                task.get_loop().call_soon_threadsafe(self._cancel, self.job)
 
     def _cancel(self, job: Job | None) -> None:
         # The task may have started another job since `interrupt` was called.
@@ -62,6 +92,8 @@ class Slot(Generic[Job]):
 
 
 class Worker(Stream, Generic[Job]):
+    __slots__ = ("lock",)  # See Lock.
+
     def __init__(self, engine: Engine, what: str, options: dict[str, Any], concurrency: int) -> None:
         super().__init__(engine, what)
         concurrency = options.get("concurrency", concurrency)
@@ -69,8 +101,10 @@ class Worker(Stream, Generic[Job]):
             raise ValueError(f"concurrency is {concurrency}; it must be from 1 to 10,000")
 
         self.options = options
+        self._grace: float = options.get("grace", 10)
         self.slots: list[Slot[Job]] = [Slot() for _ in range(concurrency)]
         self.stopping = False
+        self._caller: asyncio.Task[Any] | None = None  # The task of run_async.
         self.lock = Lock()  # Guards the queue and the slots.
         self.queue: deque[Job] = deque()
 
@@ -117,7 +151,7 @@ class Worker(Stream, Generic[Job]):
         try:
             await self.withdraw()
 
-            grace = self.options.get("grace", 10) if grace is None else grace
+            grace = self._grace if grace is None else grace
             if not await self.signal.wait(lambda: self.ended or self._is_idle(), grace):
                 log.warning("%s: handlers are still running after %g s, and are interrupted", self.what, grace)
                 self.interrupt_all()
@@ -149,68 +183,106 @@ class Worker(Stream, Generic[Job]):
     def _thread(self, slot: Slot[Job], handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
         """Runs jobs in one slot's thread until the worker ends. `loop` is the caller's event loop, if it has one."""
         handling.set(self.engine)
-        while not self.ended:
-            if (job := self._take(slot)) is None:
-                self.signal.block(self._ready)
-                continue
+        slot.thread_id = thread_id()
+        slot.greenlet = current_greenlet()
 
-            try:
-                with Run():
-                    result = handler(job)
-                    # A lambda may return an awaitable. Then the work is not done.
-                    if result is not None and inspect.isawaitable(result):
-                        if not loop:
-                            raise TypeError("the handler has returned an awaitable; use AsyncClient")
-                        result = asyncio.run_coroutine_threadsafe(_awaited(result), loop).result()
-            except BaseException as error:
-                self.finish(slot, job, None, error)
-                if not isinstance(error, Exception):  # Such as sys.exit: the caller of the worker raises it.
-                    self.error = error
-                    self.request_stop()
-                    return
+        # Unlike a thread, a greenlet lives on in a forked child. It must not run the parent's jobs there.
+        while not self.ended and not slot.exited and (slot.greenlet is None or self.engine.pid == os.getpid()):
+            job = self._take(slot)
+            if job is None:
+                self.signal.block(self._ready)
             else:
-                self.finish(slot, job, result, None)
+                contextvars.copy_context().run(self._handle, slot, job, handler, loop)
+
+    def _handle(
+        self, slot: Slot[Job], job: Job, handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None
+    ) -> None:
+        try:
+            with Run():
+                result = handler(job)
+                # A lambda may return an awaitable. Then the work is not done.
+                if result is not None and inspect.isawaitable(result):
+                    if not loop:
+                        raise TypeError("the handler has returned an awaitable; use AsyncClient")
+                    result = asyncio.run_coroutine_threadsafe(self._await(slot, job, result), loop).result()
+        except BaseException as error:
+            self._fail(slot, job, error)
+        else:
+            self.finish(slot, job, result, None)
+
+    async def _await(self, slot: Slot[Job], job: Job, awaitable: Awaitable[Any]) -> Any:
+        """Awaits what a handler in a thread has returned. The worker can interrupt that like an async handler."""
+        slot.task = asyncio.current_task()
+        slot.awaitable = awaitable
+        try:
+            return await awaitable
+        except BaseException as error:
+            self._stop_if_loop_ends(slot, job, error)
+            raise
+        finally:
+            slot.task = slot.awaitable = None
+            slot.cancelled = False
 
     async def _task(self, slot: Slot[Job], handler: Callable[[Job], Awaitable[Any]]) -> None:
         """Runs jobs in one slot's task until the worker ends."""
         handling.set(self.engine)
         assert slot.task
+        slot.thread_id = thread_id()
         yield_at = 0.0
-        while not self.ended:
-            if (job := self._take(slot)) is None:
+        while not self.ended and not slot.exited:
+            job = self._take(slot)
+            if job is None:
                 await self.signal.wait(self._ready)
                 continue
 
-            try:
-                with Run():
-                    result = await handler(job)
-            except BaseException as error:
-                # The worker cancels a task at most once for each job. Any further cancellation comes from outside, and
-                # means that the event loop is ending.
-                if slot.task.cancelling() > int(slot.cancelled):
-                    self.request_stop()
-                    with self.lock:
-                        self.interrupt_locked(slot, job)
-                    self.finish(slot, job, None, error)
-                    raise
+            await _within(contextvars.copy_context(), self._handle_async(slot, job, handler))
 
-                self.finish(slot, job, None, error)
-                if not isinstance(error, Exception | asyncio.CancelledError):  # Such as sys.exit: run_async raises it.
-                    self.error = error
-                    self.request_stop()
-                    return
-            else:
-                self.finish(slot, job, result, None)
-
-            # The worker's cancellation was meant only for that job. The task goes on with the next one.
-            if slot.cancelled:
-                slot.cancelled = False
+            # Any cancellation was meant only for that job. The task goes on with the next one.
+            slot.awaitable = None
+            slot.cancelled = False
+            while slot.task.cancelling():
                 slot.task.uncancel()
 
             # A handler that never waits must not starve the event loop, so yield every 5 ms.
             if slot.since > yield_at:
                 await asyncio.sleep(0)
                 yield_at = monotonic() + 0.005
+
+    async def _handle_async(self, slot: Slot[Job], job: Job, handler: Callable[[Job], Awaitable[Any]]) -> None:
+        try:
+            with Run():
+                slot.awaitable = handler(job)
+                result = await slot.awaitable
+        except BaseException as error:
+            loop_ends = self._stop_if_loop_ends(slot, job, error)
+            self._fail(slot, job, error)
+            if loop_ends:
+                raise
+        else:
+            self.finish(slot, job, result, None)
+
+    def _stop_if_loop_ends(self, slot: Slot[Job], job: Job, error: BaseException) -> bool:
+        """If others than the worker have cancelled the handler, gives its job back, stops, and returns True."""
+        assert slot.task and self._caller
+        if slot.task.cancelling() <= int(slot.cancelled):
+            return False
+
+        # The count alone proves nothing: before Python 3.13, a TaskGroup that fails leaves it raised.
+        is_cancelled = isinstance(error, asyncio.CancelledError) and not slot.cancelled
+        if not is_cancelled and not self._caller.cancelling():
+            return False
+
+        self.request_stop()
+        with self.lock:
+            self.interrupt_locked(slot, job)
+        return True
+
+    def _fail(self, slot: Slot[Job], job: Job, error: BaseException) -> None:
+        self.finish(slot, job, None, error)
+        if _ends_program(error):  # The caller of the worker raises it.
+            slot.exited = True
+            self.error = error
+            self.request_stop()
 
     def _start_threads(self, handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
         for slot in self.slots:
@@ -230,7 +302,7 @@ class Worker(Stream, Generic[Job]):
             finally:
                 # After an exception such as KeyboardInterrupt, the worker still stops gracefully.
                 self._stop_from_caller()
-                self.signal.block(lambda: self.ended or self.engine.closed)
+                Watchdog(self.engine, self._grace).block(self.signal, lambda: self.ended or self.engine.closed)
 
         if self.error:
             raise self.error
@@ -238,6 +310,7 @@ class Worker(Stream, Generic[Job]):
     async def run_async(self, handler: Callable[[Job], Any]) -> None:
         _check_handler(handler)
         with stopped_by_signals(self.request_stop, self.options.get("handle_signals", False)):
+            self._caller = asyncio.current_task()
             waker = asyncio.create_task(wake_for_signals())
             try:
                 if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__):
@@ -251,7 +324,7 @@ class Worker(Stream, Generic[Job]):
             finally:
                 waker.cancel()
                 self._stop_from_caller()
-                await self.signal.wait(lambda: self.ended)
+                await Watchdog(self.engine, self._grace).wait(self.signal, lambda: self.ended)
 
         if self.error:
             raise self.error
@@ -263,8 +336,29 @@ class Worker(Stream, Generic[Job]):
             self.signal.notify()
 
 
-async def _awaited(result: Awaitable[Any]) -> Any:
-    return await result
+@types.coroutine
+def _within(context: contextvars.Context, work: Coroutine[Any, Any, None]) -> Generator[Any, None, None]:
+    """Awaits work, and runs each of its steps in a context. A task would do that too, but costs turns of the loop."""
+    error = None
+    while True:
+        try:
+            awaited = context.run(work.send, None) if error is None else context.run(work.throw, error)
+        except StopIteration:
+            return
+
+        try:
+            error = None
+            yield awaited
+        except BaseException as thrown:
+            error = thrown
+
+
+def _ends_program(error: BaseException) -> bool:
+    """Whether it is an exception such as SystemExit. The timeouts of gevent and eventlet only look like one."""
+    library = green_library()
+    if library and isinstance(error, sys.modules[library].Timeout):
+        return False
+    return not isinstance(error, Exception | asyncio.CancelledError)
 
 
 def _check_handler(handler: object) -> None:
