@@ -241,7 +241,7 @@ export abstract class Member<D extends Delivery> extends Stream {
   }
 
   #timeOut(work: Work): void {
-    const reason = `the handler has not ended within ${this.#timeLimit} ms`;
+    const reason = `the job has not ended within ${this.#timeLimit} ms`;
     const cause = new WaxwingError("handler_timeout", reason);
     this.finish(work, Op.nack, { reason });
     this.link.warn(new WaxwingError(cause.code, `${this.describe(work.delivery)}: ${reason}`, { cause }));

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { build } from "esbuild";
 import { startBroker } from "waxwing-mq/testing";
-import { clientOf, exec, fill, node, root, settled, test } from "./support.mjs";
+import { clientOf, exec, fill, node, root, settled, test, until } from "./support.mjs";
 
 const cwd = mkdtempSync(join(tmpdir(), "waxwing-project-"));
 after(() => rmSync(cwd, { recursive: true }));
@@ -28,7 +28,7 @@ async function succeeds(child) {
 
 test("the examples of the README run", async (t) => {
   const examples = [...readFileSync(join(root, "README.md"), "utf8").matchAll(/```js\n(.*?)```/gs)].map((m) => m[1]);
-  const outputs = [/^all published$/, /^listening on \d+$/, /^connected as spiffe:/];
+  const outputs = [/^all published$/, /^sending welcome$/, /^listening on \d+$/, /^connected as spiffe:/];
   assert.equal(examples.length, outputs.length);
   for (const [i, source] of examples.entries()) {
     const child = node(t, [write(`example${i}.mjs`, source)], { ...broker.env, PORT: "0" }, cwd);
@@ -71,8 +71,10 @@ test("the example service keeps a binary body, and finishes a handler that outla
   assert.deepEqual(await consumer, { stdout: "ff00fe0a", stderr: "" });
 });
 
-/** Sends each of 20 orders to Express twice, all at once. */
+/** Sends each of 20 orders to Express twice, all at once, as soon as it is ready. */
 async function order(url) {
+  await until("it is ready", async () => (await fetch(new URL("/ready", url))).ok);
+
   const post = async (_, i) => {
     const response = await fetch(url, {
       method: "POST",
@@ -133,6 +135,8 @@ test("its types pass a strict compiler, and catch mistakes", async () => {
       await client.consume("g", async (d: Delivery) => d.signal.throwIfAborted(), { concurrency: 2 });
       await client.respond("r", (call) => ({ body: call.body, headers: [["a", null]] }));
       for await (const m of await client.subscribe("t", { from: { last: 1 } })) m.body?.readUInt8();
+      await using consumer = await client.openConsumer("g");
+      for (const job of await consumer.fetch(9)) await job.retry(new Error(), { delay: 1 });
       // @ts-expect-error
       await client.publish("t", { not: "bytes" });
       // @ts-expect-error
