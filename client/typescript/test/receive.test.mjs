@@ -341,3 +341,17 @@ test("a job keeps its lease while its publishes wait for the quota", async (t) =
   assert.deepEqual(lost, [false]);
   await settled(client, "jobs");
 });
+
+test("a job that fails because its client is closing keeps its only attempt", async (t) => {
+  const [client, closing] = [clientOf(t, broker), clientOf(t, broker)];
+  await fill(client, "refused", ["x"], { maxDeliver: 1 });
+  await closing.consume("refused", async () => {
+    void closing.close();
+    await closing.subscribe("refused");
+  });
+
+  const attempts = [];
+  void client.consume("refused", (job) => attempts.push(job.attempt));
+  await settled(client, "refused");
+  assert.deepEqual(attempts, [1]);
+});
