@@ -9,9 +9,12 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// Publish is [client.Client.Publish] in a send span. It does not change the caller's record.
+// Publish is [client.Client.Publish] in a send span. It does not change the caller's record. With an
+// idempotency key, a repeat in another span is a duplicate.
 func (t *Tracer) Publish(ctx context.Context, c *client.Client, topic string, r client.Record,
 	opts ...client.PublishOption) (client.Ack, error) {
+	opts = append([]client.PublishOption{client.HeadersBeforeTracing(r.Headers)}, opts...)
+
 	end := t.StartSend(ctx, topic, &r)
 	ack, err := c.Publish(ctx, topic, r, opts...)
 	end(ack, err)
@@ -20,6 +23,7 @@ func (t *Tracer) Publish(ctx context.Context, c *client.Client, topic string, r 
 
 // StartSend starts a send span and writes its context to the headers of r, in place of an older one. Use it with the
 // other ways to publish, and call end with the result. Pass the zero Ack if there is none, as for Schedule.
+// With an idempotency key, also pass [client.HeadersBeforeTracing] to the client.
 //
 //	end := tracer.StartSend(ctx, "orders", &r)
 //	future := c.PublishAsync(ctx, "orders", r)

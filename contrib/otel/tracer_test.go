@@ -92,3 +92,21 @@ func TestOwnSpanStaysParent(t *testing.T) {
 		require.Len(t, spans.Ended()[0].Links(), links)
 	}
 }
+
+// spanHeader is a propagator whose header the broker does not know as a trace header.
+type spanHeader struct{ propagation.TraceContext }
+
+func (spanHeader) Inject(ctx context.Context, carrier propagation.TextMapCarrier) {
+	carrier.Set("span", trace.SpanContextFromContext(ctx).SpanID().String())
+}
+
+func TestRepeatInAnotherSpanIsADuplicate(t *testing.T) {
+	c := waxwingtest.New(t).Client(t, "shop")
+	tracer := waxwingotel.New(waxwingotel.Options{TracerProvider: sdktrace.NewTracerProvider(), Propagator: spanHeader{}})
+
+	for _, duplicate := range []bool{false, true} {
+		ack, err := tracer.Publish(t.Context(), c, "orders", client.Record{}, client.IdempotencyKey("k"))
+		require.NoError(t, err)
+		require.Equal(t, duplicate, ack.Duplicate)
+	}
+}
