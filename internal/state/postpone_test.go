@@ -21,7 +21,9 @@ func TestPostponementsAreCountedOnceAndSaved(t *testing.T) {
 	}
 
 	first := settle(state.SettlePostpone, 1, 1)
-	l.want(state.StatusInvalid, state.Encode(&first.Settle)) // as in 0.1.0
+	if state.Check(state.Encode(&first.Settle)) == nil {
+		t.Error("the command of 0.1.0 accepts a postponement")
+	}
 	if !l.m.View().NeedsUpgrade(state.Encode(first)) {
 		t.Error("a cluster of version 1 would propose the command")
 	}

@@ -27,7 +27,8 @@ func TestCommandsAboutDataDestroyNothing(t *testing.T) {
 		"requeue a scheduled record", "plain publish", "detach leases", "produce", "store a generation of a Kafka group",
 		"commit offsets", "create topics", "initialise a transactional producer", "add to a transaction",
 		"commit offsets in a transaction", "end a transaction", "abort a transaction",
-		"settle skipped records", "create a group", "attach a group", "review a queue"}
+		"settle skipped records", "settle and postpone deliveries", "create a group", "attach a group", "review a queue",
+		"plain publish", "schedule a record"}
 	if !slices.Equal(got, want) || state.IsAboutData(nil) {
 		t.Errorf("about data are %q, want %q", got, want)
 	}

@@ -56,6 +56,30 @@ func TestAPostponedJobKeepsItsAttemptAndItsPlace(t *testing.T) {
 		s.expect(member, 1, time.Second)
 	})
 
+	withSite(t, "beside a retry from the same batch", client.GroupSpec{}, func(s *site) {
+		record := client.AtomicRecord{Topic: "jobs"}
+		_, err := s.admin.PublishAtomic(s.t.Context(), record, record)
+		s.must(err)
+
+		member := s.join()
+		postponed := s.expect(member, 0, 10*time.Second)
+		failed := s.expect(member, 1, time.Second)
+		s.must(postponed.Postpone(time.Second))
+		failed.NackWith(client.NackOptions{Delay: new(2 * time.Second)})
+		s.must(member.Close())
+
+		// Both are due when the next member joins, so it gets them in one lease.
+		time.Sleep(3 * time.Second)
+		jobs, err := s.join().Fetch(s.t.Context(), 2, time.Second)
+		s.must(err)
+		if len(jobs) != 2 {
+			s.t.Fatalf("got %d jobs, want 2", len(jobs))
+		}
+
+		s.wantCounts(jobs[0], 1, 1)
+		s.wantCounts(jobs[1], 2, 0)
+	})
+
 	spec = client.GroupSpec{MaxDeliver: 2, Backoff: []time.Duration{time.Second, time.Hour}}
 	withSite(t, "in the backoff and the dead record", spec, func(s *site) {
 		s.publish(client.Record{})

@@ -207,7 +207,7 @@ func TestAPostponementNeedsADelayAndALease(t *testing.T) {
 			f.post("settle", body).Want(http.StatusBadRequest)
 		}
 
-		time.Sleep(time.Minute)
+		time.Sleep(time.Hour + time.Second) // The lease expires.
 		if l.settle("postpone", "a/1") {
 			t.Error("a delivery that has counted as failed was postponed")
 		}
