@@ -19,6 +19,7 @@ from ._producer import Receipt
 from ._responder import Responder, request
 from ._scope import Failures, Scope, current_scope
 from ._single import Packed
+from ._spans import Spans
 from ._subscription import AsyncSubscription, Feed, SubscribeOptions
 from ._wire import Fields, seconds
 from ._worker import WorkerOptions
@@ -105,12 +106,16 @@ class AsyncClient(BaseClient):
         """
         core = self._core()
         record = fields_of(body, key, headers, ttl, event_time)
-        if idempotency_key is not None or expect_offset is not None:
-            packed = Packed.of(topic, record, partition, expect_offset)
-            return await _run(core, core.singles.one(packed, idempotency_key))
+        with Spans(core.tracer) as spans:
+            if idempotency_key is not None or expect_offset is not None:
+                packed = spans.start_packed(Packed.of(topic, record, partition, expect_offset))
+                ack = await _run(core, core.singles.one(packed, idempotency_key))
+            else:
+                receipt = await self._add(topic, spans.start(topic, record), partition, None)
+                ack = await receipt
 
-        receipt = core.producer.add(topic, record, partition, None) or await self._add(topic, record, partition, None)
-        return await receipt
+            spans.stored(ack)
+            return ack
 
     @_coroutine_function
     def send(
@@ -131,17 +136,24 @@ class AsyncClient(BaseClient):
         return self._send(current_scope(), topic, partition, (body, key, headers, ttl, event_time))
 
     async def _send(self, scope: Scope, topic: str, partition: int | None, content: tuple[Any, ...]) -> Receipt:
-        producer = self._core().producer
+        core = self._core()
+        producer = core.producer
         record = fields_of(*content)
         self._sent += 1
         if not self._sent % 1024:  # A loop of sends must not starve the event loop.
             await asyncio.sleep(0)
 
         failures = producer.failures_of(scope)
+        if core.tracer:
+            with Spans(core.tracer) as spans:
+                receipt = await self._add(topic, spans.start(topic, record), partition, failures)
+                core.queued_spans.add(receipt, spans.detach())
+                return receipt
+
         return producer.add(topic, record, partition, failures) or await self._add(topic, record, partition, failures)
 
     async def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
-        """The slow path of queuing a record: waits until the topic is resolved and the buffer has room."""
+        """Queues a record, as soon as the topic is resolved and the buffer has room."""
         core = self._core()
         deadline = core.engine.deadline()
         while not (receipt := core.producer.add(topic, record, partition, failures)):
@@ -161,12 +173,17 @@ class AsyncClient(BaseClient):
         report = core.producer.begin_flush(scope)
         await asyncio.sleep(0)  # Flushes that were started together all begin before the first one reports.
         await _run(core, core.producer.drain())
+        core.queued_spans.end_finished()
         report()
 
     async def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
         """Stores all records or none. They may go to 128 partitions of any topics."""
         core = self._core()
-        return await _run(core, core.singles.atomic([Packed.of_record(record) for record in records]))
+        with Spans(core.tracer) as spans:
+            packed = [spans.start_packed(Packed.of_record(record)) for record in records]
+            acks = await _run(core, core.singles.atomic(packed))
+            spans.stored(*acks)
+            return acks
 
     async def schedule(
         self,
@@ -183,7 +200,9 @@ class AsyncClient(BaseClient):
         """Lets the broker publish a record after a delay, or at a time, within a year."""
         core = self._core()
         record = Packed.of(topic, fields_of(body, key, headers, ttl), partition)
-        return await _run(core, core.singles.schedule(record, when, idempotency_key))
+        with Spans(core.tracer) as spans:
+            record = spans.start_packed(record)
+            return await _run(core, core.singles.schedule(record, when, idempotency_key))
 
     def list_scheduled(self, *, all: bool = False) -> AsyncIterator[ScheduledRecord]:
         """Iterates over the waiting records of this identity. Those of `all` identities need the right "admin"."""
@@ -224,7 +243,9 @@ class AsyncClient(BaseClient):
         """Asks one responder, at most once. Nothing is stored."""
         core = self._core()
         record = Packed.of(topic, fields_of(body, key, headers))
-        return await _run(core, request(core.engine, topic, record.blob, timeout), timeout)
+        with Spans(core.tracer) as spans:
+            record = spans.start_packed(record)
+            return await _run(core, request(core.engine, topic, record.blob, timeout), timeout)
 
     async def respond(
         self,
@@ -348,6 +369,7 @@ class AsyncClient(BaseClient):
         if core := self._begin_close(timeout):
             report = core.producer.begin_close()
             await Watchdog(core.engine, timeout).wait(core.signal, lambda: core.closed)
+            core.queued_spans.end_finished()
             report()
 
     async def __aenter__(self) -> Self:

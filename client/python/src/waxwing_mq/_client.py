@@ -16,6 +16,7 @@ from ._producer import Receipt
 from ._responder import Responder, request
 from ._scope import Failures, current_scope
 from ._single import Packed
+from ._spans import Spans
 from ._subscription import Feed, SubscribeOptions, Subscription
 from ._wire import Fields, seconds
 from ._worker import WorkerOptions
@@ -86,11 +87,16 @@ class Client(BaseClient):
         """
         core = self._core()
         record = fields_of(body, key, headers, ttl, event_time)
-        if idempotency_key is not None or expect_offset is not None:
-            return _run(core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key))
+        with Spans(core.tracer) as spans:
+            if idempotency_key is not None or expect_offset is not None:
+                packed = spans.start_packed(Packed.of(topic, record, partition, expect_offset))
+                ack = _run(core, core.singles.one(packed, idempotency_key))
+            else:
+                receipt = self._add(topic, spans.start(topic, record), partition, None)
+                ack = receipt.result()
 
-        receipt = core.producer.add(topic, record, partition, None) or self._add(topic, record, partition, None)
-        return receipt.result()
+            spans.stored(ack)
+            return ack
 
     def send(
         self,
@@ -107,13 +113,20 @@ class Client(BaseClient):
 
         The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
         """
-        producer = self._core().producer
+        core = self._core()
+        producer = core.producer
         record = fields_of(body, key, headers, ttl, event_time)
         failures = producer.failures_of(current_scope())
+        if core.tracer:
+            with Spans(core.tracer) as spans:
+                receipt = self._add(topic, spans.start(topic, record), partition, failures)
+                core.queued_spans.add(receipt, spans.detach())
+                return receipt
+
         return producer.add(topic, record, partition, failures) or self._add(topic, record, partition, failures)
 
     def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
-        """The slow path of queuing a record: waits until the topic is resolved and the buffer has room."""
+        """Queues a record, as soon as the topic is resolved and the buffer has room."""
         core = self._core()
         deadline = core.engine.deadline()
         while not (receipt := core.producer.add(topic, record, partition, failures)):
@@ -128,12 +141,17 @@ class Client(BaseClient):
         core = self._core()
         report = core.producer.begin_flush(current_scope())
         _run(core, core.producer.drain())
+        core.queued_spans.end_finished()
         report()
 
     def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
         """Stores all records or none. They may go to 128 partitions of any topics."""
         core = self._core()
-        return _run(core, core.singles.atomic([Packed.of_record(record) for record in records]))
+        with Spans(core.tracer) as spans:
+            packed = [spans.start_packed(Packed.of_record(record)) for record in records]
+            acks = _run(core, core.singles.atomic(packed))
+            spans.stored(*acks)
+            return acks
 
     def schedule(
         self,
@@ -150,7 +168,9 @@ class Client(BaseClient):
         """Lets the broker publish a record after a delay, or at a time, within a year."""
         core = self._core()
         record = Packed.of(topic, fields_of(body, key, headers, ttl), partition)
-        return _run(core, core.singles.schedule(record, when, idempotency_key))
+        with Spans(core.tracer) as spans:
+            record = spans.start_packed(record)
+            return _run(core, core.singles.schedule(record, when, idempotency_key))
 
     def list_scheduled(self, *, all: bool = False) -> Iterator[ScheduledRecord]:
         """Iterates over the waiting records of this identity. Those of `all` identities need the right "admin"."""
@@ -197,7 +217,9 @@ class Client(BaseClient):
         """Asks one responder, at most once. Nothing is stored."""
         core = self._core()
         record = Packed.of(topic, fields_of(body, key, headers))
-        return _run(core, request(core.engine, topic, record.blob, timeout), timeout)
+        with Spans(core.tracer) as spans:
+            record = spans.start_packed(record)
+            return _run(core, request(core.engine, topic, record.blob, timeout), timeout)
 
     def respond(
         self, pattern: str, handler: Callable[[Request], Data | Response], **options: Unpack[WorkerOptions]
@@ -312,6 +334,7 @@ class Client(BaseClient):
         if core := self._begin_close(timeout):
             report = core.producer.begin_close()
             Watchdog(core.engine, timeout).block(core.signal, lambda: core.closed)
+            core.queued_spans.end_finished()
             report()
 
     def __enter__(self) -> Self:

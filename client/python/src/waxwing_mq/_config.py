@@ -10,6 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
+from ._tracing import Tracing
 from ._wire import seconds
 from .errors import ConfigError
 
@@ -37,6 +38,8 @@ class Options(TypedDict, total=False):
     """Seconds for which a call waits and tries again; 30 by default."""
     buffer_bytes: int
     """Publishing waits while this many bytes of records are unacknowledged; 8 MiB by default."""
+    tracer: Tracing
+    """A `waxwing_mq.otel.Tracer`, which creates spans for sent records and for handlers; none by default."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +54,7 @@ class Config:
     discovery: bool
     timeout: float
     buffer_bytes: int
+    tracer: Tracing | None
 
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/=\s]{64,}")
@@ -71,6 +75,8 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
             raise ValueError(f"{name} is {value!r}; it must be a whole number from 1")
         elif name == "discovery" and not isinstance(value, bool):
             raise ValueError(f"discovery is {value!r}; it must be True or False")
+        elif name == "tracer" and not isinstance(value, Tracing):
+            raise TypeError(f"tracer is {value!r}; it must be a waxwing_mq.otel.Tracer")
     return given
 
 
@@ -120,6 +126,7 @@ def resolve(options: Options) -> Config:
         discovery=discovery,
         timeout=seconds("timeout", options.get("timeout", 30)),
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
+        tracer=options.get("tracer"),
     )
 
 

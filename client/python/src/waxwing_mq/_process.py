@@ -17,6 +17,7 @@ from ._engine import Engine, State
 from ._producer import Producer
 from ._signal import Signal
 from ._single import Singles
+from ._spans import QueuedSpans
 from ._wire import seconds
 from ._worker import handling
 from .errors import ClosedError
@@ -32,6 +33,8 @@ class Core:
         self.engine = Engine(resolve(options))
         self.producer = Producer(self.engine)
         self.singles = Singles(self.producer)
+        self.tracer = self.engine.config.tracer
+        self.queued_spans = QueuedSpans(self.producer)
         self.signal = Signal()
         self.closed = False
         self._closing: asyncio.Task[None] | None = None

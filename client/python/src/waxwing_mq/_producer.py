@@ -141,6 +141,12 @@ class Receipt:
         partition = batch.partition
         return Ack(partition.topic.name, partition.number, batch.offset + self._index, time_of(batch.time_ms))
 
+    def _outcome(self) -> Ack | WaxwingError | None:
+        """Returns the outcome if there is one. Unlike `result`, it leaves a failure for `flush` to raise."""
+        if not self.done():
+            return None
+        return self._batch.error or self.result()
+
     async def _wait(self) -> Ack:
         while not self.done():
             self._producer.check_process()

@@ -32,10 +32,13 @@ class Packed(NamedTuple):
     blob: bytes
     partition: int | None
     expect: int | None
+    hashed: bytes
+    """What the digest of an idempotency key covers: the blob, but with a tracer not its trace headers."""
 
     @classmethod
     def of(cls, topic: str, fields: Fields, partition: int | None = None, expect: int | None = None) -> Self:
-        return cls(topic, fields[0], msgpack.packb(fields), partition, expect)
+        blob = msgpack.packb(fields)
+        return cls(topic, fields[0], blob, partition, expect, hashed=blob)
 
     @classmethod
     def of_record(cls, r: Record) -> Self:
@@ -203,7 +206,7 @@ class Singles:
         key_hash = int.from_bytes(key[:4]) if record.key is None else wire.key_hash(record.key)
         number = key_hash % topic.count if record.partition is None else topic.choose(None, record.partition)
 
-        digest = wire.digest(f"{topic.name} {record.named_partition}", record.blob)
+        digest = wire.digest(f"{topic.name} {record.named_partition}", record.hashed)
         memo = topic.count << 32 | zlib.crc32(struct.pack(">II", number, 1))  # As the HTTPS API writes it.
         fields = [topic.name, topic.incarnation, key, digest, memo, [[number, 1, record.blob]]]
 
@@ -224,7 +227,7 @@ class Singles:
         if idempotency_key is not None:
             label = f"{json.dumps(record.topic)} due {due} {delay} in {record.named_partition}"
             key = _key_of("0", idempotency_key)
-            digest = wire.digest(label, record.blob)
+            digest = wire.digest(label, record.hashed)
 
         deadline = self._engine.deadline()
         topic = await self._topic(record, deadline)

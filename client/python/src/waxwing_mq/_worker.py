@@ -13,7 +13,7 @@ import types
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Generic, TypedDict, TypeVar
 
 from ._engine import Engine
@@ -24,9 +24,11 @@ from ._scope import Run
 from ._stream import Stream
 from ._termination import stopped_by_signals, wake_for_signals
 from .errors import Reject, Retry
-from .records import Duration
+from .records import Duration, Message, Request
 
-Job = TypeVar("Job")
+Job = TypeVar("Job", bound=Message | Request)
+
+_NO_SPAN = nullcontext()
 
 LEAVE_SECONDS = 3  # How long a stopping worker waits for the broker's last answers.
 
@@ -92,6 +94,8 @@ class Slot(Generic[Job]):
 
 
 class Worker(Stream, Generic[Job]):
+    _group = ""  # A responder has none.
+
     __slots__ = ("lock",)  # See Lock.
 
     def __init__(self, engine: Engine, what: str, options: dict[str, Any], concurrency: int) -> None:
@@ -133,6 +137,10 @@ class Worker(Stream, Generic[Job]):
             slot.since = monotonic()
             slot.abandoned = False
             return slot.job
+
+    def _span_of(self, job: Job) -> AbstractContextManager[object]:
+        tracer = self.engine.config.tracer
+        return tracer._handling(job, self._group) if tracer else _NO_SPAN
 
     def _ready(self) -> bool:
         return bool(self.queue) or self.ended
@@ -198,7 +206,7 @@ class Worker(Stream, Generic[Job]):
         self, slot: Slot[Job], job: Job, handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None
     ) -> None:
         try:
-            with Run():
+            with Run(), self._span_of(job):
                 result = handler(job)
                 # A lambda may return an awaitable. Then the work is not done.
                 if result is not None and inspect.isawaitable(result):
@@ -250,7 +258,7 @@ class Worker(Stream, Generic[Job]):
 
     async def _handle_async(self, slot: Slot[Job], job: Job, handler: Callable[[Job], Awaitable[Any]]) -> None:
         try:
-            with Run():
+            with Run(), self._span_of(job):
                 slot.awaitable = handler(job)
                 result = await slot.awaitable
         except BaseException as error:
