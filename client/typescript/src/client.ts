@@ -12,6 +12,7 @@ import { Answerer, type RequestHandler, type Responder, type RespondOptions } fr
 import { type ListScheduledOptions, listScheduled, type ScheduledRecord } from "./scheduled.js";
 import type { Stream } from "./stream.js";
 import { type SubscribeOptions, Subscriber, type Subscription } from "./subscription.js";
+import { checkTracer, sendTraced, type Tracing, tracedHandler } from "./tracing.js";
 import { type CallOptions, callOptions, checkOptions, checkTimeout } from "./wait.js";
 import { decoder, Kind, type RecordFields } from "./wire.js";
 import type { Part, Scheduled } from "./writer.js";
@@ -48,7 +49,7 @@ export interface Health {
 // biome-ignore format: a table
 const clientOptions = [
   "servers", "certFile", "keyFile", "caFile", "cert", "key", "ca", "serverName", "trustDomain", "keyMode", "context",
-  "discovery", "timeout", "bufferBytes", "onWarning",
+  "discovery", "timeout", "bufferBytes", "onWarning", "tracer",
 ] as const;
 const recordOptions = ["key", "headers", "ttl", "eventTime", "partition"] as const;
 const publishOptions = [...recordOptions, ...callOptions, "expectOffset", "idempotencyKey"] as const;
@@ -62,9 +63,11 @@ export class Client implements AsyncDisposable {
   readonly topics: Topics;
   readonly groups: Groups;
   readonly #ownCore: Core;
+  readonly #tracer: Tracing | undefined;
 
   constructor(options: ClientOptions = {}) {
     checkOptions(options, clientOptions);
+    this.#tracer = checkTracer(options.tracer);
     this.#ownCore = new Core({ ...options });
     this.topics = new Topics(() => this.#link);
     this.groups = new Groups(() => this.#link);
@@ -122,9 +125,12 @@ export class Client implements AsyncDisposable {
         throw new WaxwingError("invalid", "use either idempotencyKey or expectOffset");
       }
 
-      if (idempotencyKey !== undefined) return this.#core.writer.keyed(part, idempotencyKey, options);
-      if (expectOffset !== undefined) return this.#core.writer.atomic([part], options).then((acks) => acks[0] as Ack);
-      return this.#core.producer.publish(topic, part, options);
+      const send = () => {
+        if (idempotencyKey !== undefined) return this.#core.writer.keyed(part, idempotencyKey, options);
+        if (expectOffset !== undefined) return this.#core.writer.atomic([part], options).then((acks) => acks[0] as Ack);
+        return this.#core.producer.publish(topic, part, options);
+      };
+      return sendTraced(this.#tracer, [part], send, (ack) => ack);
     } catch (error) {
       return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
     }
@@ -136,7 +142,10 @@ export class Client implements AsyncDisposable {
       checkOptions(options, callOptions);
       for (const record of records) checkOptions(record, atomicFields);
       const parts = records.map((record) => partOf(record.topic, record.body, record));
-      return parts.length === 0 ? Promise.resolve([]) : this.#core.writer.atomic(parts, options);
+      if (parts.length === 0) return Promise.resolve([]);
+
+      const send = () => this.#core.writer.atomic(parts, options);
+      return sendTraced(this.#tracer, parts, send, (acks, i) => acks[i]);
     } catch (error) {
       return Promise.reject(failure("publish", error, "rejected"));
     }
@@ -152,7 +161,8 @@ export class Client implements AsyncDisposable {
 
       const at = options.at === undefined ? 0 : checkInteger("at", Number(options.at), 1);
       const delay = at ? 0 : checkInteger("delay", Math.ceil(options.delay as number));
-      return this.#core.writer.schedule(partOf(topic, body, options), at, delay, options);
+      const part = partOf(topic, body, options);
+      return sendTraced(this.#tracer, [part], () => this.#core.writer.schedule(part, at, delay, options));
     } catch (error) {
       return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
     }
@@ -185,7 +195,7 @@ export class Client implements AsyncDisposable {
    * stopped it, and rejects if it cannot go on, for example because the group was deleted.
    */
   async consume(group: string, handler: Handler, options: ConsumeOptions = {}): Promise<void> {
-    const worker = new Worker(this.#link, group, handler, options);
+    const worker = new Worker(this.#link, group, tracedHandler(this.#tracer, handler, group), options);
     try {
       await this.#open(worker, options.signal);
     } catch (error) {
@@ -204,10 +214,18 @@ export class Client implements AsyncDisposable {
 
   /** Asks one responder, at most once. The `publisher` of the reply is the responder. */
   request(topic: string, body: Bytes, options: RequestOptions = {}): Promise<Received> {
+    try {
+      checkOptions(options, ["key", "headers", ...callOptions]);
+      const part = partOf(topic, body, options);
+      return sendTraced(this.#tracer, [part], () => this.#request(part, options));
+    } catch (error) {
+      return Promise.reject(failure(`request to ${topic}`, error, "rejected"));
+    }
+  }
+
+  #request({ topic, bytes }: Part, options: CallOptions): Promise<Received> {
     const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000); // the protocol's limit
     return this.#link.run(`request to ${topic}`, true, { ...options, timeout }, async (wait) => {
-      checkOptions(options, ["key", "headers", ...callOptions]);
-
       type Reply = [
         responder: string,
         spki: unknown,
@@ -217,7 +235,7 @@ export class Client implements AsyncDisposable {
         record: Uint8Array,
       ];
 
-      const fields = [topic, Math.ceil(timeout) || 1, encodeRecord(body, options)];
+      const fields = [topic, Math.ceil(timeout) || 1, bytes];
       const [responder, , , failed, text, record] = await this.#link.ask<Reply>(wait, [Kind.request, ...fields], true);
       if (!failed) return new Received(decoder.decode(record) as RecordFields, responder);
 
@@ -228,7 +246,8 @@ export class Client implements AsyncDisposable {
 
   /** Answers the requests to a topic or pattern. It resolves when the broker has accepted the responder. */
   async respond(pattern: string, handler: RequestHandler, options: RespondOptions = {}): Promise<Responder> {
-    return this.#open(new Answerer(this.#link, pattern, handler, options), options.signal);
+    const answerer = new Answerer(this.#link, pattern, tracedHandler(this.#tracer, handler), options);
+    return this.#open(answerer, options.signal);
   }
 
   async #open<T extends Stream>(stream: T, signal: AbortSignal | undefined): Promise<T> {

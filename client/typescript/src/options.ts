@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join, resolve as resolvePath } from "node:path";
 import { textOf, WaxwingError } from "./errors.js";
+import type { Tracing } from "./tracing.js";
 
 /** A missing option comes from the WAXWING_ variables, or else from the context of the command `waxwing`. */
 export interface ClientOptions {
@@ -34,6 +35,8 @@ export interface ClientOptions {
    * is what it has thrown. Default: console.warn, with the stack of that.
    */
   onWarning?: ((warning: WaxwingError) => void) | undefined;
+  /** A `Tracer` of `waxwing-mq/otel`, which creates spans for sent records and for handlers. Default: none. */
+  tracer?: Tracing | undefined;
 }
 
 export interface Server {

@@ -19,6 +19,8 @@ export interface Scheduled {
 export interface Part extends Outgoing {
   topic: string;
   expectOffset: number | undefined;
+  /** With a tracer: returns the bytes without trace headers, for the digest of an idempotency key. */
+  untraced?: () => Buffer;
 }
 
 type Layout = [incarnation: number, partitions: number];
@@ -99,7 +101,7 @@ export class Writer {
     const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000);
     return this.#write([part], { ...options, timeout }, async (wait) => {
       const key = keyOf("1", idempotencyKey);
-      const digest = digestOf(`${topic} ${part.partition ?? -1}`, bytes);
+      const digest = digestOf(`${topic} ${part.partition ?? -1}`, part.untraced?.() ?? bytes);
       const [incarnation, partitions] = await this.#layout(wait, topic);
       const first = partitionOf(part, partitions, key.readUInt32BE());
 
@@ -118,7 +120,8 @@ export class Writer {
     const { topic, bytes } = part;
     return this.#write([part], options, async (wait): Promise<Scheduled> => {
       const key = options.idempotencyKey === undefined ? none : keyOf("0", options.idempotencyKey);
-      const digest = key === none ? none : digestOf(`"${topic}" due ${at} ${delay} in ${part.partition ?? -1}`, bytes);
+      const label = `"${topic}" due ${at} ${delay} in ${part.partition ?? -1}`;
+      const digest = key === none ? none : digestOf(label, part.untraced?.() ?? bytes);
       const [incarnation, partitions] = await this.#layout(wait, topic);
       const partition = partitionOf(part, partitions, hashKey(key === none ? randomBytes(4) : key));
 

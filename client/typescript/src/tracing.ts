@@ -1,0 +1,91 @@
+import { WaxwingError } from "./errors.js";
+import type { Ack } from "./producer.js";
+import type { Message } from "./record.js";
+import type { Call } from "./responder.js";
+import { checkHandler } from "./stream.js";
+import { decoder, encode, type RecordFields } from "./wire.js";
+import type { Part } from "./writer.js";
+
+/** See "Idempotency keys" in PROTOCOL.md. */
+const traceHeaders = ["traceparent", "tracestate", "baggage"].flatMap((name) => [name, `ce_${name}`]);
+
+/** Names and values alternate, as on the wire. */
+export type FlatHeaders = (string | Uint8Array | null)[];
+
+export interface SendSpan {
+  /** The headers to send, with the span's context. */
+  headers: FlatHeaders;
+  /** A request and a scheduled record have no ack. */
+  succeed(ack: Ack | undefined): void;
+  fail(error: unknown): void;
+}
+
+/** The hook through which a tracer sees records. Only `waxwing-mq/otel`, which implements it, needs OpenTelemetry. */
+export interface Tracing {
+  /** For the client: starts the span of a record. */
+  startSend(topic: string, headers: FlatHeaders): SendSpan;
+  /** For the client: runs a handler in a span. */
+  handle<T>(job: Message | Call, group: string | undefined, handler: () => T): Promise<Awaited<T>>;
+}
+
+/** Leaves out the headers with these names, in any case. `names` must be in lower case. */
+export function withoutHeaders(headers: FlatHeaders, names: string[]): FlatHeaders {
+  const kept: FlatHeaders = [];
+  for (let i = 0; i < headers.length; i += 2) {
+    if (!names.includes(String(headers[i]).toLowerCase())) kept.push(...headers.slice(i, i + 2));
+  }
+  return kept;
+}
+
+export function checkTracer(tracer: Tracing | undefined): Tracing | undefined {
+  if (tracer === undefined || typeof tracer?.startSend === "function") return tracer;
+  throw new WaxwingError("invalid", "the option tracer must be a Tracer of waxwing-mq/otel");
+}
+
+/** Returns a handler whose runs have spans, if there is a tracer. */
+export function tracedHandler<Job extends Message | Call, T>(
+  tracer: Tracing | undefined,
+  handler: (job: Job) => T,
+  group?: string,
+): (job: Job) => T | Promise<Awaited<T>> {
+  if (!tracer) return handler;
+
+  checkHandler(handler);
+  return (job) => tracer.handle(job, group, () => handler(job));
+}
+
+/** Starts a span for each record, replaces its `bytes` by those with the span's context, and then calls `send`. */
+export function sendTraced<T>(
+  tracer: Tracing | undefined,
+  records: Part[],
+  send: () => Promise<T>,
+  ackOf?: (result: T, index: number) => Ack | undefined,
+): Promise<T> {
+  if (!tracer) return send();
+
+  const spans = records.map((record) => {
+    const [key, headers, ...rest] = decoder.decode(record.bytes) as RecordFields;
+    const span = tracer.startSend(record.topic, headers ?? []);
+    const encodeWith = (flat: FlatHeaders) => encode([key, flat.length > 0 ? flat : null, ...rest]);
+    record.bytes = encodeWith(span.headers);
+
+    // An older cluster only compares digests, so it would take a repeat in another span for a conflict.
+    record.untraced = () => encodeWith(withoutHeaders(headers ?? [], traceHeaders));
+    return span;
+  });
+
+  const succeed = (result: T) => {
+    for (const [i, span] of spans.entries()) span.succeed(ackOf?.(result, i));
+    return result;
+  };
+  const fail = (error: unknown) => {
+    for (const span of spans) span.fail(error);
+    throw error;
+  };
+
+  try {
+    return send().then(succeed, fail);
+  } catch (error) {
+    return fail(error);
+  }
+}
