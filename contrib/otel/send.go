@@ -21,6 +21,14 @@ func (t *Tracer) Publish(ctx context.Context, c *client.Client, topic string, r 
 	return ack, err
 }
 
+// Request is [client.Client.Request] in a send span. It does not change the caller's record.
+func (t *Tracer) Request(ctx context.Context, c *client.Client, topic string, r client.Record) (*client.Reply, error) {
+	end := t.StartSend(ctx, topic, &r)
+	reply, err := c.Request(ctx, topic, r)
+	end(client.Ack{}, err)
+	return reply, err
+}
+
 // StartSend starts a send span and writes its context to the headers of r, in place of an older one. Use it with the
 // other ways to publish, and call end with the result. Pass the zero Ack if there is none, as for Schedule.
 // With an idempotency key, also pass [client.HeadersBeforeTracing] to the client.

@@ -78,6 +78,31 @@ func TestSpans(t *testing.T) {
 	require.Equal(t, "too_large", attributes(spans.Ended()[2])["error.type"])
 }
 
+func TestFailedRequestMarksBothSpans(t *testing.T) {
+	c := waxwingtest.New(t).Client(t, "shop")
+	tracer, spans := newTracer()
+	fail := func(context.Context, *client.Call) (client.Record, error) { return client.Record{}, errors.New("busy") }
+	_, err := c.Respond(t.Context(), "prices", client.RespondOptions{}, tracer.Responder(fail))
+	require.NoError(t, err)
+
+	_, err = tracer.Request(t.Context(), c, "prices", client.Record{})
+	require.ErrorContains(t, err, "busy")
+
+	process, send := spans.Ended()[0], spans.Ended()[1]
+	require.Equal(t, send.SpanContext().WithRemote(true), process.Parent())
+	require.Equal(t, codes.Error, process.Status().Code)
+	require.Equal(t, codes.Error, send.Status().Code)
+}
+
+func TestPostponementIsNoFailure(t *testing.T) {
+	tracer, spans := newTracer()
+	postponement := client.Postpone(0)
+
+	err := tracer.Process(t.Context(), &client.Message{}, func(context.Context) error { return postponement })
+	require.ErrorIs(t, err, postponement)
+	require.Equal(t, codes.Unset, spans.Ended()[0].Status().Code)
+}
+
 func TestOwnSpanStaysParent(t *testing.T) {
 	own := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1},
 		TraceFlags: trace.FlagsSampled})
