@@ -25,6 +25,7 @@ const cwd = mkdtempSync(join(tmpdir(), "waxwing-guides-"));
 after(() => rmSync(cwd, { recursive: true }));
 mkdirSync(join(cwd, "node_modules"));
 symlinkSync(root, join(cwd, "node_modules/waxwing-mq"));
+symlinkSync(join(root, "node_modules/@opentelemetry"), join(cwd, "node_modules/@opentelemetry"));
 
 for (const { name, text } of pages.flatMap(blocksOf).filter(isExample)) {
   const source = frames[0].text.replace("// your code", () => text);
