@@ -145,12 +145,10 @@ func (u *upgrade) outlastBucket(bucket string, since time.Time, position int) {
 // fromVariable names the commit to upgrade from. The default is the last in testdata/formats/RELEASES, or else HEAD.
 const fromVariable = "WAXWING_UPGRADE_FROM"
 
-// buildPreviousRelease builds a commit in a folder of the test. With -trimpath, the build cache has every package that
-// has not changed since.
+// buildPreviousRelease builds the commit to upgrade from.
 func buildPreviousRelease(t *testing.T) (program string) {
 	commit := "HEAD"
 	root := golden.Root(t)
-	dir := t.TempDir()
 	for _, r := range golden.Releases(t) {
 		commit = cmp.Or(r.Commit, commit)
 	}
@@ -166,13 +164,7 @@ func buildPreviousRelease(t *testing.T) (program string) {
 	}
 
 	t.Logf("upgrading from %s", hash)
-	for _, args := range [][]string{{"git", "-C", root, "archive", "-o", dir + "/source.tar", commit},
-		{"tar", "-C", dir, "-xf", dir + "/source.tar"}} {
-		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	return build(t, dir+"/cmd/waxwing", "-trimpath")
+	return processtest.BuildCommit(t, commit)
 }
 
 // build compiles the program in a folder, with the GOFLAGS of the test.

@@ -19,9 +19,32 @@ func Build(t testing.TB) string {
 		return binary
 	}
 	binary := filepath.Join(t.TempDir(), "waxwing")
-	root := Go(t, nil, "list", "-m", "-f", "{{.Dir}}", "github.com/waxwing-mq/waxwing")
-	Go(t, nil, "build", "-C", root, "-ldflags=-s -w", "-o", binary, "./cmd/waxwing")
+	Go(t, nil, "build", "-C", Root(t), "-ldflags=-s -w", "-o", binary, "./cmd/waxwing")
 	return binary
+}
+
+// BuildCommit compiles the broker of a commit in a folder of the test, and returns its path.
+func BuildCommit(t testing.TB, commit string) string {
+	t.Helper()
+	dir := t.TempDir()
+	source := filepath.Join(dir, "source.tar")
+	for _, args := range [][]string{{"git", "-C", Root(t), "archive", "-o", source, commit},
+		{"tar", "-C", dir, "-xf", source}} {
+		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v; in a shallow clone, run: git fetch --unshallow\n%s", args, err, out)
+		}
+	}
+
+	// With -trimpath, the build cache has every package that has not changed since.
+	binary := filepath.Join(t.TempDir(), "waxwing")
+	Go(t, []string{"CGO_ENABLED=0"}, "build", "-C", dir, "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/waxwing")
+	return binary
+}
+
+// Root returns the folder of the main module.
+func Root(t testing.TB) string {
+	t.Helper()
+	return Go(t, nil, "list", "-m", "-f", "{{.Dir}}", "github.com/waxwing-mq/waxwing")
 }
 
 // Go runs the go command with additional environment variables and returns its output.
