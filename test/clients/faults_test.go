@@ -1,15 +1,18 @@
 package clients_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
 )
 
@@ -34,23 +37,29 @@ var faults = []fault{
 	{"freeze-own-leader", leader, func(l *load) { l.freeze(leader) }},
 	{"freeze-other-leader", follower, func(l *load) { l.freeze(leader) }},
 	{"freeze-own-follower", follower, func(l *load) { l.freeze(follower) }},
+	{"freeze-under-large-records", follower, freezeUnderLargeRecords},
 	{"rolling-restart", leader, restartEach},
 	{"outage", leader, outlastTimeouts},
 	{"freeze-programs", follower, freezePrograms},
 }
 
 func (f fault) test(s *scene) {
-	s.begin()
-	s.Cleanup(s.heal)
-	s.await("the leader", func() error { return s.admin.Cluster().TransferLeader(s.ctx, leader) })
-	var programs []*clients.Program
-	for _, l := range s.languages {
-		programs = append(programs, s.startAt(l, f.node))
-	}
-	l := s.startLoad(programs)
+	l := s.startLoad(s.beginFault(f.node))
 	f.run(l)
 	l.awaitProgress()
 	l.finish()
+}
+
+// beginFault begins a test that harms the shared nodes, and connects a program of each language to one of them.
+func (s *scene) beginFault(node string) (programs []*clients.Program) {
+	s.begin()
+	s.Cleanup(s.heal)
+	s.await("the leader", func() error { return s.admin.Cluster().TransferLeader(s.ctx, leader) })
+
+	for _, l := range s.languages {
+		programs = append(programs, s.startAt(l, node))
+	}
+	return programs
 }
 
 // startAt starts a program until it connects to a node, because a library may choose any.
@@ -136,6 +145,50 @@ func (l *load) freeze(id string) {
 	l.signal(syscall.SIGSTOP, id)
 	l.awaitProgress()
 	l.heal()
+}
+
+// freezeUnderLargeRecords sends megabytes to a frozen node. A library that takes it for a slow link stays there until
+// the records time out.
+func freezeUnderLargeRecords(l *load) {
+	const records = 150
+	c := clients.Command{Op: clients.Publish, Name: l.name + ".large"}
+	c.Body = make([]byte, 32<<10)
+	_, _ = rand.Read(c.Body)
+	l.createTopic(c.Name, 1)
+
+	// A library that does not know the topic yet would only send a small question.
+	c.IdempotencyKey = "before"
+	for _, r := range l.readers {
+		l.mustDo(r.Program, c)
+	}
+
+	l.signal(syscall.SIGSTOP, follower)
+	frozen := time.Now()
+	calls := map[string][]*clients.Call{}
+	for i := range records {
+		c.IdempotencyKey = fmt.Sprint(i)
+		for _, r := range l.readers {
+			calls[r.Name] = append(calls[r.Name], r.Begin(c))
+		}
+		tick.Pause(l.ctx, 25*time.Millisecond)
+	}
+
+	var waiting sync.WaitGroup
+	for name, own := range calls {
+		waiting.Go(func() {
+			for i, call := range own {
+				if err := call.Wait(l.ctx).Err(); err != nil {
+					l.Errorf("large record %d of %s: %v", i, name, err)
+					return
+				}
+			}
+			l.Logf("%s has stored its records %v after the freeze", name, time.Since(frozen))
+		})
+	}
+	waiting.Wait()
+
+	l.heal()
+	l.equal("large records", len(l.stored(c.Name)), (1+records)*len(l.readers))
 }
 
 // killWaitingLeader kills the leader while it waits for its followers. Some of the open records are then stored.

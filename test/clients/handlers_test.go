@@ -97,11 +97,28 @@ func stopWorkers(s *scene) {
 	})
 }
 
+// limitHandlers has a handler that never ends by itself. Its job must fail, and the worker must go on.
+func limitHandlers(s *scene) {
+	s.sideBySide(func(s *scene, l, _ clients.Language) {
+		p := s.startOne(l)
+		s.fill(client.GroupSpec{AckWait: time.Hour, Backoff: []time.Duration{time.Millisecond}}, "hangs")
+
+		worker := clients.Command{Op: clients.Consume, Name: s.name, Concurrency: 1, TimeLimit: 1000}
+		s.watch("the worker", p.Work(worker, func(job clients.Result) clients.Command {
+			if job.Attempt == 1 {
+				<-s.ctx.Done()
+			}
+			return clients.Command{Op: clients.Return}
+		}))
+		s.awaitAcknowledged(s.name)
+	})
+}
+
 // failDeliveries has handlers that fail in each way. Another language reads the dead letters.
 func failDeliveries(s *scene) {
 	const delay, reason = 1500 * time.Millisecond, "out of ink: 墨 🖋"
 	s.sideBySide(func(s *scene, l, other clients.Language) {
-		p := s.startOne(l)
+		p, awaitLog := s.startLogging(l)
 		reader := s.startOne(other)
 		dead := s.name + ".dead"
 		s.createTopic(s.name, 1)
@@ -142,6 +159,11 @@ func failDeliveries(s *scene) {
 		}
 		if n := len(s.stored(dead)); n != len(rows) || len(handled.all()) < 12 {
 			s.Fatalf("got %d dead letters after %d deliveries, want %d after 12", n, len(handled.all()), len(rows))
+		}
+
+		awaitLog("out of ink")
+		if l.Name != "go" { // An error of Go has no stack.
+			awaitLog("/program.")
 		}
 
 		for _, letter := range s.awaitCount(other.Name, &letters, len(rows)) {

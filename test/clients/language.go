@@ -33,6 +33,13 @@ func Foreign(t testing.TB) []Language {
 	}
 }
 
+// BlockingPython is the Python program with the blocking client. Foreign installs it.
+func BlockingPython(t testing.TB) Language {
+	t.Helper()
+	python := root(t) + "/client/python/"
+	return Language{"blocking", []string{python + ".venv/bin/python", python + "tests/program.py", "--blocking"}}
+}
+
 func root(t testing.TB) string {
 	t.Helper()
 	return run(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/waxwing-mq/waxwing")

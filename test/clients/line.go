@@ -17,6 +17,29 @@ const (
 	Atomic   Op = "atomic" // a batch of one record
 	Schedule Op = "schedule"
 	Request  Op = "request"
+
+	State  Op = "state"  // only sets Connected
+	Health Op = "health" // fails after at most two seconds if the client is not ready
+
+	Fetch  Op = "fetch"  // up to Number jobs of a group; it waits for at most the delay
+	Settle Op = "settle" // ends the fetched job with this Number by the Action, and waits for the confirmation
+
+	ListScheduled   Op = "list_scheduled"
+	CancelScheduled Op = "cancel_scheduled" // the record whose ID is Number
+
+	ListDead   Op = "list_dead"
+	ReplayDead Op = "replay_dead" // the dead record whose offset is Number
+	PurgeDead  Op = "purge_dead"  // the same
+
+	ListTopics  Op = "list_topics"
+	AlterTopic  Op = "alter_topic" // sets max_age to Number milliseconds, or resets it with 0
+	PurgeTopic  Op = "purge_topic"
+	DeleteTopic Op = "delete_topic"
+	ListGroups  Op = "list_groups"
+	AlterGroup  Op = "alter_group" // sets max_deliver to Number, or resets it with 0
+	PauseGroup  Op = "pause_group"
+	ResumeGroup Op = "resume_group"
+	DeleteGroup Op = "delete_group"
 )
 
 // These write a Result without an outcome for each message, until they fail or are stopped.
@@ -29,10 +52,12 @@ const (
 
 // These end the handler whose number is their ID, unless its library has interrupted it.
 const (
-	Return Op = "return" // a responder returns the record
-	Fail   Op = "fail"   // with an ordinary error
-	Retry  Op = "retry"  // after the delay
-	Reject Op = "reject"
+	Return   Op = "return" // a responder returns the record
+	Fail     Op = "fail"   // with an ordinary error
+	Retry    Op = "retry"  // after the delay
+	Reject   Op = "reject"
+	Postpone Op = "postpone" // by the delay
+	Release  Op = "release"  // only as the Action of Settle
 
 	// Forward sends the record and flushes, and fails if that does. TypeScript has no flush, and awaits the record.
 	Forward Op = "forward"
@@ -54,11 +79,14 @@ type Command struct {
 	Record
 	Partition      *uint32 `json:"partition,omitempty"`
 	ExpectOffset   *int64  `json:"expect_offset,omitempty"`
-	IdempotencyKey string  `json:"idempotency_key,omitempty"` // the Go library has none
-	TTL            int64   `json:"ttl,omitempty"`             // in milliseconds
-	Delay          int64   `json:"delay,omitempty"`           // in milliseconds
+	IdempotencyKey string  `json:"idempotency_key,omitempty"`
+	TTL            int64   `json:"ttl,omitempty"`   // in milliseconds
+	Delay          int64   `json:"delay,omitempty"` // in milliseconds
 	Concurrency    int     `json:"concurrency,omitempty"`
 	Reason         string  `json:"reason,omitempty"`
+	TimeLimit      int64   `json:"time_limit,omitempty"` // of handlers, in milliseconds
+	Number         int64   `json:"number"`
+	Action         Op      `json:"action,omitempty"`
 }
 
 // The outcomes of a command, as in package history.
@@ -83,7 +111,13 @@ type Result struct {
 	Publisher string  `json:"publisher"` // of a reply: the responder
 	Origin    *Origin `json:"origin"`
 	Attempt   uint64  `json:"attempt"`
-	Handler   int64   `json:"handler"` // the number of a handler that waits for a command
+	Handler   int64   `json:"handler"` // the number of a handler or a fetched job that waits for a command
+
+	Reason    string   `json:"reason,omitempty"` // of a dead record
+	Items     []Result `json:"items,omitempty"`  // fetched, scheduled or dead records
+	Names     []string `json:"names,omitempty"`  // of topics or groups
+	Count     uint64   `json:"count,omitempty"`  // of replayed or purged records
+	Connected bool     `json:"connected,omitempty"`
 }
 
 // Origin is where a dead letter comes from.

@@ -173,15 +173,16 @@ type Handler func(Result) Command
 
 // Consume starts a worker of a group.
 func (p *Program) Consume(group string, concurrency int, handle Handler) *Call {
-	return p.work(Command{Op: Consume, Name: group, Concurrency: concurrency}, handle)
+	return p.Work(Command{Op: Consume, Name: group, Concurrency: concurrency}, handle)
 }
 
 // Respond starts a responder.
 func (p *Program) Respond(pattern string, handle Handler) *Call {
-	return p.work(Command{Op: Respond, Name: pattern}, handle)
+	return p.Work(Command{Op: Respond, Name: pattern}, handle)
 }
 
-func (p *Program) work(c Command, handle Handler) *Call {
+// Work starts a worker or a responder with the settings of a command.
+func (p *Program) Work(c Command, handle Handler) *Call {
 	return p.begin(c, func(r Result) {
 		go func() {
 			end := handle(r)

@@ -1,9 +1,13 @@
 package clients_test
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,7 +26,7 @@ var enabled = flag.Bool("clients", false, "run TestClients, which needs Python a
 // patience is how long a test may take. What has not happened by then is stuck.
 const patience = 5 * time.Minute
 
-// TestClients is L-01 to L-08.
+// TestClients is L-01 to L-12.
 func TestClients(t *testing.T) {
 	if !*enabled {
 		t.Skip("`make clients` runs it")
@@ -32,6 +36,9 @@ func TestClients(t *testing.T) {
 	for _, f := range faults {
 		s.run(t, f.name, f.test)
 	}
+	s.run(t, "no-majority", keepJobsWithoutMajority)
+	s.run(t, "health", reportHealth)
+	s.run(t, "older-cluster", useOlderCluster) // It runs alone, because it compiles a broker.
 
 	for _, row := range []struct {
 		name string
@@ -50,6 +57,15 @@ func TestClients(t *testing.T) {
 		{"idempotency-key", repeatWithKeys},
 		{"time", delayAndExpire},
 		{"requests", answerRequests},
+		{"trace-headers", repeatInOtherTraces},
+		{"trace", followTrace},
+		{"time-limit", limitHandlers},
+		{"postponing-handler", postponeJobs},
+		{"fetch", settleByHand},
+		{"scheduled-records", cancelScheduled},
+		{"dead-records", replayDead},
+		{"topics", manageTopics},
+		{"groups", manageGroups},
 		{"replaced-nodes", outliveNodes},
 		{"restore", outliveRestore},
 		{"head-start", atStandIns(giveHeadStart)},
@@ -79,6 +95,7 @@ type suite struct {
 
 func newSuite(t *testing.T) *suite {
 	s := &suite{binary: processtest.Build(t), languages: append([]clients.Language{clients.Go(t)}, clients.Foreign(t)...)}
+	s.languages = append(s.languages, clients.BlockingPython(t))
 	s.cluster = processtest.New(t, processtest.Options{Nodes: 3, HTTPS: true, Binary: s.binary})
 	issuer, passphrase := s.cluster.File("issuer.pem"), s.cluster.File("passphrase")
 	if err := s.cluster.Authority.ExportFile(issuer, passphrase); err != nil {
@@ -168,6 +185,26 @@ func (s *scene) start(l clients.Language, o clients.Options) *clients.Program {
 
 func (s *scene) startOne(l clients.Language) *clients.Program { return s.start(l, s.options(l, "n1")) }
 
+// startLogging starts a program, and returns a function that waits until its log contains a text.
+func (s *scene) startLogging(l clients.Language) (_ *clients.Program, awaitLog func(text string)) {
+	log, err := os.Create(filepath.Join(s.TempDir(), "log"))
+	s.must(err)
+	defer log.Close()
+
+	o := s.options(l, "n1")
+	o.Log = log
+	return s.start(l, o), func(text string) {
+		s.Helper()
+		s.await(l.Name+" to log "+text, func() error {
+			got, err := os.ReadFile(log.Name())
+			if err == nil && !bytes.Contains(got, []byte(text)) {
+				err = fmt.Errorf("it has logged:\n%s", got)
+			}
+			return err
+		})
+	}
+}
+
 func (s *scene) startAll() (programs []*clients.Program) {
 	for _, l := range s.languages {
 		programs = append(programs, s.startOne(l))
@@ -189,6 +226,23 @@ func (s *scene) mustDo(p *clients.Program, c clients.Command) clients.Result {
 	return r
 }
 
+// mustFail runs a command that must be rejected with a code.
+func (s *scene) mustFail(p *clients.Program, c clients.Command, code string) clients.Result {
+	s.Helper()
+	r := s.do(p, c)
+	if r.Outcome != clients.Rejected || r.Code != code {
+		s.Fatalf("%s: %s %s: got the code %q (%v), want %s", p.Name, c.Op, c.Name, r.Code, r.Err(), code)
+	}
+	return r
+}
+
+func (s *scene) equal(what string, got, want any) {
+	s.Helper()
+	if !reflect.DeepEqual(got, want) {
+		s.Fatalf("%s: got %+v, want %+v", what, got, want)
+	}
+}
+
 // publish returns the command that publishes a text.
 func publish(topic, body string) clients.Command {
 	return clients.Command{Op: clients.Publish, Name: topic, Record: clients.Record{Body: []byte(body)}}
@@ -204,6 +258,35 @@ func (s *scene) createGroup(name string, spec client.GroupSpec) {
 	spec.Topics = []string{s.name}
 	_, err := s.admin.Groups().Create(s.ctx, name, spec, client.Earliest())
 	s.must(err)
+}
+
+// fill creates a topic and a group with the test's name, and publishes records. A body's first letter is its key.
+func (s *scene) fill(spec client.GroupSpec, bodies ...string) {
+	s.createTopic(s.name, 1)
+	s.createGroup(s.name, spec)
+
+	for _, body := range bodies {
+		s.admin.PublishAsync(s.ctx, s.name, client.Record{Key: []byte(body[:1]), Body: []byte(body)})
+	}
+	s.must(s.admin.Flush(s.ctx))
+}
+
+// dead returns the dead records of a group, each as "BODY: REASON".
+func (s *scene) dead(group string) (records []string) {
+	for record, err := range s.admin.Groups().PeekDeadRecords(s.ctx, group) {
+		s.must(err)
+		records = append(records, fmt.Sprintf("%s: %s", record.Body, record.Reason))
+	}
+	return records
+}
+
+// awaitAcknowledged waits until a group has settled its records, and requires that none is dead.
+func (s *scene) awaitAcknowledged(group string) {
+	s.Helper()
+	s.awaitSettled(group)
+	if dead := s.dead(group); len(dead) > 0 {
+		s.Errorf("the group %s has dead records: %q", group, dead)
+	}
 }
 
 // awaitSettled waits until a group has nothing more to do.

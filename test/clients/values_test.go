@@ -120,12 +120,12 @@ func choosePartitions(s *scene) {
 	}
 }
 
-// repeatWithKeys repeats a record with one identity in Python, in TypeScript and over HTTPS. Go has no such keys.
+// repeatWithKeys repeats a record with one identity in each language and over HTTPS.
 func repeatWithKeys(s *scene) {
 	s.createTopic(s.name, 7)
 	o := s.options(s.languages[0], "n1")
 	ways := []func(clients.Command) clients.Result{func(c clients.Command) clients.Result { return s.post(o, c) }}
-	for _, l := range s.languages[1:] {
+	for _, l := range s.languages {
 		p := s.start(l, o)
 		ways = append(ways, func(c clients.Command) clients.Result { return s.do(p, c) })
 	}
@@ -146,8 +146,7 @@ func repeatWithKeys(s *scene) {
 			}
 
 			for i, way := range ways {
-				tells := i > 0 || c.Op != clients.Schedule // HTTPS only answers with the same ID
-				if r := way(c); original.Duplicate || r.Duplicate != tells || placeOf(r) != placeOf(original) {
+				if r := way(c); original.Duplicate || !r.Duplicate || placeOf(r) != placeOf(original) {
 					s.Errorf("%s: way %d got %+v, and the repeat in way %d %+v", c.Op, first, original, i, r)
 				}
 				changed := c
@@ -162,6 +161,40 @@ func repeatWithKeys(s *scene) {
 	if got := len(s.stored(s.name)); got != want {
 		s.Errorf("%d records are stored, want %d", got, want)
 	}
+}
+
+// repeatInOtherTraces repeats a record in each language, as a retried job does. Only its trace headers may differ.
+func repeatInOtherTraces(s *scene) {
+	s.createTopic(s.name, 7)
+	var programs []*clients.Program
+	for _, l := range s.languages {
+		programs = append(programs, s.start(l, s.options(s.languages[0], "n1")))
+	}
+
+	withHeaders := func(c clients.Command, names ...string) clients.Command {
+		for _, name := range names {
+			c.Headers = append(c.Headers, client.Header{Name: name, Value: []byte(rand.Text())})
+		}
+		return c
+	}
+
+	for _, first := range programs {
+		for _, op := range []clients.Op{clients.Publish, clients.Schedule} {
+			c := clients.Command{Op: op, Name: s.name, Delay: time.Hour.Milliseconds(), IdempotencyKey: rand.Text()}
+			original := s.mustDo(first, withHeaders(c, "traceparent"))
+
+			for _, p := range programs {
+				for _, names := range [][]string{nil, {"traceparent"}, {"Traceparent", "tracestate", "baggage"}} {
+					r := s.mustDo(p, withHeaders(c, names...))
+					if !r.Duplicate || placeOf(r) != placeOf(original) {
+						s.Errorf("%s: %s got %+v, and %s with the headers %v got %+v", op, first.Name, original, p.Name, names, r)
+					}
+				}
+				s.mustFail(p, withHeaders(c, "traceparent", "tenant"), "conflict")
+			}
+		}
+	}
+	s.equal("stored records", len(s.stored(s.name)), len(programs))
 }
 
 // post publishes or schedules a text over HTTPS.

@@ -1,10 +1,13 @@
 // The program that the suite in test/clients drives. That package describes its lines.
 import { createInterface } from "node:readline";
-import { Client, Reject, Retry, WaxwingError } from "waxwing-mq";
+import { Client, Postpone, Reject, Retry, WaxwingError } from "waxwing-mq";
 
 const client = new Client(process.argv[2] ? { timeout: Number(process.argv[2]) } : {});
+const handlerEnds = ["return", "fail", "retry", "reject", "postpone", "forward"];
 const stops = new Map();
 const handlers = new Map();
+const consumers = new Map();
+const fetched = new Map();
 let handled = 0;
 
 const write = ({ id }, result) => console.log(JSON.stringify({ id, ...result }));
@@ -45,6 +48,7 @@ async function handle(command, message) {
   if (end.op === "fail") throw new Error(end.reason);
   if (end.op === "retry") throw new Retry(end.reason, { delay: end.delay });
   if (end.op === "reject") throw new Reject(end.reason);
+  if (end.op === "postpone") throw new Postpone(end.delay);
   if (end.op === "forward") await client.publish(end.name, decoded(end.body));
   return recordOf(end);
 }
@@ -55,11 +59,78 @@ async function stream(command) {
   const { signal } = stop;
   stops.set(command.id, stop);
   const handler = (message) => handle(command, message);
-  if (op === "consume") return client.consume(name, handler, { concurrency, signal });
+  if (op === "consume")
+    return client.consume(name, handler, { concurrency, signal, handlerTimeout: command.time_limit });
   if (op === "respond") return (await client.respond(name, handler, { signal })).done();
   for await (const message of await client.subscribe(name, { from: "earliest", signal })) {
     write(command, received(message));
   }
+}
+
+async function fetchJobs({ name, number, delay }) {
+  if (!consumers.has(name)) consumers.set(name, await client.openConsumer(name));
+
+  const items = [];
+  for (const job of await consumers.get(name).fetch(number, { wait: delay })) {
+    const handler = ++handled;
+    fetched.set(handler, job);
+    items.push({ ...received(job), handler });
+  }
+  return { items };
+}
+
+function settle({ number, action, reason, delay }) {
+  const job = fetched.get(number);
+  if (action === "retry") return job.retry(reason, { delay });
+  if (action === "reject") return job.reject(reason);
+  if (action === "postpone") return job.postpone(delay);
+  if (action === "release") return job.release();
+  return job.ack();
+}
+
+async function listed(iterable, convert = (item) => item) {
+  const items = [];
+  for await (const item of iterable) items.push(convert(item));
+  return items;
+}
+
+async function manage({ op, name, number }) {
+  const { topics, groups } = client;
+  const chosenDead = async () => (await listed(groups.listDead(name))).filter((dead) => dead.offset === number);
+  const deadItem = ({ body, offset, attempts, reason }) => ({ body: encoded(body), offset, attempt: attempts, reason });
+
+  switch (op) {
+    case "state":
+      return { connected: client.state === "connected" };
+    case "health": {
+      const { ok, reason } = await client.health();
+      return ok ? {} : { outcome: "rejected", error: reason };
+    }
+    case "list_scheduled":
+      return { items: await listed(client.listScheduled(), ({ id, topic }) => ({ offset: id, topic })) };
+    case "list_dead":
+      return { items: await listed(groups.listDead(name), deadItem) };
+    case "replay_dead":
+      return { count: await groups.replayDead(name, await chosenDead()) };
+    case "purge_dead":
+      return { count: await groups.purgeDead(name, await chosenDead()) };
+    case "list_topics":
+      return { names: await listed(topics.list(name), (topic) => topic.name) };
+    case "list_groups":
+      return { names: await listed(groups.list(), (group) => group.name) };
+  }
+
+  const changes = {
+    cancel_scheduled: () => client.cancelScheduled(number),
+    alter_topic: () => topics.alter(name, { maxAge: number }),
+    purge_topic: () => topics.purge(name),
+    delete_topic: () => topics.delete(name),
+    alter_group: () => groups.alter(name, { maxDeliver: number }),
+    pause_group: () => groups.pause(name),
+    resume_group: () => groups.resume(name),
+    delete_group: () => groups.delete(name),
+  };
+  await changes[op]();
 }
 
 async function call(command) {
@@ -79,14 +150,22 @@ async function call(command) {
     }
     case "request":
       return received(await client.request(topic, body, options));
-    default:
+    case "subscribe":
+    case "consume":
+    case "respond":
       return stream(command);
+    case "fetch":
+      return fetchJobs(command);
+    case "settle":
+      return settle(command);
+    default:
+      return manage(command);
   }
 }
 
 async function run(command) {
   try {
-    write(command, { ...(await call(command)), outcome: "ok" });
+    write(command, { outcome: "ok", ...(await call(command)) });
   } catch (error) {
     if (!(error instanceof WaxwingError)) throw error;
     write(command, { outcome: error.outcome ?? "rejected", code: error.code, error: error.message });
@@ -96,7 +175,7 @@ async function run(command) {
 for await (const line of createInterface({ input: process.stdin })) {
   const command = JSON.parse(line);
   if (command.op === "stop") stops.get(command.id).abort();
-  else if (["return", "fail", "retry", "reject", "forward"].includes(command.op)) handlers.get(command.id)?.(command);
+  else if (handlerEnds.includes(command.op)) handlers.get(command.id)?.(command);
   else void run(command);
 }
 await client.close();

@@ -22,6 +22,10 @@ type program struct {
 	handlers sync.Map                     // the channel for its command, by number
 	handled  atomic.Int64
 
+	// Owned by the goroutine that reads the commands.
+	consumers map[string]*client.Consumer // by group
+	fetched   map[int64]*client.Delivery  // by number
+
 	mu sync.Mutex // for the output
 }
 
@@ -34,7 +38,8 @@ func main() {
 		options.RequestTimeout = milliseconds(ms)
 	}
 
-	p := &program{options: options, stops: map[int64]context.CancelFunc{}}
+	p := &program{options: options, stops: map[int64]context.CancelFunc{},
+		consumers: map[string]*client.Consumer{}, fetched: map[int64]*client.Delivery{}}
 	for lines := json.NewDecoder(os.Stdin); lines.More(); {
 		var c clients.Command
 		must(lines.Decode(&c))
@@ -48,16 +53,17 @@ func main() {
 
 func (p *program) begin(c clients.Command) {
 	ctx := context.Background()
-	if c.ExpectOffset != nil { // PublishAsync does not take it
-		c.Op = clients.Atomic
-	}
-
 	switch c.Op {
 	case clients.Connect:
 		var err error
 		p.client, err = client.Dial(ctx, p.options)
 		p.end(c, clients.Result{}, err)
 	case clients.Publish:
+		if c.ExpectOffset != nil || c.IdempotencyKey != "" { // PublishAsync does not take these
+			go p.run(ctx, c, p.call)
+			return
+		}
+
 		future := p.client.PublishAsync(ctx, c.Name, recordOf(c), optionsOf(c)...)
 		go func() {
 			ack, err := future.Wait(ctx)
@@ -67,10 +73,11 @@ func (p *program) begin(c clients.Command) {
 		p.client.PublishAsync(ctx, c.Name, recordOf(c))
 		p.end(c, clients.Result{}, nil)
 	case clients.Atomic, clients.Schedule, clients.Request:
-		go func() {
-			r, err := p.call(ctx, c)
-			p.end(c, r, err)
-		}()
+		go p.run(ctx, c, p.call)
+	case clients.Fetch:
+		p.run(ctx, c, p.fetch)
+	case clients.Settle:
+		p.end(c, clients.Result{}, p.settle(ctx, c))
 	case clients.Subscribe, clients.Consume, clients.Respond:
 		ctx, p.stops[c.ID] = context.WithCancel(ctx)
 		go func() {
@@ -82,15 +89,26 @@ func (p *program) begin(c clients.Command) {
 		}()
 	case clients.Stop:
 		p.stops[c.ID]()
-	default:
+	case clients.Return, clients.Fail, clients.Retry, clients.Reject, clients.Postpone, clients.Forward:
 		if handler, waits := p.handlers.Load(c.ID); waits {
 			handler.(chan clients.Command) <- c
 		}
+	default:
+		go p.run(ctx, c, p.manage)
 	}
+}
+
+func (p *program) run(ctx context.Context, c clients.Command,
+	call func(context.Context, clients.Command) (clients.Result, error)) {
+	r, err := call(ctx, c)
+	p.end(c, r, err)
 }
 
 func (p *program) call(ctx context.Context, c clients.Command) (clients.Result, error) {
 	switch c.Op {
+	case clients.Publish:
+		ack, err := p.client.Publish(ctx, c.Name, recordOf(c), optionsOf(c)...)
+		return acked(ack), err
 	case clients.Atomic:
 		acks, err := p.client.PublishAtomic(ctx, client.AtomicRecord{Topic: c.Name, Record: recordOf(c),
 			Options: optionsOf(c)})
@@ -99,8 +117,8 @@ func (p *program) call(ctx context.Context, c clients.Command) (clients.Result, 
 		}
 		return acked(acks[0]), nil
 	case clients.Schedule:
-		scheduled, err := p.client.Schedule(ctx, c.Name, recordOf(c), client.Delay(milliseconds(c.Delay)))
-		return clients.Result{Offset: int64(scheduled.ID)}, err
+		scheduled, err := p.client.Schedule(ctx, c.Name, recordOf(c), client.Delay(milliseconds(c.Delay)), optionsOf(c)...)
+		return clients.Result{Offset: int64(scheduled.ID), Duplicate: scheduled.Duplicate}, err
 	}
 
 	reply, err := p.client.Request(ctx, c.Name, recordOf(c))
@@ -119,7 +137,8 @@ func (p *program) stream(ctx context.Context, c clients.Command) error {
 				return nil
 			})
 	case clients.Consume:
-		return p.client.Consume(ctx, c.Name, client.ConsumeOptions{Concurrency: c.Concurrency},
+		options := client.ConsumeOptions{Concurrency: c.Concurrency, Timeout: milliseconds(c.TimeLimit)}
+		return p.client.Consume(ctx, c.Name, options,
 			func(ctx context.Context, d *client.Delivery) error { return p.consume(ctx, c, d) })
 	}
 
@@ -150,6 +169,8 @@ func (p *program) consume(ctx context.Context, c clients.Command, d *client.Deli
 		d.NackWith(client.NackOptions{Reason: end.Reason, Delay: new(milliseconds(end.Delay))})
 	case clients.Reject:
 		return d.Term(ctx, end.Reason)
+	case clients.Postpone:
+		return client.Postpone(milliseconds(end.Delay))
 	}
 	return err
 }
@@ -188,6 +209,9 @@ func (p *program) end(c clients.Command, r clients.Result, err error) {
 		r.Outcome = clients.Unknown
 	}
 
+	if rejected, ok := errors.AsType[*client.RejectedError](err); ok {
+		r.Code = rejected.Code.String()
+	}
 	for code, sentinel := range map[string]error{"conflict": client.ErrConflict, "not_found": client.ErrNotFound,
 		"no_responders": client.ErrNoResponders, "revoked": client.ErrRevoked} {
 		if errors.Is(err, sentinel) {
@@ -218,6 +242,9 @@ func optionsOf(c clients.Command) (options []client.PublishOption) {
 	}
 	if c.ExpectOffset != nil {
 		options = append(options, client.ExpectOffset(*c.ExpectOffset))
+	}
+	if c.IdempotencyKey != "" {
+		options = append(options, client.IdempotencyKey(c.IdempotencyKey))
 	}
 	return options
 }
