@@ -59,6 +59,6 @@ def test_health_is_false_without_a_majority() -> None:
 
         with cluster.client(servers=cluster.node(leader)["client"], timeout=3600) as client:
             assert client.health(PATIENCE)
-            with cluster.frozen(first), cluster.frozen(second):
-                until(lambda: not client.health())
+            with cluster.killed(first, second):
+                assert not client.health()  # The leader still answers pings and local reads.
             assert client.health(PATIENCE)

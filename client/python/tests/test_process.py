@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import threading
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -145,6 +146,16 @@ def test_a_forgotten_client_closes(name: str) -> None:
     until(lambda: set(threading.enumerate()) <= before)
 
 
+def is_ready(opener: urllib.request.OpenerDirector, port: int) -> bool:
+    try:
+        opener.open(f"http://127.0.0.1:{port}/ready", timeout=PATIENCE).close()
+    except urllib.error.HTTPError as error:
+        error.close()
+        assert error.code == 503
+        return False
+    return True
+
+
 @pytest.mark.parametrize("server", ["uvicorn", "gunicorn"])
 def test_the_web_service_of_the_readme(waxwing: Client, name: str, tmp_path: Path, server: str) -> None:
     at_import = f'import asyncio\nasyncio.run(client.publish("{name}", "import"))\n' if server == "gunicorn" else ""
@@ -157,6 +168,7 @@ def test_the_web_service_of_the_readme(waxwing: Client, name: str, tmp_path: Pat
         env = os.environ | {"HOME": str(tmp_path)}
         with running(sys.executable, "-m", server, "web:app", *flags, cwd=tmp_path, pass_fds=[fd], env=env) as process:
             opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            until(lambda: is_ready(opener, port))
             for body in numbers(10):
                 opener.open(f"http://127.0.0.1:{port}/visits/{body}", b"", PATIENCE).close()
             process.terminate()
