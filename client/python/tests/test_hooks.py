@@ -161,7 +161,10 @@ def test_calls_end_while_a_destructor_blocks_the_clients_thread(name: str, holdi
         blocked.wait()
 
         async def await_receipt():
-            await client.send("{name}", "")
+            receipt = client.send("{name}", "")
+            impatient = asyncio.ensure_future(receipt)
+            asyncio.get_running_loop().call_later(0.1, impatient.cancel)  # The other task has relied on its timer.
+            await asyncio.ensure_future(receipt)
         calls = [
             lambda: client.publish("{name}", ""),
             lambda: asyncio.run(await_receipt()),

@@ -54,10 +54,8 @@ It is reentrant, because a signal handler or a destructor may use the client whi
 Keep it in a slot: when eventlet patches, it replaces the locks that it finds in the __dict__ of any object.
 """
 
-
-def is_held(lock: Lock) -> bool:
-    """Whether the calling thread holds the lock."""
-    return lock._is_owned()  # type: ignore[attr-defined, no-any-return]
+is_held: Callable[[Lock], bool] = Lock._is_owned  # type: ignore[attr-defined]
+"""Whether the calling thread holds the lock."""
 
 
 def start_thread(name: str, function: Callable[[], object], *, native: bool) -> None:

@@ -49,8 +49,12 @@ class Watchdog:
 
     async def wait(self, signal: Signal, ready: Callable[[], object]) -> None:
         """Suspends the task until `ready()` is true."""
-        while not await signal.wait(ready, SLEEP_SECONDS_MAX):
-            self._check()
+        checked = monotonic()
+        while not ready():
+            if monotonic() - checked > SLEEP_SECONDS_MAX * 0.9:  # A timer may fire a little early.
+                self._check()
+                checked = monotonic()
+            await signal.wait_briefly(ready)
 
     def _check(self) -> None:
         self._sleeps = self._sleeps + 1 if self._ticks == self._engine.ticks else 0

@@ -77,10 +77,11 @@ class Signal:
     A waiter that is cancelled or times out takes nothing and leaves nothing behind.
     """
 
-    __slots__ = ("_waiters",)
+    __slots__ = ("_alarms", "_waiters")
 
     def __init__(self) -> None:
         self._waiters: dict[Sleeper | asyncio.Future[None], bool] = {}
+        self._alarms: dict[asyncio.AbstractEventLoop, asyncio.TimerHandle] = {}  # See `wait_briefly`.
 
     def notify(self) -> None:
         loops: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
@@ -138,6 +139,29 @@ class Signal:
                 if timer:
                     timer.cancel()
                     ticked._waiters.pop(future, False)
+
+    async def wait_briefly(self, ready: Callable[[], object]) -> None:
+        """Suspends the task until the next notification, for at most SLEEP_SECONDS_MAX, unless `ready()` is true.
+
+        The tasks of a loop share the timer of the first one. A timer for each would double the cost of a publish.
+        """
+        loop = asyncio.get_running_loop()
+        future = loop.create_future()
+        is_first = loop not in self._alarms
+        if is_first:
+            self._alarms[loop] = loop.call_later(SLEEP_SECONDS_MAX, _wake, future)
+
+        self._waiters[future] = True
+        try:
+            if not ready():
+                await future
+        finally:
+            self._waiters.pop(future, False)
+            if is_first:
+                self._alarms.pop(loop).cancel()
+                futures = [waiter for waiter in self._waiters.copy() if not isinstance(waiter, Sleeper)]
+                with suppress(RuntimeError):  # The loop is closed.
+                    _wake(*(other for other in futures if other.get_loop() is loop))
 
 
 ticked = Signal()
