@@ -154,14 +154,15 @@ def test_the_hub_of_gevent_may_publish_and_a_signal_stops_its_worker(waxwing: Cl
     [
         "import freezegun; freezegun.freeze_time('2100-01-01').start()",
         "import waxwing_mq, freezegun; freezegun.freeze_time('2000-01-01').start()",
-        "import uvloop; asyncio.run = uvloop.run; asyncio.SelectorEventLoop = uvloop.Loop",
-        "import waxwing_mq, nest_asyncio, uvloop; nest_asyncio.apply(); asyncio.run = uvloop.run",
+        "import uvloop; new_loop = asyncio.SelectorEventLoop = uvloop.Loop",
+        "import waxwing_mq, nest_asyncio, uvloop; nest_asyncio.apply(); new_loop = uvloop.Loop",
     ],
     ids=["freezegun first", "freezegun after import", "uvloop", "nest_asyncio"],
 )
 def test_calls_work_and_time_out_with_other_clocks_and_loops(name: str, patch: str) -> None:
     source = f"""
         import asyncio, contextlib
+        new_loop = asyncio.new_event_loop
         {patch}
         {CLIENT}
         print(client.publish("{name}", "").offset)
@@ -175,6 +176,6 @@ def test_calls_work_and_time_out_with_other_clocks_and_loops(name: str, patch: s
                 print((await client.publish("{name}", "")).offset)
                 with contextlib.suppress(TimeoutError):
                     await client.subscribe("{name}").next(0.6)
-        asyncio.run(main())
+        new_loop().run_until_complete(main())
     """
     assert output_of(source) == ["0", "1"]

@@ -85,8 +85,8 @@ class Engine:
 
         self._thread_id: int | None = None
         self._context = contextvars.Context()  # That of a caller would live for as long as the connection.
-        self.log_thread = LogThread()
         self.loop = self._context.run(Loop)
+        self.log_thread = LogThread()
         self.soon(self._tick)
 
         # As a greenlet, the loop would seem to run in all other greenlets too, and Django would refuse their queries.

@@ -1,5 +1,6 @@
 """The engine's event loop. It shares nothing with the program's loops, and uses nothing that programs patch."""
 
+import _asyncio
 import _socket
 import asyncio
 import logging
@@ -42,6 +43,10 @@ class Loop(BaseSelectorEventLoop):
 
     def time(self) -> float:
         return monotonic()
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        """nest_asyncio replaces asyncio.Task with a class in which timeouts fail since Python 3.14."""
+        return _asyncio.Task(coro, loop=self, **options)
 
     def default_exception_handler(self, context: dict[str, Any]) -> None:
         log.error("%s", context["message"], exc_info=context.get("exception"))
