@@ -83,7 +83,7 @@ def site(waxwing_broker: Broker, tmp_path: Path) -> Iterator[Site]:
         yield site
 
 
-@pytest.mark.parametrize("pool", [*POOLS, "solo"], scope="class")
+@pytest.mark.parametrize("pool", [*POOLS, "solo", "gevent"], scope="class")
 class TestWithOneWorker:
     @pytest.fixture(scope="class")
     @staticmethod
@@ -117,7 +117,7 @@ class TestWithOneWorker:
         origin = waxwing.subscribe(f"{site.name}.dead", start="earliest").next(PATIENCE).origin
         assert origin and origin.attempts == 2
 
-    def test_inspect_and_control(self, site: Site) -> None:
+    def test_inspect_and_control(self, site: Site, waxwing: Client) -> None:
         asked = {"destination": ["one@test"], "timeout": PATIENCE}
         inspect = site.app.control.inspect(**asked)
         assert inspect.stats()["one@test"]["broker"]["hostname"] == f"waxwing:///{site.name}"
@@ -126,9 +126,7 @@ class TestWithOneWorker:
         assert result_of(site.send("add", 3, 3, queue="extra")) == 6
 
         site.app.control.cancel_consumer("extra", reply=True, **asked)
-        site.send("note", "unwanted", queue="extra")
-        assert result_of(site.send("note", "wanted"))
-        assert site.notes() == ["wanted"]
+        until(lambda: waxwing.describe_group(f"{site.name}.queue.extra").members == 0)
 
     def test_a_monitor_gets_events(self, site: Site) -> None:
         events: list[dict[str, Any]] = []
@@ -231,6 +229,8 @@ def test_a_cold_shutdown_gives_the_running_task_back(site: Site, waxwing: Client
     site.send("hold_late", "one")
     until(site.notes)
 
+    # Celery ends only the tasks whose start its main process has noticed.
+    until(lambda: any(site.app.control.inspect(limit=1, timeout=PATIENCE).active().values()))
     worker.send_signal(signal.SIGQUIT)
     worker.wait(PATIENCE)
     with waxwing.open_consumer(site.queue) as consumer:

@@ -72,6 +72,19 @@ def test_any_of_the_urls_is_enough(waxwing_broker: Broker) -> None:
             connection.maybe_switch_next()
 
 
+def test_the_client_closes_with_the_last_connection(connection: Connection) -> None:
+    engine = connection.connection.namespace.engine
+    with connection.clone() as other:
+        inbox = Inbox(other, Queue("q"), Queue("mine", Exchange("x"), exclusive=True))
+        assert other.connection.namespace.engine is engine
+
+    put(connection, "q", 1)
+    connection.close()
+    until(lambda: engine.closed)
+    with pytest.raises(ConnectionError, match="closed"):
+        inbox.channel.queue_declare("q")
+
+
 @pytest.mark.parametrize(
     ("queue", "text"),
     [
@@ -115,6 +128,9 @@ def test_every_name_has_a_queue_of_its_own(connection: Connection) -> None:
     for name in names:
         put(connection, name, name)
     assert [Inbox(connection, Queue(name)).next().payload for name in names] == names
+
+    with pytest.raises(ConfigError, match="shorten"):
+        put(connection, "ü" * 40, 1)
 
 
 @pytest.mark.parametrize(
@@ -180,29 +196,43 @@ def test_get_sees_what_was_just_sent_or_requeued(connection: Connection) -> None
     assert queue.get() is None
 
 
+def test_a_message_expires_in_a_private_queue(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    with connection.SimpleBuffer("q") as buffer:
+        buffer.put("old", expiration=600)
+        buffer.put("good", expiration=6000)
+
+        later = time.time() + 601
+        monkeypatch.setattr(time, "time", lambda: later)
+        assert buffer.get(timeout=PATIENCE).payload == "good"
+
+
 def test_queues_share_the_prefetch_limit_and_take_turns(connection: Connection, waxwing: Client, name: str) -> None:
     put(connection, "a", *"aaaaaa")
     put(connection, "b", *"bbbbbb")
-    inbox = Inbox(connection, Queue("a"), Queue("b"), prefetch=1)
+    put(connection, "c", *["c" * 2_000_000] * 3)  # These records always arrive last.
+    inbox = Inbox(connection, Queue("a"), Queue("b"), Queue("c"), prefetch=1)
 
     order = ""
-    for _ in range(6):
+    for _ in range(9):
         message = inbox.next()
-        order += message.payload
-        until(lambda: sum(waxwing.describe_group(f"{name}.queue.{queue}").in_flight for queue in "ab") == 1)
+        order += message.payload[0]
+        until(lambda: sum(waxwing.describe_group(f"{name}.queue.{queue}").in_flight for queue in "abc") == 1)
         with pytest.raises(TimeoutError):
             connection.drain_events(timeout=0)
         message.ack()
 
-    assert set(order[1:]) == {"a", "b"}
+    assert set(order[1:]) == {"a", "b", "c"}
 
 
-def test_closing_stores_the_acks_and_returns_the_rest(connection: Connection, waxwing: Client, name: str) -> None:
+def test_closing_stores_acks_and_returns_the_rest(
+    connection: Connection, proxy: Proxy, waxwing: Client, name: str
+) -> None:
     put(connection, "q", 1, 2, 3, 4)
-    first = Inbox(connection, Queue("q"))
-    messages = [first.next() for _ in range(3)]
-    messages[1].ack(multiple=True)
-    first.channel.close()
+    with Connection(f"waxwing://{proxy.address}/{name}", connect_timeout=PATIENCE) as other:
+        first = Inbox(other, Queue("q"))
+        messages = [first.next() for _ in range(3)]
+        proxy.cut()
+        messages[1].ack(multiple=True)
 
     assert waxwing.describe_group(f"{name}.queue.q").pending == 2
     with pytest.raises(ConnectionError):

@@ -98,17 +98,20 @@ class Reader:
 class Channel(base.StdChannel):
     """Like any channel of kombu, it is for one thread. But any thread may acknowledge or reject a message."""
 
-    def __init__(self, transport: Transport, namespace: Namespace, channel_id: int) -> None:
+    def __init__(self, transport: Transport, channel_id: int) -> None:
         self.connection: Transport | None = transport  # kombu takes None to mean that the channel is closed.
         self.channel_id = channel_id
         self.readers: dict[str, Reader] = {}  # By consumer tag.
         self._transport = transport
-        self._namespace = namespace
         self._pid = os.getpid()
         self._prefetch = Prefetch(transport.wake)
         self._getters: dict[str, Consumer] = {}  # The members for basic_get, by queue.
         self._tags = itertools.count(1)
         self._unacked: dict[int, Callable[[Outcome], None]] = {}  # By delivery tag.
+
+    @property
+    def _namespace(self) -> Namespace:
+        return self._transport.namespace
 
     def exchange_declare(
         self, exchange: str, type: str = "direct", passive: bool = False, arguments: Any = None, **_: Any
@@ -162,7 +165,7 @@ class Channel(base.StdChannel):
         if exclusive or (auto_delete and (is_control or _UNIQUE.search(queue))):
             # Celery sets these two to clean up. Here the queue ends with its connection, and its topic has a max_age.
             _refuse_arguments(f"queue {queue!r}", arguments, "x-expires", "x-message-ttl")
-            private[queue] = PrivateQueue(self._namespace, self._transport.wake)
+            private[queue] = PrivateQueue(self._transport.wake)
             return Declared(queue, 0, 0)
 
         if is_control:
@@ -190,8 +193,11 @@ class Channel(base.StdChannel):
         if "\t" in exchange + queue:
             raise unsupported(f"a tab in the names {exchange!r} and {queue!r}", "rename them")
 
-        owner = self._transport.private.get(queue) or self._namespace
-        owner.bind(Binding(exchange, kind, queue, routing_key or ""))
+        binding = Binding(exchange, kind, queue, routing_key or "")
+        if queue in self._transport.private:
+            self._transport.private[queue].bind(self._namespace, binding)
+        else:
+            self._namespace.bind(binding)
 
     def queue_unbind(self, queue: str, exchange: str, routing_key: str = "", **_: Any) -> None:
         bindings = {Binding(exchange, kind, queue, routing_key or "") for kind in EXCHANGE_TYPES}

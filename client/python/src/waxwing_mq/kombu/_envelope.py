@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -37,7 +38,7 @@ class Envelope:
         """Returns None if the record is no message of this transport."""
         try:
             fields = json.loads(record.header(_HEADER))
-            return cls(
+            envelope = cls(
                 record.body or b"",
                 fields["content_type"],
                 fields["content_encoding"],
@@ -47,6 +48,8 @@ class Envelope:
                 str(fields["routing_key"]),
                 float(fields["sent"]),
             )
+            envelope.ttl()  # A malformed expiration must fail here, where it stops no consumer.
+            return envelope
         except Exception:  # The application's own JSON decoders may raise anything.
             return None
 
@@ -87,6 +90,10 @@ class Envelope:
         if milliseconds is None or self.is_task:
             return None
         return max(int(milliseconds), 1) / 1000
+
+    def has_expired(self) -> bool:
+        ttl = self.ttl()
+        return ttl is not None and time.time() > self.sent + ttl
 
     def revocations(self) -> list[str]:
         """Returns the keys for the table of revocations, if this is a control command that revokes tasks."""

@@ -22,6 +22,7 @@ from ._table import Table
 _BROADCAST_AGE = timedelta(minutes=5)  # As long as Celery lets a control command wait.
 _REVOCATION_AGE = timedelta(days=400)  # Longer than the year for which a task can be delayed.
 _DEAD_AGE = timedelta(days=14)
+_NAME_BYTES_MAX = 255
 
 
 class Binding(NamedTuple):
@@ -53,6 +54,7 @@ class Namespace:
     """Any number of connections, threads and forked processes may share it."""
 
     def __init__(self, name: str, options: Options) -> None:
+        self.settings = name, options
         self.client = Client(**options)
         self.revocations = Table(f"{name}.revoked")
         self._name = name
@@ -66,10 +68,16 @@ class Namespace:
 
     def queue_topic(self, queue: str) -> str:
         """Returns the name of a shared queue's topic, which is also that of its group."""
-        return f"{self._name}.queue.{_escape(queue)}"
+        return self._topic("queue", queue)
 
     def _broadcast_topic(self, exchange: str) -> str:
-        return f"{self._name}.broadcast.{_escape(exchange)}"
+        return self._topic("broadcast", exchange)
+
+    def _topic(self, kind: str, name: str) -> str:
+        topic = f"{self._name}.{kind}.{_escape(name)}"
+        if len(topic) > _NAME_BYTES_MAX:
+            raise ConfigError(f"the name of topic {topic} has more than {_NAME_BYTES_MAX} bytes; shorten {name!r}")
+        return topic
 
     def _exists(self, topic: str) -> bool:
         # Publishing would tell, too, but a rule of auto_create could then make a topic that nobody reads or empties.
@@ -80,7 +88,8 @@ class Namespace:
         return topic in self._existing
 
     def _create_if_missing(self, topic: str, **settings: Unpack[TopicSettings]) -> None:
-        # Creating needs the right `manage` even if the topic exists.
+        # Creating needs the right `manage` even if the topic exists. It may have been deleted since the last look.
+        self._existing.discard(topic)
         if self._exists(topic):
             return
 
@@ -92,7 +101,6 @@ class Namespace:
     def declare_queue(self, queue: str) -> GroupInfo | None:
         """Creates what a shared queue lacks. Returns its group, unless this identity may only publish."""
         name = self.queue_topic(queue)
-        self._existing.discard(name)
         self._create_if_missing(name, queue=True)
         try:
             return self.client.describe_group(name)

@@ -20,18 +20,17 @@ from ._shared import Outcome, Received
 class PrivateQueue:
     """Subscribes to the topics of its exchanges. The broker stores nothing for it, so a crash leaves nothing behind."""
 
-    def __init__(self, namespace: Namespace, wake: Callable[[], None]) -> None:
+    def __init__(self, wake: Callable[[], None]) -> None:
         self.bindings: set[Binding] = set()
-        self._namespace = namespace
         self._wake = wake
         self._feeds: dict[str, Feed] = {}  # By exchange.
         self._waiting: deque[Received] = deque()
 
-    def bind(self, binding: Binding) -> None:
+    def bind(self, namespace: Namespace, binding: Binding) -> None:
         """The queue gets every matching message that is published after this returns."""
         if binding.exchange not in self._feeds:
-            topic = self._namespace.declare_broadcast(binding.exchange)
-            feed = _WakingFeed(self._namespace.engine, topic, self._wake)
+            topic = namespace.declare_broadcast(binding.exchange)
+            feed = _WakingFeed(namespace.engine, topic, self._wake)
             feed.engine.submit(feed.open()).result()
             self._feeds[binding.exchange] = feed
         self.bindings.add(binding)
@@ -49,10 +48,13 @@ class PrivateQueue:
 
     def take(self) -> Received | None:
         """Returns the next message that has arrived. Raises if the broker has ended a subscription."""
-        while not self._waiting:
-            if not self._read():
-                return None
-        return self._waiting.popleft()
+        while self._waiting or self._read():
+            received = self._waiting.popleft() if self._waiting else None
+
+            # The broker has sent the record at once, so it could not apply the time to live.
+            if received and not (received.envelope and received.envelope.has_expired()):
+                return received
+        return None
 
     def _read(self) -> bool:
         """Reads one record of each exchange, and keeps those that match a binding. Returns whether there was any."""

@@ -8,8 +8,8 @@ from .. import _wire as wire
 from .._engine import Engine
 from .._native import monotonic
 from .._subscription import AsyncSubscription, Feed, SubscribeOptions
-from ..errors import NotFoundError
-from ..records import Message
+from ..errors import DeniedError, NotFoundError
+from ..records import Message, Notice
 
 
 class Entry(NamedTuple):
@@ -44,7 +44,7 @@ class Table:
 
         self._next = max(self._next, offsets.start)
         if self._next < offsets.stop:
-            options = SubscribeOptions(start=self._next, partition=0, stop_at_end=True, on_notice=lambda _: None)
+            options = SubscribeOptions(start=self._next, partition=0, stop_at_end=True, on_notice=_on_notice)
             async with AsyncSubscription(Feed(engine, self.topic, options), None) as records:
                 async for record in records:
                     self._apply(record)
@@ -73,3 +73,9 @@ class Table:
         else:
             self.entries[key] = Entry(record.offset, record.time.timestamp())
             self.entries.move_to_end(key)
+
+
+def _on_notice(notice: Notice) -> None:
+    """Deleted records are no part of a table. But after a denial, it would lack records that exist."""
+    if notice.kind == "denied":
+        raise DeniedError(f"read {notice.topic}: {notice.text}; ask an administrator for the right", "denied")

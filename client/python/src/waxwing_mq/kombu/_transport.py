@@ -12,8 +12,11 @@ from typing import Any, Self
 
 from kombu.transport import base
 
+from .._config import Options
 from .._engine import Engine
 from .._log import log
+from .._native import Lock
+from .._process import CLOSE_SECONDS
 from .._signal import Signal
 from ..errors import RefusedError, UnavailableError, UnknownOutcomeError
 from ._channel import EXCHANGE_TYPES, Channel, Reader
@@ -23,8 +26,31 @@ from ._settings import settings_of
 
 _BURST_MAX = 100  # The most messages that are delivered before the event loop does its other work.
 
-# Celery opens a dozen connections in a process. Those with the same settings share a client, which closes with them.
-_namespaces: weakref.WeakValueDictionary[str, Namespace] = weakref.WeakValueDictionary()
+
+class _Namespaces:
+    """Celery opens a dozen connections in a process. Those with the same settings share a namespace and its client."""
+
+    def __init__(self) -> None:
+        self._users: weakref.WeakKeyDictionary[Transport, Namespace] = weakref.WeakKeyDictionary()
+        self._locks: dict[int, Lock] = {}  # One for each process ID, since a fork may copy a lock that is held.
+
+    def acquire(self, user: Transport, name: str, options: Options) -> Namespace:
+        with self._locks.setdefault(os.getpid(), Lock()):
+            equal = [namespace for namespace in self._users.values() if namespace.settings == (name, options)]
+            self._users[user] = equal[0] if equal else Namespace(name, options)
+            return self._users[user]
+
+    def release(self, user: Transport) -> None:
+        """After its last user, a client sends the events that are left, and closes in the background."""
+        with self._locks.setdefault(os.getpid(), Lock()):
+            namespace = self._users.pop(user, None)
+            is_used = namespace in list(self._users.values())
+
+        if namespace and not is_used:
+            namespace.client._begin_close(CLOSE_SECONDS)
+
+
+_namespaces = _Namespaces()
 
 
 class Transport(base.Transport):
@@ -67,13 +93,15 @@ class Transport(base.Transport):
     def establish_connection(self) -> Self:
         settings: Any = self.client
         name, options = settings_of(settings)
-        namespace = _namespaces.setdefault(repr((name, options)), Namespace(name, options))
+        namespace = _namespaces.acquire(self, name, options)
 
         engine = namespace.engine
         deadline = engine.deadline(min(settings.connect_timeout or engine.config.timeout, engine.config.timeout))
         connection = engine.submit(engine.connected(deadline)).result()
         if not connection:
-            raise engine.give_up("connect")
+            error = engine.give_up("connect")
+            _namespaces.release(self)
+            raise error
 
         self._namespace = namespace
         return self
@@ -85,14 +113,17 @@ class Transport(base.Transport):
             self.delete_private(queue)
         self.unregister_from_event_loop(connection, None)
         self._namespace = None
+        _namespaces.release(self)
 
-    def _connected(self) -> Namespace:
+    @property
+    def namespace(self) -> Namespace:
+        """Raises ConnectionError once the connection is closed, so that kombu opens another."""
         if not self._namespace:
             raise ConnectionError("the connection to Waxwing is closed")
         return self._namespace
 
     def create_channel(self, connection: object) -> Channel:
-        channel = Channel(self, self._connected(), next(self._channel_ids))
+        channel = Channel(self, next(self._channel_ids))
         self.channels.append(channel)
         return channel
 
@@ -121,7 +152,7 @@ class Transport(base.Transport):
 
     def _next_reader(self) -> Reader | None:
         """Returns the reader that has a message and has waited longest. It never waits for the broker."""
-        namespace = self._connected()
+        namespace = self.namespace
         if self._error:
             error = self._error
             self._error = None
@@ -153,7 +184,7 @@ class Transport(base.Transport):
 
     def register_with_event_loop(self, connection: object, loop: Any) -> None:
         self.unregister_from_event_loop(connection, loop)
-        self._waker = _Waker(self._connected().engine, loop)
+        self._waker = _Waker(self.namespace.engine, loop)
         loop.add_reader(self._waker.readable, self._on_woken, self._waker)
         self.wake()
 
