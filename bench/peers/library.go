@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -23,6 +24,13 @@ import (
 //   - group: one member reads and acknowledges all of these, until the broker reports that none is left. The program
 //     fails unless each came once and unchanged.
 //   - fast batch: publish -records in one fast batch of NATS, if the library has that.
+//
+// Celery counts as a language, and its brokers as libraries. Each of its jobs has -slow tasks that do almost nothing,
+// and fails unless each ran once. A worker has a concurrency of 4, and Celery's defaults otherwise:
+//
+//   - send and work: 4 processes send while a prefork worker runs the tasks.
+//   - send: one process sends, and waits for the confirmation of each task.
+//   - work: a worker runs tasks that are waiting, with the prefork or the thread pool, with or without acks_late.
 type library struct {
 	language, name string
 	start          func(context.Context, *settings, *servers) (system, error)
@@ -35,6 +43,8 @@ const (
 	hasNode   = `command -v npm && node -e 'process.exit(+(parseInt(process.versions.node) < 20))'`
 	getPython = "install Python 3.%d or later with venv, and name it in PYTHON if it is not python3"
 	getNode   = "install Node 20 or later, and npm"
+	hasRabbit = "command -v rabbitmq-server && command -v rabbitmqctl && command -v epmd"
+	getRabbit = "install micromamba, and put ../../.ci/rabbitmq before this command"
 
 	libraryWait = 10 * time.Minute // for all jobs of a library
 )
@@ -46,6 +56,8 @@ var libraries = []library{
 	{"python", "nats-core", natsKind(true, true), fmt.Sprintf(hasPython, 13), fmt.Sprintf(getPython, 13)},
 	{"node", "waxwing-mq", startWaxwing, hasNode, getNode},
 	{"node", "nats.js", natsKind(true, true), hasNode, getNode},
+	{"celery", "waxwing-mq", startWaxwing, fmt.Sprintf(hasPython, 11), fmt.Sprintf(getPython, 11)},
+	{"celery", "rabbitmq", startRabbitMQ, hasRabbit + " && " + fmt.Sprintf(hasPython, 11), getRabbit},
 }
 
 type language string
@@ -55,6 +67,7 @@ func (l language) String() string { return string(l) }
 var programs = map[string][]string{
 	"python": {"libraries/.venv/bin/python", "libraries/jobs.py"},
 	"node":   {"node", "libraries/jobs.mjs"},
+	"celery": {"libraries/.venv/bin/python", "libraries/celery_jobs.py"},
 }
 
 func (l library) check(ctx context.Context) error {
@@ -73,7 +86,7 @@ type timing struct {
 
 // compareLibraries lets the libraries of -languages do their jobs in turn, and prints a table.
 func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log io.Writer) error {
-	languages, err := choose("-languages", s.languages, []language{"python", "node"})
+	languages, err := choose("-languages", s.languages, []language{"python", "node", "celery"})
 	if err != nil {
 		return err
 	}
@@ -139,6 +152,11 @@ func (l library) do(ctx context.Context, s *settings, dir string, log io.Writer)
 
 	program := exec.CommandContext(ctx, programs[l.language][0], programs[l.language][1], string(task))
 	program.Stderr = log
+
+	// A program that is killed cannot stop its workers.
+	program.Cancel = func() error { return program.Process.Signal(os.Interrupt) }
+	program.WaitDelay = time.Minute
+
 	out, err := program.Output()
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)

@@ -4,6 +4,7 @@
 //
 //	go run . -rounds 5
 //	go run . -languages python,node -records 100000    # the libraries of Waxwing and NATS; see library.go
+//	../../.ci/rabbitmq go run . -languages celery       # Celery on Waxwing and on RabbitMQ
 //
 // Figures of a shared or small machine say little by themselves; the ratios of one run say more. The client and all
 // servers share the machine and its disk.
@@ -66,6 +67,9 @@ type settings struct {
 // languageFlags are the flags that may be combined with -languages.
 const languageFlags = "languages rounds records slow size delay scratch waxwing"
 
+// celeryFlags are those that are left if Celery is among the languages.
+const celeryFlags = "languages rounds slow size scratch waxwing"
+
 // parse fills in the settings from the command line. With -languages, it refuses the flags that would have no effect.
 func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
@@ -90,7 +94,7 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
 	f.StringVar(&s.languages, "languages", "",
-		"compare the libraries of Waxwing and NATS for python, node or both, in place of -systems and -jobs")
+		"in place of -systems and -jobs: python and node compare libraries with those of NATS, celery with RabbitMQ")
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
 
@@ -102,9 +106,14 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 		return errors.New("-rounds and -slow are at least 1, -records at least 8; there are no arguments besides flags")
 	}
 
+	allowed := languageFlags
+	if strings.Contains(s.languages, "celery") {
+		allowed = celeryFlags
+	}
+
 	f.Visit(func(set *flag.Flag) {
-		if s.languages != "" && !slices.Contains(strings.Fields(languageFlags), set.Name) {
-			err = fmt.Errorf("-%s does not go with -languages; these flags do: %s", set.Name, languageFlags)
+		if s.languages != "" && !slices.Contains(strings.Fields(allowed), set.Name) {
+			err = fmt.Errorf("-%s does not go with -languages %s; these flags do: %s", set.Name, s.languages, allowed)
 		}
 	})
 	return err

@@ -145,11 +145,15 @@ func TestWithoutRedis(t *testing.T) {
 
 // TestLibraries runs every job with each library for a moment. The programs verify the records.
 func TestLibraries(t *testing.T) {
-	for _, language := range []string{"python", "node"} {
+	for _, language := range []string{"python", "node", "celery"} {
 		t.Run(language, func(t *testing.T) {
+			args := []string{"-languages", language, "-rounds", "1", "-slow", "10", "-scratch", t.TempDir()}
+			if language != "celery" {
+				args = append(args, "-records", "160")
+			}
+
 			var table, log bytes.Buffer
-			err := run(t.Context(), []string{"-languages", language, "-rounds", "1", "-records", "160", "-slow", "10",
-				"-scratch", t.TempDir()}, &table, &log)
+			err := run(t.Context(), args, &table, &log)
 			for _, l := range libraries {
 				if l.language == language {
 					t.Run(l.name, func(t *testing.T) {
@@ -160,6 +164,9 @@ func TestLibraries(t *testing.T) {
 						jobs := []string{"pipelined", "one at a time", "group"}
 						if l.name == "nats-core" || l.name == "nats.js" {
 							jobs = append(jobs, "fast batch")
+						}
+						if language == "celery" {
+							jobs = []string{"send and work", "send", "work, prefork, early acks", "work, threads, late acks"}
 						}
 
 						for _, job := range jobs {
@@ -175,8 +182,10 @@ func TestLibraries(t *testing.T) {
 }
 
 func TestLanguagesRefuseFlagsThatTheyWouldIgnore(t *testing.T) {
-	err := run(t.Context(), []string{"-languages", "node", "-partitions", "3"}, io.Discard, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "-partitions does not go with -languages") {
-		t.Errorf("got %v", err)
+	for language, flag := range map[string]string{"node": "-partitions", "celery": "-records"} {
+		err := run(t.Context(), []string{"-languages", language, flag, "30"}, io.Discard, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), flag+" does not go with -languages") {
+			t.Errorf("%s with %s: got %v", language, flag, err)
+		}
 	}
 }
