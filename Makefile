@@ -9,9 +9,9 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
 FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients tls kafka browser
-FULL    += life soak compose fuzz
+FULL    += celery life soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
-NIGHTLY += soak-long fuzz-long
+NIGHTLY += celery-long soak-long fuzz-long
 
 # The tests of lane 2 that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
@@ -25,7 +25,7 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/decisions/0270-time-of-the-checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) race-long soak-long fuzz-long
+SHARED := $(CHECK) $(FULL) race-long celery-long soak-long fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 
@@ -153,6 +153,10 @@ clients: ## the Python and TypeScript libraries: lint, types, their own tests, a
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/typescript/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(GO) test -v -timeout 1h -parallel 4 ./test/clients -clients
 
+celery: ## Celery's workers on three nodes under faults, and kombu's own tests; ONLY=words selects tests
+	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check tests/celery_system -k '$(ONLY)'
+
 tls: ## rustls, OpenSSL, GnuTLS, Java, Node and Chromium connect with the certificates of pki init
 	$(GO) test -v -timeout 30m ./test/tlslibraries -tls
 
@@ -187,7 +191,7 @@ cross: static ## one static binary for each platform we serve
 
 test-peers: ## every job with every broker that is here, for a moment
 	$(GO) vet -C bench/peers ./...
-	$(GO) test -C bench/peers ./...
+	.ci/rabbitmq $(GO) test -C bench/peers -timeout 30m ./...
 
 test-release: ## builds the release twice, and installs the deb under systemd; needs root
 	$(GO) vet -C deploy/release .
@@ -206,6 +210,9 @@ s3: ## the archive and the tier against versitygw, which is compiled first, and 
 	$(GO) vet -C test/s3 .
 	$(GO) test -C test/s3 -count=1 -v -timeout 1h .
 	@.ci/seaweedfs $(GO) test -C test/s3 -count=1 -v -timeout 1h .
+
+celery-long: ## jobs of an hour
+	@WAXWING_LONG_JOB_SECONDS=3600 $(MAKE) --no-print-directory celery ONLY=test_a_long_job
 
 soak-long:
 	@$(MAKE) --no-print-directory soak SOAKTIME=45m

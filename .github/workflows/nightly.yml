@@ -13,7 +13,7 @@ jobs:
       fail-fast: false
       matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
         part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, kafka-programs, s3,
-          soak-long, fuzz-long]
+          celery-long, soak-long, fuzz-long]
     container:
       image: golang:1.26-bookworm
       options: --privileged # power cuts and small disks mount file systems
@@ -27,6 +27,6 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=nightly
-      - uses: mamba-org/setup-micromamba@v2 # for SeaweedFS
-        if: matrix.part == 's3'
+      - uses: mamba-org/setup-micromamba@v2 # for SeaweedFS and RabbitMQ
+        if: matrix.part == 's3' || matrix.part == 'test-peers'
       - run: make nightly PARTS=${{ matrix.part }}

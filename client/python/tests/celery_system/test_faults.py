@@ -1,0 +1,214 @@
+"""Real workers with least privilege on three nodes, while workers and nodes die and certificates change."""
+
+import os
+import signal
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from celery import chord
+from deployment import QUEUE, Deployment, kill
+from kombu.exceptions import OperationalError
+from support import PATIENCE, background, until
+
+from waxwing_mq import DeniedError
+
+BEYOND_LEASE_SECONDS = 40  # A lease lasts 30 s unless it is extended.
+LONG_JOB_SECONDS = int(os.environ.get("WAXWING_LONG_JOB_SECONDS", BEYOND_LEASE_SECONDS))  # See `make celery-long`.
+POOLS = ["prefork", "threads"]
+
+pytestmark = pytest.mark.timeout(10 * PATIENCE)
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Deployment]:
+    with ExitStack() as stack:
+        yield Deployment(stack, tmp_path)
+
+
+def test_each_task_runs_once_through_killed_nodes_and_a_renewal(site: Deployment) -> None:
+    for pool in POOLS:
+        site.start_worker(pool, pool, concurrency=2)
+
+    sent: list[str] = []
+    stop = threading.Event()
+
+    def send() -> None:
+        while not stop.wait(0.02):
+            name = str(len(sent))
+            site.send("note", name, countdown=None if len(sent) % 3 else 1)
+            sent.append(name)
+
+    def await_both_workers() -> None:
+        before = len(sent)
+        until(lambda: sending.done() or len({run.worker for run in site.runs() if int(run.name) > before}) == 2)
+
+    sending = background(send)
+    try:
+        await_both_workers()
+
+        # Each node dies once, so every program also loses its own connection.
+        leader = site.cluster.leader()
+        for node in leader, *(node["id"] for node in site.cluster.nodes if node["id"] != leader):
+            with site.cluster.killed(node):
+                await_both_workers()
+
+        site.renew("web")
+        site.renew_workers(*POOLS)
+        await_both_workers()
+    finally:
+        stop.set()
+
+    sending.result(PATIENCE)
+    site.await_empty_queue()
+    assert site.started() == sorted(sent)
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_a_workflow_finishes_after_a_renewal_and_without_the_leader(site: Deployment, pool: str) -> None:
+    site.start_worker("only", pool, concurrency=2)
+    tasks = site.web.tasks
+
+    # The retry makes the pool connect with the old certificate.
+    assert site.send("mail", "first").get(PATIENCE) == "mailed first"
+
+    branches = [tasks["hold_late"].s(name) | tasks["mail"].s() for name in ("a", "b")]
+    workflow = chord(branches, tasks["join"].s(), app=site.web).delay()
+    until(lambda: site.started() == ["a", "b"])
+
+    site.renew_workers("only")
+    with site.cluster.killed(site.cluster.leader()):
+        site.finish_tasks()
+        assert workflow.get(PATIENCE) == "mailed a+mailed b"
+
+    site.await_empty_queue()
+    assert site.started() == ["a", "b"]
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_the_tasks_of_a_worker_that_dies_with_the_leader_return(site: Deployment, pool: str) -> None:
+    victim = site.start_worker("victim", pool, concurrency=2)
+    site.start_task("hold_early", "early")
+    site.await_empty_queue()
+    late = site.start_task("hold_late", "late")
+    site.send("note", "prefetched")
+    until(lambda: site.observer.describe_group(QUEUE).in_flight == 2)
+    site.start_worker("heir", pool, concurrency=2)
+
+    with site.cluster.killed(site.cluster.leader()):
+        kill(victim)
+        site.finish_tasks()
+        assert late.get(PATIENCE) == "late"
+        site.await_empty_queue()
+
+    assert site.started() == ["early", "late", "late", "prefetched"]
+
+
+def test_the_tasks_of_a_killed_worker_do_not_wait_for_the_long_job_of_another(site: Deployment) -> None:
+    victim = site.start_worker("victim", "prefork", concurrency=1)
+    site.start_task("hold_late", "late")
+    for name in "abc":  # These fill its prefetch, so the next task goes to the other worker.
+        site.send("note", name)
+    until(lambda: site.observer.describe_group(QUEUE).in_flight == 4)
+
+    site.start_worker("heir", "prefork", concurrency=3)
+    site.start_task("hold_late", "long")
+    kill(victim)
+    until(lambda: site.started().count("late") == 2)
+
+    site.send("note", "new")
+    until(lambda: site.started() == ["a", "b", "c", "late", "late", "long", "new"])
+
+
+def test_the_task_of_a_killed_pool_process_returns(site: Deployment) -> None:
+    site.start_worker("only", "prefork", concurrency=2)
+    site.start_task("hold_late", "bystander")
+    result = site.start_task("hold_late", "victim")
+
+    os.kill(int(site.runs()[-1].pid), signal.SIGKILL)
+    site.finish_tasks()
+
+    assert result.get(PATIENCE) == "victim"
+    site.await_empty_queue()
+    assert site.started() == ["bystander", "victim", "victim"]
+
+
+def test_a_worker_and_its_job_outlast_a_lost_majority(site: Deployment) -> None:
+    site.start_worker("only", "prefork", concurrency=2)
+    result = site.start_task("hold_late", "job")
+
+    # The outage lasts until the sender has given up. That is as long as a lease, and as any call of the worker.
+    with site.cluster.killed(*(node["id"] for node in site.cluster.nodes[:2])), pytest.raises(OperationalError):
+        site.send("mail", "unsent", retry=False)
+
+    assert site.send("note", "afterwards").get(PATIENCE) == "afterwards"
+    until(lambda: site.answers("only"))
+
+    site.finish_tasks()
+    assert result.get(PATIENCE) == "job"
+    site.await_empty_queue()
+    assert site.started() == ["afterwards", "job"]
+
+
+def test_a_revocation_outlives_all_workers_and_nodes(site: Deployment) -> None:
+    first = site.start_worker("first", "prefork", concurrency=1)
+    site.observer.pause_group(QUEUE)  # On a slow machine, a task could otherwise be due before it is revoked.
+    delayed = site.send("note", "delayed", countdown=10)
+    queued = site.send("note", "queued")
+    kept = site.send("note", "kept", countdown=10)
+
+    with pytest.raises(DeniedError):  # The guide gives a sender no right to revoke.
+        kept.revoke()
+
+    site.monitor.control.revoke(delayed.id)
+    kill(first)
+    site.monitor.control.revoke(queued.id)
+
+    with site.cluster.killed(*(node["id"] for node in site.cluster.nodes)):
+        pass
+    site.observer.resume_group(QUEUE)
+    site.start_worker("second", "threads", concurrency=1)
+
+    site.await_empty_queue()
+    assert site.started() == ["kept"]
+    assert [delayed.state, queued.state, kept.state] == ["REVOKED", "REVOKED", "SUCCESS"]
+
+
+@pytest.mark.timeout(LONG_JOB_SECONDS + 10 * PATIENCE)
+def test_a_long_job_runs_once(site: Deployment) -> None:
+    workers = []
+    results = {}
+    for pool in POOLS:
+        workers.append(site.start_worker(pool, pool, concurrency=2, prefetch=1))
+        for task in "hold_early", "hold_late":
+            results[f"{pool}-{task}"] = site.start_task(task, f"{pool}-{task}")
+
+        # This one waits behind the jobs. It fills the worker's prefetch, so later tasks go to the next worker.
+        results[f"{pool}-prefetched"] = site.send("note", f"{pool}-prefetched")
+        until(lambda: site.observer.describe_group(QUEUE).in_flight == 2 * len(workers))
+
+    site.start_worker("spare", "threads", concurrency=8)  # It would start any job that returns.
+
+    def let_pass(name: str, seconds: int) -> None:
+        """The clock is a countdown, which must run once, too."""
+        results[name] = site.send("note", name, countdown=seconds)
+        results[name].get(seconds + PATIENCE)
+
+    with site.cluster.killed(site.cluster.leader()):
+        let_pass("election", 1)
+    site.renew_workers(*POOLS, "spare")
+    let_pass("work", LONG_JOB_SECONDS)
+
+    # In a warm shutdown, Celery's event loop stands still until the jobs end.
+    for worker in workers:
+        worker.terminate()
+    with site.cluster.killed(site.cluster.leader()):
+        let_pass("shutdown", BEYOND_LEASE_SECONDS)
+
+    site.finish_tasks()
+    assert [worker.wait(PATIENCE) for worker in workers] == [0, 0]
+    site.await_empty_queue()
+    assert [result.get(PATIENCE) for result in results.values()] == list(results)
+    assert site.started() == sorted(results)
