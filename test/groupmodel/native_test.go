@@ -39,8 +39,7 @@ func (m *member) consume(ctx, alive context.Context, exit func(), c *client.Clie
 	stopWatching := context.AfterFunc(alive, func() { c.Close(alive) })
 	defer stopWatching()
 
-	options := client.ConsumeOptions{Concurrency: min(m.width, 8), Grace: roundTimeMax,
-		OnError: func(*client.Delivery, error) error { return nil }}
+	options := client.ConsumeOptions{Concurrency: min(m.width, 8), Grace: roundTimeMax}
 	return c.Consume(ctx, m.group.name, options, func(_ context.Context, d *client.Delivery) error {
 		l := m.nativeLease(c, d, func(context.Context) error { return errUnconfirmed })
 		switch l.behaviour {

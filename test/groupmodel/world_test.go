@@ -259,7 +259,7 @@ func (w *world) awaitAgreement() {
 func (w *world) clientOptions(name string, first int) client.Options {
 	cert := w.cluster.PKI.Client(name)
 	options := client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: w.cluster.PKI.RootsPEM(),
-		ServerName: "localhost", Dialer: w.cluster.DialContext, StayOnServer: true}
+		ServerName: "localhost", Dialer: w.cluster.DialContext, StayOnServer: true, Logger: slog.New(slog.DiscardHandler)}
 	for i := range w.cluster.IDs {
 		options.Servers = append(options.Servers, brokertest.Address(w.nodeID(first+i)))
 	}

@@ -45,7 +45,7 @@ func writeJobs(w *worker) {
 }
 
 func runJobs(identity string, concurrency int) func(*worker) {
-	o := client.ConsumeOptions{Concurrency: concurrency, OnError: func(*client.Delivery, error) error { return nil }}
+	o := client.ConsumeOptions{Concurrency: concurrency}
 	return func(w *worker) {
 		for range w.every(time.Second) {
 			w.progress(w.native[identity].Consume(w.until, jobs, o, func(ctx context.Context, d *client.Delivery) error {

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -225,7 +226,7 @@ func (s *site) kill(ids ...string) {
 func (s *site) dial(name string, ids []string) (c *client.Client) {
 	f := s.FilesOf(name)
 	o := client.Options{Servers: s.servers(ids), CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: -1,
-		Renew: true}
+		Renew: true, Logger: slog.New(slog.DiscardHandler)}
 	s.await("connect "+name, func(ctx context.Context) (err error) {
 		c, err = client.Dial(ctx, o)
 		return err
