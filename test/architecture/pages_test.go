@@ -23,7 +23,8 @@ func TestIndexListsEveryPage(t *testing.T) {
 	index := pages["docs/README.md"]
 	for page := range pages {
 		name := strings.TrimPrefix(page, "docs/")
-		if name != "README.md" && !strings.HasPrefix(name, "decisions/0") && !strings.Contains(index, "]("+name+")") {
+		isDecision := strings.HasPrefix(name, "decisions/") && name != "decisions/README.md"
+		if name != "README.md" && !isDecision && !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}

@@ -150,7 +150,7 @@ func (l *load) freeze(id string) {
 // freezeUnderLargeRecords sends megabytes to a frozen node. A library that takes it for a slow link stays there until
 // the records time out.
 func freezeUnderLargeRecords(l *load) {
-	const records = 280 // At 256 kB/s, they would take longer than defaultTimeout.
+	const records = 280 // On a link of 2 Mbit/s, they would take longer than defaultTimeout.
 	c := clients.Command{Op: clients.Publish, Name: l.name + ".large"}
 	c.Body = make([]byte, 32<<10)
 	_, _ = rand.Read(c.Body)
