@@ -5,11 +5,14 @@ import gc
 import inspect
 import logging
 import threading
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 
+import anyio.to_thread
 import pytest
+import uvloop
 from support import PATIENCE, background, fill, responds, settled, until
 
 import waxwing_mq as mq
@@ -259,3 +262,96 @@ def test_a_thread_of_asyncio_keeps_no_failure_to_itself(small: str) -> None:
                 client.flush()
 
     asyncio.run(main())
+
+
+def in_executor(call: Callable[[], object]) -> Awaitable[object]:
+    return asyncio.get_running_loop().run_in_executor(None, call)
+
+
+IN_THREAD: dict[str, Callable[[Callable[[], object]], Awaitable[object]]] = {
+    "to_thread": asyncio.to_thread,
+    "anyio": anyio.to_thread.run_sync,
+    "executor": in_executor,
+    "gather": lambda call: asyncio.gather(in_executor(call)),
+    "own task": lambda call: asyncio.gather(asyncio.to_thread(call)),
+    "shield": lambda call: asyncio.shield(in_executor(call)),
+    "wait_for": lambda call: asyncio.wait_for(in_executor(call), PATIENCE),
+}
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("way", IN_THREAD)
+def test_a_pooled_thread_flushes_for_the_task_that_awaits_it(
+    small: str, way: str, new_loop: Callable[[], asyncio.AbstractEventLoop]
+) -> None:
+    in_thread = IN_THREAD[way]
+    bodies = ["fits", TOO_LARGE] * 10
+    all_have_sent = asyncio.Barrier(len(bodies))
+    in_turn = asyncio.Lock()
+
+    async def is_stored(body: str) -> bool:
+        await in_thread(partial(client.send, small, body))
+        await all_have_sent.wait()
+
+        async with in_turn:
+            with suppress(mq.RejectedError):
+                await in_thread(client.flush)
+                return True
+        return False
+
+    async def main() -> list[bool]:
+        return await asyncio.gather(*map(is_stored, bodies))
+
+    with Client() as client, asyncio.Runner(loop_factory=new_loop) as runner:
+        assert runner.run(main()) == [True, False] * 10
+
+
+def test_the_pooled_calls_of_one_task_take_no_failure_from_each_other(small: str) -> None:
+    turn = threading.Barrier(2, timeout=PATIENCE)
+
+    def fail() -> None:
+        client.send(small, TOO_LARGE)
+        turn.wait()
+        turn.wait()
+        with pytest.raises(mq.RejectedError):
+            client.flush()
+
+    def succeed() -> None:
+        turn.wait()
+        client.send(small, "fits")
+        client.flush()
+        turn.wait()
+
+    async def main() -> None:
+        await asyncio.gather(in_executor(fail), in_executor(succeed))
+
+    with Client() as client:
+        asyncio.run(main())
+
+
+def test_a_pooled_thread_that_outlives_its_task_still_gets_its_failure(small: str) -> None:
+    turn = threading.Barrier(2, timeout=PATIENCE)
+    codes: list[str] = []
+
+    def work() -> None:
+        client.send(small, TOO_LARGE)
+        turn.wait()
+        turn.wait()
+        try:
+            client.flush()
+        except mq.RejectedError as error:
+            codes.append(error.code)
+
+    async def main() -> None:
+        task = asyncio.create_task(asyncio.to_thread(work))
+        await asyncio.to_thread(turn.wait)
+        task.cancel()
+        await asyncio.wait([task])
+
+        with suppress(mq.RejectedError):
+            client.flush()
+        turn.wait()
+
+    with Client() as client:
+        asyncio.run(main())
+    assert codes == ["too_large"]

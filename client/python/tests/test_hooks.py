@@ -1,5 +1,6 @@
 """The program's code runs in unexpected places: in logging handlers, signal handlers and destructors."""
 
+import json
 import logging
 import threading
 from collections.abc import Callable, Iterator
@@ -76,6 +77,23 @@ def test_a_line_that_cannot_be_sent_causes_no_further_line(name: str) -> None:
     with suppress(mq.NotFoundError):
         client.close()
     assert len(receipts) == 1
+
+
+def test_a_line_that_another_thread_cannot_send_causes_no_further_line(name: str) -> None:
+    """This thread does what the listener of a QueueHandler does."""
+    client = Client()
+    lines: list[str] = []
+    with logging_to(lines.append):
+        client.send(name, "", partition=7)
+        until(lambda: lines)
+
+        client.send(name, json.dumps({"message": lines[0]}), partition=7)
+        with suppress(mq.NotFoundError):
+            client.flush()
+        until(client._core().engine.log_thread.is_idle)
+
+    client.close()
+    assert len(lines) == 1
 
 
 def test_a_logging_handler_that_raises_does_not_end_a_worker(waxwing: Client, name: str) -> None:

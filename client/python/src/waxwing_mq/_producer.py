@@ -35,6 +35,7 @@ T = TypeVar("T")
 _BATCH_BYTES = 1 << 20
 _RECORD_OVERHEAD = 64  # The memory of a record beyond its bytes. It also keeps a batch below 65,535 records.
 _TOPIC_SECONDS = 30  # After this time an idle topic is forgotten, and a busy one is asked for new partitions.
+_FAILED = "records are not acknowledged"
 
 
 class Topic:
@@ -259,7 +260,7 @@ class Producer:
         self._size += size
         batch.scopes.append(scope)
         if scope:
-            scope.has_sent = True
+            (scope.task or scope).has_sent = True
         return Receipt(self, batch, len(batch.records) - 1)
 
     @staticmethod
@@ -503,8 +504,8 @@ class Producer:
             for index, scope in enumerate(batch.scopes):
                 if scope:
                     batch.failed[index] = self._failures.add(error, scope)
-            if any(scope and not isinstance(scope.owner, LogRun) for scope in batch.scopes):
-                log.error("%d records are not acknowledged: %s", len(batch.records), error)
+            if any(map(_is_worth_a_line, batch.records, batch.scopes)):
+                log.error(f"%d {_FAILED}: %s", len(batch.records), error)
 
         self._size -= batch.size
 
@@ -589,6 +590,14 @@ class Producer:
         error = failures.report(before)
         if error:
             raise _copy_of(error)
+
+
+def _is_worth_a_line(record: bytes, scope: Failures | None) -> bool:
+    """Whether to log a failed record. Not if it is a line of the client's log, or each line would cause another.
+
+    Behind a QueueHandler, a thread of the program sends the line, so only its text gives it away.
+    """
+    return scope is not None and not isinstance(scope.owner, LogRun) and _FAILED.encode() not in record
 
 
 def _copy_of(error: WaxwingError) -> WaxwingError:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextvars
 import itertools
 import threading
@@ -10,6 +11,7 @@ from collections.abc import MutableMapping
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet, ref
 
+from . import _pool
 from ._native import current_greenlet
 from .errors import RejectedError, WaxwingError
 
@@ -45,7 +47,7 @@ Greenlet = Any  # The package does not depend on greenlet.
 class Caller:
     """A task, thread or greenlet outside handlers. This does not keep it alive."""
 
-    def __init__(self, caller: asyncio.Task[object] | threading.Thread | Greenlet) -> None:
+    def __init__(self, caller: _pool.Call | threading.Thread | Greenlet) -> None:
         self._caller = ref(caller)
         self.loop = ref(caller.get_loop()) if asyncio.isfuture(caller) else None
 
@@ -55,9 +57,22 @@ class Caller:
         if caller is None:
             return True
         if isinstance(caller, threading.Thread):
-            # A thread of asyncio.to_thread works for another task with each call.
+            # A thread of asyncio works for another task with each call. It is a scope only if that task was not found.
             return caller.name.startswith("asyncio_") or caller not in threading.enumerate()
         return bool(caller.done() if self.loop else caller.dead)
+
+
+class PooledCall(Caller):
+    """One call that a pooled thread runs for a task. The task inherits the failures that the call leaves."""
+
+    def __init__(self, call: _pool.Call, task: Scope) -> None:
+        super().__init__(call)
+        self.task = task
+
+    @property
+    def ended(self) -> bool:
+        call: Any = self._caller()
+        return call is None or (call.done() and not call.cancelled())  # With AnyIO, a cancelled call runs on.
 
 
 class Tally:
@@ -80,6 +95,7 @@ class Failures:
 
     def __init__(self, owner: Run | Caller | None = None) -> None:
         self.owner = owner
+        self.task: Failures | None = None  # Only for a PooledCall.
         self.has_sent = False
         self.outside_seen_at = owner.began if isinstance(owner, Run) else 0  # See ClientFailures.adopt.
         self.missed: dict[Kind, WaxwingError] = {}  # Failures that a flush for the whole client has taken.
@@ -175,13 +191,17 @@ class ClientFailures:
 
         if isinstance(scope.owner, Caller):
             self._outside_handlers[_kind_of(error)] = next(_clock), error
-            self._note_loop(scope.owner)
+            self._note_loop(scope)
         return FailedRecord(error, scope, self.unseen)
 
     def adopt(self, scope: Failures) -> None:
         """Adds to a scope that is being flushed those failures of other scopes that may be the caller's."""
-        if isinstance(scope.owner, Caller):
-            self._note_loop(scope.owner)
+        if scope.task:
+            self.adopt(scope.task)
+            for error in scope.task.take():
+                scope.add(error)
+        elif isinstance(scope.owner, Caller):
+            self._note_loop(scope)
             self._sweep()
             for error in self._abandoned.take():
                 for recipient in self._living_scopes() | {scope}:
@@ -216,7 +236,13 @@ class ClientFailures:
 
     def _sweep(self) -> None:
         """Drops the scopes that have ended or have no unreported failures."""
-        ended = {scope for scope in self._failed if scope.owner and scope.owner.ended}
+        for call in list(self._failed):
+            if call.task and call.owner and call.owner.ended:
+                self._failed.add(call.task)
+                for error in call.take():
+                    FailedRecord(error, call.task, self.unseen)
+
+        ended = {scope for scope in self._failed if not scope.task and scope.owner and scope.owner.ended}
         for scope in ended:
             if isinstance(scope.owner, Caller):
                 for error in scope.take():
@@ -225,8 +251,9 @@ class ClientFailures:
         self._failed = {scope for scope in self._failed - ended if scope.errors()}
         self._sweep_at = len(self._failed) + _SWEEP_SCOPES
 
-    def _note_loop(self, caller: Caller) -> None:
-        loop = caller.loop() if caller.loop else None
+    def _note_loop(self, scope: Failures) -> None:
+        caller = (scope.task or scope).owner
+        loop = caller.loop() if isinstance(caller, Caller) and caller.loop else None
         if loop:
             self._loops.add(loop)
 
@@ -247,7 +274,7 @@ class ClientFailures:
 class Scope:
     """A scope may use several clients, such as a handler that forwards records to another cluster."""
 
-    __slots__ = ("_clients", "_owner")
+    __slots__ = ("__weakref__", "_clients", "_owner")
 
     def __init__(self, owner: Run | Caller) -> None:
         self._owner = owner
@@ -255,12 +282,55 @@ class Scope:
         self._clients: MutableMapping[Failures, Failures] = {} if isinstance(owner, Run) else WeakKeyDictionary()
 
     def failures_in(self, client: Failures) -> Failures:
-        return self._clients.get(client) or self._clients.setdefault(client, Failures(self._owner))
+        failures = self._clients.get(client)
+        if failures:
+            return failures
+
+        failures = Failures(self._owner)
+        if isinstance(self._owner, PooledCall):
+            failures.task = self._owner.task.failures_in(client)
+        return self._clients.setdefault(client, failures)
+
+    def outside_pool(self) -> Scope:
+        """Returns the task's scope for a PooledCall, and otherwise this one."""
+        return self._owner.task if isinstance(self._owner, PooledCall) else self
+
+
+class ThreadScope(threading.local):
+    """The scope of the calling thread. It is remembered for as long as it holds, because `send` asks each time."""
+
+    _scope: Scope | None = None
+    _call: ref[_pool.Call] | None = None  # In a pooled thread, the scope holds only for this call.
+
+    def get(self) -> Scope:
+        # AnyIO's future proves nothing: its thread may take the next call before the loop has completed the last one.
+        last = self._call() if self._call else None
+        still_runs = isinstance(last, concurrent.futures.Future) and last.running()
+        if self._scope and (still_runs or not self._call):
+            return self._scope
+
+        scope = _scope_of(threading.current_thread())
+        frames = _pool.pool_frames()
+        call = _pool.call_in(frames)
+        if frames and not call:
+            return scope
+        if self._scope and call is last:
+            return self._scope
+
+        if call:
+            self._call = ref(call)
+            waiter = _pool.waiter_of(call)
+            if waiter:
+                scope = Scope(PooledCall(call, _scope_of(waiter)))
+
+        self._scope = scope
+        return scope
 
 
 # The tasks that a handler starts inherit its context, and so its scope.
 handler_scope: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("waxwing_scope", default=None)
 _scopes: WeakKeyDictionary[object, Scope] = WeakKeyDictionary()  # By task, thread or greenlet.
+_thread_scope = ThreadScope()
 
 
 def current_scope() -> Scope:
@@ -270,7 +340,7 @@ def current_scope() -> Scope:
     task = _current_task()
     greenlet = None if task else current_greenlet()
     if greenlet is None:
-        return _scope_of(task or threading.current_thread())
+        return _scope_of(task) if task else _thread_scope.get()
 
     # The greenlet that has spawned this one must learn what it leaves behind. Only gevent says which one that is.
     reference = getattr(greenlet, "spawning_greenlet", None)
@@ -280,7 +350,7 @@ def current_scope() -> Scope:
     return _scope_of(greenlet)
 
 
-def _scope_of(caller: asyncio.Task[object] | threading.Thread | Greenlet) -> Scope:
+def _scope_of(caller: _pool.Call | threading.Thread | Greenlet) -> Scope:
     return _scopes.get(caller) or _scopes.setdefault(caller, Scope(Caller(caller)))
 
 
