@@ -216,3 +216,32 @@ def test_a_job_that_fetch_has_not_returned_does_not_count_at_closing(waxwing: Cl
     asyncio.run(main())
     with waxwing.open_consumer(name) as consumer:
         assert fetch_all(consumer, 1)[0].attempt == 1
+
+
+def test_the_flush_of_another_thread_takes_no_failure_away(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1)
+    with waxwing.open_consumer(name, time_limit=0.1) as consumer:
+        (job,) = fetch_all(consumer, 1)
+        until(lambda: job.lease_lost)
+        job.ack()
+
+        assert isinstance(background(consumer.flush).exception(PATIENCE), LeaseLostError)
+        with pytest.raises(LeaseLostError):
+            consumer.flush()
+
+
+@pytest.mark.parametrize("end", ["retry", "reject", "close"])
+def test_a_job_that_the_client_has_interrupted_uses_no_attempt(waxwing: Client, name: str, end: str) -> None:
+    fill(waxwing, name, 1, max_deliver=1, ack_wait=3600)
+    with waxwing.open_consumer(name) as consumer:
+        (job,) = fetch_all(consumer, 1)
+
+        # As without a majority, the broker's answer is overdue, but it keeps the record for this member.
+        consumer._fetcher.engine.soon(consumer._fetcher._expect_answer_within, 0)
+        until(lambda: job.lease_lost)
+        if end != "close":
+            with pytest.raises(LeaseLostError):
+                getattr(job, end)("interrupted").result()
+
+    until(lambda: waxwing.describe_group(name).in_flight == 0)
+    assert waxwing.describe_group(name).dead == 0

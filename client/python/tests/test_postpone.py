@@ -1,5 +1,6 @@
 """Postponing a job without using up an attempt."""
 
+import asyncio
 from datetime import timedelta
 from time import monotonic
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 import pytest
 from support import Proxy, background, fetch_all, fill, settled, until
 
-from waxwing_mq import Client, Delivery, Postpone, RejectedError
+from waxwing_mq import AsyncClient, Client, Delivery, Postpone, Reject, RejectedError, Retry
 from waxwing_mq._member import Member
 
 
@@ -39,6 +40,36 @@ def test_postponing_keeps_the_attempt_and_the_order(
     settled(waxwing, name)
     assert runs == [("first", 1, 0), ("first", 1, 1), ("first", 1, 2), ("second", 1, 0)]
     assert name not in caplog.text
+
+
+def test_the_tasks_of_a_task_group_choose_the_outcome(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1, max_deliver=4, backoff=[0.001])
+    errors_of_runs: list[list[Exception]] = [
+        [Postpone(0), ExceptionGroup("nested", [Postpone(0.01)])],
+        [Postpone(3600), ValueError()],
+        [Postpone(0), Retry()],
+        [Retry(), Reject("no use")],
+    ]
+    attempts = []
+
+    async def fail(error: Exception) -> None:
+        raise error
+
+    async def handle(job: Delivery) -> None:
+        attempts.append(job.attempt)
+        async with asyncio.TaskGroup() as tasks:
+            for error in errors_of_runs.pop(0):
+                tasks.create_task(fail(error))
+
+    async def main() -> None:
+        async with AsyncClient() as client:
+            worker = asyncio.create_task(client.consume(name, handle))
+            await asyncio.to_thread(settled, waxwing, name)
+        await worker
+
+    asyncio.run(main())
+    assert attempts == [1, 1, 2, 3]
+    assert [record.reason for record in waxwing.list_dead(name)] == ["no use"]
 
 
 def test_postponements_survive_a_lost_connection(waxwing: Client, name: str, proxy: Proxy) -> None:
@@ -96,3 +127,13 @@ def test_an_older_cluster_does_not_kill_a_job(waxwing: Client, name: str, caplog
     assert waxwing.describe_group(name).dead == 0
     assert times[1] - times[0] >= 5
     until(lambda: "finalize-upgrade" in caplog.text)
+
+
+@pytest.mark.usefixtures("older_cluster")
+def test_a_refusal_that_ends_the_consumer_does_not_kill_the_job(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1, max_deliver=1)
+    with pytest.raises(RejectedError), waxwing.open_consumer(name) as consumer:
+        fetch_all(consumer, 1)[0].postpone(1)
+
+    until(lambda: waxwing.describe_group(name).in_flight == 0)
+    assert waxwing.describe_group(name).dead == 0

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from typing import Any, Self, TypedDict, cast
+from weakref import WeakKeyDictionary
 
 from . import _wire as wire
 from ._config import checked
@@ -15,6 +16,7 @@ from ._engine import Engine
 from ._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, CANNOT_POSTPONE, ConsumeOptions, Member
 from ._native import monotonic
 from ._pending import Pending
+from ._scope import Scope, current_scope
 from ._signal import Signal
 from ._wire import Fields
 from ._worker import Slot
@@ -37,11 +39,12 @@ class ConsumerOptions(TypedDict, total=False):
 class Settlement:
     """The broker's confirmation of a job's outcome. Await it, call `result`, or leave it to the consumer's `flush`."""
 
-    __slots__ = ("_answered", "_error", "_fetcher", "_job", "_op")
+    __slots__ = ("_answered", "_error", "_fetcher", "_job", "_op", "_scope")
 
     def __init__(self, fetcher: Fetcher, op: int, job: Job) -> None:
         self._fetcher = fetcher
         self._op = op
+        self._scope = current_scope().outside_pool()
         self._job = repr(job)  # A reference would be a cycle, which delays closing a consumer that nobody uses.
         self._answered = False
         self._error: WaxwingError | None = None
@@ -69,15 +72,20 @@ class Settlement:
         return f"{self._fetcher.what}: {_VERBS[self._op]} {self._job}"
 
     def _report(self) -> None:
-        fetcher = self._fetcher
         if self.done():
-            fetcher.unconfirmed.pop(self, None)
+            self._fetcher.unconfirmed.pop(self, None)
 
-        if not self._answered:
-            why = "the consumer has closed without an answer" if fetcher.ended else fetcher.engine.problem
-            raise unknown(self._what(), fetcher.error or why)
-        if self._error:
-            raise copy.copy(self._error)
+        failure = self._failure()
+        if failure:
+            raise failure
+
+    def _failure(self) -> WaxwingError | None:
+        if self._answered:
+            return copy.copy(self._error)
+
+        fetcher = self._fetcher
+        why = "the consumer has closed without an answer" if fetcher.ended else fetcher.engine.problem
+        return unknown(self._what(), fetcher.error or why)
 
 
 class Job(Delivery):
@@ -91,7 +99,7 @@ class Job(Delivery):
     _slot: Slot[Delivery]
     _generation: int
     _expires: float  # When the time limit ends.
-    _returned = False  # A call of `fetch` has given it to the program.
+    _counts_at_close = False  # The program has got it, and has not tried in vain to postpone it.
 
     def ack(self) -> Settlement:
         """The job is done."""
@@ -112,6 +120,7 @@ class Job(Delivery):
         """
         fetcher = self._consumer._fetcher
         if not fetcher.can_postpone:
+            self._counts_at_close = False
             raise RejectedError(f"{fetcher.what}: postpone {self!r}: {CANNOT_POSTPONE}", "unsupported")
         return self._settle(_POSTPONE, delay=Postpone(delay).delay)
 
@@ -162,6 +171,7 @@ class Fetcher(Member):
 
         # Any thread uses these, with atomic operations only.
         self.unconfirmed: dict[Settlement, None] = {}  # Those without an answer, and failures that nobody has seen.
+        self.untold: WeakKeyDictionary[Scope, WaxwingError] = WeakKeyDictionary()  # See Flush.report.
         self._submitted: deque[tuple[Job, Settlement, str, float | None]] = deque()
         self._queue_scheduled = False
 
@@ -279,7 +289,11 @@ class Fetcher(Member):
 
         # The broker may accept a late ack, but not after a reset, or after the time limit has failed the job.
         is_late_ack = op == _ACK and job._generation == self._generation and monotonic() < job._expires
-        if is_held or is_late_ack:
+        if is_held and op in (_NACK, _REJECT) and job.lease_lost:
+            # The interruption may be the cause, so no attempt is counted.
+            self._settle_locked(_RELEASE, job)
+            self._answer(settlement, _too_late(settlement))
+        elif is_held or is_late_ack:
             self._settle_locked(op, job, reason, delay)
             if op != _RELEASE:
                 self._settlements.setdefault(id(self._outbox[-1]), []).append(settlement)
@@ -325,7 +339,7 @@ class Fetcher(Member):
         with self.lock:
             self.queue.clear()
             for slot, job in self._running_locked():
-                if not cast(Job, job)._returned:
+                if job.lease_lost or not cast(Job, job)._counts_at_close:
                     self._free_locked(slot)
             return [self.id, True, self._held_locked()]
 
@@ -351,6 +365,7 @@ class Flush:
 
     def __init__(self, fetcher: Fetcher) -> None:
         fetcher.check_process()
+        self._fetcher = fetcher
         self._all = list(fetcher.unconfirmed.copy())
         self._waiting = self._all.copy()
 
@@ -360,15 +375,26 @@ class Flush:
         return not self._waiting
 
     def report(self) -> None:
+        """Raises a failure. The thread or task that has settled the job still gets it from its own flush."""
+        scope = current_scope().outside_pool()
         errors = []
         for settlement in self._all:
-            try:
-                settlement._report()
-            except WaxwingError as error:
-                errors.append(error)
+            is_final = settlement.done()
+            failure = settlement._failure()
+            if failure:
+                errors.append(failure)
+
+            if is_final:
+                if failure and settlement._scope is not scope:
+                    self._fetcher.untold[settlement._scope] = copy.copy(failure)
+                self._fetcher.unconfirmed.pop(settlement, None)
 
         if len(errors) > 1:
             errors[0].add_note(f"{len(errors) - 1} more settlements have failed; each Settlement has its own result")
+
+        untold = self._fetcher.untold.pop(scope, None)
+        if untold:
+            errors.append(untold)
         if errors:
             raise errors[0]
 
@@ -395,7 +421,7 @@ class BaseConsumer:
             fetcher.check_open()
             jobs += fetch.jobs
             for job in jobs:
-                job._returned = True
+                job._counts_at_close = True
         finally:
             if not jobs:
                 fetcher.engine.soon(fetcher.cancel_fetch, fetch)
@@ -422,7 +448,10 @@ class Consumer(BaseConsumer):
         return jobs
 
     def flush(self) -> None:
-        """Waits for all settlements so far, like `Settlement.result`. Raises a failure that nobody has seen."""
+        """Waits for all settlements so far, like `Settlement.result`.
+
+        It raises a failure that nobody has seen, or one of this thread or task that only another flush has raised.
+        """
         flush = Flush(self._fetcher)
         self._fetcher.signal.block(flush.ready, self._timeout)
         flush.report()

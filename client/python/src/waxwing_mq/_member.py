@@ -14,7 +14,7 @@ from ._engine import Engine
 from ._log import log
 from ._native import monotonic
 from ._wire import Fields
-from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, reason_of
+from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, outcome_of, reason_of
 from .errors import Failure, Postpone, Reject, Retry, StuckError
 from .records import Delivery, Duration
 
@@ -265,6 +265,7 @@ class Member(Worker[Delivery]):
 
     def finish(self, slot: Slot[Delivery], job: Delivery, result: Any, error: BaseException | None) -> None:
         """Turns the outcome of a handler into a settlement, and frees its slot. It runs in the handler's thread."""
+        error = None if error is None else outcome_of(error)
         op = _ACK
         reason = ""
         delay = None

@@ -23,7 +23,7 @@ from ._pending import Watchdog
 from ._scope import Run
 from ._stream import Stream
 from ._termination import stopped_by_signals, wake_for_signals
-from .errors import Reject, Retry
+from .errors import Postpone, Reject, Retry
 from .records import Duration, Message, Request
 
 Job = TypeVar("Job", bound=Message | Request)
@@ -373,6 +373,24 @@ def _check_handler(handler: object) -> None:
     """Refuses a handler that would fail every record, or acknowledge it without running, as a generator would."""
     if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
         raise TypeError(f"the handler is {handler!r}; it must be a function, without yield")
+
+
+def outcome_of(error: BaseException) -> BaseException:
+    """Returns the strictest member of an exception group that has only Reject, Retry and Postpone, or else the error.
+
+    A TaskGroup wraps what its tasks raise, and even what its own block raises.
+    """
+    if not isinstance(error, BaseExceptionGroup):
+        return error
+
+    members = [outcome_of(member) for member in error.exceptions]
+    if not all(isinstance(member, Reject | Retry | Postpone) for member in members):
+        return error
+
+    def strictness(member: BaseException) -> tuple[bool, bool, float]:
+        return isinstance(member, Reject), isinstance(member, Retry), getattr(member, "delay", None) or 0
+
+    return max(members, key=strictness)
 
 
 def reason_of(error: BaseException) -> str:

@@ -10,7 +10,7 @@ from functools import partial
 
 from ._tracing import EndSpan, Tracing, without_headers
 from ._wire import Fields
-from ._worker import reason_of
+from ._worker import outcome_of, reason_of
 from .errors import Postpone, RejectedError
 from .records import Ack, Delivery, Message, Request
 
@@ -78,10 +78,9 @@ class Tracer(Tracing):
         token = context.attach(trace.set_span_in_context(span, parent))
         try:
             yield span
-        except (Postpone, GeneratorExit):  # These are no failures.
-            raise
         except BaseException as error:
-            _set_error(span, error)
+            if not isinstance(outcome_of(error), Postpone | GeneratorExit):  # These are no failures.
+                _set_error(span, error)
             raise
         finally:
             context.detach(token)
