@@ -104,11 +104,14 @@ export class Worker extends Member<Delivery> {
   }
 
   #onThrown(work: Work, error: unknown): void {
-    const reason = textOf(error);
     if (error instanceof Postpone) {
       if (this.canPostpone) this.finish(work, Op.postpone, { delay: error.delay });
       else void this.#holdBack(work, error.delay);
-    } else if (error instanceof Retry) {
+      return;
+    }
+
+    const reason = textOf(error);
+    if (error instanceof Retry) {
       this.finish(work, Op.nack, { reason, delay: error.delay });
     } else if (error instanceof Reject) {
       this.finish(work, Op.reject, { reason });
@@ -116,11 +119,11 @@ export class Worker extends Member<Delivery> {
       // A client that is closing refuses some calls of its handlers, which says nothing about the record.
       const interrupted = this.stopping && error instanceof WaxwingError && error.code === "closed";
       this.finish(work, interrupted ? Op.release : Op.nack, { reason });
-
-      if (repeatsAbort(error, work.delivery.signal)) return;
-      const text = `${this.describe(work.delivery)}: ${reason}`;
-      this.link.warn(new WaxwingError("handler_failed", text, { cause: error }));
     }
+
+    if (repeatsAbort(error, work.delivery.signal)) return;
+    const text = `${this.describe(work.delivery)}: ${reason}`;
+    this.link.warn(new WaxwingError("handler_failed", text, { cause: error }));
   }
 
   /** Stands in for postponing on an older cluster. A release uses no attempt, and the pause avoids a busy loop. */

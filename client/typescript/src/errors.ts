@@ -124,14 +124,15 @@ export function stackOf(error: unknown, depth = 6): string {
   return [own, ...causes.map((inner) => stackOf(inner, depth - 1))].join("\ncaused by: ");
 }
 
-/** A handler throws this to get its record again after `delay` milliseconds, instead of the group's back-off. */
+/** A handler throws this to get its record again after `delay` milliseconds, or else after the group's back-off. */
 export class Retry extends Error {
   override readonly name = "Retry";
-  readonly delay: number;
+  readonly delay: number | undefined;
 
-  constructor(reason: string, options: { delay: number }) {
-    super(reason);
-    this.delay = checkDelay(options.delay);
+  constructor(reason: string, options: { delay?: number | undefined; cause?: unknown } = {}) {
+    super(reason, options);
+    if (typeof options !== "object") throw new WaxwingError("invalid", "write the delay of a Retry as { delay }");
+    this.delay = options.delay === undefined ? undefined : checkDelay(options.delay);
   }
 }
 

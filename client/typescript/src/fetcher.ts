@@ -82,7 +82,7 @@ export class Job extends Delivery {
    */
   postpone(delay: number): Promise<void> {
     return this.#settle(Op.postpone, () => {
-      if (!this.#fetcher.canPostpone) throw cannotPostpone();
+      this.#fetcher.checkCanPostpone(this);
       return { delay: checkDelay(delay) };
     });
   }
@@ -125,6 +125,8 @@ const waitMsMin = 100;
 export class Fetcher extends Member<Job> implements Consumer {
   /** In the order of the calls. */
   readonly #fetches = new Map<Wait, Fetch>();
+  /** The jobs that the cluster could not postpone. They use no attempt if that error makes the program close. */
+  readonly #notPostponed = new WeakSet<Delivery>();
 
   constructor(link: Link, group: string, options: ConsumerOptions) {
     checkOptions(options, ["window", "timeLimit"]);
@@ -202,6 +204,13 @@ export class Fetcher extends Member<Job> implements Consumer {
     });
   }
 
+  checkCanPostpone(job: Job): void {
+    if (this.canPostpone) return;
+
+    this.#notPostponed.add(job);
+    throw cannotPostpone();
+  }
+
   release(job: Job): void {
     const work = this.running.get(job);
     if (work) this.finish(work, Op.release);
@@ -217,7 +226,7 @@ export class Fetcher extends Member<Job> implements Consumer {
   protected async finishWork(): Promise<void> {
     for (const wait of this.#fetches.keys()) wait.end(stopped());
     for (const work of this.running.values()) {
-      if (work.lease !== "held") this.finish(work, Op.release);
+      if (work.lease !== "held" || this.#notPostponed.has(work.delivery)) this.finish(work, Op.release);
     }
   }
 

@@ -402,7 +402,7 @@ export abstract class Member<D extends Delivery> extends Stream {
 
 /** The abort of the signal may have caused a failure that follows it, so such a failure uses up no attempt. */
 export function isExcused({ lease }: Work, op: number): boolean {
-  return op === Op.nack && lease !== "held";
+  return (op === Op.nack || op === Op.reject) && lease !== "held";
 }
 
 function abort({ context, delivery }: Work, reason: WaxwingError): void {

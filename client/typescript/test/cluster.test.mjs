@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { Reject } from "waxwing-mq";
 import { startBroker } from "waxwing-mq/testing";
 import { binary, cli, clientOf, fill, range, settled, test, texts, until } from "./support.mjs";
 
@@ -79,6 +80,7 @@ test("jobs that are aborted while there is no majority keep their only attempt",
     if (jobs.length > 4) return;
 
     await once(job.signal, "abort");
+    if (job.offset === 1) throw new Reject("no use", { cause: job.signal.reason });
     throw job.offset === 0 ? new Error("the driver's own word for an abort") : job.signal.reason;
   };
   void client.consume("t", handler, { concurrency: 4 });

@@ -151,8 +151,23 @@ test("failed records come again, and dead ones keep their reason", async (t) => 
   assert.deepEqual(attempts, [2, 1, 1, 2]);
   assert.deepEqual(
     client.warnings.map((w) => w.code),
-    Array(4).fill("handler_failed"),
+    Array(6).fill("handler_failed"),
   );
+});
+
+test("a Retry without a delay uses the back-off, and its cause is reported", async (t) => {
+  const client = clientOf(t, broker);
+  await fill(client, "again", ["x"], { backoff: [1] });
+
+  const cause = new Error("the database is down");
+  void client.consume("again", (job) => {
+    if (job.attempt === 1) throw new Retry("not yet");
+    if (job.attempt === 2) throw new Retry("still not", { cause });
+  });
+  await settled(client, "again");
+
+  const [first, second] = client.warnings.map((warning) => warning.cause);
+  assert.deepEqual([first.message, second.cause], ["not yet", cause]);
 });
 
 test("a slow handler keeps its record", async (t) => {
