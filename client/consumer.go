@@ -397,6 +397,7 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 			c.dropLocked(d)
 		}
 	}
+	c.dropExcusedLocked()
 
 	unsubscribe := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
 	c.unsent = nil
@@ -637,4 +638,19 @@ func (c *Client) mainSession() *session {
 		return nil
 	}
 	return c.sess
+}
+
+// dropExcusedLocked forgets the records that are unsettled through no fault of theirs, so that they do not count.
+func (c *Consumer) dropExcusedLocked() {
+	var excused []*Delivery
+	for _, held := range c.held.All() {
+		d := *held
+		if d.interruptedLocked() || d.postponeRefused && !d.settled {
+			excused = append(excused, d)
+		}
+	}
+
+	for _, d := range excused {
+		c.dropLocked(d)
+	}
 }

@@ -28,6 +28,9 @@ type Delivery struct {
 	state      deliveryState
 	viaConsume bool // a handler of Consume got the record
 	settled    bool // the program has settled the record, so a further settlement means nothing
+
+	work            context.Context // what KeepAliveContext has returned; may be nil
+	postponeRefused bool            // the cluster could not postpone the record
 }
 
 type deliveryState uint8

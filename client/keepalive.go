@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -21,7 +22,11 @@ type keepAlive struct {
 // KeepAlive extends the lease of the record repeatedly until stop is called. Use it while the program works on a record
 // for longer than the group's acknowledgement time. stop may be called more than once.
 func (d *Delivery) KeepAlive() (stop func()) {
-	_, stop = d.KeepAliveContext(context.Background())
+	// The work has no context, so nothing can interrupt it. One that has ended already never gets ErrLeaseLost.
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+
+	_, stop = d.KeepAliveContext(ended)
 	return stop
 }
 
@@ -32,6 +37,9 @@ func (d *Delivery) KeepAlive() (stop func()) {
 //   - the consumer ends,
 //   - the consumer has had no connection for 5 s, or
 //   - the broker has not answered for as long as a lease lasts, and at least 5 s.
+//
+// After that, a failure may be due to the interruption. So Nack, Term and Consumer.Close release the record, and Term
+// returns ErrStaleDelivery.
 func (d *Delivery) KeepAliveContext(ctx context.Context) (_ context.Context, stop func()) {
 	return d.keepAlive(ctx, false)
 }
@@ -50,6 +58,7 @@ func (d *Delivery) keepAlive(ctx context.Context, viaConsume bool) (_ context.Co
 
 	consumer.alive.records[d] = cancel
 	d.viaConsume = viaConsume
+	d.work = ctx
 	if d.state != started || consumer.err != nil {
 		consumer.loseLocked(d) // the lease is over already, so the context ends at once
 	}
@@ -65,6 +74,11 @@ func (d *Delivery) keepAlive(ctx context.Context, viaConsume bool) (_ context.Co
 		defer consumer.mu.Unlock()
 		delete(consumer.alive.records, d)
 	}
+}
+
+// interruptedLocked reports whether the library has ended the work on a record that the program has not settled.
+func (d *Delivery) interruptedLocked() bool {
+	return d.work != nil && !d.settled && errors.Is(context.Cause(d.work), ErrLeaseLost)
 }
 
 // setAckWaitLocked notes the duration of a lease. If that has become shorter, the timer could fire too late, so the

@@ -49,13 +49,17 @@ func Postpone(delay time.Duration) error {
 //
 // After an error the delivery is not settled. Errors: ErrOptions for a delay of more than a year; a *RejectedError with
 // protocol.CodeUnsupported before cluster version 2. If a handler of Consume returns the latter, the record is treated
-// as the function Postpone describes.
+// as the function Postpone describes. If the program closes its Consumer instead, the delivery does not count.
 func (d *Delivery) Postpone(delay time.Duration) error {
 	if err := checkPostponeDelay(delay); err != nil {
 		return err
 	}
 
 	if !d.canPostpone {
+		d.consumer.mu.Lock()
+		d.postponeRefused = true
+		d.consumer.mu.Unlock()
+
 		refusal := &RejectedError{Op: "postpone", Resource: d.consumer.group, Code: protocol.CodeUnsupported,
 			Text: protocol.CannotPostpone}
 		return &PostponeError{delay: delay, refusal: refusal}

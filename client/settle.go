@@ -53,6 +53,15 @@ func (d *Delivery) submit(pending settlement) {
 		return
 	}
 
+	// The interruption may have caused the failure, so the record is not charged with it.
+	failed := item.Op == protocol.SettleNack || item.Op == protocol.SettleTerm
+	if failed && consumer.err == nil && d.interruptedLocked() {
+		consumer.mu.Unlock()
+		d.Release()
+		consumer.reportStale(&pending)
+		return
+	}
+
 	err := consumer.err
 	stale := d.generation != consumer.generation // the group was reset, or the client has changed clusters
 

@@ -117,6 +117,44 @@ func TestAbortIsNoFailedDelivery(t *testing.T) {
 	}
 }
 
+func TestAbortOfAFetchedJobIsNoFailedDelivery(t *testing.T) {
+	for name, settle := range map[string]func(*client.Delivery){
+		"nack": (*client.Delivery).Nack,
+		"term": func(d *client.Delivery) {
+			err := d.Term(context.Background(), "interrupted")
+			if !errors.Is(err, client.ErrStaleDelivery) {
+				t.Errorf("Term: got %v, want ErrStaleDelivery", err)
+			}
+		},
+		"unsettled": func(*client.Delivery) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWorkQueue(t, 3, client.GroupSpec{MaxDeliver: 1}, func(t *testing.T, q *workQueue) {
+				consumer, err := q.connect("a", nil).OpenConsumer(t.Context(), "billing", client.ConsumeOptions{})
+				check(t, err)
+
+				q.add(1, 0)
+				jobs, err := consumer.Fetch(t.Context(), 1, time.Minute)
+				check(t, err)
+				work, stop := jobs[0].KeepAliveContext(t.Context())
+
+				q.Kill("n2")
+				q.Kill("n3")
+				<-work.Done()
+				q.Start("n2", "n3")
+				time.Sleep(20 * time.Second)
+
+				stop()
+				settle(jobs[0])
+				check(t, consumer.Close())
+
+				q.start("b")
+				q.after(10*time.Second, 1)
+			})
+		})
+	}
+}
+
 func TestFailedJobsAreAlwaysLogged(t *testing.T) {
 	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		var log bytes.Buffer

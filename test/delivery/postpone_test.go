@@ -129,6 +129,15 @@ func TestPostponingWaitsForTheUpgradeAndHarmsNoJob(t *testing.T) {
 		_, err = c.Groups().Create(t.Context(), "limited", spec, client.Earliest())
 		s.must(err)
 
+		// A program that closes its consumer because of the refusal must leave the job its only attempt.
+		consumer, err := c.OpenConsumer(t.Context(), "limited", client.ConsumeOptions{})
+		s.must(err)
+		err = s.expect(consumer, 0, 10*time.Second).Postpone(time.Minute)
+		if err == nil {
+			t.Fatal("a fetched job was postponed before cluster version 2")
+		}
+		s.must(consumer.Close())
+
 		// The broker refuses a client that does not look at LEASED.
 		raw := s.Leader().Dial(t, "a")
 		raw.Request(&protocol.Consume{Sub: 1, Group: "limited", Window: 1, Buffers: true})
