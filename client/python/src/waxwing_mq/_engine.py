@@ -364,6 +364,11 @@ class Engine:
     def deadline(self, timeout: float | None = None) -> float:
         return monotonic() + (self.config.timeout if timeout is None else timeout)
 
+    @property
+    def cluster(self) -> str:
+        """The ID of the cluster of the latest connection, or "" before the first. A restored cluster has a new one."""
+        return self._servers.cluster
+
     def give_up(self, what: str, uncertain: bool = False, last: Failure | None = None) -> WaxwingError:
         """Returns the error for a call that has timed out, or whose client is closed or refused.
 

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from .._connection import Connection
 from .._engine import Engine
 from .._log import log
 from .._subscription import Feed, SubscribeOptions
@@ -94,6 +95,12 @@ class _WakingFeed(Feed):
         if notice.kind == "denied":
             raise DeniedError(f"{self.what}: {notice.text}; ask an administrator for the right", "denied")
         log.warning("%s: broadcast messages are missing: %s", self.what, notice.text)
+
+    def registration(self, connection: Connection) -> tuple[int, Fields]:
+        """In a restored cluster it starts at the end. Starting again at the first record would repeat old commands."""
+        if self._cluster not in ("", connection.session.cluster):
+            self.opened = False
+        return super().registration(connection)
 
     def on_frame(self, kind: int, fields: Fields) -> None:
         super().on_frame(kind, fields)

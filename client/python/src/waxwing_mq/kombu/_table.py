@@ -27,15 +27,24 @@ class Table:
         self.topic = topic
         self.entries: OrderedDict[str, Entry] = OrderedDict()  # In the order of their offsets.
         self.complete_at = -math.inf  # The table has all records that were stored before this monotonic time.
-        self._incarnation = 0
+        self._source = "", 0  # The cluster and the topic's incarnation. Offsets mean nothing in another one.
         self._next = 0
 
     async def refresh(self, engine: Engine) -> None:
         """Reads all records that are stored by now. A topic that does not exist is an empty table."""
         began = monotonic()
+        complete = False
+        while not complete:
+            complete = await self._read(engine)
+        self.complete_at = max(self.complete_at, began)
+
+    async def _read(self, engine: Engine) -> bool:
+        """Returns False if the topic or the cluster was replaced meanwhile."""
         incarnation, offsets = await self._describe(engine)
-        if incarnation != self._incarnation:
-            self._incarnation = incarnation
+        source = engine.cluster, incarnation
+        if source != self._source:
+            self._source = source
+            self.complete_at = -math.inf
             self._next = 0
             self.entries.clear()
 
@@ -47,9 +56,10 @@ class Table:
             options = SubscribeOptions(start=self._next, partition=0, stop_at_end=True, on_notice=_on_notice)
             async with AsyncSubscription(Feed(engine, self.topic, options), None) as records:
                 async for record in records:
-                    self._apply(record)
+                    if source == self._source:
+                        self._apply(record)
 
-        self.complete_at = max(self.complete_at, began)
+        return source == self._source == (engine.cluster, incarnation)
 
     async def _describe(self, engine: Engine) -> tuple[int, range]:
         request = {"name": self.topic, "after": wire.LINEARIZABLE}
