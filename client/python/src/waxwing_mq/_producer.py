@@ -166,6 +166,8 @@ class Producer:
         self.id = os.urandom(16)
         self.room = Signal()  # Notified when batches finish, which frees room in the buffer.
         self.closing = False
+        self.auto_create = True  # Whether the broker may create a missing topic, if its policy has such a rule.
+        self.kept: set[str] = set()  # These topics are never forgotten, so that `add` needs no lookup in an outage.
         self._failures = ClientFailures()
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
@@ -301,7 +303,7 @@ class Producer:
     async def _resolve(self, name: str) -> Topic:
         """Asks the broker for the topic's incarnation and number of partitions. The broker may create the topic."""
         engine = self.engine
-        fields = [[name], True, wire.LINEARIZABLE]
+        fields = [[name], self.auto_create, wire.LINEARIZABLE]
         try:
             answer, _ = await engine.call(f"publish to {name}", wire.TOPIC_RESOLVE, fields, engine.deadline())
             incarnation, count = answer[1][0][:2]
@@ -553,7 +555,7 @@ class Producer:
 
         with self._lock:
             for topic in [t for t in self._topics.values() if now - t.resolved > _TOPIC_SECONDS]:
-                if topic.first_batches():
+                if topic.first_batches() or topic.name in self.kept:
                     topic.resolved = now
                     self._refresh(topic.name)
                 else:

@@ -13,7 +13,8 @@ from .._config import Options
 from .._engine import Engine
 from .._log import log
 from .._manage import GroupInfo, TopicSettings
-from ..errors import ConfigError, DeniedError, NotFoundError, WaxwingError
+from .._process import Core
+from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError, WaxwingError
 from ..records import Record
 from ._envelope import Envelope
 from ._settings import unsupported
@@ -50,12 +51,21 @@ class Binding(NamedTuple):
         return len(words) in matched
 
 
+class _Client(Client):
+    """Publishing creates no topic. A rule of auto_create would make one that nobody reads or empties."""
+
+    def _core(self) -> Core:
+        core = super()._core()
+        core.producer.auto_create = False
+        return core
+
+
 class Namespace:
     """Any number of connections, threads and forked processes may share it."""
 
     def __init__(self, name: str, options: Options) -> None:
         self.settings = name, options
-        self.client = Client(**options)
+        self.client = _Client(**options)
         self.revocations = Table(f"{name}.revoked")
         self._name = name
         self._bindings = Table(f"{name}.bindings")
@@ -80,7 +90,6 @@ class Namespace:
         return topic
 
     def _exists(self, topic: str) -> bool:
-        # Publishing would tell, too, but a rule of auto_create could then make a topic that nobody reads or empties.
         if topic not in self._existing:
             with suppress(NotFoundError):
                 self.client.describe_topic(topic)
@@ -97,6 +106,7 @@ class Namespace:
             self.client.create_topic(topic, exist_ok=True, **settings)
         except DeniedError as error:
             raise _missing(f"topic {topic}") from error
+        self._existing.add(topic)
 
     def declare_queue(self, queue: str) -> GroupInfo | None:
         """Creates what a shared queue lacks. Returns its group, unless this identity may only publish."""
@@ -203,6 +213,15 @@ class Namespace:
             self._create_if_missing(self.revocations.topic, max_age=_REVOCATION_AGE)
             self._store(self.revocations, revocations, b"")
 
+        try:
+            self._publish_to(topics, envelope)
+        except RejectedError as error:
+            if error.code not in ("not_found", "recreated"):
+                raise
+            self._existing.difference_update(topics)
+            raise NotFoundError(f"topic {' or '.join(topics)} was deleted; declare it again", "not_found") from error
+
+    def _publish_to(self, topics: list[str], envelope: Envelope) -> None:
         body = envelope.body
         headers = envelope.record_headers()
         due = envelope.due()
@@ -218,8 +237,11 @@ class Namespace:
         """A worker's event loop must not wait for the disks. Nor may it see an outage, or it gives up its tasks."""
         try:
             topic = self.declare_broadcast(envelope.exchange)
+            self.client._core().producer.kept.add(topic)
             self.client.send(topic, envelope.body, headers=envelope.record_headers())
         except WaxwingError as error:
+            if isinstance(error, NotFoundError):
+                self._existing.discard(self._broadcast_topic(envelope.exchange))
             log.warning("a message for exchange %r is dropped: %s", envelope.exchange, error)
 
     def _route(self, envelope: Envelope) -> list[str]:
