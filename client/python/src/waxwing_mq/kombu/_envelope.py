@@ -7,6 +7,7 @@ import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
+from uuid import UUID
 
 from kombu import compression, serialization
 from kombu.utils import json
@@ -58,7 +59,7 @@ class Envelope:
 
     @property
     def is_task(self) -> bool:
-        return "task" in self.headers and isinstance(self.headers.get("id"), str)
+        return "task" in self.headers and isinstance(self.headers.get("id"), str | int | UUID)
 
     @property
     def is_event(self) -> bool:

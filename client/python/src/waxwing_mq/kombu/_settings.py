@@ -1,5 +1,6 @@
 """Turns the settings of a kombu connection into those of a client, and refuses the ones that would have no effect."""
 
+import os
 import re
 from typing import Any, cast
 from urllib.parse import urlsplit
@@ -25,6 +26,11 @@ _OPTIONS_OF_KOMBU = {
 def unsupported(what: str, advice: str) -> ConfigError:
     """Returns the error for a feature of AMQP that the transport lacks. kombu neither retries nor hides it."""
     return ConfigError(f"Waxwing does not support {what}; {advice}", "unsupported")
+
+
+def with_paths_as_text(options: dict[str, Any]) -> dict[str, Any]:
+    """A worker answers `inspect stats` with its options, and JSON has no type for paths."""
+    return {key: os.fspath(value) if isinstance(value, os.PathLike) else value for key, value in options.items()}
 
 
 def settings_of(connection: Any) -> tuple[str, Options]:

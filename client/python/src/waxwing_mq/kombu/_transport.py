@@ -22,7 +22,7 @@ from ..errors import RefusedError, UnavailableError, UnknownOutcomeError
 from ._channel import EXCHANGE_TYPES, Channel, Reader
 from ._namespace import Namespace
 from ._private import PrivateQueue
-from ._settings import settings_of
+from ._settings import settings_of, with_paths_as_text
 
 _BURST_MAX = 100  # The most messages that are delivered before the event loop does its other work.
 
@@ -92,6 +92,7 @@ class Transport(base.Transport):
 
     def establish_connection(self) -> Self:
         settings: Any = self.client
+        settings.transport_options = with_paths_as_text(settings.transport_options)
         name, options = settings_of(settings)
         namespace = _namespaces.acquire(self, name, options)
 
