@@ -6,10 +6,13 @@
 Once this package is imported, kombu also knows the scheme `waxwing://` by itself.
 """
 
+from celery.signals import task_received
 from kombu.transport import TRANSPORT_ALIASES
 
+from ._guard import guard_request
 from ._transport import Transport
 
 __all__ = ["Transport"]
 
 TRANSPORT_ALIASES["waxwing"] = "waxwing_mq.kombu:Transport"
+task_received.connect(guard_request)

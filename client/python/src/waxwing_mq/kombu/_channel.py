@@ -9,7 +9,6 @@ import re
 import time
 import uuid
 from collections import deque
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from kombu.exceptions import ChannelError
@@ -58,10 +57,14 @@ class Reader:
         self.channel = channel
         self.name = name
         self.queue = queue
-        self.served_at = 0.0
+        self._served_at = 0.0
         self._callback = callback
         self._no_ack = no_ack
         self._waiting: deque[tuple[Received, float]] = deque()  # With the value for `peek`.
+
+    def rank(self) -> tuple[bool, float]:
+        """The lowest is served next. Control commands come first, because they may revoke a task that waits here."""
+        return not self.name.endswith(".pidbox"), self._served_at
 
     def peek(self) -> float | None:
         """Returns the monotonic time up to which revocations must be known for the next message, if there is one."""
@@ -83,7 +86,11 @@ class Reader:
         except IndexError:  # A signal handler has cancelled the reader.
             return
 
-        self.served_at = monotonic()
+        if received.may_be_lost():
+            received.settle("release")
+            return
+
+        self._served_at = monotonic()
         message = self.channel.message_of(received, self._no_ack)
         if message:
             self._callback(message)
@@ -102,12 +109,13 @@ class Channel(base.StdChannel):
         self.connection: Transport | None = transport  # kombu takes None to mean that the channel is closed.
         self.channel_id = channel_id
         self.readers: dict[str, Reader] = {}  # By consumer tag.
+        self.wake = transport.wake
         self._transport = transport
         self._pid = os.getpid()
-        self._prefetch = Prefetch(transport.wake)
+        self._prefetch = Prefetch(self.wake)
         self._getters: dict[str, Consumer] = {}  # The members for basic_get, by queue.
         self._tags = itertools.count(1)
-        self._unacked: dict[int, Callable[[Outcome], None]] = {}  # By delivery tag.
+        self._unacked: dict[int, Received] = {}  # By delivery tag.
 
     @property
     def _namespace(self) -> Namespace:
@@ -165,7 +173,7 @@ class Channel(base.StdChannel):
         if exclusive or (auto_delete and (is_control or _UNIQUE.search(queue))):
             # Celery sets these two to clean up. Here the queue ends with its connection, and its topic has a max_age.
             _refuse_arguments(f"queue {queue!r}", arguments, "x-expires", "x-message-ttl")
-            private[queue] = PrivateQueue(self._transport.wake)
+            private[queue] = PrivateQueue(self.wake)
             return Declared(queue, 0, 0)
 
         if is_control:
@@ -292,7 +300,7 @@ class Channel(base.StdChannel):
 
         tag = consumer_tag or str(uuid.uuid4())
         self.readers[tag] = Reader(self, queue, source, callback, no_ack)
-        self._transport.wake()
+        self.wake()
         return tag
 
     def basic_cancel(self, consumer_tag: str, **_: Any) -> None:
@@ -337,7 +345,7 @@ class Channel(base.StdChannel):
         if no_ack:
             received.settle("ack")
         else:
-            self._unacked[tag] = received.settle
+            self._unacked[tag] = received
 
         route = {"exchange": envelope.exchange, "routing_key": envelope.routing_key}
         return Message(
@@ -369,9 +377,21 @@ class Channel(base.StdChannel):
             raise ConnectionError(f"{outcome}: the channel is closed, so the message is delivered again")
 
         for tag in tags:
-            settle = self._unacked.pop(tag, None)
-            if settle:
-                settle(outcome)
+            received = self._unacked.pop(tag, None)
+            if received:
+                received.settle(outcome)
+
+    def release_if_lost(self, delivery_tag: int) -> bool:
+        """Gives a message back if it may have gone to another consumer. Returns whether the caller must drop it."""
+        if not self.connection:
+            return True
+
+        received = self._unacked.get(delivery_tag)
+        if not received or not received.may_be_lost():
+            return False
+
+        self._settle([delivery_tag], "release")
+        return True
 
     def close(self) -> None:
         """Waits until the acknowledgements are stored, and gives all other messages back."""

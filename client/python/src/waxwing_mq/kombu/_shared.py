@@ -34,6 +34,7 @@ class Received(NamedTuple):
     envelope: Envelope | None
     redelivered: bool
     settle: Callable[[Outcome], None]  # Any thread may call it, once. It does not wait.
+    may_be_lost: Callable[[], bool] = lambda: False  # Whether the broker may give the record to another consumer.
 
 
 def received_of(job: Job) -> Received:
@@ -97,7 +98,7 @@ class Prefetch:
 class SharedQueue(Member):
     """A member without handlers. Each record that counts as prefetched has a slot, so its lease is extended.
 
-    Only `take`, `cancel` and `close` are for other threads than the engine's.
+    Only `take`, `_may_be_lost`, `cancel` and `close` are for other threads than the engine's.
     """
 
     def __init__(self, engine: Engine, group: str, prefetch: Prefetch) -> None:
@@ -123,7 +124,13 @@ class SharedQueue(Member):
             slot, job = self._started.popleft()
         except IndexError:
             return None
-        return Received(job, Envelope.of(job), job.attempt > 1, partial(self.engine.soon, self._settle, slot))
+
+        settle = partial(self.engine.soon, self._settle, slot)
+        return Received(job, Envelope.of(job), job.attempt > 1, settle, partial(self._may_be_lost, slot))
+
+    def _may_be_lost(self, slot: Slot[Delivery]) -> bool:
+        job = slot.job
+        return not self.accepted or not job or job.lease_lost
 
     def cancel(self) -> None:
         """Takes no more records. Those that the program has keep their leases, as during a warm shutdown."""
@@ -205,6 +212,7 @@ class SharedQueue(Member):
         super().on_frame(kind, fields)
         if kind == wire.LEASED:
             self._resume_lost()
+            self._repeat_crossed_acks()
             self._prefetch.fill()
 
     def _resume_lost(self) -> None:
@@ -221,6 +229,24 @@ class SharedQueue(Member):
                     self.queue.remove(job)
                     slot.job = job
                     slot.abandoned = False
+
+    def _repeat_crossed_acks(self) -> None:
+        """Acknowledges the records that have come again while their ack was on its way. That ack is stale now."""
+        with self.lock:
+            crossed = [job for job in self.queue if job.attempt > 1 and self._is_being_acked_locked(job)]
+            for job in crossed:
+                self.queue.remove(job)
+                self._settle_locked(_ACK, job)
+
+        if crossed:
+            self._send()
+
+    def _is_being_acked_locked(self, job: Delivery) -> bool:
+        return any(
+            op == _ACK and partition == job._run[wire.RUN_PARTITION_ID] and first <= job.offset < first + count
+            for items in (self._outbox, *self._in_flight.values())
+            for op, partition, first, count, *_ in items
+        )
 
     def _on_recall(self) -> None:
         with self.lock:

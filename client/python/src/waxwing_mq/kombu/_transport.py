@@ -152,7 +152,7 @@ class Transport(base.Transport):
         reader.deliver()
 
     def _next_reader(self) -> Reader | None:
-        """Returns the reader that has a message and has waited longest. It never waits for the broker."""
+        """Returns the reader whose message is next. It never waits for the broker."""
         namespace = self.namespace
         if self._error:
             error = self._error
@@ -170,7 +170,7 @@ class Transport(base.Transport):
             elif not self._refreshing:
                 self._refreshing = True
                 namespace.engine.submit(self._read_revocations(namespace))
-        return min(ready, key=lambda reader: reader.served_at, default=None)
+        return min(ready, key=Reader.rank, default=None)
 
     async def _read_revocations(self, namespace: Namespace) -> None:
         try:
