@@ -136,7 +136,7 @@ class Proxy:
     """Forwards TCP to a broker. It can cut connections, lose the broker's answers, and refuse."""
 
     def __init__(self, server: str) -> None:
-        self._port = int(server.rpartition(":")[2])
+        self.server = server  # New connections go there.
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self.down = self.mute = False
@@ -151,7 +151,7 @@ class Proxy:
             if self.down:
                 client.close()
                 continue
-            broker = socket.create_connection(("127.0.0.1", self._port))
+            broker = socket.create_connection(("127.0.0.1", int(self.server.rpartition(":")[2])))
             self._sockets += client, broker
             self.accepted += 1
             for pair in (client, broker, False), (broker, client, True):

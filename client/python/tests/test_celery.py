@@ -18,7 +18,7 @@ import pytest
 from celery import Celery, chord
 from celery.exceptions import TaskRevokedError
 from kombu.common import Broadcast
-from support import PATIENCE, cli, issue, program, running, settled, until
+from support import PATIENCE, Proxy, cli, issue, numbers, program, running, settled, until
 from test_guides import blocks_of
 
 from waxwing_mq import Client, ConfigError, DeniedError, NotFoundError, RejectedError
@@ -144,7 +144,7 @@ def test_an_eta_waits_in_the_broker(site: Site, waxwing: Client) -> None:
     eta = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30)
     site.configure(timezone="Asia/Tokyo")
     site.send("add", 1, 1, eta=eta)
-    site.send("add", 1, 1, eta=eta.replace(tzinfo=None))
+    site.send("add", 1, 1, eta=eta.replace(tzinfo=None), task_id=uuid.uuid4())
     with pytest.raises(RejectedError, match="year"):
         site.send("add", 1, 1, eta=eta + timedelta(days=365))
 
@@ -222,6 +222,53 @@ def test_a_warm_shutdown_acknowledges_the_running_task(site: Site, waxwing: Clie
     (site.folder / "go").touch()
     assert worker.wait(PATIENCE) == 0
     assert waxwing.describe_group(site.queue).pending == 0
+
+
+@pytest.mark.parametrize("pool", [*POOLS, "solo", "gevent"])
+def test_a_worker_that_was_cut_off_leaves_its_prefetched_tasks_to_others(
+    site: Site, waxwing: Client, proxy: Proxy, pool: str
+) -> None:
+    site.configure(broker_url=f"waxwing://{proxy.address}/{site.name}", broker_transport_options={"discovery": False})
+    site.send("hold_late", "long")
+    site.send("note", "prefetched")
+    site.send("note", "prefetched")
+    site.worker(pool, "--concurrency", "1")
+    until(lambda: site.notes() and waxwing.describe_group(site.queue).in_flight == 3)
+
+    proxy.down = True
+    proxy.cut()
+    with waxwing.open_consumer(site.queue) as other:
+        for _ in range(3):
+            other.fetch(1, PATIENCE)[0].ack()
+
+    proxy.down = False
+    until(lambda: waxwing.describe_group(site.queue).members == 1)
+    (site.folder / "go").touch()
+
+    result_of(site.send("note", "new"))
+    assert site.notes() == ["long", "new"]
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_prefetched_tasks_wait_for_the_end_of_an_outage(site: Site, waxwing: Client, proxy: Proxy, pool: str) -> None:
+    site.configure(broker_url=f"waxwing://{proxy.address}/{site.name}", broker_transport_options={"discovery": False})
+    first = site.send("hold", "long")
+    names = numbers(400)  # Discarding them in nested calls would overflow the stack.
+    for name in names:
+        site.send("note", name)
+    site.worker(pool, "--concurrency", "1", "--prefetch-multiplier", "500")
+    until(lambda: site.notes() and waxwing.describe_group(site.queue).in_flight == len(names))
+
+    proxy.down = True
+    proxy.cut()
+    until(lambda: waxwing.describe_group(site.queue).in_flight == 0)
+    (site.folder / "go").touch()
+    result_of(first)
+
+    proxy.down = False
+    settled(waxwing, site.queue)
+    result_of(site.send("add", 1, 1))
+    assert sorted(site.notes()) == sorted(["long", *names])
 
 
 def test_a_cold_shutdown_gives_the_running_task_back(site: Site, waxwing: Client) -> None:

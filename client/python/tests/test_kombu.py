@@ -1,16 +1,21 @@
 """The transport below Celery: settings, routing, prefetch and leases."""
 
+import json
+import shutil
 import sys
 import time
 import types
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
 from kombu.connection import Connection
 from kombu.entity import Exchange, Queue
-from support import PATIENCE, Proxy, settled, until
+from support import PATIENCE, Proxy, background, cli, line, running, settled, until
 
 from waxwing_mq import Client, ConfigError, NotFoundError, UnavailableError
 from waxwing_mq.kombu._namespace import Binding
@@ -21,6 +26,10 @@ from waxwing_mq.testing import Broker
 def connection(name: str) -> Iterator[Connection]:
     with Connection(f"waxwing:///{name}", connect_timeout=PATIENCE) as connection:
         yield connection
+
+
+def connection_through(proxy: Proxy, name: str, **options: Any) -> Connection:
+    return Connection(f"waxwing://{proxy.address}/{name}", transport_options={"discovery": False, **options})
 
 
 def put(connection: Connection, queue: str, *bodies: Any, **options: Any) -> None:
@@ -70,6 +79,13 @@ def test_any_of_the_urls_is_enough(waxwing_broker: Broker) -> None:
         for _ in range(3):
             connection.connect()
             connection.maybe_switch_next()
+
+
+def test_inspect_can_send_settings_with_paths(waxwing_broker: Broker) -> None:
+    ca = waxwing_broker.env["WAXWING_CA"]
+    with Connection("waxwing://", transport_options={"ca": Path(ca)}) as connection:
+        connection.connect()
+        assert ca in json.dumps(connection.info())
 
 
 def test_the_client_closes_with_the_last_connection(connection: Connection) -> None:
@@ -206,22 +222,31 @@ def test_a_message_expires_in_a_private_queue(connection: Connection, monkeypatc
         assert buffer.get(timeout=PATIENCE).payload == "good"
 
 
-def test_queues_share_the_prefetch_limit_and_take_turns(connection: Connection, waxwing: Client, name: str) -> None:
-    put(connection, "a", *"aaaaaa")
-    put(connection, "b", *"bbbbbb")
-    put(connection, "c", *["c" * 2_000_000] * 3)  # These records always arrive last.
+def test_queues_share_the_prefetch_limit_and_take_turns(
+    connection: Connection, waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("waxwing_mq.kombu._shared._TURN_SECONDS", PATIENCE)
+    for queue in "abc":
+        put(connection, queue, *queue * 20)
     inbox = Inbox(connection, Queue("a"), Queue("b"), Queue("c"), prefetch=1)
 
+    # The records of the last queue arrive late, so it loses every race.
+    slow = list(inbox.channel.readers.values())[-1].queue
+    monkeypatch.setattr(slow, "on_frame", partial(slow.engine.loop.call_later, 0.05, slow.on_frame))
+    inbox.next().ack()
+
     order = ""
-    for _ in range(9):
+    for _ in range(18):
         message = inbox.next()
-        order += message.payload[0]
+        order += message.payload
+
+        # Once the other queues have given their records back, all three race for the next place.
         until(lambda: sum(waxwing.describe_group(f"{name}.queue.{queue}").in_flight for queue in "abc") == 1)
         with pytest.raises(TimeoutError):
             connection.drain_events(timeout=0)
         message.ack()
 
-    assert set(order[1:]) == {"a", "b", "c"}
+    assert all(order.count(queue) >= 3 for queue in "abc"), order
 
 
 def test_closing_stores_acks_and_returns_the_rest(
@@ -244,7 +269,7 @@ def test_closing_stores_acks_and_returns_the_rest(
 
 def test_a_message_that_returns_after_an_outage_is_not_started_again(proxy: Proxy, waxwing: Client, name: str) -> None:
     group = f"{name}.queue.q"
-    with Connection(f"waxwing://{proxy.address}/{name}", transport_options={"discovery": False}) as connection:
+    with connection_through(proxy, name) as connection:
         put(connection, "q", "long")
         inbox = Inbox(connection, Queue("q"), prefetch=2)
         running = inbox.next()
@@ -262,6 +287,168 @@ def test_a_message_that_returns_after_an_outage_is_not_started_again(proxy: Prox
         running.ack()
         following.ack()
         settled(waxwing, group)
+
+
+def test_an_ack_that_crosses_the_next_delivery_counts_for_it(
+    proxy: Proxy, waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    group = f"{name}.queue.q"
+    with connection_through(proxy, name) as connection:
+        put(connection, "q", "first")
+        inbox = Inbox(connection, Queue("q"), prefetch=2)
+        first = inbox.next()
+
+        proxy.down = True
+        proxy.cut()
+        first.ack()
+        until(lambda: waxwing.describe_group(group).in_flight == 0)
+
+        with monkeypatch.context() as patch:
+            patch.setattr("waxwing_mq.kombu._shared.SharedQueue._send", lambda _: None)  # The ack is slow.
+            proxy.down = False
+            until(lambda: waxwing.describe_group(group).in_flight == 1)
+
+        put(connection, "q", "next")
+        following = inbox.next()
+        assert following.payload == "next"
+        following.ack()
+        settled(waxwing, group)
+
+
+def test_giving_a_message_back_in_an_outage_uses_up_no_attempt(proxy: Proxy, waxwing: Client, name: str) -> None:
+    with connection_through(proxy, name) as connection:
+        put(connection, "q", 1, 2)
+        waxwing.alter_group(f"{name}.queue.q", max_deliver=1)
+        inbox = Inbox(connection, Queue("q"))
+        first = inbox.next()
+        second = inbox.next()
+        assert not inbox.channel.release_if_lost(first.delivery_tag)
+
+        proxy.down = True
+        proxy.cut()
+        until(lambda: inbox.channel.release_if_lost(first.delivery_tag))
+        second.ack()
+        proxy.down = False
+        assert inbox.next().payload == 1
+
+
+def test_an_event_does_not_wait_for_an_outage(proxy: Proxy, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with connection_through(proxy, name, timeout=2 * PATIENCE) as connection:
+
+        def send_event() -> None:
+            connection.Producer().publish({}, exchange="celeryev", headers={"hostname": "one"}, delivery_mode=1)
+
+        send_event()
+        put(connection, "q", 1)
+
+        # The client forgets its idle topics.
+        monkeypatch.setattr("waxwing_mq._producer._TOPIC_SECONDS", 0)
+        until(lambda: f"{name}.queue.q" not in connection.connection.namespace.client._core().producer._topics)
+
+        proxy.down = True
+        proxy.cut()
+        background(send_event).result(PATIENCE)
+        proxy.down = False
+
+
+def test_publishing_does_not_bring_a_deleted_queue_back(connection: Connection, waxwing: Client, name: str) -> None:
+    put(connection, "q", 1)
+    waxwing.delete_group(f"{name}.queue.q")
+    waxwing.delete_topic(f"{name}.queue.q")
+
+    with pytest.raises(NotFoundError):
+        put(connection, "q", 2, mandatory=True)
+    assert not list(waxwing.list_topics(f"{name}.queue.>"))
+
+
+def test_a_deleted_broadcast_topic_returns_with_its_limit(connection: Connection, waxwing: Client, name: str) -> None:
+    topic = f"{name}.broadcast.celery.pidbox"
+    ping = partial(connection.Producer().publish, {"method": "ping"}, exchange="celery.pidbox")
+    ping()
+    before = waxwing.describe_topic(topic).settings
+
+    waxwing.delete_topic(topic)
+    with pytest.raises(NotFoundError):
+        ping()
+
+    ping()
+    assert waxwing.describe_topic(topic).settings == before
+
+
+def test_commands_overtake_prefetched_tasks(connection: Connection) -> None:
+    commands = Queue("one.celery.pidbox", Exchange("commands", "fanout"), exclusive=True)
+    inbox = Inbox(connection, Queue("q"), commands)
+    put(connection, "q", "task")
+    for _ in range(2):
+        connection.Producer().publish("revoke", exchange="commands")
+
+    until(lambda: commands(inbox.channel).queue_declare(passive=True).message_count == 2)
+    until(lambda: all(reader.peek() for reader in inbox.channel.readers.values()))
+    assert [inbox.next().payload for _ in range(3)] == ["revoke", "revoke", "task"]
+
+
+class TestAfterARestore:
+    """The restored cluster has the same topics, but gives the offsets after the backup to other records."""
+
+    @pytest.fixture(autouse=True)
+    def start(self, tmp_path: Path) -> Iterator[None]:
+        self.folder = tmp_path
+        with ExitStack() as self.stack:
+            self.broker = self.stack.enter_context(Broker())
+            self.proxy = self.stack.enter_context(closing(Proxy(self.broker.nodes[0]["client"])))
+            yield
+
+    def connect(self) -> Connection:
+        files = {name: value for name, value in self.broker.options.items() if name != "servers"}
+        return connection_through(self.proxy, "celery", **files)
+
+    def back_up(self) -> None:
+        cli(self.broker, "snapshot", "save", self.folder / "backup")
+
+    def restore(self) -> None:
+        dev = self.folder / "dev"
+        shutil.copytree(self.broker.dir / "dev", dev, ignore=shutil.ignore_patterns("data"))
+        cli(self.broker, "snapshot", "restore", self.folder / "backup", "--data-dir", dev / "data", "--node-id", "dev")
+
+        flags = ["-o", "json", "--no-context", "--listen", "127.0.0.1:0"]
+        node = self.stack.enter_context(running(self.broker.binary, "dev", "--dir", dev, *flags))
+        self.proxy.server = json.loads(line(node))["servers"][0]
+        self.proxy.cut()
+
+    def test_new_revocations_hold(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        worker = types.SimpleNamespace(revoked=set())
+        monkeypatch.setitem(sys.modules, "celery.worker.state", worker)
+        with self.connect() as connection:
+            inbox = Inbox(connection, Queue("q"))
+
+            def revoke_and_deliver(task_id: str) -> None:
+                command = {"method": "revoke", "arguments": {"task_id": task_id}}
+                connection.Producer().publish(command, exchange="celery.pidbox")
+                put(connection, "q", [], headers={"task": "t", "id": task_id, "eta": "2020-01-01"})
+                inbox.next().ack()
+                settled(connection.connection.namespace.client, "celery.queue.q")
+
+            revoke_and_deliver("saved")
+            self.back_up()
+            revoke_and_deliver("lost")
+            self.restore()
+            revoke_and_deliver("new")
+
+        assert worker.revoked == {"saved", "lost", "new"}
+
+    def test_old_commands_are_not_repeated(self) -> None:
+        with self.connect() as connection:
+            inbox = Inbox(connection, Queue("mine", Exchange("commands", "fanout"), exclusive=True))
+            connection.Producer().publish("shutdown", exchange="commands")
+            assert inbox.next().payload == "shutdown"
+
+            self.back_up()
+            self.restore()
+            (feed,) = connection.connection.private["mine"]._feeds.values()
+            until(lambda: feed.epoch > 1 and feed.accepted)
+
+            connection.Producer().publish("ping", exchange="commands")
+            assert inbox.next().payload == "ping"
 
 
 def test_a_revocation_ends(connection: Connection, waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
