@@ -2,6 +2,8 @@ import asyncio
 import json
 import random
 import ssl
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -114,6 +116,22 @@ def test_a_timeout_is_unknown_only_if_the_record_was_sent(waxwing: Client, proxy
         until(lambda: client._core().engine.connection)
         client.publish(name, "last")
     assert bodies(waxwing, name) == ["first", "sent", "last"]
+
+
+def test_a_record_has_its_own_time_even_if_the_clients_thread_is_late(waxwing: Client, name: str) -> None:
+    waxwing.publish(name, "resolves the topic")
+    engine = waxwing._core().engine
+    resumed = threading.Event()
+    engine.soon(resumed.wait, PATIENCE)
+
+    with pytest.MonkeyPatch.context() as patch:
+        early = waxwing.send(name, "early", partition=0)
+        patch.setattr("waxwing_mq._producer.monotonic", lambda: time.monotonic() + engine.config.timeout / 2)
+        late = waxwing.send(name, "late", partition=0)
+    resumed.set()
+
+    assert late._batch is not early._batch, "the records of a batch share its deadline"
+    assert late.result().offset == early.result().offset + 1
 
 
 def test_publishing_waits_while_the_buffer_is_full(proxy: Proxy, name: str) -> None:

@@ -246,7 +246,12 @@ class Producer:
         size = len(blob) + _RECORD_OVERHEAD
         partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
 
+        # Records share the deadline of their batch. Close a batch once it has used 5 % of the timeout, so that new
+        # records get nearly all of their time.
         batch = partition.batches[-1] if partition.batches else None
+        if batch and batch.deadline - monotonic() < self.engine.config.timeout * 0.95:
+            batch.open = False
+
         if not batch or not batch.open or batch.size + size > min(_BATCH_BYTES, self.engine.batch_bytes):
             batch = Batch(partition, self.engine.deadline())
             partition.batches.append(batch)
@@ -538,11 +543,6 @@ class Producer:
                         batch, self.engine.give_up(batch.what, batch.uncertain or batch.in_flight, batch.last)
                     )
                     failed.append(batch)
-
-                # Records share the deadline of their batch. Close a batch once it has used 5 % of the timeout, so that
-                # new records get nearly all of their time.
-                if partition.batches and partition.batches[-1].deadline - now < self.engine.config.timeout * 0.95:
-                    partition.batches[-1].open = False
 
         if failed:
             self._send()
