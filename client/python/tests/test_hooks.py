@@ -197,3 +197,40 @@ def test_calls_end_while_a_destructor_blocks_the_clients_thread(name: str, holdi
         os._exit(0)
     """
     assert output_of(source) == ["UnknownOutcomeError"] * 6
+
+
+@pytest.mark.parametrize("read_stacks", ["slot.stack()", "_pool._a_task_is_submitting()"])
+def test_a_collection_while_the_client_reads_another_threads_stack_does_not_crash(read_stacks: str) -> None:
+    source = f"""
+        import gc, threading, time
+        from waxwing_mq import _pool, _worker
+
+        def let_others_run(*_):
+            time.sleep(0)
+
+        def descend(depth):
+            descend(depth - 1) if depth else let_others_run()
+
+        def work():
+            while not done.is_set():
+                descend(400)
+                let_others_run()
+
+        done = threading.Event()
+        thread = threading.Thread(target=work, daemon=True)
+        thread.start()
+        slot = _worker.Slot()
+        slot.thread_id = thread.ident
+
+        # Collections are frequent, and in each one the other thread may return from its functions.
+        gc.callbacks.append(let_others_run)
+        gc.set_threshold(5, 10**6, 10**6)
+        for _ in range(300):
+            {read_stacks}
+            let_others_run()
+
+        done.set()
+        thread.join()
+        print(gc.isenabled())
+    """
+    assert output_of(source) == ["True"]

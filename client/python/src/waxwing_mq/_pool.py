@@ -14,6 +14,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
+from ._frames import innermost_frames, stack_from
 from ._native import monotonic, thread_id
 
 Call = concurrent.futures.Future[Any] | asyncio.Future[Any]
@@ -26,7 +27,7 @@ _PATIENCE_SECONDS = 1  # How long a thread waits for the task that has submitted
 
 def pool_frames() -> list[FrameType]:
     """Returns the pool's frames in the calling thread. There are none if the thread belongs to no pool."""
-    return [frame for frame in _stack(sys._getframe(1)) if frame.f_globals.get("__name__") in _POOL_MODULES]
+    return [frame for frame in stack_from(sys._getframe(1)) if frame.f_globals.get("__name__") in _POOL_MODULES]
 
 
 def call_in(frames: list[FrameType]) -> Call | None:
@@ -83,23 +84,17 @@ def _captured_by_callbacks(future: Call) -> Iterator[object]:
 
 
 def _a_task_is_submitting() -> bool:
-    stacks = sys._current_frames()
+    stacks = innermost_frames()
     del stacks[thread_id()]  # A frame that refers to itself would keep the caller's variables alive.
 
     for innermost in stacks.values():
         submitting = False
-        for frame in _stack(innermost):
+        for frame in stack_from(innermost):
             if submitting and frame.f_code.co_flags & inspect.CO_COROUTINE:
                 return True
             if frame.f_code.co_name in _SUBMITTING_FUNCTIONS:
                 submitting |= frame.f_globals.get("__name__", "").startswith(("asyncio.", "concurrent."))
     return False
-
-
-def _stack(frame: FrameType | None) -> Iterator[FrameType]:
-    while frame:
-        yield frame
-        frame = frame.f_back
 
 
 def _wait_until(ready: Callable[[], bool]) -> None:

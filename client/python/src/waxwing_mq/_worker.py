@@ -8,7 +8,6 @@ import inspect
 import os
 import sys
 import threading
-import traceback
 import types
 from abc import abstractmethod
 from collections import deque
@@ -17,6 +16,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Generic, TypedDict, TypeVar
 
 from ._engine import Engine
+from ._frames import frame_of, innermost_frames, stack_from
 from ._log import log
 from ._native import Lock, current_greenlet, green_library, monotonic, thread_id
 from ._pending import Watchdog
@@ -63,16 +63,16 @@ class Slot(Generic[Job]):
 
     def stack(self) -> types.TracebackType | None:
         """Returns where the handler is now. Any thread may call it."""
-        frames: list[types.FrameType] = []  # The innermost comes first.
+        frames: list[types.FrameType | None] = []  # The innermost comes first.
         coroutine = self.awaitable
         while getattr(coroutine, "cr_suspended", False):
-            frames.insert(0, coroutine.cr_frame)
+            frames.insert(0, frame_of(coroutine, "cr_frame"))
             coroutine = coroutine.cr_await
 
         # A greenlet has a frame of its own only while it waits.
-        innermost = getattr(self.greenlet, "gr_frame", None) or sys._current_frames().get(self.thread_id)
+        innermost = frame_of(self.greenlet, "gr_frame") or innermost_frames().get(self.thread_id)
         if innermost and not frames:
-            frames = [frame for frame, _ in traceback.walk_stack(innermost)]
+            frames = list(stack_from(innermost))
 
         stack = None
         for frame in filter(None, frames):  # A coroutine that has just ended has no frame.
