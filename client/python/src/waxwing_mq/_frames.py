@@ -12,10 +12,13 @@ from functools import partial
 from types import FrameType
 from typing import Any
 
+from ._native import thread_id
+
 
 def innermost_frames() -> dict[int, FrameType]:
-    """Returns the frame that each thread is running, by the thread's ID."""
+    """Returns the frame that each other thread is running, by the thread's ID."""
     frames: dict[int, FrameType] = _without_collection(sys._current_frames)
+    del frames[thread_id()]  # A frame that refers to itself would keep the caller's variables alive.
     return frames
 
 

@@ -15,7 +15,7 @@ from types import FrameType
 from typing import Any
 
 from ._frames import innermost_frames, stack_from
-from ._native import monotonic, thread_id
+from ._native import monotonic
 
 Call = concurrent.futures.Future[Any] | asyncio.Future[Any]
 """The future that gets the result of a function that a pool runs."""
@@ -84,10 +84,7 @@ def _captured_by_callbacks(future: Call) -> Iterator[object]:
 
 
 def _a_task_is_submitting() -> bool:
-    stacks = innermost_frames()
-    del stacks[thread_id()]  # A frame that refers to itself would keep the caller's variables alive.
-
-    for innermost in stacks.values():
+    for innermost in innermost_frames().values():
         submitting = False
         for frame in stack_from(innermost):
             if submitting and frame.f_code.co_flags & inspect.CO_COROUTINE:
