@@ -177,7 +177,7 @@ def test_a_dropped_consumer_leaves_after_its_last_job(waxwing: Client, name: str
 
 
 def test_a_cancelled_fetch_takes_nothing(waxwing: Client, name: str) -> None:
-    fill(waxwing, name, 1, ack_wait=3600, max_deliver=1)
+    fill(waxwing, name, 0, ack_wait=3600, max_deliver=1)
 
     async def main() -> None:
         async with AsyncClient() as client, client.open_consumer(name) as consumer:
@@ -185,6 +185,7 @@ def test_a_cancelled_fetch_takes_nothing(waxwing: Client, name: str) -> None:
             await asyncio.sleep(0)
 
             # The loop is blocked, so the record reaches a call that cannot return it.
+            waxwing.publish(name, "job")
             until(lambda: consumer._fetcher.slots[0].job)
             fetching.cancel()
             with suppress(asyncio.CancelledError):
@@ -208,6 +209,7 @@ def test_a_job_that_fetch_has_not_returned_does_not_count_at_closing(waxwing: Cl
         await asyncio.sleep(0)
 
         # The loop stays blocked from before the record arrives until the client is closed.
+        waxwing.publish(name, "job")
         until(lambda: consumer._fetcher.slots[0].job)
         background(lambda: asyncio.run(client.close())).result(PATIENCE)
         with pytest.raises(ClosedError):
