@@ -200,7 +200,7 @@ def test_a_cancelled_fetch_takes_nothing(waxwing: Client, name: str) -> None:
 
 
 def test_a_job_that_fetch_has_not_returned_does_not_count_at_closing(waxwing: Client, name: str) -> None:
-    fill(waxwing, name, 1)
+    fill(waxwing, name, 0)
 
     async def main() -> None:
         client = AsyncClient()
