@@ -215,6 +215,9 @@ def test_a_warm_shutdown_acknowledges_the_running_task(site: Site, waxwing: Clie
     site.send("hold_late", "one")
     until(site.notes)
 
+    # At a shutdown, Celery forgets a task whose start its pool has not yet reported, and never acknowledges it.
+    until(lambda: any((site.app.control.inspect(limit=1, timeout=PATIENCE).active() or {}).values()))
+
     worker.terminate()
     until(lambda: waxwing.describe_group(f"{site.name}.queue.media").members == 0)
     assert waxwing.describe_group(site.queue).in_flight == 1
