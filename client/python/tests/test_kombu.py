@@ -470,3 +470,21 @@ def test_a_revocation_ends(connection: Connection, waxwing: Client, name: str, m
     waxwing.purge_topic(f"{name}.revoked")
     deliver("deleted", 0)
     assert worker.revoked == {"soon"}
+
+
+def test_after_a_rejoin_a_lease_is_in_doubt_until_the_broker_confirms_it(
+    proxy: Proxy, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = f"waxwing://{proxy.address}/{name}"
+    with Connection(url, transport_options={"discovery": False}) as connection, connection.SimpleQueue("jobs") as queue:
+        queue.put("one")
+        message = queue.get(timeout=PATIENCE)
+        (member,) = message.channel._prefetch.members
+        former = member.accepted
+
+        # Without an extension, no answer says whether the broker has kept the lease.
+        monkeypatch.setattr(member, "_extend", lambda: None)
+        proxy.cut()
+        until(lambda: member.accepted not in (None, former))
+
+        assert message.channel.release_if_lost(message.delivery_tag)
