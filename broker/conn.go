@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/coalesce"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -269,7 +270,7 @@ func (c *conn) write(buf []byte) error {
 		piece := buf[:min(len(buf), writePiece)]
 		c.tls.SetWriteDeadline(time.Now().Add(writeTimeout))
 		c.keepEndDeadlines()
-		if _, err := c.tls.Write(piece); err != nil {
+		if _, err := coalesce.Write(c.tls, piece); err != nil {
 			c.reportWriteTimeout(err)
 			return err
 		}

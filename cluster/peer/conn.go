@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/coalesce"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -45,6 +46,9 @@ func (c *Conn) Key() Key { return c.key }
 
 // Hello returns the other node's hello, with From and To checked. It is read-only.
 func (c *Conn) Hello() *protocol.PeerHello { return c.hello }
+
+// Write sends bytes to the other node. One goroutine at a time may call it.
+func (c *Conn) Write(p []byte) (int, error) { return coalesce.Write(c.Conn.(*tls.Conn), p) }
 
 // Close ends the link. It may be called by several goroutines.
 func (c *Conn) Close() error {

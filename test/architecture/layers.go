@@ -20,7 +20,7 @@ var layers = [][]string{
 	// Small libraries.
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/keyring", "internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap",
-		"internal/owner", "internal/stdlog", "internal/tick", "internal/toolchain", "internal/units"},
+		"internal/coalesce", "internal/owner", "internal/stdlog", "internal/tick", "internal/toolchain", "internal/units"},
 	{"internal/background", "internal/clientconfig"},
 
 	// Formats and identity.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/internal/coalesce"
 )
 
 // frames holds buffers for answers of up to pooledBytesMax.
@@ -53,7 +54,7 @@ func (c *conn) write(e *exchange) {
 	e.answer, e.finish = nil, nil
 	e.request.Release()
 	c.tls.SetWriteDeadline(deadline(len(frame)))
-	n, err := c.tls.Write(frame)
+	n, err := coalesce.Write(c.tls, frame)
 	c.sent += uint64(n)
 	if err != nil {
 		c.Session.End(nil)
