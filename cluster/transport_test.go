@@ -1,9 +1,11 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -121,6 +123,39 @@ func TestTransportSenders(t *testing.T) {
 
 		if len(got) != 2 {
 			t.Errorf("raft got %d requests, want 2", len(got))
+		}
+	})
+}
+
+// The cost of a byte does not grow with its entry. raft's own decoder would allocate 16 times the size of this one.
+func TestTransportAllocatesAnEntryOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTLSNet(t)
+		n1, n2 := w.wire("n1"), w.wire("n2")
+		data := bytes.Repeat([]byte("entry"), 8<<20/5)
+		go func() {
+			r := <-n2.Consumer()
+			got := r.Command.(*raft.AppendEntriesRequest).Entries[0].Data
+			r.Respond(&raft.AppendEntriesResponse{Success: bytes.Equal(got, data)}, nil)
+		}()
+
+		request := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("n1")}, Term: 1,
+			Entries: []*raft.Log{{Index: 1, Term: 1, Data: data}}}
+		var answer raft.AppendEntriesResponse
+		var before, after runtime.MemStats
+
+		runtime.ReadMemStats(&before)
+		err := n1.AppendEntries("n2", raftnode.Address("n2", "n2"), request, &answer)
+		runtime.ReadMemStats(&after)
+		if err != nil || !answer.Success {
+			t.Fatalf("the entry has not arrived unchanged: %v", err)
+		}
+
+		// The network of the test makes copies, too.
+		factor := float64(after.TotalAlloc-before.TotalAlloc) / float64(len(data))
+		t.Logf("%.1f bytes were allocated for each byte", factor)
+		if factor > 8 {
+			t.Error("that is too much")
 		}
 	})
 }

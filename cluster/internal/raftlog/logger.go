@@ -34,9 +34,12 @@ const Comparing = "the history of this node is being compared first"
 // NearAgain is the error that ends a replication pipeline once the round trip to the follower is short again.
 const NearAgain = "the node is near again"
 
+// LinkFailed is the message about a link with raft's requests that has not ended cleanly.
+const LinkFailed = "a raft link from another node has failed"
+
 // routineErrors are the messages that raft logs as errors whenever another node restarts, takes over or catches up.
 var routineErrors = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
-	"failed to decode incoming command", "failed to flush response", "failed to accept connection",
+	LinkFailed, "failed to accept connection",
 	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
 	"failed to receive whole snapshot", "failed to create snapshot to install", "failed to open snapshot",
 	"peer has newer term, stopping replication", "failed to pipeline appendEntries",

@@ -44,3 +44,14 @@ func (t *Transport) heartbeatLoop(in *inbound) {
 		}
 	}
 }
+
+// isHeartbeat reports whether a request only says that its sender leads. This is the rule of raft.NetworkTransport.
+func isHeartbeat(request any) bool {
+	r, ok := request.(*raft.AppendEntriesRequest)
+	if !ok {
+		return false
+	}
+
+	concernsLog := r.PrevLogEntry != 0 || r.PrevLogTerm != 0 || len(r.Entries) > 0 || r.LeaderCommitIndex != 0
+	return r.Term != 0 && len(r.Addr) > 0 && !concernsLog
+}

@@ -1,21 +1,20 @@
 package transport
 
 import (
+	"context"
 	"errors"
-	"net"
-	"sync"
+	"io"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Handle serves a link that another node has opened for raft, until it ends.
 func (t *Transport) Handle(c *peer.Conn) {
-	l := &inboundConn{Conn: c, ended: make(chan struct{})}
-
-	// Refuse before raft reads from the link, because raft would decode requests of any size.
+	// Refuse before anything is read from the link, because requests may have any size.
 	if !t.trusts(c.Node()) {
 		return
 	}
@@ -28,15 +27,47 @@ func (t *Transport) Handle(c *peer.Conn) {
 	t.count(in, 1)
 	defer t.count(in, -1)
 
-	select {
-	case in.accept <- l:
-	case <-t.ctx.Done():
+	stop := context.AfterFunc(t.ctx, func() { c.Close() })
+	defer stop()
+
+	err := t.serve(in, newServerCodec(c))
+	if !errors.Is(err, io.EOF) && t.ctx.Err() == nil {
+		t.options.Logger.Error(raftlog.LinkFailed, "peer", c.Node(), "error", err)
+	}
+}
+
+// serve answers the requests of a link one after the other, and returns why it has stopped.
+func (t *Transport) serve(in *inbound, link *serverCodec) error {
+	for {
+		r, err := link.readRequest()
+		if err != nil {
+			return err
+		}
+
+		answers := make(chan raft.RPCResponse, 1)
+		r.RespChan = answers
+		t.dispatch(in, r)
+
+		select {
+		case answer := <-answers:
+			if err := link.writeAnswer(answer); err != nil {
+				return err
+			}
+		case <-t.ctx.Done():
+			return raft.ErrTransportShutdown
+		}
+	}
+}
+
+// dispatch passes a request on. A heartbeat never waits behind the other requests of its node.
+func (t *Transport) dispatch(in *inbound, r raft.RPC) {
+	if isHeartbeat(r.Command) {
+		t.onHeartbeat(in, r)
 		return
 	}
 
-	// raft now serves the link in a goroutine of its own. Returning would close the link, so wait.
 	select {
-	case <-l.ended:
+	case in.requests <- r:
 	case <-t.ctx.Done():
 	}
 }
@@ -70,14 +101,13 @@ func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
 // inbound receives the requests of one node.
 type inbound struct {
 	node       string
-	accept     chan net.Conn
-	net        *raft.NetworkTransport
+	requests   chan raft.RPC // of all its links, without the heartbeats
 	heartbeats chan raft.RPC // unbuffered, so at most one copy waits, in heartbeatLoop
 	open       int           // Guarded by Transport.mu. Links that are served.
 }
 
-// inboundFrom returns the inbound transport of a node, and creates it at first use. It returns nil if t is closed.
-// Inbound transports last until Close.
+// inboundFrom returns the receiver for a node, and creates it at first use. It returns nil if t is closed. Receivers
+// last until Close.
 func (t *Transport) inboundFrom(node string) *inbound {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,10 +119,7 @@ func (t *Transport) inboundFrom(node string) *inbound {
 		return in
 	}
 
-	in := &inbound{node: node, accept: make(chan net.Conn), heartbeats: make(chan raft.RPC)}
-	in.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t, in.accept},
-		Timeout: rpcTimeout, Logger: t.options.Logger})
-	in.net.SetHeartbeatHandler(func(r raft.RPC) { t.onHeartbeat(in, r) })
+	in := &inbound{node: node, requests: make(chan raft.RPC), heartbeats: make(chan raft.RPC)}
 	t.inbound[node] = in
 	t.work.Go(func() { t.receiveLoop(in) })
 	t.work.Go(func() { t.heartbeatLoop(in) })
@@ -103,7 +130,7 @@ func (t *Transport) inboundFrom(node string) *inbound {
 func (t *Transport) receiveLoop(in *inbound) {
 	for {
 		select {
-		case r := <-in.net.Consumer():
+		case r := <-in.requests:
 			if t.checkSender(in.node, r) && t.checkRequest(in.node, r) {
 				t.deliver(r)
 			}
@@ -143,16 +170,4 @@ func (t *Transport) checkSender(node string, r raft.RPC) bool {
 
 func (t *Transport) trusts(node string) bool {
 	return t.options.Trusts == nil || t.options.Trusts(node)
-}
-
-// inboundConn is a link that raft has accepted. ended is closed when raft has closed it.
-type inboundConn struct {
-	*peer.Conn
-	once  sync.Once
-	ended chan struct{}
-}
-
-func (c *inboundConn) Close() error {
-	c.once.Do(func() { close(c.ended) })
-	return c.Conn.Close()
 }

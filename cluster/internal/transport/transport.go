@@ -55,9 +55,9 @@ type Options struct {
 // that other messages overtake this one. An error loses the message.
 type Intercept func(to raft.ServerID, request, answer any) error
 
-// Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Each node
-// that sends requests has an inbound one of its own, so that each request can be checked against the node at the other
-// end of its link: raft itself accepts any name of a sender (docs/internals/design.md section 2, rule 5).
+// Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Inbound ones
+// are read by Handle, which checks each against the node at the other end of its link: raft itself accepts any name of
+// a sender (docs/internals/design.md section 2, rule 5).
 //
 // Addresses are NODE/DISK@HOST:PORT (raftnode.DiskAddress).
 type Transport struct {
@@ -87,6 +87,9 @@ var (
 func New(o Options) *Transport {
 	if o.Metrics == nil {
 		o.Metrics = NewMetrics(nil)
+	}
+	if o.Logger == nil {
+		o.Logger = hclog.Default()
 	}
 
 	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
@@ -221,18 +224,14 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 // Close closes all links of the transport and waits for its goroutines.
 func (t *Transport) Close() (err error) {
 	t.once.Do(func() {
+		// The lock keeps inboundFrom from starting goroutines after the wait below has begun.
+		t.mu.Lock()
 		t.stop()
+		t.mu.Unlock()
+
 		err = errors.Join(t.NetworkTransport.Close(), t.brief.Close())
 		t.NetworkTransport.CloseStreams()
 		t.brief.CloseStreams()
-
-		t.mu.Lock()
-		list := t.inbound
-		t.mu.Unlock()
-
-		for _, in := range list {
-			err = errors.Join(err, in.net.Close())
-		}
 
 		if t.commits != nil {
 			t.commits.close()
@@ -242,19 +241,13 @@ func (t *Transport) Close() (err error) {
 	return err
 }
 
-// streamLayer is raft's access to links. An outbound one only dials, an inbound one only accepts the links of one node.
-type streamLayer struct {
-	t        *Transport
-	accepted chan net.Conn // nil = outbound
-}
+// streamLayer lets raft open links.
+type streamLayer struct{ t *Transport }
 
+// Accept waits until the transport is closed, because Handle serves the inbound links.
 func (s streamLayer) Accept() (net.Conn, error) {
-	select {
-	case c := <-s.accepted:
-		return c, nil
-	case <-s.t.ctx.Done():
-		return nil, net.ErrClosed
-	}
+	<-s.t.ctx.Done()
+	return nil, net.ErrClosed
 }
 
 func (s streamLayer) Close() error   { return nil }
