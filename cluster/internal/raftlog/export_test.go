@@ -3,7 +3,6 @@ package raftlog
 import (
 	"bytes"
 	"log/slog"
-	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
@@ -12,7 +11,7 @@ import (
 // OpenWAL opens raft-wal as Open does, with files of this size.
 func OpenWAL(dir string, fileBytes int) (*wal.WAL, error) {
 	return openWAL(&Options{Dir: dir, FileBytes: fileBytes, Logger: slog.New(slog.DiscardHandler),
-		OnFatal: func(error) {}}, new(atomic.Bool))
+		OnFatal: func(error) {}}, new(nextAppend))
 }
 
 // OpenPlainWAL opens raft-wal without completing anything.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -94,33 +93,20 @@ func (l *Log) useCurrentKey() error {
 	return l.wal.Set([]byte(keysName), text)
 }
 
-// ciphertextBuffers holds scratch memory for appendEntries.
-var ciphertextBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// appendEntries writes entries with the current key and their checksums.
-func (l *Log) appendEntries(entries []*raft.Log) error {
-	if err := l.useCurrentKey(); err != nil {
-		return err
+// encrypt returns an entry under the current key, or the entry itself if there is none. It overwrites *buffer with the
+// ciphertext.
+func (l *Log) encrypt(log *raft.Log, buffer *[]byte) *raft.Log {
+	if l.encrypter == nil {
+		return log
 	}
 
-	memory := ciphertextBuffers.Get().(*[]byte) // raft-wal copies the entries
-	defer ciphertextBuffers.Put(memory)
+	header := l.encrypter.Header()
+	*buffer = l.encrypter.Seal((*buffer)[:0], log.Data, associatedData(log))
 
-	*memory = (*memory)[:0]
-	toDisk := make([]*raft.Log, len(entries))
-	for i, log := range entries {
-		if l.encrypter != nil {
-			encrypted := *log // a copy, because raft still uses the plain entry
-			header := l.encrypter.Header()
-			start := len(*memory)
-			*memory = l.encrypter.Seal(*memory, log.Data, associatedData(log))
-			encrypted.Extensions, encrypted.Data = slices.Concat(header[:], log.Extensions), (*memory)[start:]
-			log = &encrypted
-		}
-		toDisk[i] = WithChecksum(log)
-	}
-
-	return l.wal.StoreLogs(toDisk)
+	encrypted := *log // a copy, because raft still uses the plain entry
+	encrypted.Extensions = slices.Concat(header[:], log.Extensions)
+	encrypted.Data = *buffer
+	return &encrypted
 }
 
 // decrypt restores an entry whose checksum is right. An error wraps keyring.ErrNoKey or ErrCorrupt.

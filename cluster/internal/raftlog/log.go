@@ -60,7 +60,7 @@ type Log struct {
 
 	Writes PendingWrites
 
-	endFile *atomic.Bool // the next append ends its file
+	next *nextAppend // Owned by StoreLogs.
 
 	decrypter    atomic.Pointer[keyring.Cipher] // the cipher of the last encrypted entry that was read
 	encrypter    *keyring.Cipher                // Owned by StoreLogs. nil without encryption.
@@ -366,7 +366,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 
 			return l.StoreLogs(entries[i+1:])
 		}
-		l.endFile.Store(l.options.Room == nil || l.options.Room() == nil)
+		l.next.endsFile = l.options.Room == nil || l.options.Room() == nil
 	}
 
 	start := time.Now()

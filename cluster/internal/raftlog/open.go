@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync/atomic"
 
 	wal "github.com/hashicorp/raft-wal"
 
@@ -25,13 +24,13 @@ func Exists(dir string) bool {
 
 // Open opens the log of a folder. Call CheckAndSync or Check before using it.
 func Open(o Options) (*Log, error) {
-	endFile := new(atomic.Bool)
-	w, err := openWAL(&o, endFile)
+	next := new(nextAppend)
+	w, err := openWAL(&o, next)
 	if err != nil {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
 
-	l := &Log{options: o, wal: &guardedWAL{wal: w}, endFile: endFile}
+	l := &Log{options: o, wal: &guardedWAL{wal: w}, next: next}
 	l.watermark, err = openWatermark(o.Dir)
 	if l.watermark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())

@@ -23,12 +23,16 @@ type segmentFile struct {
 
 // Append implements types.SegmentWriter.
 func (f *segmentFile) Append(entries []types.LogEntry) error {
-	if w, ok := f.writer.(*segment.Writer); ok && f.files.endFile.Swap(false) {
+	if w, ok := f.writer.(*segment.Writer); ok && f.files.next.endsFile {
 		// raft-wal cannot be asked to end a file. ForceSeal would write the index separately from the entries, and a start
 		// could not tell whether it is torn. So the writer's private size limit is set to 0, which makes this append fill the
 		// file.
 		info := reflect.ValueOf(w).Elem().FieldByName("info").Addr().UnsafePointer()
 		(*types.SegmentInfo)(info).SizeLimit = 0
+	}
+
+	if f.files.next.entries != nil {
+		entries = f.files.next.entries
 	}
 
 	if err := f.writer.Append(entries); err != nil {

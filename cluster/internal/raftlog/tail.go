@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	wal "github.com/hashicorp/raft-wal"
@@ -37,7 +36,7 @@ func (e *fullTailError) Error() string {
 // (segment.go).
 type filer struct {
 	types.SegmentFiler
-	endFile *atomic.Bool // the next append ends its file
+	next *nextAppend
 }
 
 // Create implements types.SegmentFiler.
@@ -67,12 +66,12 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 }
 
 // openWAL opens raft-wal, and completes a rotation that a crash interrupted.
-func openWAL(o *Options, endFile *atomic.Bool) (*wal.WAL, error) {
+func openWAL(o *Options, next *nextAppend) (*wal.WAL, error) {
 	meta := &MetaStore{reserve: o.Reserve}
 	files := &logFiles{VFS: fs.New(), reserve: o.Reserve, fail: o.OnFatal}
 	open := func() (*wal.WAL, error) {
 		return wal.Open(o.Dir, wal.WithLogger(HCLogger(o.Logger)), wal.WithMetaStore(meta),
-			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(filer{segment.NewFiler(o.Dir, files), endFile}))
+			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(filer{segment.NewFiler(o.Dir, files), next}))
 	}
 
 	w, err := open()
