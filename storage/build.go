@@ -185,7 +185,7 @@ func (b *builder) writeValues(m *metrics) error {
 	}
 
 	// Reserve the space first: Badger writes to mapped files, where a full disk causes a signal instead of an error.
-	if err := b.space.need(len(vs.bytes), len(vs.list), vs.tableBytes); err != nil {
+	if err := b.space.need(vs.bytes, len(vs.list), vs.tableBytes); err != nil {
 		return err
 	}
 	if err := failpoint.Step("storage.write", func() error { return vs.writeTo(b.db, m) }); err != nil {

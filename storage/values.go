@@ -15,7 +15,8 @@ import (
 // values holds the entries that a builder writes to Badger in one step.
 type values struct {
 	list       []value
-	bytes      []byte // the contents of all values, one after the other
+	buffer     []byte // the contents of the values that had to be copied, one after the other
+	bytes      int    // the size of all values
 	contents   Contents
 	tableBytes int64 // upper bound of their size in a memtable
 }
@@ -23,8 +24,9 @@ type values struct {
 // value is one entry of Badger: consecutive batches of one partition.
 type value struct {
 	batches   []Batch
-	fullBytes int // the size of the batches as they were appended
-	bytes     int // their size after they were shortened and encrypted
+	fullBytes int  // the size of the batches as they were appended
+	bytes     int  // their size after they were shortened and encrypted
+	copied    bool // If it is false, the value is the memory of its only batch.
 }
 
 // firstValue returns the batches that form the next value.
@@ -44,7 +46,8 @@ func firstValue(sorted []Batch) (v value) {
 // or take tableBytesMax in a memtable.
 func (vs *values) fill(sorted []Batch, s *batch.Shortener, c *keyring.Cipher, bytesMax uint64, tableBytesMax int64) {
 	vs.list = vs.list[:0]
-	vs.bytes = vs.bytes[:0]
+	vs.buffer = vs.buffer[:0]
+	vs.bytes = 0
 	vs.contents = Contents{}
 	vs.tableBytes = 0
 
@@ -58,29 +61,47 @@ func (vs *values) fill(sorted []Batch, s *batch.Shortener, c *keyring.Cipher, by
 // prefetchBytes is how much of each batch is prefetched. After that, the processor reads ahead by itself.
 const prefetchBytes = 1 << 10
 
-// add shortens and encrypts the batches of a value, and appends the result.
+// uncopiedBytesMin is the size from which a batch that is alone in its value goes to Badger as it is. A batch of that
+// size is never shortened.
+const uncopiedBytesMin = 48 << 10
+
+// add appends a value.
 func (vs *values) add(v value, s *batch.Shortener, c *keyring.Cipher) {
+	v.bytes = v.fullBytes
+	v.copied = c != nil || len(v.batches) > 1 || v.fullBytes < uncopiedBytesMin
+	if v.copied {
+		v.bytes = vs.encode(&v, s, c)
+	}
+
+	for i := range v.batches {
+		b := &v.batches[i]
+		vs.contents.add(b.Raw, b.Count-b.Removed)
+	}
+
+	vs.list = append(vs.list, v)
+	vs.bytes += v.bytes
+	vs.contents.Values++
+	vs.tableBytes += tableBytes(v.bytes)
+}
+
+// encode shortens and encrypts the batches of a value into the buffer, and returns the size of the result.
+func (vs *values) encode(v *value, s *batch.Shortener, c *keyring.Cipher) int {
 	// The batches are scattered in memory. Prefetching lets their cache misses overlap.
 	for i := range v.batches {
 		prefetch.Bytes(v.batches[i].Raw[:min(len(v.batches[i].Raw), prefetchBytes)])
 	}
 
-	start := len(vs.bytes)
-	vs.bytes = slices.Grow(vs.bytes, v.fullBytes+keyring.Overhead)
+	start := len(vs.buffer)
+	vs.buffer = slices.Grow(vs.buffer, v.fullBytes+keyring.Overhead)
 	for i := range v.batches {
-		b := &v.batches[i]
-		vs.bytes = s.Append(vs.bytes, b.Raw)
-		vs.contents.add(b.Raw, b.Count-b.Removed)
+		vs.buffer = s.Append(vs.buffer, v.batches[i].Raw)
 	}
 
 	if c != nil {
-		vs.bytes = c.Seal(vs.bytes[:start], vs.bytes[start:], key(v.batches[0].Partition, v.batches[0].Base))
+		vs.buffer = c.Seal(vs.buffer[:start], vs.buffer[start:], key(v.batches[0].Partition, v.batches[0].Base))
 	}
 
-	v.bytes = len(vs.bytes) - start
-	vs.list = append(vs.list, v)
-	vs.contents.Values++
-	vs.tableBytes += tableBytes(v.bytes)
+	return len(vs.buffer) - start
 }
 
 // writeTo writes the values. Badger copies them.
@@ -88,15 +109,20 @@ func (vs *values) writeTo(db *badger.DB, m *metrics) error {
 	wb := db.NewWriteBatchAt(timestamp)
 	defer wb.Cancel()
 
-	rest := vs.bytes
+	rest := vs.buffer
 	for _, v := range vs.list {
-		e := badger.NewEntry(key(v.batches[0].Partition, v.batches[0].Base), rest[:v.bytes:v.bytes])
+		content := v.batches[0].Raw
+		if v.copied {
+			content = rest[:v.bytes:v.bytes]
+			rest = rest[v.bytes:]
+		}
+
+		e := badger.NewEntry(key(v.batches[0].Partition, v.batches[0].Base), content)
 		e.UserMeta = v.factor()
 		if err := wb.SetEntry(e); err != nil {
 			return err
 		}
 		m.written(v.bytes)
-		rest = rest[v.bytes:]
 	}
 
 	return wb.Flush()
@@ -105,7 +131,7 @@ func (vs *values) writeTo(db *badger.DB, m *metrics) error {
 // release forgets the batches. If only little was written, it also frees the memory.
 func (vs *values) release() {
 	clear(vs.list[:cap(vs.list)])
-	if len(vs.bytes) < valueBytesMax {
+	if vs.bytes < valueBytesMax {
 		*vs = values{}
 	}
 }
