@@ -12,8 +12,8 @@ import (
 )
 
 // Value logs are memory-mapped. If the kernel reads ahead by megabytes, each value of 16 KiB that is not in memory
-// costs megabytes of disk reads. So the kernel's read-ahead is switched off for these files, and the functions here
-// request it: for each value when it is read, and for the whole file once a large part of it was read.
+// costs megabytes of disk reads. So the kernel's read-ahead is switched off for these files, and it is requested
+// instead: for each value when it is read, and for the whole file once a large part of it was read.
 
 // aheadStep is how much is requested at a time. The kernel ignores what exceeds its own limit, which is rarely lower.
 const aheadStep = 256 << 10
@@ -64,19 +64,5 @@ func readAhead(b []byte) {
 	end := uintptr(unsafe.Pointer(&b[len(b)-1])) + 1
 	for ; from < end; from += aheadStep {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, min(aheadStep, end-from), unix.MADV_WILLNEED)
-	}
-}
-
-// readFileAhead asks the kernel to read a whole file.
-func readFileAhead(name string) {
-	f, err := os.Open(name)
-	if err != nil {
-		return
-	}
-	defer f.Close()
-
-	info, err := f.Stat()
-	for at := int64(0); err == nil && at < info.Size(); at += aheadStep {
-		err = unix.Fadvise(int(f.Fd()), at, aheadStep, unix.FADV_WILLNEED)
 	}
 }

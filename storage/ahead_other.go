@@ -6,5 +6,3 @@ package storage
 func readNothingAhead(string) error { return nil }
 
 func readAhead([]byte) {}
-
-func readFileAhead(string) {}

@@ -42,7 +42,18 @@ func (c *chunk) add(p *partition, b *Batch) ([]*Waiter, error) {
 // isFull reports whether the chunk takes no more batches. The more partitions it has, the larger it gets, up to
 // maxBytes. That way each partition collects enough batches for a large value.
 func (c *chunk) isFull(maxBytes int64) bool {
-	return c.rotation != nil || c.bytes >= min(max(chunkBytesMin, int64(len(c.shares))*valueBytesWanted), maxBytes)
+	return c.rotation != nil || c.bytes >= chunkBytesFor(int64(len(c.shares)), maxBytes)
+}
+
+// chunkBytesFor returns the size of a full chunk that has a number of partitions.
+func chunkBytesFor(partitions, maxBytes int64) int64 {
+	// Values of valueBytesSorted save rewriting the segment (Summary.isScattered). That is worth more memory, but only a
+	// part of the queue, so that appending can go on while the chunk is written.
+	wanted := partitions * valueBytesSorted
+	if wanted > maxBytes/sortedChunksMin {
+		wanted = partitions * valueBytesWanted
+	}
+	return min(max(chunkBytesMin, wanted), maxBytes)
 }
 
 // sort puts the partitions into the order of their keys in Badger.

@@ -180,3 +180,41 @@ func TestTailAfterBurst(t *testing.T) {
 		t.Errorf("room for %d batches", l.TailCapacity(1))
 	}
 }
+
+// A few dozen partitions in bulk get such large values that their segment is not written a second time.
+func TestBulkNeedsNoSorting(t *testing.T) {
+	const partitions = 60
+	l := open(t, storage.Options{TailBytes: 1, GuardBytes: 1})
+	for n := range topic.PartitionID(24 * partitions) {
+		fill(t, l, 1+n%partitions, 1, 8000)
+	}
+	rotate(t, l, 1, 1)
+	flush(t, l)
+
+	check(t, l.Lead(t.Context(), storage.Keeping(l.PlanSort)))
+	if names := sealedNames(l); !slices.Equal(names, []string{"1-1"}) {
+		t.Errorf("the segments are %v", names)
+	}
+}
+
+// Large batches go to Badger as they are, and small ones through a buffer. One write may have both kinds.
+func TestLargeAndSmallValues(t *testing.T) {
+	l := open(t, storage.Options{TailBytes: 1})
+	var want []byte
+	for _, body := range []int{10, 140_000, 10, 10, 140_000, 70_000, 70_000, 30_000, 140_000, 10} {
+		want = append(want, fill(t, l, 1, 1, body)[0]...)
+	}
+	rotate(t, l, 1, 1)
+	flush(t, l)
+
+	for _, maxBytes := range []int{1, 256 << 10, 500_000} {
+		var got []byte
+		var err error
+		for next := topic.Offset(0); err == nil && next < l.NextOffset(1); {
+			got, next, _, err = l.Read(1, next, maxBytes, got)
+		}
+		if err != nil || !bytes.Equal(got, want) {
+			t.Errorf("reads of %d bytes: %d bytes, want %d: %v", maxBytes, len(got), len(want), err)
+		}
+	}
+}

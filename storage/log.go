@@ -160,6 +160,7 @@ type Log struct {
 
 	next      nextBuilder
 	sealing   chan sealing
+	ahead     chan *segment // unbuffered; the segment to read ahead
 	swaps     chan *swap
 	onSeal    func(Head)
 	sealed    sealSignal
@@ -214,6 +215,7 @@ func Open(o Options) (*Log, error) {
 	l.metrics = newMetrics(o.Registerer, l)
 	l.gone.dropped = true
 	l.queue.init(o.QueueBytes, o.TailBytes)
+	l.ahead = make(chan *segment)
 	l.compactor.signal = make(chan struct{}, 1)
 	l.compactor.idle = make(chan struct{}, 1)
 

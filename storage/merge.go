@@ -122,7 +122,7 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 	// Copying by partition reads the inputs in random order. If much of an input is kept, it is faster to read it ahead.
 	for _, s := range segments {
 		if keptBytes(m, s) > s.summary.Load().Contents.Bytes/readAheadDivisor {
-			s.readWhole(s.summary.Load())
+			s.readWhole(ctx)
 		}
 	}
 

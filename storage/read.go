@@ -89,7 +89,7 @@ func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, ds
 
 	// A search reads single batches with maxBytes 0, which is no reason to read ahead.
 	if maxBytes > 0 {
-		s.noteRead(len(r.out) - r.start)
+		l.noteRead(s, len(r.out)-r.start)
 	}
 	return r.out, r.next, r.records, nil
 }
@@ -150,7 +150,7 @@ type coldRead struct {
 // run reads the value that contains the offset from, and the values after it.
 func (r *coldRead) run(txn *badger.Txn) error {
 	item, err := find(txn, r.part, r.from)
-	for err == nil {
+	for err == nil && !r.leaves(item) {
 		before := r.next
 		if err := item.Value(func(value []byte) error {
 			readAhead(value)
@@ -174,6 +174,13 @@ func (r *coldRead) run(txn *badger.Txn) error {
 		return fmt.Errorf("%w: no value contains this offset", ErrCorrupt)
 	}
 	return err
+}
+
+// leaves reports whether a large read should leave a value to the next one, because only a part of it would fit. Both
+// reads would have to decrypt and check that value.
+func (r *coldRead) leaves(item *badger.Item) bool {
+	collected := len(r.out) - r.start
+	return collected >= valueBytesMax/2 && collected+int(fullBytes(item)) > r.maxBytes
 }
 
 // collect appends the requested batches of one value to r.out. It sets r.full when the read must end.

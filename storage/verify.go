@@ -3,9 +3,7 @@ package storage
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -65,42 +63,6 @@ func compare(ctx context.Context, summary *Summary, db *badger.DB,
 	return v.end()
 }
 
-// warm reads the value logs sequentially into the page cache. The comparison then reads them in key order, which would
-// be slow from disk.
-func warm(dir string, summary *Summary, pace pacer) error {
-	buf := make([]byte, 1<<20)
-	for _, path := range summary.valueLogs(dir) {
-		if err := warmFile(path, buf, pace); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func warmFile(name string, buf []byte, pace pacer) error {
-	f, err := os.Open(name)
-	if err != nil {
-		return asDamage(err)
-	}
-	defer f.Close()
-
-	for {
-		n, err := f.Read(buf)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return asDamage(err)
-		}
-
-		if pace != nil {
-			if err := pace(n); err != nil {
-				return err
-			}
-		}
-	}
-}
-
 // verifier compares values in key order with a summary.
 type verifier struct {
 	want   *Summary
@@ -128,7 +90,11 @@ func (v *verifier) item(item *badger.Item, checked func(topic.PartitionID, topic
 		return checked(id, base, value)
 	}
 
-	return item.Value(func(value []byte) error { return withPlain(v.want.cipher, item.Key(), value, check) })
+	return item.Value(func(value []byte) error {
+		// A small page cache has already lost the value again, and would read it one page at a time.
+		readAhead(value)
+		return withPlain(v.want.cipher, item.Key(), value, check)
+	})
 }
 
 // chunk checks one chunk of the checkpoint.

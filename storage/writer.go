@@ -13,8 +13,10 @@ import (
 // Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/internals/design.md
 // section 7), so it collects batches and groups those of one partition into larger values.
 const (
-	chunkBytesMin    = 4 << 20         // size at which the batches of few partitions are written
-	valueBytesWanted = 16 << 10        // what the writer tries to collect for each partition
+	chunkBytesMin    = 4 << 20   // size at which the batches of few partitions are written
+	valueBytesWanted = 16 << 10  // what the writer tries to collect for each partition
+	valueBytesSorted = 192 << 10 // what it collects instead if the queue has room for sortedChunksMin such chunks
+	sortedChunksMin  = 3
 	chunkBytesMax    = 16 << 20        // maximum size of one write of a checkpoint
 	valueBytesMax    = 256 << 10       // maximum size of a value, unless it is a single larger batch
 	writeAtLatest    = 4 * time.Second // maximum delay of a write, so that an idle node frees its memory
@@ -74,6 +76,7 @@ func (l *Log) loops(ctx context.Context) error {
 	wg.Go(func() { l.next.loop(ctx) })
 	wg.Go(func() { l.spaceLoop(ctx) })
 	wg.Go(func() { l.scrubLoop(ctx) })
+	wg.Go(func() { l.readAheadLoop(ctx) })
 	errs[1] = l.writeLoop(ctx)
 	stop()
 	wg.Wait()

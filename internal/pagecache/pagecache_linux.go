@@ -1,6 +1,7 @@
 package pagecache
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -23,4 +24,19 @@ func ForgetStart(path string, bytes int64) {
 // fsync of 256 MiB would delay every other fsync on the same disk.
 func StartWriting(f *os.File, bytes int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), 0, bytes, unix.SYNC_FILE_RANGE_WRITE)
+}
+
+// populate reads a part of a file into the page cache, without copying it. at is a multiple of the page size. It fails
+// before Linux 5.14.
+func populate(f *os.File, at, size int64) error {
+	mapped, err := unix.Mmap(int(f.Fd()), at, int(size), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+
+	// Huge pages cost far less to allocate, to map and to free. A kernel without them refuses the advice.
+	_ = unix.Madvise(mapped, unix.MADV_HUGEPAGE)
+
+	err = unix.Madvise(mapped, unix.MADV_POPULATE_READ)
+	return errors.Join(err, unix.Munmap(mapped))
 }

@@ -2,7 +2,10 @@
 
 package pagecache
 
-import "os"
+import (
+	"errors"
+	"os"
+)
 
 // Forget does nothing on this system, so a read-back may check memory instead of the disk.
 func Forget(*os.File) error { return nil }
@@ -12,3 +15,5 @@ func ForgetStart(string, int64) {}
 
 // StartWriting does nothing on this system.
 func StartWriting(*os.File, int64) {}
+
+func populate(*os.File, int64, int64) error { return errors.ErrUnsupported }
