@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -82,16 +84,43 @@ func (c *conn) readFull(b []byte) error {
 	return err
 }
 
-// readBody allocates in steps, so that a client must send bytes to use memory.
-func (c *conn) readBody(size int) (body []byte, err error) {
-	const firstBytes, growth = 80 << 10, 16 // two steps for the usual request of 1 MiB
-	for step := firstBytes; len(body) < size && err == nil; step = growth * len(body) {
-		larger := make([]byte, min(step, size))
+// A body is allocated in steps, so that a client must send bytes to use memory. The usual large request has 1 MiB, and
+// takes two of them.
+const (
+	bodyFirstBytes  = 80 << 10
+	bodyGrowth      = 16
+	bodyPooledBytes = bodyGrowth * bodyFirstBytes
+)
+
+var bodies = sync.Pool{New: func() any { return new([bodyPooledBytes]byte) }}
+
+// readBody reads the body of a request. If pooled is set, the caller should pass the body to freeBody when nothing
+// refers to it any more.
+func (c *conn) readBody(size int, pooled bool) (body []byte, err error) {
+	for step := bodyFirstBytes; len(body) < size && err == nil; step = bodyGrowth * len(body) {
+		larger := newBody(min(step, size), pooled)
 		have := copy(larger, body)
+		freeBody(body)
+
 		err = c.readFull(larger[have:])
 		body = larger
 	}
 	return body, err
+}
+
+// newBody returns memory with any content. It is less than twice as large as the request has reserved.
+func newBody(size int, pooled bool) []byte {
+	if pooled && size > bodyPooledBytes/2 && size <= bodyPooledBytes {
+		return bodies.Get().(*[bodyPooledBytes]byte)[:size]
+	}
+	return make([]byte, size)
+}
+
+// freeBody lets a later request use the memory of a body.
+func freeBody(body []byte) {
+	if cap(body) == bodyPooledBytes {
+		bodies.Put((*[bodyPooledBytes]byte)(body[:bodyPooledBytes]))
+	}
 }
 
 // lookUp returns the call of a request, or why its body is not read.
@@ -145,9 +174,14 @@ func (c *conn) read(h header, e *exchange) error {
 		return err
 	}
 
-	body, err := c.readBody(int(h.bodyBytes))
+	// Produce has copied its records when start returns. Other handlers may keep parts of their requests.
+	pooled := h.key == kmsg.Produce
+	body, err := c.readBody(int(h.bodyBytes), pooled)
 	if err != nil {
 		return err
+	}
+	if pooled {
+		defer freeBody(body)
 	}
 
 	c.requests++
@@ -158,7 +192,7 @@ func (c *conn) read(h header, e *exchange) error {
 		return nil
 	}
 
-	req, entries, err := decode(h, body, e.request)
+	req, entries, err := decode(h, slices.Clip(body), e.request)
 	if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeTooLarge {
 		return c.refuseLarge(h, e, 0, err)
 	} else if err != nil {
