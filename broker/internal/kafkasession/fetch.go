@@ -19,8 +19,9 @@ import (
 
 // Limits of a Fetch.
 const (
-	fetchBytesMax     = 4 << 20  // the size of the answer, unless its only record is larger
-	fetchScanBytesMax = 32 << 20 // the bytes that one attempt looks at, including records that it leaves out
+	fetchBytesMax     = 4 << 20   // the size of the answer, unless its only record is larger
+	fetchBytesLarge   = 512 << 10 // the size from which an answer may end a batch before its limit
+	fetchScanBytesMax = 32 << 20  // the bytes that one attempt looks at, including records that it leaves out
 	fetchWaitMax      = time.Minute
 	fetchPause        = 50 * time.Millisecond // the least time between attempts that have found too few bytes
 )
@@ -95,6 +96,8 @@ type fetching struct {
 	batch   batch.Batch
 	record  batch.Record
 	names   batch.Names
+
+	lastBatchBytes int // the unpacked size of the batch that was read last
 }
 
 // Signal implements session.Stream.

@@ -74,7 +74,7 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 
 	// The limit applies to the whole output, which includes the earlier parts.
 	maxBytes := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
-	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(maxBytes); {
+	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(p, maxBytes); {
 		fits, fail = f.read(p, buf, maxBytes)
 		f.countUnsent()
 	}
@@ -103,8 +103,26 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 }
 
 // mayRead reports whether the limits allow another read.
-func (f *fetching) mayRead(maxBytes int) bool {
-	return f.scanned < fetchScanBytesMax && (f.cost.records == 0 || f.Encoder.Len() < maxBytes && f.caller.HasRoom())
+func (f *fetching) mayRead(p *FetchPart, maxBytes int) bool {
+	if f.scanned >= fetchScanBytesMax {
+		return false
+	}
+	if f.cost.records == 0 {
+		return true
+	}
+	return f.Encoder.Len() < maxBytes && !f.isNearlyFull(p, maxBytes) && f.caller.HasRoom()
+}
+
+// isNearlyFull reports whether a large answer has no room for another batch like the last. The next one would be read
+// and checked, mostly in vain, and that for each further partition.
+func (f *fetching) isNearlyFull(p *FetchPart, maxBytes int) bool {
+	// The last batch may be from another partition. Then it says nothing about the limit of this one.
+	if p.next == p.Offset {
+		maxBytes = min(f.MaxBytes, fetchBytesMax)
+	}
+
+	isLarge := f.Encoder.Len() >= max(f.MinBytes, fetchBytesLarge)
+	return isLarge && f.Encoder.Len()+f.lastBatchBytes > maxBytes
 }
 
 // countUnsent charges the growth of the output to the identity.
@@ -151,6 +169,8 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *apierror.Error) {
 	b, r := &f.batch, &f.record
 	size := batch.UnpackedLen(b.Records)
+	f.lastBatchBytes = size
+
 	switch {
 	case f.Encoder.Len()+size <= maxBytes:
 		// The batch is expected to fit, so this client needs it only once, and a temporary buffer is enough.
