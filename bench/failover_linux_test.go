@@ -1,6 +1,7 @@
 package bench_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 var (
 	election = flag.Duration("election", 0, "cluster.election_timeout for BenchmarkFailover; 0 = the default")
+	bulk     = flag.Duration("bulk", 0, "how long BenchmarkFailover first writes at full speed; 0 = not at all")
 	hanging  = flag.Int("hanging", 64, "records that each client of BenchmarkFailover keeps without an acknowledgement")
 )
 
@@ -24,11 +26,22 @@ var (
 // a follower. An operation is one kill. It reports the longest time without an acknowledgement for each client. The
 // killed node restarts and catches up before the next round. At the end all acknowledged records are read back: each
 // once, in order, at its offset. Run it with -benchtime 20x or more.
+//
+// With -bulk, the first kill directly follows that much time of writes at full speed, and each later one bulkAgain.
 func BenchmarkFailover(b *testing.B) {
-	s := startThreeNodes(b, 2048)
+	needMiB := int64(2048)
+	if *bulk > 0 {
+		needMiB += 4 * bulkRetainedBytes >> 20
+	}
+
+	s := startThreeNodes(b, needMiB)
+	writeFor := *bulk
 	var gaps [2][]time.Duration
-	leader := s.leader()
 	for b.Loop() {
+		s.writeBulk(writeFor)
+		writeFor = min(*bulk, bulkAgain)
+
+		leader := s.leader()
 		others := slices.DeleteFunc([]int{0, 1, 2}, func(i int) bool { return i == leader })
 		clients := []*acknowledged{s.publish(leader), s.publish(others[rand.IntN(2)])}
 		for _, c := range clients {
@@ -41,20 +54,20 @@ func BenchmarkFailover(b *testing.B) {
 		}
 
 		s.Kill(s.IDs[leader])
+		exit := time.Since(kill) // The kernel closes the links only after it has freed the memory.
 		for i, c := range clients {
 			gap := c.gap()
 			gaps[i] = append(gaps[i], gap)
 			c.stop()
 		}
 
-		b.Logf("n%d killed: %v and %v without an acknowledgement", leader+1,
+		b.Logf("n%d gone after %v: %v and %v without an acknowledgement", leader+1, exit.Round(time.Millisecond),
 			gaps[0][len(gaps[0])-1].Round(time.Millisecond), gaps[1][len(gaps[1])-1].Round(time.Millisecond))
 		for _, c := range clients {
 			c.verify()
 		}
 
 		s.Start(s.IDs[leader])
-		leader = s.leader()
 	}
 
 	b.ReportMetric(0, "ns/op")
@@ -62,6 +75,44 @@ func BenchmarkFailover(b *testing.B) {
 		b.ReportMetric(ms(at(gaps[i], 0.5)), "p50-ms-of-"+of)
 		b.ReportMetric(ms(at(gaps[i], 0.99)), "p99-ms-of-"+of)
 		b.ReportMetric(ms(slices.Max(gaps[i])), "max-ms-of-"+of)
+	}
+}
+
+const (
+	bulkAgain         = 6 * time.Second // about one segment
+	bulkRetainedBytes = 4 << 30
+)
+
+// writeBulk writes records of 16 KiB for a time, as fast as the cluster takes them.
+func (n *threeNodes) writeBulk(duration time.Duration) {
+	if duration == 0 {
+		return
+	}
+
+	const name, window = "bench.bulk", 1024
+	ctx := n.b.Context()
+	c := dialProcess(n.b, n.Cluster, n.leader())
+	defer c.Close(ctx)
+
+	if _, _, err := c.Topics().CreateIfMissing(ctx, name, client.TopicSpec{MaxBytes: bulkRetainedBytes}); err != nil {
+		n.b.Fatal(err)
+	}
+
+	body := bytes.Repeat([]byte("bulk"), 4<<10)
+	end := time.Now().Add(duration)
+	var inFlight []*client.Future
+	for {
+		for len(inFlight) < window && time.Now().Before(end) {
+			inFlight = append(inFlight, c.PublishAsync(ctx, name, client.Record{Body: body}))
+		}
+		if len(inFlight) == 0 {
+			return
+		}
+
+		if _, err := inFlight[0].Wait(ctx); err != nil {
+			n.b.Fatal(err)
+		}
+		inFlight = inFlight[1:]
 	}
 }
 

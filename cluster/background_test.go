@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -148,6 +149,35 @@ func TestErasingHurries(t *testing.T) {
 		time.Sleep(time.Minute)
 		if !pauses(n.Log.Scheduler()) {
 			t.Error("nothing yields after the round")
+		}
+	})
+}
+
+// Background work leaves the disk to an election, unless it is behind. It goes on by itself, also without appends.
+func TestElectionSuspendsBackgroundWork(t *testing.T) {
+	lane.Slow(t)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.startAll()
+		leader := f.ready(f.ids...)
+		f.settle()
+
+		scheduler := f.followers(leader)[0].Log.Scheduler()
+		pauseOf := func(behind bool) time.Duration {
+			task := scheduler.Task(func() bool { return behind })
+			task.Yield()
+			time.Sleep(100 * time.Millisecond) // This is its work.
+
+			began := time.Now()
+			task.Yield()
+			return time.Since(began)
+		}
+
+		leader.Replica.Links().Suspend(errors.New("the test killed it"))
+		urgent := pauseOf(true)
+		during := pauseOf(false)
+		after := pauseOf(false)
+		if urgent != 0 || during < background.Lease/2 || during > background.Lease || after != 0 {
+			t.Errorf("pauses: %v while behind, %v during the election, and %v after it", urgent, during, after)
 		}
 	})
 }

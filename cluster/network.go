@@ -245,7 +245,7 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	n.divergence = divergence.New(divergence.Options{Node: r.node, Links: n.links, View: r.View, History: &r.fsm.history,
 		Conflicts: r.metrics.conflicts, Logger: log, Outvoted: r.onOutvoted})
 	n.early = &leadership.EarlyElection{Node: r.node, Transport: n.transport, Timeouts: times, Count: r.metrics.hints,
-		Logger: log}
+		Scheduler: r.options.Log.Scheduler(), Logger: log}
 	n.tickets = ticketkey.New(ticketkey.Options{Node: r.node, View: r.View, Clock: &r.clock,
 		Propose: r.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: r.metrics.tickets, Logger: log})

@@ -1,7 +1,7 @@
 // Package background shares a node's processors between the foreground, which appends records to the log, and work
 // that can wait (docs/decisions/0600).
 //
-//   - While nothing is appended, all work runs at full speed.
+//   - While nothing is appended, all work runs at full speed, unless it is suspended for an election.
 //   - Otherwise sealing, merging, compacting, scrubbing and deleting take turns in slices of about a millisecond, and
 //     get a share of the cores together. Readers of sealed segments get another share.
 //   - Work that has fallen behind runs at full speed.

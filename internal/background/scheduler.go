@@ -25,7 +25,7 @@ const (
 	idleAfter  = 50 * time.Millisecond  // the foreground counts as idle this long after an append
 	rateWindow = 500 * time.Millisecond // time constant of the moving average of the append rate
 
-	// Lease is how long a call of Hurry or Limit stays in effect.
+	// Lease is how long a call of Hurry, Suspend or Limit stays in effect.
 	Lease = time.Second
 )
 
@@ -41,6 +41,7 @@ type Scheduler struct {
 	workPaidUntil  time.Time // tasks must pause until then to stay within their share
 	readsPaidUntil time.Time // the same for readers
 	hurryUntil     time.Time
+	suspendedUntil time.Time
 	limitEnd       time.Time
 	limits         map[string]limit // by topic; none lasts beyond limitEnd
 }
@@ -81,6 +82,14 @@ func (s *Scheduler) Hurry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hurryUntil = time.Now().Add(Lease)
+}
+
+// Suspend pauses the tasks for the time of a Lease, even if nothing is appended. Tasks that are behind go on, and so do
+// all tasks after Hurry.
+func (s *Scheduler) Suspend() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspendedUntil = time.Now().Add(Lease)
 }
 
 // Limit is like Hurry, and also sets the PublishLimit of a topic for the time of a Lease.
@@ -162,7 +171,12 @@ func (s *Scheduler) worked(d time.Duration) time.Duration {
 	defer s.mu.Unlock()
 
 	now := time.Now()
-	if now.Sub(s.appendedAt) > idleAfter || now.Before(s.hurryUntil) {
+	switch {
+	case now.Before(s.hurryUntil):
+		return 0
+	case now.Before(s.suspendedUntil):
+		return s.suspendedUntil.Sub(now)
+	case now.Sub(s.appendedAt) > idleAfter:
 		return 0
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -41,6 +42,7 @@ type EarlyElection struct {
 	Node      *raftnode.Node
 	Transport *transport.Transport
 	Timeouts  Timeouts
+	Scheduler *background.Scheduler
 	Count     prometheus.Counter // counts early attempts
 	Logger    *slog.Logger
 
@@ -70,6 +72,10 @@ func (e *EarlyElection) Run(ctx context.Context) {
 
 		triedTerm = l.Term
 		ignoreUntil = time.Now().Add(earlyPause * e.Timeouts.Election)
+
+		// Without appends, background work would now run at full speed. The election needs a dozen fsyncs, one after the
+		// other, and each would wait behind it.
+		e.Scheduler.Suspend()
 
 		// A living leader reconnects within the first half of the timeout. The second half is used to find the rank.
 		if !e.awaitSilence(ctx, leader, e.Timeouts.Early/2) {
