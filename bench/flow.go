@@ -29,7 +29,21 @@ func runFlow(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 		return nil, err
 	}
 
+	if f.o.Scenario == Pub && f.o.MeasureReadBack {
+		return f.measureReadBack(ctx, row)
+	}
+
 	v, err := f.verify(ctx)
+	return &RunResult{Rows: []Row{row}, Verified: v}, err
+}
+
+// measureReadBack verifies the published records, and adds the rate of reading them to the row.
+func (f *flow) measureReadBack(ctx context.Context, row Row) (*RunResult, error) {
+	began := time.Now()
+	records, bytes, v, err := f.readAll(ctx, f.clients[0], f.acknowledged())
+	read := passTotals{records: records, bytes: bytes, took: time.Since(began)}
+
+	row.Figures = append(row.Figures, read.figures("read", "read")...)
 	return &RunResult{Rows: []Row{row}, Verified: v}, err
 }
 

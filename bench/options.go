@@ -43,6 +43,8 @@ type Options struct {
 	Partitions int // of each topic
 	Members    int // subscribers, which each get everything; or members of a group, which share it
 
+	MeasureReadBack bool // for Pub: also report how fast the records are read back
+
 	Group bool // for E2E: the subscribers are members of one group
 	Hold  int  // unacknowledged records of a member of a group
 

@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/internal/launch"
@@ -17,11 +20,51 @@ import (
 type contender struct {
 	kind
 	settings *settings
-	dir      string
+	*deployment
+}
 
+// deployment is the servers of one or more contenders.
+type deployment struct {
+	dir       string
 	running   *servers // nil = stopped
 	system    system
 	stopDelay func() // ends the added delay between the nodes; may be nil
+}
+
+// contenders returns a stopped contender for each system. Those of Apache Kafka differ only in their topics, so they
+// share their servers, and with them their warm-up.
+func (s *settings) contenders(dir string, chosen []kind) (all []*contender) {
+	kafka := &deployment{dir: filepath.Join(dir, "kafka")}
+	for i, k := range chosen {
+		c := &contender{kind: k, settings: s, deployment: kafka}
+		if !k.jvm {
+			c.deployment = &deployment{dir: filepath.Join(dir, fmt.Sprint(i))}
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// warmUp repeats some work for the time of -warmup, if the system runs on a JVM.
+func (c *contender) warmUp(log io.Writer, work func() error) error {
+	until := time.Now().Add(c.settings.warmup)
+	for c.jvm && time.Now().Before(until) {
+		fmt.Fprintf(log, "warming up %s\n", c.name)
+		if err := work(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// doAll runs each job once, and drops the results.
+func (c *contender) doAll(ctx context.Context, jobs []job) error {
+	for _, j := range jobs {
+		if _, err := c.do(ctx, j); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // do runs a job once.
@@ -33,7 +76,7 @@ func (c *contender) do(ctx context.Context, j job) (r *bench.Result, err error) 
 		err = c.launch(starting)
 	}
 	if err == nil && c.kafka {
-		err = c.system.renew(starting, &j)
+		err = c.system.renew(starting, c.kind, &j)
 	}
 	if err == nil {
 		r, err = c.measure(ctx, j)
@@ -41,7 +84,7 @@ func (c *contender) do(ctx context.Context, j job) (r *bench.Result, err error) 
 
 	// Servers with Kafka's protocol stay up for the next job, unless this one has failed.
 	if err == nil && c.kafka {
-		err = c.system.renew(ctx, nil)
+		err = c.system.renew(ctx, c.kind, nil)
 	} else {
 		err = errors.Join(err, c.stop())
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
 )
@@ -10,26 +11,33 @@ import (
 // bytes in its 64 batches. With only 512, NATS was a third slower.
 const inFlight = 16384
 
+// inFlightMax is the same for many partitions in the overview. Small batches would cost Kafka far more than Waxwing,
+// because it syncs a file for each.
+const inFlightMax = 65536
+
 // job is what every system is asked to do.
 type job struct {
 	name           string
 	scenario       bench.Scenario
 	conns, members int
 	window         int
+
+	// Unless duration is 0, the job publishes for that long, and then also measures reading everything back.
+	duration time.Duration
 }
 
 var allJobs = []job{
-	{"publish, 1 connection", bench.Pub, 1, 1, inFlight},
-	{"publish, 8 connections", bench.Pub, 8, 1, inFlight},
-	{"one at a time", bench.Pub, 1, 1, 1},
-	{"one at a time, 8 publishers", bench.Pub, 8, 1, 1},
-	{"one at a time, 64 publishers", bench.Pub, 64, 1, 1},
-	{"read", bench.Sub, 1, 1, inFlight},
-	{"share and acknowledge, 1 member", bench.Group, 1, 1, inFlight},
-	{"share and acknowledge, 8 members", bench.Group, 1, 8, inFlight},
-	{"8 publish while 8 members share and acknowledge", bench.E2E, 8, 8, inFlight},
-	{"publish to subscriber, 1,000/s", bench.Latency, 1, 1, inFlight},
-	{"real jobs", bench.Jobs, 1, 8, inFlight},
+	{"publish, 1 connection", bench.Pub, 1, 1, inFlight, 0},
+	{"publish, 8 connections", bench.Pub, 8, 1, inFlight, 0},
+	{"one at a time", bench.Pub, 1, 1, 1, 0},
+	{"one at a time, 8 publishers", bench.Pub, 8, 1, 1, 0},
+	{"one at a time, 64 publishers", bench.Pub, 64, 1, 1, 0},
+	{"read", bench.Sub, 1, 1, inFlight, 0},
+	{"share and acknowledge, 1 member", bench.Group, 1, 1, inFlight, 0},
+	{"share and acknowledge, 8 members", bench.Group, 1, 8, inFlight, 0},
+	{"8 publish while 8 members share and acknowledge", bench.E2E, 8, 8, inFlight, 0},
+	{"publish to subscriber, 1,000/s", bench.Latency, 1, 1, inFlight, 0},
+	{"real jobs", bench.Jobs, 1, 8, inFlight, 0},
 }
 
 // String is the name of the job in the flag -jobs, where commas separate the names.
@@ -56,6 +64,10 @@ func (j job) options(s *settings, k kind) bench.Options {
 	o.Payload = bench.Content(s.payload)
 
 	switch {
+	case j.duration > 0:
+		o.Messages = 0
+		o.Duration = j.duration
+		o.MeasureReadBack = true
 	case j.scenario == bench.Jobs:
 		o.Messages = 0
 		o.Duration = s.steady

@@ -22,30 +22,22 @@ var kafkaJVM = []string{"-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMilli
 
 // kafkaServers speak Kafka's protocol, to franz-go with acks=all and idempotence.
 type kafkaServers struct {
-	with    *settings
-	common  []kgo.Opt
-	configs map[string]*string // of each topic
+	with   *settings
+	common []kgo.Opt
 
 	runs    int
 	topic   string // of the current run
 	lingers bool   // its producers wait for more records, as they do by default
 }
 
-// kafkaKind starts Apache Kafka. With flush, it fsyncs each batch of a topic.
-func kafkaKind(flush bool) func(context.Context, *settings, *servers) (system, error) {
-	return func(ctx context.Context, with *settings, s *servers) (_ system, err error) {
-		s.processes, err = apachekafka.Start(ctx, apachekafka.Options{Site: s.site, Nodes: s.nodes, JVM: kafkaJVM,
-			Settings: map[string]string{"log.segment.delete.delay.ms": "0"}})
-		if err != nil {
-			return system{}, err
-		}
-
-		k := &kafkaServers{with: with}
-		if flush {
-			k.configs = map[string]*string{"flush.messages": new("1")}
-		}
-		return k.system(s, s.nodes[0].Client, "Kafka "+apachekafka.Version)
+// startKafka starts Apache Kafka.
+func startKafka(ctx context.Context, with *settings, s *servers) (_ system, err error) {
+	s.processes, err = apachekafka.Start(ctx, apachekafka.Options{Site: s.site, Nodes: s.nodes, JVM: kafkaJVM,
+		Settings: map[string]string{"log.segment.delete.delay.ms": "0"}})
+	if err != nil {
+		return system{}, err
 	}
+	return (&kafkaServers{with: with}).system(s, s.nodes[0].Client, "Kafka "+apachekafka.Version)
 }
 
 // startWaxwingForKafka starts Waxwing for the same client.
@@ -78,7 +70,12 @@ func (k *kafkaServers) admin(do func(*kadm.Client) error) error {
 }
 
 // renew deletes the topic of the last run. Unless j is nil, it creates the next one and waits for its leaders.
-func (k *kafkaServers) renew(ctx context.Context, j *job) error {
+func (k *kafkaServers) renew(ctx context.Context, of kind, j *job) error {
+	configs := map[string]*string{}
+	if of.flush {
+		configs["flush.messages"] = new("1")
+	}
+
 	return k.admin(func(a *kadm.Client) (err error) {
 		if k.topic != "" {
 			_, err = a.DeleteTopic(ctx, k.topic)
@@ -92,7 +89,7 @@ func (k *kafkaServers) renew(ctx context.Context, j *job) error {
 		k.runs++
 		k.topic = fmt.Sprint("peers-", k.runs)
 		k.lingers = j.window > 1 && j.scenario != bench.Latency // lingering would only delay single records
-		if _, err := a.CreateTopic(ctx, int32(k.with.partitions), -1, k.configs, k.topic); err != nil {
+		if _, err := a.CreateTopic(ctx, int32(k.with.partitions), -1, configs, k.topic); err != nil {
 			return err
 		}
 
@@ -117,8 +114,8 @@ func (k *kafkaServers) CreateGroup(context.Context, string) error { return errKa
 func (k *kafkaServers) Pause(context.Context, string, bool) (uint64, error) { return 0, errKafkaGroups }
 
 func (k *kafkaServers) Dial(context.Context) (bench.Conn, error) {
-	options := append([]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MaxBufferedRecords(2 * inFlight),
-		kgo.ProducerBatchCompression(kgo.NoCompression())}, k.common...)
+	options := append([]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MaxBufferedRecords(2 * inFlightMax), kgo.ProducerBatchCompression(kgo.NoCompression())}, k.common...)
 	if k.with.compress {
 		options = append(options, kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	}

@@ -136,7 +136,7 @@ func (l library) do(ctx context.Context, s *settings, dir string, log io.Writer)
 	ctx, cancel := context.WithTimeout(ctx, libraryWait)
 	defer cancel()
 
-	c := &contender{kind: kind{nodes: 3, start: l.start}, settings: s, dir: dir}
+	c := &contender{kind: kind{nodes: 3, start: l.start}, settings: s, deployment: &deployment{dir: dir}}
 	defer func() { err = errors.Join(err, c.stop()) }()
 
 	if err := c.launch(ctx); err != nil {
@@ -199,8 +199,12 @@ func writeLibraries(w io.Writer, chosen []library, results [][][]timing) error {
 
 // spread returns the median, the minimum and the maximum.
 func spread(values []float64, decimals int) string {
-	slices.Sort(values)
-	n := len(values)
-	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, (values[(n-1)/2]+values[n/2])/2, decimals, values[0], decimals,
-		values[n-1])
+	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, median(values), decimals, slices.Min(values), decimals,
+		slices.Max(values))
+}
+
+// median returns the middle value, or the mean of the two in the middle.
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }

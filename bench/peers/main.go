@@ -3,6 +3,7 @@
 // of its own, so that no other broker's client becomes a dependency of Waxwing.
 //
 //	go run . -rounds 5
+//	go run . -overview -plot peers.svg                  # long runs beside Kafka and NATS; see overview.go
 //	go run . -languages python,node -records 100000    # the libraries of Waxwing and NATS; see library.go
 //	../../.ci/rabbitmq go run . -languages celery       # Celery on Waxwing and on RabbitMQ
 //
@@ -11,6 +12,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -62,7 +64,15 @@ type settings struct {
 	languages  string
 	scratch    string
 	binary     string
+
+	overview  bool
+	workloads string
+	duration  time.Duration
+	plot      string
 }
+
+// defaultSystems are compared without -systems and -overview.
+const defaultSystems = "waxwing-3,nats-3"
 
 // languageFlags are the flags that may be combined with -languages.
 const languageFlags = "languages rounds records slow size delay scratch waxwing"
@@ -70,8 +80,14 @@ const languageFlags = "languages rounds records slow size delay scratch waxwing"
 // celeryFlags are those that are left if Celery is among the languages.
 const celeryFlags = "languages rounds slow size scratch waxwing"
 
-// parse fills in the settings from the command line. With -languages, it refuses the flags that would have no effect.
-func (s *settings) parse(args []string, stderr io.Writer) (err error) {
+// overviewOwnFlags need -overview, and overviewFlags are all that may be combined with it.
+const (
+	overviewOwnFlags = "workloads duration plot"
+	overviewFlags    = "overview rounds slow warmup systems scratch waxwing " + overviewOwnFlags
+)
+
+// parse fills in the settings from the command line. It refuses the flags that would have no effect.
+func (s *settings) parse(args []string, stderr io.Writer) error {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(stderr)
 	f.IntVar(&s.rounds, "rounds", 3, "how often each system does each job; the tables have medians")
@@ -82,21 +98,26 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	s.steady = 5 * time.Second
 	s.warmup = 2 * time.Minute
 	s.size = 256
-	f.Var((*units.Duration)(&s.warmup), "warmup",
-		"how long systems with Kafka's protocol first repeat the jobs unmeasured")
+	f.Var((*units.Duration)(&s.warmup), "warmup", "how long Kafka first repeats the jobs unmeasured")
 	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read, or jobs last")
 	f.Var((*units.Size)(&s.size), "size", "bytes of a record's body, at least 40")
 	f.StringVar(&s.payload, "payload", string(bench.Random), "what bodies have: random, json or logs")
 	f.BoolVar(&s.compress, "compress", false, "the clients of Waxwing and Kafka compress with zstd")
 	f.IntVar(&s.partitions, "partitions", 1, "of the topic, for Waxwing and Kafka")
 
-	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
-		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
+	f.StringVar(&s.systems, "systems", "",
+		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas (default "+defaultSystems+")")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
 	f.StringVar(&s.languages, "languages", "",
 		"in place of -systems and -jobs: python and node compare libraries with those of NATS, celery with RabbitMQ")
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
+
+	s.duration = 30 * time.Second
+	f.BoolVar(&s.overview, "overview", false, "in place of -jobs: one table of long runs on "+overviewSystems)
+	f.StringVar(&s.workloads, "workloads", strings.Join(names(workloads), ","), "which workloads the overview has")
+	f.Var((*units.Duration)(&s.duration), "duration", "how long each run of the overview writes")
+	f.StringVar(&s.plot, "plot", "", "SVG file for the plot of the overview")
 
 	if err := f.Parse(args); err != nil {
 		return err
@@ -106,17 +127,51 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 		return errors.New("-rounds and -slow are at least 1, -records at least 8; there are no arguments besides flags")
 	}
 
+	var problems []error
+	f.Visit(func(set *flag.Flag) { problems = append(problems, s.checkFlag(set.Name)) })
+
+	if s.overview {
+		s.systems = cmp.Or(s.systems, overviewSystems)
+		problems = append(problems, s.checkOverview())
+	}
+	s.systems = cmp.Or(s.systems, defaultSystems)
+	return errors.Join(problems...)
+}
+
+// checkFlag returns an error if a flag would have no effect.
+func (s *settings) checkFlag(name string) error {
+	mode := "-languages " + s.languages
 	allowed := languageFlags
-	if strings.Contains(s.languages, "celery") {
+	switch {
+	case s.overview:
+		mode = "-overview"
+		allowed = overviewFlags
+	case strings.Contains(s.languages, "celery"):
 		allowed = celeryFlags
+	case slices.Contains(strings.Fields(overviewOwnFlags), name):
+		return fmt.Errorf("-%s needs -overview", name)
+	case s.languages == "":
+		return nil
 	}
 
-	f.Visit(func(set *flag.Flag) {
-		if s.languages != "" && !slices.Contains(strings.Fields(allowed), set.Name) {
-			err = fmt.Errorf("-%s does not go with -languages %s; these flags do: %s", set.Name, s.languages, allowed)
+	if !slices.Contains(strings.Fields(allowed), name) {
+		return fmt.Errorf("-%s does not go with %s; these flags do: %s", name, mode, allowed)
+	}
+	return nil
+}
+
+// checkOverview refuses a duration or a system that the overview cannot use.
+func (s *settings) checkOverview() error {
+	if s.duration <= 0 {
+		return errors.New("-duration must be above zero")
+	}
+
+	for name := range strings.SplitSeq(s.systems, ",") {
+		if !slices.Contains(strings.Split(overviewSystems, ","), name) {
+			return fmt.Errorf("-systems: the overview has no system %q; it has %s", name, overviewSystems)
 		}
-	})
-	return err
+	}
+	return nil
 }
 
 func names[T fmt.Stringer](all []T) (list []string) {
@@ -177,6 +232,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 		}
 	}
 
+	if s.overview {
+		defer fmt.Fprintln(stdout, strings.Join(missing, "\n"))
+		return s.compareOverview(ctx, dir, chosen, stdout, stderr)
+	}
 	if s.languages != "" {
 		return s.compareLibraries(ctx, dir, stdout, stderr)
 	}
@@ -185,6 +244,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if slices.ContainsFunc(chosen, func(k kind) bool { return k.kafka }) && slices.ContainsFunc(jobs, job.shares) {
 		jobs = slices.DeleteFunc(jobs, job.shares)
 		missing = append(missing, fmt.Sprint("jobs with members are LEFT OUT: ", errKafkaGroups))
+	}
+
+	if len(jobs) == 0 {
+		return fmt.Errorf("-jobs names only jobs with members: %w", errKafkaGroups)
 	}
 
 	results, err := s.compare(ctx, dir, chosen, jobs, stderr)
@@ -199,19 +262,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs []job, log io.Writer) (
 	[][]*bench.Result, error) {
 	results := make([][]*bench.Result, len(chosen))
-	all := make([]*contender, len(chosen))
-	for i, k := range chosen {
-		all[i] = &contender{kind: k, settings: s, dir: filepath.Join(dir, fmt.Sprint(i))}
-		defer all[i].stop()
+	all := s.contenders(dir, chosen)
+	for _, c := range all {
+		defer c.stop()
 
-		// A JVM needs minutes to reach its speed. Waxwing gets the same warm-up when it speaks Kafka's protocol.
-		for until := time.Now().Add(s.warmup); k.kafka && len(jobs) > 0 && time.Now().Before(until); {
-			fmt.Fprintf(log, "warming up %s\n", k.name)
-			for _, j := range jobs {
-				if _, err := all[i].do(ctx, j); err != nil {
-					return nil, err
-				}
-			}
+		err := c.warmUp(log, func() error { return c.doAll(ctx, jobs) })
+		if err != nil {
+			return nil, err
 		}
 	}
 

@@ -189,3 +189,59 @@ func TestLanguagesRefuseFlagsThatTheyWouldIgnore(t *testing.T) {
 		}
 	}
 }
+
+// TestOverview runs every workload on every system for a moment.
+func TestOverview(t *testing.T) {
+	if err := apachekafka.Need(); err != nil {
+		t.Skip(err)
+	}
+
+	file := filepath.Join(t.TempDir(), "plot.svg")
+	args := []string{"-overview", "-rounds", "1", "-warmup", "0s", "-duration", "50ms", "-slow", "10", "-plot", file,
+		"-scratch", t.TempDir()}
+	var table, log bytes.Buffer
+	if err := run(t.Context(), args, &table, &log); err != nil {
+		t.Fatalf("%v\n%s", err, &log)
+	}
+
+	plot, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for rival, want := range map[string]int{"Kafka, flush": 9, "Kafka, defaults": 9, "NATS": 5} {
+		rows := strings.Count(table.String(), rival)
+		bars := strings.Count(string(plot), rival)
+		if rows != want || bars != want {
+			t.Errorf("%s has %d rows and %d bars, want %d:\n%s", rival, rows, bars, want, &table)
+		}
+	}
+}
+
+// A ratio compares the runs of one round, so that a slow phase of the machine affects both sides.
+func TestOverviewPairsRounds(t *testing.T) {
+	results := overview{
+		{"256 B", "waxwing-3-kafka", "read rate"}: {30, 10, 20},
+		{"256 B", "kafka-3", "read rate"}:         {10, 20, 40},
+	}
+
+	var table strings.Builder
+	err := results.writeTable(&table)
+	if err != nil || !strings.HasSuffix(table.String(), " 0.50 (0.50 to 3.00)\n") {
+		t.Errorf("%v\n%s", err, &table)
+	}
+}
+
+func TestOverviewRefusesFlagsThatItWouldIgnore(t *testing.T) {
+	for args, want := range map[string]string{
+		"-overview -size 100":        "-size does not go with -overview",
+		"-overview -systems redis-1": "has no system",
+		"-overview -duration 0s":     "above zero",
+		"-plot x.svg":                "-plot needs -overview",
+	} {
+		err := run(t.Context(), strings.Fields(args), io.Discard, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v", args, err)
+		}
+	}
+}

@@ -22,7 +22,7 @@ type system struct {
 
 	// renew gives the next job an empty topic. With a nil job it only removes the last topic. It is set only for systems
 	// with Kafka's protocol.
-	renew func(context.Context, *job) error
+	renew func(context.Context, kind, *job) error
 }
 
 // kind is a system that can be started.
@@ -31,6 +31,8 @@ type kind struct {
 	durability string
 	nodes      int
 	kafka      bool // its client is franz-go
+	jvm        bool // it needs a warm-up
+	flush      bool // Kafka fsyncs each batch of its topics
 	prefetch   int  // records that a worker fetches ahead in "real jobs"; 0 keeps the default
 	start      func(context.Context, *settings, *servers) (system, error)
 	need       func() error // says what this machine lacks; nil = no requirements
@@ -41,10 +43,10 @@ var kinds = []kind{
 	{name: "waxwing-1", durability: "fsynced on 1 node", nodes: 1, start: startWaxwing},
 	{name: "waxwing-3-kafka", durability: "fsynced by a majority of 3", nodes: 3, kafka: true,
 		start: startWaxwingForKafka},
-	{name: "kafka-3", durability: "fsynced by all 3 (flush.messages=1)", nodes: 3, kafka: true, start: kafkaKind(true),
-		need: apachekafka.Need},
-	{name: "kafka-3-default", durability: "page cache of all 3", nodes: 3, kafka: true, start: kafkaKind(false),
-		need: apachekafka.Need},
+	{name: "kafka-3", durability: "fsynced by all 3 (flush.messages=1)", nodes: 3, kafka: true, start: startKafka,
+		flush: true, jvm: true, need: apachekafka.Need},
+	{name: "kafka-3-default", durability: "page cache of all 3", nodes: 3, kafka: true, start: startKafka,
+		jvm: true, need: apachekafka.Need},
 	{name: "nats-3", durability: "raft log fsynced by a majority of 3 (sync_interval: always)",
 		nodes: 3, prefetch: jetstream.DefaultMaxMessages, start: natsKind(true, false)},
 	{name: "nats-3-prefetch-1", durability: "as nats-3", nodes: 3, prefetch: 1, start: natsKind(true, false)},
