@@ -149,7 +149,7 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 		if limit == nil {
 			return ctx.Err()
 		}
-		return limit.WaitN(ctx, n)
+		return awaitBytes(ctx, limit, n)
 	}
 
 	began := time.Now()
@@ -175,6 +175,17 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 	l.metrics.checks.Inc()
 	l.saveScrub()
 	return err
+}
+
+// awaitBytes waits until a limiter allows a number of bytes. It asks in parts, because a limiter refuses more than its
+// burst.
+func awaitBytes(ctx context.Context, limit *rate.Limiter, bytes int) error {
+	for left := bytes; left > 0; left -= limit.Burst() {
+		if err := limit.WaitN(ctx, min(left, limit.Burst())); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // markIntact records that a check found no damage in a segment. If a pass was requested after the check began, the

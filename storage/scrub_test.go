@@ -239,6 +239,21 @@ func TestScrubRate(t *testing.T) {
 	})
 }
 
+// A check at a limited rate gets through a segment that takes several steps to read.
+func TestScrubOfALargeSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, storage.Options{TailBytes: 1})
+		fill(t, l, 1, 25, 100_000)
+		rotate(t, l, 1, 1)
+		flush(t, l)
+
+		status, err := l.VerifySegment(t.Context(), first, storage.ScrubBytesPerSecondMin)
+		if err != nil || status.Error != "" {
+			t.Errorf("the check has failed: %v, with the damage %q", err, status.Error)
+		}
+	})
+}
+
 // TestScrubAskedInACheck: a pass that is requested while a segment is read reads that segment again.
 func TestScrubAskedInACheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
