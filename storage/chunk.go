@@ -48,9 +48,9 @@ func (c *chunk) isFull(maxBytes int64) bool {
 // chunkBytesFor returns the size of a full chunk that has a number of partitions.
 func chunkBytesFor(partitions, maxBytes int64) int64 {
 	// Values of valueBytesSorted save rewriting the segment (Summary.isScattered). That is worth more memory, but only a
-	// part of the queue, so that appending can go on while the chunk is written.
+	// part of the queue, so that appending can go on while the chunk is written. It should also fit into the tails.
 	wanted := partitions * valueBytesSorted
-	if wanted > maxBytes/sortedChunksMin {
+	if wanted > min(maxBytes/sortedChunksMin, TailBytesDefault) {
 		wanted = partitions * valueBytesWanted
 	}
 	return min(max(chunkBytesMin, wanted), maxBytes)
