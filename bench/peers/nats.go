@@ -26,19 +26,22 @@ const (
 	streamName = "peers" // the one stream of a run: its servers are fresh
 	subject    = streamName
 	readMax    = 4096 // records that a subscriber asks for at once
+
+	readBytesMax = 8 << 20 // limits these records, because a server slows down near its max_pending of 64 MiB
 )
 
 // natsServers is one or three nats-server processes. Each is a copy of this program, which embeds the server.
 type natsServers struct {
 	*servers
 	fast   bool        // publish in fast batches
+	pull   int         // records that a subscriber asks for at once
 	leader launch.Node // of the stream
 	admin  *natsConn   // ends with the servers
 }
 
 func natsKind(syncAlways, fast bool) func(context.Context, *settings, *servers) (system, error) {
-	return func(ctx context.Context, _ *settings, s *servers) (system, error) {
-		n := &natsServers{servers: s, fast: fast}
+	return func(ctx context.Context, with *settings, s *servers) (system, error) {
+		n := &natsServers{servers: s, fast: fast, pull: min(readMax, readBytesMax/max(with.size, 1)+1)}
 		for _, node := range s.nodes {
 			if err := n.start(node, syncAlways); err != nil {
 				return system{}, err
@@ -143,7 +146,7 @@ func (n *natsServers) dial() (*natsConn, error) {
 		return nil, err
 	}
 
-	conn := &natsConn{c: c, js: js}
+	conn := &natsConn{c: c, js: js, pull: n.pull}
 	if n.fast {
 		conn.fast.send = conn.sendFast
 	}
@@ -168,6 +171,7 @@ func (n *natsServers) Pause(ctx context.Context, group string, _ bool) (uint64, 
 type natsConn struct {
 	c    *nats.Conn
 	js   jetstream.JetStream
+	pull int
 	fast pipeline // used only if its send function is set
 }
 
@@ -215,7 +219,9 @@ func (c *natsConn) sendFast(ctx context.Context, bodies [][]byte) error {
 		return err
 	}
 
-	batch, err := jetstreamext.NewFastPublisher(c.js, jetstreamext.FastPublishFlowControl{AckTimeout: startWait})
+	// The default would keep only 200 records in flight.
+	flow := jetstreamext.FastPublishFlowControl{Flow: 1000, MaxOutstandingAcks: 8, AckTimeout: startWait}
+	batch, err := jetstreamext.NewFastPublisher(c.js, flow)
 	if err != nil {
 		return err
 	}
@@ -241,7 +247,7 @@ func (c *natsConn) Subscribe(ctx context.Context, toEnd bool) (bench.Subscriptio
 	if toEnd {
 		r.left = consumer.CachedInfo().NumPending
 	}
-	r.pull(consumer, readMax)
+	r.pull(consumer, c.pull)
 	return r, nil
 }
 

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // overviewSystems are the systems of the overview, unless -systems names fewer.
@@ -124,6 +126,7 @@ func (o overview) measure(ctx context.Context, w workload, all []*contender, log
 			continue
 		}
 
+		settle(ctx, c.settings.duration)
 		row, err := w.run(ctx, c, c.settings.duration)
 		if err != nil {
 			return err
@@ -142,4 +145,10 @@ func (o overview) measure(ctx context.Context, w workload, all []*contender, log
 		fmt.Fprintln(log)
 	}
 	return nil
+}
+
+// settle gives the system of the last run time to delete its records, and waits until the disk has written everything.
+func settle(ctx context.Context, run time.Duration) {
+	tick.Pause(ctx, run/10)
+	syscall.Sync()
 }

@@ -15,8 +15,8 @@ import (
 var rivals = []struct{ title, system, waxwing string }{
 	{"Kafka, flush", "kafka-3", "waxwing-3-kafka"},
 	{"Kafka, defaults", "kafka-3-default", "waxwing-3-kafka"},
-	{"NATS", "nats-3", "waxwing-3"},
-	{"NATS", "nats-3-fast", "waxwing-3"},
+	{"NATS, fsync", "nats-3", "waxwing-3"},
+	{"NATS, fsync", "nats-3-fast", "waxwing-3"},
 }
 
 // comparison is a line of the overview. Each list has one value for each round.
