@@ -116,13 +116,17 @@ func (f *fetching) mayRead(p *FetchPart, maxBytes int) bool {
 // isNearlyFull reports whether a large answer has no room for another batch like the last. The next one would be read
 // and checked, mostly in vain, and that for each further partition.
 func (f *fetching) isNearlyFull(p *FetchPart, maxBytes int) bool {
-	// The last batch may be from another partition. Then it says nothing about the limit of this one.
+	nextBytes := f.lastBatchBytes
+
+	// The last batch may be from another partition. Then it says nothing about the limit of this one, and a very large
+	// batch must not keep this one out of an answer that has room for a whole read.
 	if p.next == p.Offset {
 		maxBytes = min(f.MaxBytes, fetchBytesMax)
+		nextBytes = min(nextBytes, session.DeliverBytes)
 	}
 
 	isLarge := f.Encoder.Len() >= max(f.MinBytes, fetchBytesLarge)
-	return isLarge && f.Encoder.Len()+f.lastBatchBytes > maxBytes
+	return isLarge && f.Encoder.Len()+nextBytes > maxBytes
 }
 
 // countUnsent charges the growth of the output to the identity.

@@ -61,3 +61,17 @@ func TestLargeAnswerEndsEarly(t *testing.T) {
 		}
 	})
 }
+
+// A backlog of very large records in one partition does not hold back the partitions that the request lists after it.
+func TestLargeRecordLeavesRoomForOthers(t *testing.T) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		produce(s.kafka, "large", plain(values(1, 2_200_000)...))
+		produce(s.kafka, "small", plain(values(1, 1000)...))
+
+		q := fetchRequest(0, 1<<20, "large", "small")
+		parts := partsOf(t, kafkatest.Do[*kmsg.FetchResponse](s.kafka, q))
+		if len(parts[0].records) != 1 || len(parts[1].records) != 1 {
+			t.Errorf("%d and %d records, want 1 and 1", len(parts[0].records), len(parts[1].records))
+		}
+	})
+}
