@@ -230,14 +230,16 @@ func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(Se
 }
 
 // verifyOnce verifies a sealed segment and its file SEALED. It drops the files from the page cache before, so that it
-// reads the disk, and after that, so that the cache keeps what readers need. Pages that readers have mapped stay in the
-// cache.
+// reads the disk, and after that, so that the cache keeps what readers need. If a read is running at that moment, the
+// pages that readers have mapped stay in the cache.
 func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
 	summary := s.summary.Load()
 	if err := l.checkSummary(s.dir, summary); err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
 	}
 
+	// The kernel drops no mapped pages, and the read-back has mapped them all. The next reader opens the segment again.
+	s.closeIdle()
 	forget(s.dir, summary)
 	defer forget(s.dir, summary)
 	return l.verifyFolder(ctx, s.dir, summary, pace, task)
