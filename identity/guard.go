@@ -7,24 +7,21 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
-
-	"github.com/waxwing-mq/waxwing/internal/coalesce"
 )
 
 // HandshakeBytesMax limits what a peer may send before the handshake is finished. It is four times the size of a long
 // chain of large certificates.
 const HandshakeBytesMax = 64 << 10
 
-// GuardConn limits what can be read from a connection until Open is called. It lies below TLS on the connections of a
-// node, so it also lets coalesce.Write save system calls.
+// GuardConn limits what can be read from a connection until Open is called.
 type GuardConn struct {
-	coalesce.Conn
+	net.Conn
 	left atomic.Int64 // bytes that may still be read; -1 = no limit
 }
 
 // Guard wraps a connection before its handshake.
 func Guard(c net.Conn) *GuardConn {
-	g := &GuardConn{Conn: coalesce.Conn{Conn: c}}
+	g := &GuardConn{Conn: c}
 	g.left.Store(HandshakeBytesMax)
 	return g
 }

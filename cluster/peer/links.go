@@ -18,6 +18,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/internal/coalesce"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -417,7 +418,7 @@ func (l *Links) Shutdown(ctx context.Context) error {
 func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, fallback bool) (*Conn, error) {
 	// The guard limits the bytes that the other side may send before it is authenticated. Open lifts the limit.
 	guard := identity.Guard(raw)
-	t := tls.Client(guard, l.options.Identity.DialConfig(node))
+	t := tls.Client(&coalesce.Conn{Conn: guard}, l.options.Identity.DialConfig(node))
 	if err := tlsHandshake(ctx, t); err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/coalesce"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
@@ -194,7 +195,7 @@ func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, erro
 		return next(hello)
 	}
 
-	t := tls.Server(c, conf)
+	t := tls.Server(&coalesce.Conn{Conn: c}, conf)
 	err := handshakeBoundary.Run(func() error { return t.HandshakeContext(ctx) })
 	select {
 	case <-c.evicted: // eviction closes the connection, so err would hide the real cause

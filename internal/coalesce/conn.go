@@ -22,10 +22,10 @@ var (
 	buffersInUse = make(chan struct{}, buffersMax)
 )
 
-// Write is t.Write with fewer system calls, if the connection below t is a *Conn or embeds one. Only one goroutine at
-// a time may write to t. After an error it is unknown how much was sent, the count is 0, and all later writes fail.
+// Write is t.Write with fewer system calls, if the connection below t is a *Conn. Only one goroutine at a time may
+// write to t. After an error it is unknown how much was sent, the count is 0, and all later writes fail.
 func Write(t *tls.Conn, p []byte) (int, error) {
-	below, ok := t.NetConn().(collector)
+	below, ok := t.NetConn().(*Conn)
 	if !ok || len(p) <= recordBytes {
 		return t.Write(p)
 	}
@@ -44,12 +44,6 @@ func Write(t *tls.Conn, p []byte) (int, error) {
 		return 0, err
 	}
 	return len(p), nil
-}
-
-// collector is a *Conn, or a connection that embeds one.
-type collector interface {
-	collect()
-	flush() error
 }
 
 // Conn is the connection below TLS. Outside the function Write it passes all bytes on at once.

@@ -40,7 +40,7 @@ func connect(t *testing.T, node *identity.Source) *link {
 	t.Cleanup(func() { near.Close() })
 
 	l := &link{socket: &socket{Conn: near}}
-	l.sender = tls.Server(identity.Guard(l.socket), node.ServerConfig(identity.PeerPort))
+	l.sender = tls.Server(&coalesce.Conn{Conn: l.socket}, node.ServerConfig(identity.PeerPort))
 	l.receiver = tls.Client(far, node.DialConfig("n1"))
 	l.send(t, 1) // This completes the handshake.
 	return l
