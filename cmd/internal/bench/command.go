@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -315,18 +317,32 @@ func writeResult(a *cli.App, o *bench.Options, r *bench.Result) error {
 		return r.WriteCSV(a.Stdout)
 	}
 
-	if o.Scenario == bench.Handshake {
-		if err := r.WriteSummary(a.Stdout, o.Kex); err != nil {
-			return err
-		}
-		if o.Brief {
-			a.Infof("-v measures more, and states all conditions")
-			return nil
-		}
-		fmt.Fprintln(a.Stdout)
+	// The tables go out in one write, so that no line of a broker's log can land inside a row.
+	var tables bytes.Buffer
+	if err := writeTables(&tables, o, r); err != nil {
+		return err
+	}
+	if _, err := tables.WriteTo(a.Stdout); err != nil {
+		return err
 	}
 
-	return r.WriteTable(a.Stdout)
+	if o.Scenario == bench.Handshake && o.Brief {
+		a.Infof("-v measures more, and states all conditions")
+	}
+	return nil
+}
+
+// writeTables prints a result for people.
+func writeTables(w io.Writer, o *bench.Options, r *bench.Result) error {
+	if o.Scenario == bench.Handshake {
+		err := r.WriteSummary(w, o.Kex)
+		if err != nil || o.Brief {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+
+	return r.WriteTable(w)
 }
 
 func isTable(a *cli.App) bool { return a.Flags.Output == "" || a.Flags.Output == "table" }
