@@ -7,9 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
+	"github.com/waxwing-mq/waxwing/test/harness/diskreads"
 )
 
 const fileBytes = 5<<20 + 1
@@ -32,31 +31,18 @@ func coldFile(t *testing.T) *os.File {
 	return f
 }
 
-// bytesFromDisk returns how much this process has read from disks.
-func bytesFromDisk(t *testing.T) int64 {
-	var usage unix.Rusage
-	must(t, unix.Getrusage(unix.RUSAGE_SELF, &usage))
-	return usage.Inblock * 512
-}
-
 func TestLoadReadsTheDisk(t *testing.T) {
-	control := coldFile(t)
-	before := bytesFromDisk(t)
-	_, err := os.ReadFile(control.Name())
-	must(t, err)
-	if bytesFromDisk(t)-before < fileBytes {
-		t.Skip("the kernel counts no reads of a disk for the temporary folder")
-	}
+	diskreads.Need(t)
 
 	f := coldFile(t)
-	before = bytesFromDisk(t)
 	var steps []int
-	for bytes, err := range pagecache.Load(f.Name()) {
-		must(t, err)
-		steps = append(steps, bytes)
-	}
+	read := diskreads.During(t, func() {
+		for bytes, err := range pagecache.Load(f.Name()) {
+			must(t, err)
+			steps = append(steps, bytes)
+		}
+	})
 
-	read := bytesFromDisk(t) - before
 	if read < fileBytes || !slices.Equal(steps, []int{2 << 20, 2 << 20, 1<<20 + 1}) {
 		t.Errorf("%d of %d bytes came from the disk, in the steps %v", read, fileBytes, steps)
 	}
