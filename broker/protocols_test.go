@@ -102,6 +102,7 @@ func sameOperations(t *testing.T) []sameOperation {
 			Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topicConfig, ResourceName: "payments"}}}, ""},
 		{"", &protocol.TopicAlter{Name: "payments", Spec: protocol.TopicSpec{Partitions: 4}},
 			&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "payments", Count: 4}}}, ""},
+		{"unprotectTopic", of(protocol.KindTopicUnprotect, "orders"), nil, ""},
 		{"detachGroup", of(protocol.KindTopicDetach, "orders"), nil, ""},
 		{"purgeTopic", of(protocol.KindTopicPurge, "payments"), nil, ""},
 		{"", &protocol.TopicPurge{Name: "orders", Below: []protocol.PurgeBelow{{Offset: 1}}},

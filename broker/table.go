@@ -57,6 +57,8 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindPing:     {keeps: memory, right: anybody, inline: inline(callerOf, onPing)},
 	protocol.KindPong: {keeps: memory, right: anybody,
 		inline: func(*Session, uint64, protocol.Message) error { return nil }},
+	protocol.KindTopicUnprotect: {keeps: change, right: managing,
+		handle: onWithAuthVersion(manage.UnprotectTopic)},
 	protocol.KindSubscribe: {keeps: memory, right: subscribing,
 		handle: onWithID(callerOf, (*session.Caller).Subscribe)},
 	protocol.KindUnsubscribe:   {keeps: records, right: anybody, handle: on((*session.Caller).CloseStream)},

@@ -38,6 +38,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 			Spec: protocol.TopicSpec{MaxRecords: 5}}
 	case protocol.KindTopicDelete:
 		return &protocol.TopicDelete{Name: topicName}
+	case protocol.KindTopicUnprotect:
+		return &protocol.TopicUnprotect{Name: topicName}
 	case protocol.KindTopicDetach:
 		return &protocol.TopicDetach{Name: topicName, Group: "billing"}
 	case protocol.KindTopicPurge:

@@ -180,6 +180,8 @@ func (w *walker) request(k protocol.Kind) {
 		delete(w.topics, name)
 		delete(w.spec, name)
 		w.ask(&protocol.TopicDelete{Name: name}, code, protocol.KindOK)
+	case protocol.KindTopicUnprotect:
+		w.ask(&protocol.TopicUnprotect{Name: name}, code, protocol.KindTopic)
 	case protocol.KindTopicDetach: // of no topic, because the model has no queues
 		w.ask(&protocol.TopicDetach{Name: "a.missing", Group: "g"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicPurge: // of no topic, because the model has no low offsets

@@ -92,6 +92,13 @@ func (t *Topics) Purge(ctx context.Context, name string) (TopicInfo, error) {
 	return info, err
 }
 
+// Unprotect lifts the protection of a topic (TopicSpec.Protected), and returns the topic as it is then. It succeeds if
+// the topic is not protected. It needs the right "manage" and cluster version 2, and is written to the audit log.
+func (t *Topics) Unprotect(ctx context.Context, name string) (TopicInfo, error) {
+	info, _, err := t.call(ctx, "unprotect topic", name, once, &protocol.TopicUnprotect{Name: name})
+	return info, err
+}
+
 // Detach makes a queue stop keeping records for a group, so the group may lose those that it has not settled. The group
 // is attached again when an identity with a right on the queue joins or alters it. Detach needs the right "manage" on
 // the queue, and cluster version 2. It fails with ErrNotFound if the group is not attached.

@@ -16,6 +16,8 @@ const (
 	KindTopics      Kind = 38
 	KindTopicPurge  Kind = 31  // answered by KindTopic
 	KindTopicDetach Kind = 104 // answered by KindOK
+
+	KindTopicUnprotect Kind = 103 // answered by KindTopic
 )
 
 var topicKinds = []kindInfo{
@@ -26,6 +28,7 @@ var topicKinds = []kindInfo{
 	requestOf[TopicDelete]("TOPIC_DELETE"),
 	requestOf[TopicPurge]("TOPIC_PURGE"),
 	requestOf[TopicDetach]("TOPIC_DETACH"),
+	requestOf[TopicUnprotect]("TOPIC_UNPROTECT"),
 	answerOf[Topic]("TOPIC"),
 	answerOf[Topics]("TOPICS"),
 }
@@ -79,6 +82,10 @@ type TopicSpec struct {
 	Tiered bool `json:"tiered"`
 	// LocalAge is the age at which records move. With 0 they move when a disk is half full.
 	LocalAge time.Duration `json:"local_age"`
+
+	// Protected refuses to remove or purge the topic, to shorten its retention, and to make it compacted or a queue. The
+	// settings above still delete records. Altering can turn it on, but only TopicUnprotect turns it off.
+	Protected bool `json:"protected"`
 }
 
 // MarshalJSON writes durations as text.
@@ -178,6 +185,15 @@ type TopicDetach struct {
 func (*TopicDetach) Kind() Kind { return KindTopicDetach }
 
 func (m *TopicDetach) AuditDetail() (resource, detail string) { return m.Name, "group " + m.Group }
+
+// TopicUnprotect turns TopicSpec.Protected off. Repeating it succeeds.
+type TopicUnprotect struct {
+	Name string `json:"name" max:"255"`
+}
+
+func (*TopicUnprotect) Kind() Kind { return KindTopicUnprotect }
+
+func (m *TopicUnprotect) AuditDetail() (resource, detail string) { return m.Name, "" }
 
 // AttachedGroup is a group for which a queue keeps records.
 type AttachedGroup struct {

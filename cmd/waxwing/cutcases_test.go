@@ -45,6 +45,8 @@ var commandCases = []commandCase{
 	{line: "topic ls", setup: "topic create $N", shows: "$N"},
 	{line: "topic show $N -o json", setup: "topic create $N", shows: "$N"},
 	{line: "topic alter $N --max-records 777", setup: "topic create $N", check: "topic show $N -o json", shows: ": 777"},
+	{line: "topic protect $N", setup: "topic create $N", check: "topic show $N", shows: `protected\s+yes`},
+	{line: "topic unprotect $N", setup: "topic create $N --protected", check: "topic show $N", shows: `protected\s+no`},
 	{line: "topic peek $N", setup: withRecords, shows: `(?s)body.*body`},
 	{line: "topic purge $N", setup: withRecords, check: readRecords, lacks: "body"},
 	{line: "topic detach $N $N", setup: "topic create $N --queue; group create $N $N", check: "topic show $N",

@@ -45,6 +45,8 @@ var Topic = newTable("topic", checkTopic,
 		Doc: "Move old records to the archive's bucket, where readers still get them."},
 	Setting{Number: 16, Name: "local_age", Type: Duration, With: "tiered", Since: 2, Kafka: "local.retention.ms",
 		Doc: "Records move to the bucket at this age. Without it, they move when a disk is half full."},
+	Setting{Number: 17, Name: "protected", Type: Bool, Since: 2,
+		Doc: "Refuse a removal, a purge and a shorter retention. Only unprotecting the topic turns it off."},
 )
 
 // checkTopic refuses combinations of settings that contradict each other.

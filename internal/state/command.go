@@ -105,6 +105,8 @@ const (
 
 	kindUntracedPublish  kind = 160
 	kindUntracedSchedule kind = 161
+
+	kindUnprotectTopic kind = 170
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -183,6 +185,9 @@ var addedInVersion2 = map[kind]handler{
 	kindResumeDeletions: change("resume deletions in the bucket", (*Machine).onResumeDeletions, 0,
 		func(c *ResumeDeletions) *DescribedChange { return changeOf("", c.By) }),
 
+	kindUnprotectTopic: change("unprotect a topic", onUnprotectTopic, tried,
+		func(c *UnprotectTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+
 	kindSettleAndPostpone: handle("settle and postpone deliveries", (*Machine).onSettleAndPostpone, aboutData),
 
 	kindAttachGroup: handle("attach a group", (*Machine).onAttachGroup, tried|aboutData),
@@ -248,7 +253,7 @@ var addedInVersion1 = map[kind]handler{
 		func(c *AlterTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindDeleteTopic: change("delete a topic", (*Machine).onDeleteTopic, tried,
 		func(c *DeleteTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindPurgeTopic: change("purge a topic", (*Machine).onPurgeTopic, 0,
+	kindPurgeTopic: change("purge a topic", (*Machine).onPurgeTopic, tried,
 		func(c *PurgeTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindBeginErase: change("begin to erase", (*Machine).onBeginErase, 0,
 		func(c *BeginErase) *DescribedChange { return unlessRoutine("", c.By) }),

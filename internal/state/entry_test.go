@@ -125,6 +125,7 @@ func commandsOfVersion2() [][]byte {
 		state.Encode(&state.GiveUpRecords{Name: "a", Partition: 1, Range: state.OffsetRange{From: 1, End: 2}, By: "admin"}),
 		state.Encode(&state.BeginWriter{ID: 1 << 31}),
 		state.Encode(&state.ResumeDeletions{StoredMs: 1 << 40, By: "admin"}),
+		state.Encode(&state.UnprotectTopic{Name: "t", By: "admin"}),
 		state.Encode(&state.ChangeGCSnapshots{ID: "marker", Add: state.GCSnapshot{Index: 1, TimeMs: 2, Location: part},
 			Forget: []uint64{300}, Swept: 1}),
 		state.Encode(&state.SettleAndPostpone{Settle: state.Settle{Group: "g", ID: 1,

@@ -308,6 +308,9 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 		}
 	}
 
+	if err := (protector{m}).checkReset(old, c); err != nil {
+		return protectionRefusal(err)
+	}
 	if r, ok := m.checkNewCursors(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.dryRun {
 		return r
 	}

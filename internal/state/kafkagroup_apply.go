@@ -98,6 +98,10 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 type ResetOffsets struct{ CommitOffsets }
 
 func (m *Machine) onResetOffsets(c *ResetOffsets, e *Effects) Result {
+	if err := (protector{m}).checkKafkaReset(c); err != nil {
+		return protectionRefusal(err)
+	}
+
 	return m.onCommitOffsets(&c.CommitOffsets, e)
 }
 

@@ -174,6 +174,9 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s has another dead-letter topic by now; look at its dead records again", c.Group)}
 	}
+	if err := (protector{m}).checkPurgeDead(c); err != nil {
+		return protectionRefusal(err)
+	}
 	if m.dryRun {
 		return r
 	}

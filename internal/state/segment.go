@@ -89,7 +89,16 @@ func (c *PurgeTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onPurgeTopic(c *PurgeTopic, e *Effects) Result { return m.onTrim(&c.Trim, e) }
+func (m *Machine) onPurgeTopic(c *PurgeTopic, e *Effects) Result {
+	if err := (protector{m}).checkPurge(c); err != nil {
+		return protectionRefusal(err)
+	}
+	if m.dryRun {
+		return Result{}
+	}
+
+	return m.onTrim(&c.Trim, e)
+}
 
 // trim raises the low offset of a partition. It keeps the records that are still scheduled.
 func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {

@@ -72,6 +72,9 @@ func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 
 // resultForExisting answers a command that creates a topic which exists already.
 func resultForExisting(t *Topic, want Spec, ifNotExists bool) Result {
+	// A service that creates its topic at every start must go on working after an operator has protected the topic.
+	want.Protected = want.Protected || t.Spec.Protected
+
 	r := Result{Status: StatusOK, Incarnation: t.Incarnation, Topic: t}
 	if !ifNotExists && t.Spec != want {
 		r.Status = StatusExists
@@ -104,6 +107,10 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		return r
 	}
 
+	if err := setting.CheckProtection(t.Name, &old.Spec, &t.Spec); err != nil {
+		return protectionRefusal(err)
+	}
+
 	// A repeat changes nothing, and wakes no watcher.
 	if t.Spec == old.Spec {
 		r.Topic = old
@@ -131,7 +138,13 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 // Storage learns from the effects that it may delete the records.
 func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	t, r, ok := m.findTopic(c.Name, c.Incarnation)
-	if !ok || m.dryRun {
+	if !ok {
+		return r
+	}
+	if err := setting.CheckUnprotected(t.Name, &t.Spec, "remove it"); err != nil {
+		return protectionRefusal(err)
+	}
+	if m.dryRun {
 		return r
 	}
 

@@ -89,6 +89,13 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 			return nil, fail
 		}
 
+		// The state machine checks this too, but a dry run does not get there.
+		t, _ := view.Topic(part.Topic)
+		skips := to > max(from(part), part.Low)
+		if err := t.CheckSkipping(); err != nil && skips {
+			return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
+		}
+
 		starts = append(starts, state.Position{Partition: id, Offset: to})
 		distance := int64(to - from(part))
 		plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,

@@ -28,6 +28,8 @@ export interface TopicSettings {
   tiered: boolean;
   /** Records move at this age. Default: when a disk is half full. */
   localAge: number;
+  /** Refuse a removal, a purge and a shorter retention. Only `waxwing topic unprotect` turns it off. */
+  protected: boolean;
 }
 
 export interface TopicInfo extends TopicSettings {
@@ -89,7 +91,7 @@ export interface CreateGroupOptions extends CreateOptions, Partial<GroupSettings
 // biome-ignore format: a table
 const topicSettings: TopicSettings = {
   partitions: 0, maxAge: 0, maxBytes: 0, maxRecords: 0, maxMessageBytes: 0, maxEventAhead: 0, compact: false, minAge: 0,
-  tombstoneAge: 0, compactWithin: 0, queue: false, appendTime: false, tiered: false, localAge: 0,
+  tombstoneAge: 0, compactWithin: 0, queue: false, appendTime: false, tiered: false, localAge: 0, protected: false,
 };
 const topicSpec = { ...topicSettings, kafkaCompression: "", kafkaConfigs: "" };
 // biome-ignore format: a table

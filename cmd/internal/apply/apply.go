@@ -28,9 +28,9 @@ func NewCommand(a *cli.App) *cobra.Command {
     billing: {topics: [orders.eu], max_deliver: 5}
   policy: {file: policy.yaml}
 
-A setting that is omitted gets its default. All files and changes are checked before the first change is
-made. Nothing is deleted without --prune. If rights change, the command lists them, and asks at a
-terminal.`,
+A setting that is omitted gets its default, but a protected topic stays protected. All files and changes
+are checked before the first change is made. Nothing is deleted without --prune. If rights change, the
+command lists them, and asks at a terminal.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			switch err := checkMatch(match); {
 			case len(files) == 0:

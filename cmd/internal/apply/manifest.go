@@ -47,6 +47,8 @@ type declared[S any] struct {
 	at   cli.Origin
 	spec S
 	from client.Start // where a group starts to read, if it has to be created
+
+	given []string // the names of the settings that the file has, even with a zero value
 }
 
 // readManifest reads files, folders and "-". A file that cannot be read fails at once. Problems in the contents are
@@ -231,6 +233,7 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 			if kind == "group" && key.Value == "from" {
 				d.from, err = startOf(value.Value)
 			} else if err == nil {
+				d.given = append(d.given, v.Name)
 				err = set(v, value)
 			}
 			if err != nil {

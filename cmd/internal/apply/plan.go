@@ -108,6 +108,15 @@ func errorOf[T any](_ T, err error) error { return err }
 func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 	old, exists := p.existing.topics[name]
 
+	// Unlike other settings, the protection stays if the file omits it.
+	if !slices.Contains(want.given, "protected") {
+		want.spec.Protected = old.Protected
+	}
+	if err := setting.CheckProtection(topic.Name(name), &old.TopicSpec, &want.spec); err != nil {
+		p.problem(want.at, "%v", err)
+		return
+	}
+
 	// Compaction cannot be turned on for a topic that is, and stays, the dead-letter topic of a group.
 	if exists && want.spec.Compact && !old.Compact {
 		for group, g := range matching(p.existing.groups, ">") {
@@ -297,6 +306,9 @@ func (p *plan) prune(pattern string) {
 	for name, t := range matching(p.existing.topics, pattern) {
 		switch {
 		case p.topics == nil || p.topics[name] != nil: // the topic stays
+		case t.Protected:
+			p.problem(cli.Origin{}, "--prune would delete topic %s, which is protected; declare it, or run: "+
+				"waxwing topic unprotect %[1]s", name)
 		case usedBy[name] != "":
 			p.problem(cli.Origin{}, "--prune would delete topic %s, which group %s uses; declare it", name, usedBy[name])
 		default:

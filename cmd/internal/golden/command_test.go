@@ -139,6 +139,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	l.segments(orders, table)
 	if version >= 2 {
 		l.tiers(orders)
+		l.protection()
 		l.attachments()
 		l.postponed(orders)
 		l.skipped(orders)
@@ -363,6 +364,12 @@ func (l *commandLog) tiers(orders topic.PartitionID) {
 		By: someone}))
 	l.do(state.Encode(&state.BeginWriter{ID: 7}))
 	l.do(state.Encode(&state.ResumeDeletions{StoredMs: firstEntryMs, By: someone}))
+}
+
+func (l *commandLog) protection() {
+	l.do(state.Encode(&state.CreateTopic{Name: "ledger", Spec: state.Spec{Protected: true}, By: someone}))
+	l.do(state.Encode(&state.UnprotectTopic{Name: "ledger", By: someone}))
+	l.do(state.Encode(&state.AlterTopic{Name: "ledger", Spec: state.Spec{Protected: true}, By: someone}))
 }
 
 func (l *commandLog) attachments() {

@@ -25,6 +25,7 @@ var usage = map[string]string{
 	"tiered":        "move old records to the archive's bucket, where readers still get them",
 	"local_age":     "with --tiered: move records at this `age`, such as 1h (default: when a disk is half full)",
 	"append_time":   "show Kafka clients the append time of new records, not their event time",
+	"protected":     "refuse a removal, a purge and a shorter retention, until 'waxwing topic unprotect'",
 
 	"compact_within":    "with --compact: compact when a record has this `age`, however little that gains",
 	"max_message_bytes": "refuse records, and batches of Kafka clients, beyond this `size`",
@@ -37,7 +38,7 @@ var usage = map[string]string{
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("topic", "Create, list, show, change, purge and remove topics",
 		newTopicCreate(a), newTopicList(a), newTopicShow(a), newTopicAlter(a), newTopicPurge(a), newTopicRemove(a),
-		newTopicPeek(a), newTopicDetach(a))
+		newTopicPeek(a), newTopicDetach(a), newTopicProtect(a), newTopicUnprotect(a))
 }
 
 func newTopicCreate(a *cli.App) *cobra.Command {
@@ -88,7 +89,7 @@ func newTopicList(a *cli.App) *cobra.Command {
 
 			topics := []client.TopicInfo{}
 			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
-				"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S"}}
+				"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S", "PROTECTED"}}
 			for info, err := range topicsAs(c, local).List(ctx, pattern) {
 				if err != nil {
 					return err
@@ -96,7 +97,7 @@ func newTopicList(a *cli.App) *cobra.Command {
 				topics = append(topics, info)
 				t.Add(info.Name, info.Partitions, info.Records, orUnlimited(info.MaxAge),
 					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal), cli.Bytes(info.Bytes),
-					cli.Bytes(info.TieredBytes), cli.Bytes(info.BytesPerSecond))
+					cli.Bytes(info.TieredBytes), cli.Bytes(info.BytesPerSecond), cli.YesNo(info.Protected))
 			}
 
 			return a.Print(topics, t)

@@ -91,6 +91,8 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 			_, err = mux.Call[*protocol.Topic](ctx, r.Session, alteration(asked.ResourceName, t.Spec, spec))
 		} else if fail := l.caller.CheckSettings(t.Name, spec); fail != nil {
 			err = fail
+		} else if refusal := setting.CheckProtection(t.Name, &t.Spec, &spec); refusal != nil {
+			err = api.Errorf(api.PolicyViolation, "%v", refusal)
 		}
 		return invalidConfig(err)
 	}

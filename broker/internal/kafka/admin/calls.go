@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Calls returns this package's rows of the table.
@@ -48,5 +49,11 @@ func codeOf(err error) int16 {
 	if api.Temporary(err) {
 		return api.RequestTimedOut
 	}
+
+	// The requests of this package conflict only with the protection of a topic.
+	if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeConflict {
+		return api.PolicyViolation
+	}
+
 	return api.Code(err)
 }

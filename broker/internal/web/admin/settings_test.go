@@ -15,7 +15,7 @@ func sendBack(t *testing.T, h *webtest.Client) {
 		{"/v1/topics/limited", `{"partitions":4,"max_age":"1d","max_bytes":"10GiB","max_records":40}`,
 			`"max_bytes":10737418240,"max_records":40,"compact":false,"min_age":"0s","tombstone_age":"0s",` +
 				`"append_time":false,"compact_within":"0s","max_message_bytes":0,"kafka_configs":"","queue":false,` +
-				`"max_event_ahead":"0s","kafka_compression":"","tiered":false,"local_age":"0s",` +
+				`"max_event_ahead":"0s","kafka_compression":"","tiered":false,"local_age":"0s","protected":false,` +
 				`"max_bytes_total":42949672960,"max_records_total":160`},
 		{"/v1/topics/compacted", `{"compact":true}`, `"compact":true,"min_age":"0s","tombstone_age":"24h0m0s"`},
 		{"/v1/groups/plain", `{"topics":["plain"]}`, `"paused":false,"topics":["plain"],"ack_wait":"30s","max_deliver":0,` +

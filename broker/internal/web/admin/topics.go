@@ -26,6 +26,8 @@ func topicCalls() []api.Call {
 		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  path,
 			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
+		jsonCall(unprotectTopic, api.Call{Name: "unprotectTopic", Method: "POST", Keeps: apierror.KeepsChange,
+			Path: path + "/unprotect", Right: "manage", Summary: "Lift the protection of a topic"}),
 		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/purge",
 			Right:   "manage",
 			Summary: "Delete the records of a topic, and keep the topic",
@@ -76,6 +78,10 @@ func alterTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, err
 		return none, err
 	}
 	return askTopic(r, m)
+}
+
+func unprotectTopic(r *api.Request) (protocol.TopicInfo, error) {
+	return askTopic(r, &protocol.TopicUnprotect{Name: r.PathValue("topic")})
 }
 
 func purgeTopic(r *api.Request) (protocol.TopicInfo, error) {

@@ -35,6 +35,7 @@ class TopicSettings(TypedDict, total=False):
     compact_within: Duration
     tiered: bool
     local_age: Duration
+    protected: bool
 
 
 class GroupSettings(TypedDict, total=False):

@@ -130,10 +130,12 @@ class Namespace:
     def delete_queue(self, queue: str) -> None:
         name = self.queue_topic(queue)
         self._existing.discard(name)
-        with suppress(NotFoundError):
-            self.client.delete_group(name)
+
+        # The topic comes first, so that a protected queue keeps its group.
         with suppress(NotFoundError):
             self.client.delete_topic(name)
+        with suppress(NotFoundError):
+            self.client.delete_group(name)
         self.unbind(binding for binding in self.bindings() if binding.queue == queue)
 
     def declare_broadcast(self, exchange: str) -> str:
