@@ -63,9 +63,21 @@ type Cluster struct {
 	Ancestor   string   `json:"ancestor" doc:"The cluster that this one was recovered or restored from."`
 	ReplacedBy string   `json:"replaced_by" doc:"The cluster that has fenced this one."`
 	Unfenced   []string `json:"unfenced" doc:"Clusters that this one replaces, and that have not confirmed it."`
+
+	Imports []ImportStatus `json:"imports,omitempty" doc:"Topics that are being restored."`
 }
 
 func (*Cluster) Kind() Kind { return KindCluster }
+
+// ImportStatus describes a topic that is being restored.
+type ImportStatus struct {
+	Topic    string    `json:"topic" doc:"The reserved name; empty if the caller may not describe it."`
+	By       string    `json:"by" doc:"The identity that restores it."`
+	Progress time.Time `json:"progress,omitzero" doc:"Log time of its last step. A day later it is dropped."`
+	Offsets  uint64    `json:"offsets" doc:"How many it has so far, in all partitions."`
+	Total    uint64    `json:"total" doc:"How many offsets it will have."`
+	Bytes    uint64    `json:"bytes" doc:"Stored so far, on this node and in the bucket."`
+}
 
 // MemberRole is a node's role in the cluster.
 type MemberRole string

@@ -55,6 +55,7 @@ var kinds = tableOf(
 	subscribeKinds,
 	topicKinds,
 	deadKinds,
+	importKinds,
 	groupKinds,
 	consumeKinds,
 	takeKinds,

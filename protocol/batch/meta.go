@@ -25,7 +25,7 @@ type Meta struct {
 	Removed       Runs  // the offsets whose records compaction has removed, counted from BaseOffset
 }
 
-// Origin is where a batch was before the broker moved it. Only dead letters and scheduled records have one.
+// Origin is where a batch was before the broker moved it. Dead letters, scheduled and restored records have one.
 type Origin struct {
 	Topic     string
 	Partition uint32
@@ -35,6 +35,11 @@ type Origin struct {
 	SPKI      [32]byte
 	Reason    string
 	Count     uint64
+}
+
+// IsDeadLetterIn reports whether the broker has moved a batch of the named topic there from another topic.
+func (m *Meta) IsDeadLetterIn(name topic.Name) bool {
+	return m.Origin != nil && m.Origin.Topic != "" && m.Origin.Topic != string(name)
 }
 
 // End is the offset after the last record.
