@@ -31,10 +31,13 @@ func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
 	return nil
 }
 
-// CheckPolicy is CheckSettings for the auto_create rules of a policy that replaces current, which may be nil.
+// CheckPolicy is CheckSettings for the verbs and auto_create rules of a policy that replaces current, which may be nil.
 func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
 	if next.Since() > r.View().ClusterVersion() {
 		return r.needsVersion("a setting of an auto_create rule", next.Since())
+	}
+	if next.Names(policy.Import) && r.View().ClusterVersion() < policy.ImportSince {
+		return r.needsVersion("the verb import", policy.ImportSince)
 	}
 	if next.Tiers() && r.options.Archive == nil && (current == nil || !current.Tiers()) {
 		return fmt.Errorf("auto_create: %w", ErrNoArchive)

@@ -2,7 +2,7 @@
 roles:
   everything:
     allow:
-      - verbs: [publish, subscribe, consume, manage, describe]
+      - verbs: [publish, subscribe, consume, manage, describe, import]
         topics: [">"]
         groups: [">"]
       - verbs: [observe, admin, backup]

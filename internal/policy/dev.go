@@ -8,7 +8,7 @@ const devDocument = `# The policy of "waxwing dev": every client of this trust d
 roles:
   everything:
     allow:
-      - verbs: [publish, subscribe, consume, manage, describe]
+      - verbs: [publish, subscribe, consume, manage, describe, import]
         topics: [">"]
         groups: [">"]
       - verbs: [transact]

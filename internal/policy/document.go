@@ -8,6 +8,7 @@ type document struct {
 	tests    []testCase
 	quotas   quotas
 	require  Requirements // applies to every identity
+	verbs    verbSet      // those that a rule or a test names
 }
 
 // role is a named list of rules.

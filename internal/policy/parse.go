@@ -132,6 +132,7 @@ func (p *parser) verbs(n *yaml.Node, r *rule) {
 	p.list(n, "verbs", int(verbEnd), func(_ int, item *yaml.Node) {
 		if v, ok := parsed(p, item, "a verb", ParseVerb); ok {
 			r.verbs.add(v)
+			p.doc.verbs.add(v)
 		}
 	})
 }
@@ -171,7 +172,7 @@ func (p *parser) checkRule(n *yaml.Node, r *rule) {
 	case len(r.groups) != 0 && r.verbs&groupVerbs == 0:
 		p.problem(n, "only the verbs consume and describe have groups")
 	case len(r.topics) == 0 && resource&^groupVerbs != 0:
-		p.problem(n, "a rule for publish, subscribe or manage needs topics")
+		p.problem(n, "a rule for publish, subscribe, manage or import needs topics")
 	}
 }
 

@@ -135,6 +135,8 @@ func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 			p.problem(item, "%s", err)
 			return
 		}
+
+		p.doc.verbs.add(v)
 		t.checks = append(t.checks, check{s, item.Line, want, q})
 	})
 }

@@ -3,6 +3,8 @@ package policy
 import (
 	"fmt"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Verb is what a principal wants to do.
@@ -20,16 +22,21 @@ const (
 	Backup                    // download a snapshot, which has all records; no resource
 	Issue                     // create tokens for certificates; its rules name identities
 	Transact                  // use Kafka's transactions; its rules name transactional ids
+	Import                    // restore a topic with its offsets and times; needs Manage and Publish, too
 
 	verbEnd
 )
 
+// ImportSince is the cluster version that added the verb Import. An older node cannot compile a document that names it,
+// and would deny everything.
+const ImportSince format.ClusterVersion = 2
+
 var verbNames = [verbEnd]string{"", "publish", "subscribe", "consume", "manage", "describe", "observe", "admin",
-	"backup", "issue", "transact"}
+	"backup", "issue", "transact", "import"}
 
 // Verbs are all verbs.
 func Verbs() []Verb {
-	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup, Issue, Transact}
+	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup, Issue, Transact, Import}
 }
 
 // String is the verb as the policy document writes it.
@@ -68,5 +75,5 @@ func (s *verbSet) add(v Verb) { *s |= 1 << v }
 
 const (
 	groupVerbs    = verbSet(1<<Consume | 1<<Describe)
-	resourceVerbs = verbSet(1<<Publish|1<<Subscribe|1<<Manage|1<<Transact) | groupVerbs
+	resourceVerbs = verbSet(1<<Publish|1<<Subscribe|1<<Manage|1<<Transact|1<<Import) | groupVerbs
 )

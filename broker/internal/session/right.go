@@ -36,7 +36,7 @@ var (
 
 	// Describing lets a caller see a topic. Whoever may use a topic or group must be able to see it.
 	Describing = Right{Verb: policy.Describe,
-		Or: []policy.Verb{policy.Subscribe, policy.Publish, policy.Manage, policy.Consume}}
+		Or: []policy.Verb{policy.Subscribe, policy.Publish, policy.Manage, policy.Consume, policy.Import}}
 
 	// Checking allows a dry run of a change to a topic. An admin may ask before it applies the policy that gives it a
 	// right on the topic.

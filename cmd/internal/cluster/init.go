@@ -231,7 +231,7 @@ const adminPolicy = `# What no binding allows is denied. Change the cluster's po
 bindings:
   - identity: spiffe://%[1]s/client/admin
     allow:
-      - {verbs: [publish, subscribe, consume, manage, describe], topics: [">"], groups: [">"]}
+      - {verbs: [publish, subscribe, consume, manage, describe, import], topics: [">"], groups: [">"]}
       - {verbs: [observe, admin, backup]}
       - {verbs: [issue], identities: ["spiffe://%[1]s/client/*", "spiffe://%[1]s/broker/*"]}
 `
