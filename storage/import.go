@@ -148,18 +148,24 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 	return s.build.end(summary)
 }
 
+// ParseDescription decodes a chunk of snapshot.KindSegment. An error wraps snapshot.ErrCorrupt or ErrNewer.
+func ParseDescription(payload []byte) (*Summary, error) {
+	summary, err := parseSummary(payload)
+	if errors.Is(err, ErrNewer) {
+		return nil, err
+	}
+	return summary, inSnapshot(err)
+}
+
 // describe reads the description of a segment and compares it with the snapshot's header.
 func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error) {
 	if !s.is(snapshot.KindSegment) {
 		return nil, fmt.Errorf("%w: it is missing", snapshot.ErrCorrupt)
 	}
 
-	summary, err := parseSummary(s.chunk.Payload)
-	switch {
-	case errors.Is(err, ErrNewer):
+	summary, err := ParseDescription(s.chunk.Payload)
+	if err != nil {
 		return nil, err
-	case err != nil:
-		return nil, fmt.Errorf("%w: %w", snapshot.ErrCorrupt, err)
 	}
 
 	summary.Publishers = nil // a snapshot has no short batches

@@ -109,6 +109,15 @@ type download struct {
 	content io.Reader
 }
 
+// failure names the object in an error of a reader of the content, and returns nil for nil. If the download itself has
+// failed, it reports that instead, because the reader takes a broken connection for damage.
+func (d *download) failure(err error) error {
+	if err != nil && d.object.err != nil && d.object.err != io.EOF {
+		err = d.object.err
+	}
+	return objectError(d.object.Name, err)
+}
+
 // download opens an object, verifies its head and begins to decrypt it. A nil trust accepts any signer.
 func (c *Catalog) download(ctx context.Context, name string, trust *identity.SignerTrust) (_ *download, err error) {
 	body := &resumingBody{get: func(offset int64) (io.ReadCloser, error) { return c.Bucket.Get(ctx, name, offset, -1) }}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/bucket"
@@ -53,7 +54,7 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 	}
 
 	if err := s.readBase(d.content); err != nil {
-		return nil, &ObjectError{d.object.Name, err}
+		return nil, d.failure(err)
 	}
 
 	matchesHead := s.head.Cluster == c.Cluster && s.head.Index == b.Index && len(s.head.Segments) == len(b.Segments)
@@ -155,7 +156,7 @@ func (s *Stream) openSegment(segment Segment) (err error) {
 		return err
 	}
 	s.chunks, err = snapshot.NewReader(s.current.content)
-	return objectError(segment.Name, err)
+	return s.current.failure(err)
 }
 
 // readBase reads all chunks of a base into memory.
@@ -179,6 +180,15 @@ func (s *Stream) readBase(content io.Reader) error {
 
 // State returns the state in the base. Call it before Replace and Next.
 func (s *Stream) State() (*state.View, error) {
+	m, err := s.Machine()
+	if err != nil {
+		return nil, err
+	}
+	return m.View(), nil
+}
+
+// Machine is like State, but returns a new machine, to which the entries after the base can be applied.
+func (s *Stream) Machine() (*state.Machine, error) {
 	m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
 		for _, c := range s.baseChunks[1:] {
 			if !yield(c.Payload, nil) {
@@ -186,10 +196,41 @@ func (s *Stream) State() (*state.View, error) {
 			}
 		}
 	})
-	if err != nil {
-		return nil, &ObjectError{s.base, err}
+	return m, objectError(s.base, err)
+}
+
+// Segment yields the chunks of the segment at a position in Head. Use it instead of Next. The chunks may be forged:
+// they are verified only once the iteration has reached its end without an error.
+func (s *Stream) Segment(i int) iter.Seq2[snapshot.Chunk, error] {
+	return func(yield func(snapshot.Chunk, error) bool) {
+		defer s.Close()
+
+		if err := s.readSegment(i, yield); err != nil {
+			yield(snapshot.Chunk{}, &ObjectError{s.base, err})
+		}
 	}
-	return m.View(), nil
+}
+
+func (s *Stream) readSegment(i int, yield func(snapshot.Chunk, error) bool) error {
+	segment := s.segments[i]
+	if _, lost := s.lost[i]; lost {
+		return &ObjectError{segment.Name, bucket.ErrNotFound}
+	}
+	if err := s.openSegment(segment); err != nil {
+		return err
+	}
+
+	for {
+		chunk, err := s.chunks.Next()
+		switch {
+		case err == io.EOF:
+			return objectError(segment.Name, segment.checkSum(s.current.object))
+		case err != nil:
+			return s.current.failure(err)
+		case !yield(chunk, nil):
+			return nil
+		}
+	}
 }
 
 // Head returns the head of the backup.
@@ -245,7 +286,7 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 			s.Close()
 			s.next++
 		case err != nil:
-			return c, &ObjectError{segment.Name, err}
+			return c, s.current.failure(err)
 		case c.Kind == snapshot.KindState || first != (c.Kind == snapshot.KindSegment):
 			// An object must begin with a description, and have no second one and no state. Either would make the caller take
 			// the segment as complete before its hash is verified.
