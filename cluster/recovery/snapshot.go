@@ -22,6 +22,8 @@ type SnapshotReport struct {
 	Revocations int
 	Policy      uint64  // version of the policy
 	Tiered      *Tiered // records that are only in the bucket, not in the snapshot; nil = none
+
+	view *state.View
 }
 
 // VerifySnapshot reads a snapshot to its end and checks all of it: the checksums of the file, every batch, every
@@ -45,7 +47,7 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 	view := m.View()
 	report := &SnapshotReport{Head: *r.Head(), Digest: r.Digest(), Contents: contents.Contents,
 		Topics: view.TopicCount(), Revocations: len(view.Revocations()), Policy: view.Policy().Version,
-		Tiered: tieredOf(view)}
+		Tiered: tieredOf(view), view: view}
 
 	// The snapshot must hold every record that its state expects on disk. Those below Local are deleted or tiered.
 	for p := range view.Partitions() {

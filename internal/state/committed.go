@@ -155,11 +155,7 @@ func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic
 				inPlace = false
 			}
 
-			void := batch.VoidMeta(b.Count)
-			void.Partition = id
-			void.BaseOffset = b.BaseOffset
-			void.TimeMs = b.TimeMs
-			out = batch.AppendVersion(out, b.Version(), &void, nil)
+			out = b.AppendVoid(out)
 		case inPlace:
 			out = out[:len(out)+len(b.Raw)]
 		default:

@@ -14,6 +14,15 @@ func (m *Meta) Len() uint32 { return m.Count - uint32(m.Removed.Len()) }
 // VoidMeta returns the header of a batch of count offsets with the flag Void. It has no records.
 func VoidMeta(count uint32) Meta { return Meta{Flags: Void, Count: count, Removed: allOf(count)} }
 
+// AppendVoid appends a stored batch with the flag Void that has the offsets and the time of b, but no records.
+func (b *Batch) AppendVoid(dst []byte) []byte {
+	void := VoidMeta(b.Count)
+	void.Partition = b.Partition
+	void.BaseOffset = b.BaseOffset
+	void.TimeMs = b.TimeMs
+	return AppendVersion(dst, b.Version(), &void, nil)
+}
+
 // allOf is the set of the first count offsets.
 func allOf(count uint32) Runs {
 	var all RunBuilder
