@@ -56,6 +56,7 @@ import (
 //	62 attachments *  by queue and group
 //	63 histories *    the past users and topics of a group, by name
 //	64 writers *      one item
+//	65 imports *      the unfinished imports by name, then the finished ones
 //	 7 end            one item: the number of chunks before it
 //
 // Equal states make equal chunks. Digest relies on that.
@@ -99,6 +100,7 @@ const (
 	chunkAttachments  chunkKind = 62
 	chunkHistories    chunkKind = 63
 	chunkWriters      chunkKind = 64
+	chunkImports      chunkKind = 65
 )
 
 // Tags of items in a chunk of producers.
@@ -182,7 +184,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		w.begin(chunkPolicy)
 		w.put(v.policy.item)
 		w.begin(chunkTopics)
-		v.allTopics(func(t *Topic) bool { return w.add(t.item) })
+		v.StoredTopics(func(t *Topic) bool { return w.add(t.item) })
 		c.writePartitions(&w)
 		w.begin(chunkRevocations)
 		addAll(&w, chunkRevocations, btree.All(&v.revocations), func(r Revocation) itemFields { return r.item })
@@ -217,6 +219,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.writeTiers(&w)
 		c.writeAttachments(&w)
 		c.writeWriters(&w)
+		c.writeImports(&w)
 
 		// Beginning the last chunk flushes the previous one, so the count includes it.
 		w.begin(chunkEnd)

@@ -97,7 +97,12 @@ func (t *Topic) item(f *codec.Fields) {
 	codec.Str(f, &t.CreatedBy, principalBytesMax)
 	setting.Topic.Fields(f, &t.Spec, nil)
 	codec.List(f, &t.Partitions, setting.PartitionsMax, codec.Uint[topic.PartitionID])
-	codec.List(f, &t.AddedMs, setting.PartitionsMax, func(f *codec.Fields, ms *int64) { codec.UintMax(f, ms, timeMsMax) })
+	partitionTimes(f, &t.AddedMs)
+}
+
+// partitionTimes visits a list with at most one log time for each partition of a topic.
+func partitionTimes(f *codec.Fields, times *[]int64) {
+	codec.List(f, times, setting.PartitionsMax, func(f *codec.Fields, ms *int64) { codec.UintMax(f, ms, timeMsMax) })
 }
 
 func (p *Partition) item(f *codec.Fields) {

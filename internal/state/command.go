@@ -103,6 +103,11 @@ const (
 	kindDetachGroup         kind = 143
 	kindReviewQueue         kind = 144
 
+	kindBeginImport  kind = 172
+	kindAppendImport kind = 173
+	kindEndImport    kind = 174
+	kindAbortImport  kind = 175
+
 	kindUntracedPublish  kind = 160
 	kindUntracedSchedule kind = 161
 
@@ -187,6 +192,13 @@ var addedInVersion2 = map[kind]handler{
 
 	kindUnprotectTopic: change("unprotect a topic", onUnprotectTopic, tried,
 		func(c *UnprotectTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+
+	kindAppendImport: handle("import records", ofImporter(importer.append), 0),
+	kindEndImport:    handle("end an import", ofImporter(importer.end), 0),
+	kindBeginImport: change("begin to restore a topic", ofImporter(importer.begin), tried,
+		func(c *BeginImport) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindAbortImport: change("abort the restore of a topic", ofImporter(importer.abort), 0,
+		func(c *AbortImport) *DescribedChange { return changeOf(c.Name, c.By) }),
 
 	kindSettleAndPostpone: handle("settle and postpone deliveries", (*Machine).onSettleAndPostpone, aboutData),
 
@@ -503,11 +515,11 @@ func CommandKind(cmd []byte) uint64 {
 	return uint64(cmd[1])
 }
 
-// IsPublish reports whether a command is a publish of any kind.
+// IsPublish reports whether a command is a publish of any kind, or imports records.
 func IsPublish(cmd []byte) bool {
 	k := kind(CommandKind(cmd))
 	return k == kindPublish || k == kindSchedule || k == kindPlainPublish || k == kindProduce ||
-		k == kindUntracedPublish || k == kindUntracedSchedule
+		k == kindUntracedPublish || k == kindUntracedSchedule || k == kindAppendImport
 }
 
 // applyCommand applies one command. A malformed command changes nothing and gets StatusInvalid. That is deterministic,

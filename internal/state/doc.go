@@ -59,7 +59,7 @@
 //	Schedule --> waiting --PublishScheduled--------------> appended to its topic
 //	                +------CancelScheduled, DeleteTopic--> dropped
 //
-// attachment.go shows the states of a queue.
+// attachment.go shows the states of a queue, and import.go those of an import.
 //
 // # Invariants
 //
@@ -74,6 +74,7 @@
 //   - A (principal, idempotency key) is appended at most once within IdempotencyTTL.
 //   - One entry publishes a scheduled record and removes it from the schedule.
 //   - One entry appends all batches of an atomic publish, or none.
+//   - One entry gives an imported topic its name and its settings. Until then, no other topic can get that name.
 //   - One entry ends a transaction, in all its partitions and groups.
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.
 //   - A name belongs to a native group or to a Kafka group. While a Kafka group has members, only they commit offsets

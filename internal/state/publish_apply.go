@@ -152,7 +152,7 @@ func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal
 	}
 
 	switch {
-	case part == nil:
+	case part == nil || w == nil && isImporting(part.name):
 		return nil, &BatchResult{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}
 	case b.Incarnation != 0 && b.Incarnation != part.incarnation:
 		return part, &BatchResult{Status: StatusRecreated, Text: "the topic was deleted and recreated"}
@@ -190,14 +190,20 @@ func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Ef
 
 // store assigns offset and time to a batch and adds it to the effects.
 func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Effects) {
-	meta.Partition = part.id
-	meta.BaseOffset = part.next
 	meta.TimeMs = m.next.timeMs
 
 	// In a topic with the setting append_time, the batch is stored as if its records had no event times.
 	if meta.Flags&batch.HasEventTime != 0 && m.next.TopicByIncarnation(part.incarnation).Spec.AppendTime {
 		meta.Flags &^= batch.HasEventTime | batch.LacksEventTime
 	}
+
+	m.storeWithTime(part, meta, records, e)
+}
+
+// storeWithTime is store for a batch that has its append time already.
+func (m *Machine) storeWithTime(part *partition, meta *batch.Meta, records []byte, e *Effects) {
+	meta.Partition = part.id
+	meta.BaseOffset = part.next
 
 	e.Appends = append(e.Appends, Append{
 		Partition: part.id,

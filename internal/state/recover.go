@@ -15,6 +15,7 @@ import (
 //
 // The old cluster becomes an Ancestor, and the Epoch rises. Kafka groups lose their members, open transactions are
 // aborted, all transactional ids are retired, and new ids skip those that the lost entries may have given out.
+// Unfinished imports are dropped.
 //
 // Node becomes the only member, and is no standby any more. Every other node that is known or named in Lost gets a
 // tombstone, and all ticket keys are deleted. A restore has no Node: it forgets all nodes, and their tombstones.
@@ -70,6 +71,9 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	m.next.fencing = Fencing{Offers: m.next.fencing.Offers} // A fence applies only to the old id.
 	m.dropTickets(e)                                        // The lost nodes know the ticket keys.
 	m.next.writers = Writers{}                              // The writers identify objects under the old id.
+
+	// The lost entries may have ended an import, and given out the offsets that follow it. So none may be resumed.
+	importer{m}.dropAll(e)
 
 	// Tombstones keep the lost nodes, which may have other entries, from joining the new cluster.
 	for _, gone := range lost {

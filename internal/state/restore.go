@@ -170,6 +170,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkAttachments, read: (*restorer).readAttachment, optional: true},
 	{kind: chunkHistories, read: (*restorer).readGroupHistory, optional: true},
 	{kind: chunkWriters, read: (*restorer).readWriters, optional: true, once: true},
+	{kind: chunkImports, read: (*restorer).readImport, optional: true},
 	{kind: chunkEnd, read: (*restorer).readEnd, once: true},
 }
 
@@ -217,9 +218,10 @@ func (r *restorer) readTopic(c *codec.Cursor) error {
 		return nil
 	}
 
-	// The schedule's name is invalid on purpose, so that no client can use it. It has exactly one partition.
+	// Hidden names are invalid on purpose, so that no client can use them. The schedule has exactly one partition.
 	n := len(t.Partitions)
-	if _, err := topic.ParseName(string(t.Name)); err != nil && (t.Name != scheduleTopic || n != 1) {
+	hidden := t.Name == scheduleTopic && n == 1 || isImporting(t.Name) && t.Name == hiddenName(t.Incarnation)
+	if _, err := topic.ParseName(string(t.Name)); err != nil && !hidden {
 		return checkpointError("%w", err)
 	}
 
@@ -374,6 +376,9 @@ func (r *restorer) finish() error {
 	}
 
 	if err := r.checkQueues(); err != nil {
+		return err
+	}
+	if err := r.checkImports(); err != nil {
 		return err
 	}
 

@@ -120,6 +120,7 @@ const (
 	LimitGroups         = "groups"
 	LimitGroupBytes     = "group_bytes"
 	LimitParked         = "parked_records"
+	LimitImports        = "imports"
 	LimitScheduled      = "scheduled"
 	LimitScheduledBytes = "scheduled_bytes"
 

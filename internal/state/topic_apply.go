@@ -26,6 +26,9 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	if t, ok := m.next.Topic(c.Name); ok {
 		return resultForExisting(t, spec, c.IfNotExists)
 	}
+	if err := m.next.CheckReserved(c.Name); err != nil {
+		return Result{Status: StatusConflict, Text: err.Error()}
+	}
 
 	r, ok := m.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
 	if !ok || m.dryRun {
@@ -134,8 +137,6 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	return r
 }
 
-// onDeleteTopic removes a topic with the offsets, attachments, windows, cursors and scheduled records that refer to it.
-// Storage learns from the effects that it may delete the records.
 func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	t, r, ok := m.findTopic(c.Name, c.Incarnation)
 	if !ok {
@@ -148,9 +149,17 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 		return r
 	}
 
+	m.removeTopic(t, e)
+	return r
+}
+
+// removeTopic removes a topic with the offsets, attachments, windows, cursors and scheduled records that refer to it.
+// Storage learns from the effects that it may delete the records.
+func (m *Machine) removeTopic(t *Topic, e *Effects) {
 	m.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
 	attacher{m}.followTopic(t.Name, false)
 	btree.Delete(&m.next.topics, t.Name)
+	btree.Delete(&m.next.imports.done, t.Name)
 	m.next.incarnations.set(t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
@@ -182,14 +191,13 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	m.unscheduleOrphans(e)
 	e.Dropped = append(e.Dropped, t.Partitions...)
 	e.Change |= ChangedTopics
-	return r
 }
 
 // findTopic finds the topic that a command names. If ok is false, r is the answer; otherwise r is an OK that the caller
 // completes.
 func (m *Machine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
 	t, ok = m.next.Topic(name)
-	if !ok {
+	if !ok || isImporting(name) {
 		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
 	}
 

@@ -65,7 +65,7 @@ func (v *View) NeedsUpgrade(cmd []byte) bool {
 func settingsSince(cmd []byte) format.ClusterVersion {
 	switch k := kind(CommandKind(cmd)); k {
 	case kindCreateTopic, kindCreateTopics, kindAlterTopic, kindCreateGroup, kindAlterGroup,
-		kindCreateAttachedGroup, kindAlterAttachedGroup:
+		kindCreateAttachedGroup, kindAlterAttachedGroup, kindBeginImport, kindEndImport:
 		c := handlers[k].empty()
 		if decode(cmd[2:], k, c) == nil {
 			return c.(withSettings).since()

@@ -16,6 +16,7 @@ import (
 //	cursors                       members of groups: Limits.GroupBytes, PrincipalGroupBytes, OneGroupBytes, GroupParked
 //	kafkaGroups                   consumers: the limits of groups and of cursors
 //	attachments                   managers and members of groups: Limits.GroupBytes
+//	imports                       importers: ImportsMax unfinished ones, and one finished one for each topic
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; enforced by eviction
@@ -92,7 +93,7 @@ func (u *usage) endEntry() {
 // rebuild counts everything in a restored state. It must arrive at the counts of a replica that has applied every
 // entry, or the two would refuse different commands. Aborted ranges are counted while they are read.
 func (u *usage) rebuild(v *View) {
-	v.allTopics(func(t *Topic) bool {
+	v.StoredTopics(func(t *Topic) bool {
 		u.topics.add(t.CreatedBy, 1)
 		u.partitions.add(t.CreatedBy, len(t.Partitions))
 		return true

@@ -62,6 +62,7 @@ type View struct {
 	skipped     []Skipped                   // by index; never changed in place
 
 	attachments attachments
+	imports     imports
 
 	scheduled         btree.Tree[topic.Offset, *Scheduled]  // by id
 	due               btree.Tree[string, *Scheduled]        // by dueKey
@@ -90,6 +91,7 @@ func (v *View) freeze() {
 	btree.Freeze(&v.groups)
 	btree.Freeze(&v.cursors)
 	v.attachments.freeze()
+	v.imports.freeze()
 	btree.Freeze(&v.scheduled)
 	btree.Freeze(&v.due)
 	btree.Freeze(&v.scheduledByOffset)
@@ -149,12 +151,12 @@ func (v *View) PartitionCount() int { return btree.Len(&v.parts) }
 // false.
 func (v *View) Topics(from string, yield func(*Topic) bool) {
 	btree.From(&v.topics, topic.Name(from))(func(t *Topic) bool {
-		return string(t.Name) == from || t.Name == scheduleTopic || yield(t)
+		return string(t.Name) == from || IsHidden(t.Name) || yield(t)
 	})
 }
 
-// allTopics yields every topic, including the one that no client can see.
-func (v *View) allTopics(yield func(*Topic) bool) {
+// StoredTopics yields every topic, including those that no client can see.
+func (v *View) StoredTopics(yield func(*Topic) bool) {
 	btree.All(&v.topics)(yield)
 }
 
