@@ -385,7 +385,7 @@ func (l *Log) TierStatus() *protocol.TierStatus {
 	view := l.view()
 	s := new(protocol.TierStatus)
 	tiered := false
-	view.Topics("", func(t *state.Topic) bool {
+	view.StoredTopics(func(t *state.Topic) bool {
 		for i := 0; i < len(t.Partitions) && t.Spec.Tiered; i++ {
 			local, _ := l.PartitionBytes(t.Partitions[i])
 			s.LocalBytes += local

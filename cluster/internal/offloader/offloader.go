@@ -246,9 +246,10 @@ func (t *term) slowPublishers(ctx context.Context) {
 		}
 
 		t.limitedAt = now
-		t.View().Topics("", func(topic *state.Topic) bool {
+		view := t.View()
+		view.StoredTopics(func(topic *state.Topic) bool {
 			if topic.Spec.Tiered {
-				scheduler.Limit(string(topic.Name), rate)
+				scheduler.Limit(string(view.FinalName(topic)), rate)
 			}
 			return true
 		})

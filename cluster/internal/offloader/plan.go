@@ -54,7 +54,7 @@ func (t *term) plan() (round, error) {
 	// Collect the partitions of tiered topics. Records from the first open transaction on cannot move.
 	candidates := map[topic.PartitionID]*candidate{}
 	sealedBytes := uint64(0)
-	view.Topics("", func(topic *state.Topic) bool {
+	view.StoredTopics(func(topic *state.Topic) bool {
 		for i := 0; i < len(topic.Partitions) && topic.Spec.Tiered; i++ {
 			p, _ := view.Partition(topic.Partitions[i])
 			candidates[p.ID] = &candidate{local: p.Local(), limit: view.Stable(p.ID), age: topic.Spec.LocalAge}

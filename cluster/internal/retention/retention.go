@@ -16,7 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Retention applies the limits of topics: age (by log time), bytes and records. It also trims queues.
+// Retention applies the limits of topics: age (by log time), bytes and records. It also trims queues, and drops
+// abandoned imports.
 type Retention struct {
 	Log     *storage.Log
 	Node    *raftnode.Node
@@ -101,7 +102,27 @@ func (r *Retention) Apply(ctx context.Context) error {
 	})
 
 	propose()
+	errs = append(errs, r.dropAbandonedImports(ctx, view, nowMs))
 	return errors.Join(errs...)
+}
+
+// dropAbandonedImports aborts the imports that nobody goes on with, because they keep a name and disk space.
+func (r *Retention) dropAbandonedImports(ctx context.Context, view *state.View, nowMs int64) error {
+	for imp := range view.Imports() {
+		if !view.IsAbandoned(imp, nowMs) {
+			continue
+		}
+
+		result, _, err := r.Propose(ctx, state.Encode(&state.AbortImport{ID: imp.ID, Name: imp.Name}))
+		if err != nil {
+			return fmt.Errorf("drop the restore of topic %s: %w", imp.Name, err)
+		}
+		if result.Status.Done() {
+			r.Logger.Warn("the restore of a topic was dropped after a day without progress", "topic", imp.Name, "by", imp.By)
+		}
+	}
+
+	return nil
 }
 
 // lowOffset returns the first offset that a topic's limits keep. The strictest limit wins.
