@@ -76,7 +76,7 @@ func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, afte
 	if len(history) > 0 && before.Applied() == after.Applied() { // Nothing was applied, so skip the costly measuring.
 		sample.Lag = history[len(history)-1].Lag
 	} else {
-		next.Rates = rates(before, after, seconds)
+		next.Rates = rates(log, before, after, seconds)
 		sample.Lag = totalLag(after, groups)
 		next.Bytes = make(map[topic.Name]uint64, len(next.Rates))
 		for name := range next.Rates {
@@ -94,9 +94,15 @@ func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, afte
 	s.report.Store(next)
 }
 
-func rates(before, after *state.View, seconds float64) map[topic.Name]float64 {
+func rates(log *tier.Log, before, after *state.View, seconds float64) map[topic.Name]float64 {
 	rates := map[topic.Name]float64{}
 	after.Topics("", func(t *state.Topic) bool {
+		// The records of a topic that has just been restored are not traffic, so discard their bytes.
+		if after.Import(t.Name) != nil && before.FutureIncarnation(t.Incarnation) {
+			appended(log, t)
+			return true
+		}
+
 		for _, id := range t.Partitions {
 			if added := after.NextOffset(id) - before.NextOffset(id); added > 0 {
 				rates[t.Name] += float64(added) / seconds

@@ -115,7 +115,8 @@ func (a *Access) ReadableNames(pattern topic.Pattern) map[uint64]topic.Name {
 // AutoCreates reports whether an auto_create rule of the policy covers a name, and the caller may use the rule.
 func (a *Access) AutoCreates(name topic.Name) bool {
 	_, ok := a.caller.Node.Authority.Policy().AutoCreate(name)
-	return ok && autoCreating.Decide(a.Subject(), name).Allow
+	free := a.caller.Node.Replica.View().CheckReserved(name) == nil
+	return ok && free && autoCreating.Decide(a.Subject(), name).Allow
 }
 
 // PartitionBytes returns the size of a partition on this node's disk. t must come from Topic or Topics, which check the

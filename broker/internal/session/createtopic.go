@@ -126,7 +126,7 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 
 		spec, ok := p.AutoCreate(t.name)
 		if !ok {
-			t.fail = TopicNotFound(t.name)
+			t.fail = cmp.Or(notFoundWhileRestored(c.Node.Replica.View(), t.name), TopicNotFound(t.name))
 			continue
 		}
 
@@ -206,10 +206,15 @@ func (cr *creation) fillTargets(ts targets, view *state.View) {
 	for _, i := range cr.positions {
 		t := &ts[i]
 		t.topic, _ = view.Topic(t.name)
+		reserved := notFoundWhileRestored(view, t.name)
 		switch {
 		case t.topic != nil:
+		case reserved != nil:
+			t.fail = reserved
 		case t.created || cr.result.Status.Done():
 			t.fail = apierror.New(protocol.CodeStale, "topic "+string(t.name)+" was deleted just now; try again")
+		case cr.result.Status == state.StatusConflict: // The result is about another name, or the restore was aborted.
+			t.fail = apierror.New(protocol.CodeNotFound, "topic "+string(t.name)+" was not created; try again")
 		default:
 			t.fail = apierror.FromResult(&cr.result)
 		}
@@ -235,6 +240,16 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 			"rule", "auto_create", "policy", p.Version(), "outcome", "ok")
 		names = names[n:]
 	}
+}
+
+// notFoundWhileRestored returns the error for a name that an import reserves, or nil. To a publisher, the topic is
+// missing; it would take a conflict for a wrong expected offset.
+func notFoundWhileRestored(view *state.View, name topic.Name) *apierror.Error {
+	if err := view.CheckReserved(name); err != nil {
+		return apierror.New(protocol.CodeNotFound, err.Error())
+	}
+
+	return nil
 }
 
 // TopicNotFound returns the error for a topic that does not exist.

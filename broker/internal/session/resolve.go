@@ -1,6 +1,8 @@
 package session
 
 import (
+	"cmp"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
@@ -42,7 +44,8 @@ func (c *Caller) ResolveTopics(auth cluster.AuthVersion, m *protocol.TopicResolv
 		Topics: make([]protocol.ResolvedTopic, len(ts))}
 	for i := range ts {
 		if t := &ts[i]; t.missing() {
-			t.fail = apierror.New(protocol.CodeNotFound, "topic "+string(t.name)+" does not exist; create it first")
+			t.fail = cmp.Or(notFoundWhileRestored(c.Node.Replica.View(), t.name),
+				apierror.New(protocol.CodeNotFound, "topic "+string(t.name)+" does not exist; create it first"))
 		} else if t.fail == nil {
 			answer.Topics[i] = protocol.ResolvedTopic{Incarnation: uint64(t.topic.Incarnation),
 				Partitions: t.topic.Spec.Partitions}
