@@ -65,6 +65,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTopicCreate:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.CreateTopic)},
 	protocol.KindTopicGet:      {keeps: memory, right: session.Describing, handle: on(manage.GetTopic)},
 	protocol.KindTopicList:     {keeps: memory, right: filtered, handle: on(manage.ListTopics)},
+	protocol.KindTopicPreview:  {keeps: memory, right: managing, logged: never, handle: on(manage.PreviewTopic)},
 	protocol.KindTopicAlter:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
 	protocol.KindTopicDelete:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
 	protocol.KindTopicPurge:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.PurgeTopic)},

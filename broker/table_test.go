@@ -31,6 +31,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.TopicCreate{Name: topicName}
 	case protocol.KindTopicGet:
 		return &protocol.TopicGet{Name: topicName}
+	case protocol.KindTopicPreview:
+		return &protocol.TopicPreview{Name: topicName}
 	case protocol.KindTopicCheck:
 		return &protocol.TopicCheck{Name: topicName}
 	case protocol.KindTopicAlter:

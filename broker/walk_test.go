@@ -188,6 +188,8 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.TopicPurge{Name: "a.missing"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicCheck:
 		w.ask(&protocol.TopicCheck{Name: "a.missing"}, 0, protocol.KindOK)
+	case protocol.KindTopicPreview:
+		w.ask(&protocol.TopicPreview{Name: name}, code, protocol.KindTopicLoss)
 	case protocol.KindTopicGet:
 		w.ask(&protocol.TopicGet{Name: name}, code, protocol.KindTopic)
 	case protocol.KindTopicAlter:

@@ -20,8 +20,9 @@ type TopicInfo = protocol.TopicInfo
 
 // Topics manages topics. Get it from Client.Topics.
 type Topics struct {
-	c     *Client
-	local bool
+	c           *Client
+	local       bool
+	incarnation uint64 // see IfIncarnation
 }
 
 // Topics returns the part of the client that manages topics.
@@ -31,7 +32,7 @@ func (c *Client) Topics() *Topics { return &Topics{c: c} }
 // includes everything this client has seen. By default they show all changes and records that were acknowledged to any
 // client before the call. That costs a round trip to the leader and from there to a majority; without a majority the
 // error is ErrNoQuorum.
-func (t *Topics) Local() *Topics { return &Topics{t.c, true} }
+func (t *Topics) Local() *Topics { return &Topics{c: t.c, local: true, incarnation: t.incarnation} }
 
 // Create creates a topic. If it exists, the error is ErrExists.
 func (t *Topics) Create(ctx context.Context, name string, spec TopicSpec) (TopicInfo, error) {
@@ -88,7 +89,7 @@ func (t *Topics) Check(ctx context.Context, check TopicCheck) error {
 // not used again. As after retention, subscribers that are behind get a gap, and groups count records as lost.
 // It needs the right "manage".
 func (t *Topics) Purge(ctx context.Context, name string) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "purge topic", name, once, &protocol.TopicPurge{Name: name})
+	info, _, err := t.call(ctx, "purge topic", name, once, &protocol.TopicPurge{Name: name, Incarnation: t.incarnation})
 	return info, err
 }
 
@@ -117,5 +118,5 @@ func (t *Topics) call(ctx context.Context, op, name string, r repeat, m protocol
 
 // Delete removes a topic and its records.
 func (t *Topics) Delete(ctx context.Context, name string) error {
-	return t.c.change(ctx, "delete topic", name, once, &protocol.TopicDelete{Name: name})
+	return t.c.change(ctx, "delete topic", name, once, &protocol.TopicDelete{Name: name, Incarnation: t.incarnation})
 }

@@ -73,6 +73,7 @@ var kinds = tableOf(
 	membersKinds,
 	tierKinds,
 	checkKinds,
+	previewKinds,
 	peerKinds,
 	forwardKinds,
 	segmentKinds,

@@ -29,6 +29,7 @@ func TestInChromium(t *testing.T) {
 	findTopicByKeyboard(b, s)
 	readRecords(b, s)
 	useForms(b, p.URL())
+	removeTopic(b, p.URL())
 	changePolicy(b)
 	comeFromAnotherPort(b, p.URL())
 	replayWithoutScript(b, p.URL())
@@ -96,6 +97,16 @@ func useForms(b *browser, url string) {
 	b.audit("reset", nil)
 	b.load(click("button.danger"))
 	b.check(`$("#facts dd").textContent === "0"`)
+}
+
+func removeTopic(b *browser, url string) {
+	b.open(url + "topic?name=refunds")
+	b.load(click("[href*='op=remove']"))
+	b.await("form.confirm", "Records to delete: 1.")
+	b.audit("remove a topic", nil)
+
+	b.load(chromedp.SendKeys(chromedp.CSS("[name=name]"), "refunds"+kb.Enter))
+	b.check(`!$("#list").textContent.includes("refunds")`)
 }
 
 func changePolicy(b *browser) {

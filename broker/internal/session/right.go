@@ -128,6 +128,8 @@ func namesOf(m protocol.Message) []string {
 		name = m.Pattern
 	case *protocol.TopicGet:
 		name = m.Name
+	case *protocol.TopicPreview:
+		name = m.Name
 	case *protocol.TopicCheck:
 		name = m.Name
 	case *protocol.GroupGet:

@@ -62,6 +62,9 @@ command lists them, and asks at a terminal.`,
 				if err := p.checkWithBroker(ctx); err != nil {
 					return err
 				}
+				if err := p.previewDeletions(ctx); err != nil {
+					return err
+				}
 
 				return run(ctx, a, p, dryRun)
 			})
@@ -105,6 +108,9 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		a.Infof("%s needed; none was made (--dry-run)", count)
 		return &cli.ExitError{Code: cli.ExitFailure}
 	case changes[len(changes)-1].Action == "delete": // deletions come last, so this finds out if there are any
+		if a.Flags.Output == "json" { // The JSON comes too late for the decision.
+			a.Infof("%s", strings.TrimSpace(describe(changes)))
+		}
 		if err := a.Confirm("Make " + count + ", including the deletions?"); err != nil {
 			return err
 		}

@@ -312,11 +312,40 @@ func (p *plan) prune(pattern string) {
 		case usedBy[name] != "":
 			p.problem(cli.Origin{}, "--prune would delete topic %s, which group %s uses; declare it", name, usedBy[name])
 		default:
+			topics := p.client.Topics().IfIncarnation(t.Incarnation)
 			p.changes = append(p.changes, &change{Action: "delete", Kind: "topic", Name: name,
-				Details: []string{"with " + cli.Plural(int(t.Records), "record")},
-				do:      func(ctx context.Context) error { return p.client.Topics().Delete(ctx, name) }})
+				do: func(ctx context.Context) error { return topics.Delete(ctx, name) }})
 		}
 	}
+}
+
+// previewDeletions adds to each deletion of a topic what would be lost.
+func (p *plan) previewDeletions(ctx context.Context) error {
+	for _, c := range p.changes {
+		if c.Action != "delete" || c.Kind != "topic" {
+			continue
+		}
+
+		// The caller may lack the right in a dry run, or get it only from the policy in the files. A denied preview would
+		// leave a line in the audit log.
+		manages, err := p.client.Policy().Explain(ctx, "", policy.Manage.String(), c.Name)
+		if err != nil {
+			return err
+		}
+		if !manages.Allow {
+			c.Details = []string{fmt.Sprintf("Records to delete: up to %d.", p.existing.topics[c.Name].Records),
+				"To see unfinished groups and the archive, you need the right manage."}
+			continue
+		}
+
+		loss, err := p.client.Topics().PreviewDelete(ctx, c.Name)
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+		c.Details = loss.Lines
+	}
+
+	return nil
 }
 
 // checkRights reports the rights that the caller lacks for the changes.

@@ -154,16 +154,32 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 
 func newTopicPurge(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "purge NAME", Short: "Delete the records of a topic, and keep the topic",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
-			question := "Delete all records of topic " + args[0] + ", also those that groups have not consumed?"
-			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				info, err := c.Topics().Purge(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				return showTopic(a, &info)
-			})
-		}}
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			loss, err := c.Topics().PreviewPurge(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if err := confirmLoss(a, loss, "Delete all records of topic "+args[0]+"?"); err != nil {
+				return err
+			}
+
+			info, err := c.Topics().IfIncarnation(loss.Incarnation).Purge(ctx, args[0])
+			if err != nil {
+				return err
+			}
+
+			return showTopic(a, &info)
+		})}
+}
+
+// confirmLoss shows what would be deleted, and asks. It also shows that with -y, so the log of a script has it.
+func confirmLoss(a *cli.App, loss client.TopicLoss, question string) error {
+	for _, line := range loss.Lines {
+		a.Infof("%s", cli.Printable(line))
+	}
+
+	return a.Confirm(question)
 }
 
 func newTopicDetach(a *cli.App) *cobra.Command {
@@ -182,12 +198,17 @@ acknowledged. The group is attached again when an identity with a right on the q
 
 func newTopicRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm NAME", Short: "Remove a topic and its records", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			question := "Remove topic " + args[0] + " and all its records?"
-			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				return c.Topics().Delete(ctx, args[0])
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			loss, err := c.Topics().PreviewDelete(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if err := confirmLoss(a, loss, "Remove topic "+args[0]+" and all its records?"); err != nil {
+				return err
+			}
+
+			return c.Topics().IfIncarnation(loss.Incarnation).Delete(ctx, args[0])
+		})}
 }
 
 func newTopicPeek(a *cli.App) *cobra.Command {

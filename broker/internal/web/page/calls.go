@@ -29,6 +29,8 @@ var routes = []route{
 	{"newtopic", "Topics", api.Filtered, "", "/new-topic", "name=payments", createTopic},
 	{"publish", "Topics", "publish", "topic", "/publish?topic=orders", "", emptyForm},
 	{"publish", "Topics", "publish", "topic", "/publish?topic=orders", "body=hello", publish},
+	{"delete", "Topics", "manage", "topic op", "/delete?topic=orders&op=remove", "", loadDelete},
+	{"delete", "Topics", "manage", "topic op", "/delete?topic=orders&op=remove", "name=orders", submitDelete},
 	{"record", "Topics", "subscribe", "topic partition offset as", "/record?topic=orders&offset=0", "", loadRecord},
 	{"groups", "Groups", api.Filtered, "q after", "/groups", "", loadGroups},
 	{"group", "Groups", "describe", "name at done count", "/group?name=billing", "", loadGroup},

@@ -24,6 +24,9 @@ var functions = template.FuncMap{
 	"date":  func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) },
 	"clock": func(ms int64) string { return time.UnixMilli(ms).UTC().Format("15:04:05.000") },
 	"line":  func(s string) string { return oneLine([]byte(s), 300) },
+
+	// A sentence may contain a name of the greatest length, and must not lose its end.
+	"sentence": func(s string) string { return oneLine([]byte(s), 600) },
 }
 
 // number formats an integer: 12,345.

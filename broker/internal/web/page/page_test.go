@@ -31,7 +31,7 @@ func TestPages(t *testing.T) {
 		for _, step := range []func(*testing.T, *pagetest.Site, *webtest.Client){
 			emptyPagesTeach, ratesAndLag, onlyOwnRights, otherSites, topicList, recordPaging, recordSearch, hostileRecords,
 			badInput, confirmation, topicDetails, bodySearch, createAndPublish, pauseAndReset, harmlessCommands, simulator,
-			drafts, revoked,
+			purgeAndRemove, drafts, revoked,
 		} {
 			step(t, s, ops)
 		}

@@ -36,6 +36,7 @@ type topicPage struct {
 	Groups       []manage.GroupLag
 	MoreGroups   bool
 	MayPublish   bool
+	MayDelete    bool
 	Held         int64                      // how many records wait behind open transactions
 	Transactions []protocol.TransactionInfo // some of those transactions
 	Published    []int64                    // partition and offset of the record that the caller has just published
@@ -64,6 +65,7 @@ func loadTopic(req *pageRequest) (any, error) {
 	req.frame.Live = link("topic", "name", p.Name, "seen", p.Appended)
 	p.Listed = p.Offsets[:min(len(p.Offsets), listRows)]
 	p.MayPublish = req.lacksOn(session.Publishing, p.Name) == nil
+	p.MayDelete = !p.Protected && req.lacksOn(session.Managing, p.Name) == nil
 
 	req.Session.TopicGroups(topic.Name(p.Name), func(g manage.GroupLag) bool {
 		p.MoreGroups = len(p.Groups) == listRows

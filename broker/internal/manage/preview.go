@@ -1,0 +1,238 @@
+package manage
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	// unfinishedShown is how many groups a preview names. It counts the others.
+	unfinishedShown = 50
+
+	// archiveLagMax is the lag beyond which a preview does not rely on the archive. A busy archive always lags a little,
+	// because it uploads once a second.
+	archiveLagMax = 10 * time.Second
+)
+
+// PreviewTopic says what a removal or a purge would delete. The command line and the page show its lines as they are.
+func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message, *apierror.Error) {
+	view := c.Node.Replica.View()
+	t, ok := view.Topic(topic.Name(m.Name))
+	if !ok {
+		return nil, topicNotFound(topic.Name(m.Name))
+	}
+
+	action := "remove it"
+	if m.Purge {
+		action = "purge it"
+	}
+	if err := setting.CheckUnprotected(t.Name, &t.Spec, action); err != nil {
+		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
+	}
+
+	p := preview{caller: c, view: view, lag: c.Node.Groups.LagReader(view), topic: t, purge: m.Purge}
+	lines := slices.Concat(p.recordLines(), p.groupLines(), []string{p.archiveLine()})
+
+	return &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Lines: lines}, nil
+}
+
+// preview describes one removal or purge.
+type preview struct {
+	caller *session.Caller
+	view   *state.View
+	lag    *group.LagReader
+	topic  *state.Topic
+	purge  bool
+}
+
+// recordLines counts offsets, so the number is only an upper bound if some of them have no committed record.
+func (p *preview) recordLines() []string {
+	var records, scheduled uint64
+	bound := ""
+	aborted := p.view.AbortedSpans()
+
+	for _, id := range p.topic.Partitions {
+		part, _ := p.view.Partition(id)
+		records += uint64(part.Next - part.Low)
+		scheduled += p.view.ScheduledFor(id)
+
+		if max(part.RemovedBelow, aborted[id].End) > part.Low {
+			bound = "up to "
+		}
+	}
+
+	lines := []string{fmt.Sprintf("Records to delete: %s%d.", bound, records)}
+	if scheduled > 0 && !p.purge {
+		lines = append(lines, fmt.Sprintf("Scheduled records to delete: %d. They do not return with the topic.", scheduled))
+	}
+
+	return lines
+}
+
+// groupLines names the groups that have not finished the records. It only counts those that the caller may not see.
+func (p *preview) groupLines() (lines []string) {
+	subject := p.caller.Subject()
+	var hidden, omitted int
+
+	for _, name := range p.view.MatchingGroups(p.topic.Name) {
+		// As in describeQueue, the manager of a queue sees the groups that are attached to it.
+		visible := session.DescribingGroup.Decide(subject, name).Allow || p.view.Attachment(p.topic.Name, name) != nil
+		line := p.groupLine(name)
+
+		switch {
+		case line == "":
+		case !visible:
+			hidden++
+		case len(lines) == unfinishedShown:
+			omitted++
+		default:
+			lines = append(lines, line)
+		}
+	}
+
+	if omitted > 0 {
+		lines = append(lines, fmt.Sprintf("Further groups that have not finished: %d.", omitted))
+	}
+	if hidden > 0 {
+		lines = append(lines, fmt.Sprintf("Groups that have not finished, and that you may not see: %d.", hidden))
+	}
+	if len(lines) == 0 {
+		return []string{"No group still needs them."}
+	}
+
+	return lines
+}
+
+// groupLine says what a group of either kind still needs of the topic. It returns "" if the group needs nothing.
+func (p *preview) groupLine(name topic.Name) string {
+	g, native := p.view.Group(name)
+	if !native {
+		return p.kafkaGroupLine(name)
+	}
+
+	var pending, dead uint64
+	if g.Spec.DeadLetterTopic() == p.topic.Name {
+		p.view.TopicsOf(&g.Spec, func(source *state.Topic) bool {
+			_, copied := p.died(g, source)
+			dead += copied
+			return true
+		})
+		dead = min(dead, p.openDeadLetters(g))
+	} else {
+		for _, id := range p.topic.Partitions {
+			pending += p.lag.Native(g, id).Records + p.held(id)
+		}
+
+		// A replay delivers the original, so a dead letter in another topic still needs its record here.
+		parked, copied := p.died(g, p.topic)
+		dead = parked + min(copied, p.openDeadLetters(g))
+	}
+
+	switch {
+	case dead > 0:
+		return fmt.Sprintf("Group %s has not finished: %d pending, up to %d dead.", name, pending, dead)
+	case pending > 0:
+		return fmt.Sprintf("Group %s has not finished: %d pending.", name, pending)
+	}
+
+	return ""
+}
+
+func (p *preview) kafkaGroupLine(name topic.Name) string {
+	g, _ := p.view.KafkaGroup(name)
+	var pending uint64
+
+	for _, id := range p.topic.Partitions {
+		offset, committed := g.Offset(id)
+		if !committed {
+			offset = &state.CommittedOffset{Partition: id}
+		}
+		pending += p.lag.Kafka(offset).Records + p.held(id)
+	}
+
+	if pending == 0 {
+		return ""
+	}
+
+	return fmt.Sprintf("Kafka group %s has not finished: %d pending.", name, pending)
+}
+
+// held counts the records that wait for an open transaction. They are not part of a group's lag.
+func (p *preview) held(id topic.PartitionID) uint64 {
+	return uint64(p.view.NextOffset(id) - p.view.Stable(id))
+}
+
+// died counts the records of a topic that a group has parked, and those that it may have copied to dead letters.
+func (p *preview) died(g *state.Group, t *state.Topic) (parked, copied uint64) {
+	var all uint64
+	for _, id := range t.Partitions {
+		cursor, _ := p.view.Cursor(g.ID, id)
+		parked += uint64(cursor.ParkedCount())
+		all += cursor.Dead
+	}
+
+	return parked, all - min(all, parked)
+}
+
+// openDeadLetters counts the records in a group's dead-letter topic that it has neither replayed nor purged. Some of
+// them may belong to other groups.
+func (p *preview) openDeadLetters(g *state.Group) (count uint64) {
+	t, ok := p.view.Topic(g.Spec.DeadLetterTopic())
+	if !ok {
+		return 0
+	}
+
+	for _, id := range t.Partitions {
+		cursor, _ := p.view.Cursor(g.ID, id)
+		count += cursor.Pending(p.view.NextOffset(id))
+	}
+
+	return count
+}
+
+// archiveLine says whether the archive could bring the records back. The bucket's URL and its errors are left out,
+// because the caller may lack the right observe.
+func (p *preview) archiveLine() string {
+	doubt := func(reason string) string {
+		return "Do not count on the archive to bring them back: " + reason + ". See: waxwing cluster status"
+	}
+
+	status, keep, err := p.caller.Node.Replica.LeaderArchive(p.caller.Context())
+	switch {
+	case err != nil:
+		return doubt("the leader did not report its state")
+	case status == nil:
+		return "The cluster writes no archive. Only a snapshot that you have saved could bring them back."
+	case status.Restorable == 0 || status.GapOpen():
+		return doubt("it has no base for the latest records yet")
+	case status.Error != "":
+		return doubt("it reports an error")
+	case status.AgeMs > archiveLagMax.Milliseconds():
+		return doubt(fmt.Sprintf("it is %d s behind", status.AgeMs/1000))
+	case keep == 0:
+		return doubt("the nodes have different settings for it")
+	}
+
+	terms := fmt.Sprint("for ", units.Duration(keep))
+	command := fmt.Sprintf("waxwing topic restore %s ARCHIVE_URL --decrypt-key FILE", p.topic.Name)
+
+	if p.purge {
+		terms += ", under a new name"
+		command += " --before INDEX --as NEW_NAME"
+	}
+	if p.view.NeedsUpgrade(state.Encode(&state.BeginImport{})) {
+		terms += ", once the upgrade is finalized"
+	}
+
+	return "The archive can bring them back " + terms + ": " + command
+}

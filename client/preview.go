@@ -1,0 +1,51 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// TopicLoss says what Topics.Delete or Topics.Purge would delete.
+type TopicLoss = protocol.TopicLoss
+
+// PreviewDelete says what Delete would delete now, and changes nothing. It needs the right "manage", and fails with
+// ErrConflict if the topic is protected. A broker of 0.1.0 reports only the number of records.
+func (t *Topics) PreviewDelete(ctx context.Context, name string) (TopicLoss, error) {
+	return t.preview(ctx, "delete topic", &protocol.TopicPreview{Name: name})
+}
+
+// PreviewPurge is PreviewDelete for Purge.
+func (t *Topics) PreviewPurge(ctx context.Context, name string) (TopicLoss, error) {
+	return t.preview(ctx, "purge topic", &protocol.TopicPreview{Name: name, Purge: true})
+}
+
+func (t *Topics) preview(ctx context.Context, op string, m *protocol.TopicPreview) (TopicLoss, error) {
+	loss, err := call[*protocol.TopicLoss](ctx, t.c, op, m.Name, again, m)
+	if err == nil {
+		return *loss, nil
+	}
+
+	rejected, ok := errors.AsType[*RejectedError](err)
+	if !ok || rejected.Code != protocol.CodeUnsupported {
+		return TopicLoss{}, err
+	}
+
+	info, err := t.Get(ctx, m.Name)
+	if err != nil {
+		return TopicLoss{}, err
+	}
+
+	return TopicLoss{Incarnation: info.Incarnation, Lines: []string{
+		fmt.Sprintf("Records to delete: up to %d.", info.Records),
+		"This broker is too old to report scheduled records, unfinished groups and the archive.",
+	}}, nil
+}
+
+// IfIncarnation returns a Topics whose Delete and Purge fail with ErrRecreated unless the topic has this incarnation.
+// Use it to spare a topic that has taken the name since a preview. 0 stands for any incarnation.
+func (t *Topics) IfIncarnation(incarnation uint64) *Topics {
+	return &Topics{c: t.c, local: t.local, incarnation: incarnation}
+}
