@@ -57,6 +57,7 @@ import (
 //	63 histories *    the past users and topics of a group, by name
 //	64 writers *      one item
 //	65 imports *      the unfinished imports by name, then the finished ones
+//	70 positions *    the staged positions of groups, by import and number
 //	 7 end            one item: the number of chunks before it
 //
 // Equal states make equal chunks. Digest relies on that.
@@ -101,6 +102,7 @@ const (
 	chunkHistories    chunkKind = 63
 	chunkWriters      chunkKind = 64
 	chunkImports      chunkKind = 65
+	chunkPositions    chunkKind = 70
 )
 
 // Tags of items in a chunk of producers.
@@ -220,6 +222,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.writeAttachments(&w)
 		c.writeWriters(&w)
 		c.writeImports(&w)
+		addAll(&w, chunkPositions, btree.All(&v.positions), func(p *StagePositions) itemFields { return p.fields })
 
 		// Beginning the last chunk flushes the previous one, so the count includes it.
 		w.begin(chunkEnd)

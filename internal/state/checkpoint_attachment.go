@@ -15,6 +15,11 @@ func (a *Attachment) item(f *codec.Fields) {
 	codec.Str(f, &a.Queue, topic.MaxBytes)
 	codec.Str(f, &a.Group, topic.MaxBytes)
 	codec.Str(f, &a.By, principalBytesMax)
+	a.committerFields(f)
+}
+
+// committerFields visits who may commit in a Kafka group, and whose commits empty the queue.
+func (a *Attachment) committerFields(f *codec.Fields) {
 	f.Bool(&a.Subscribers)
 	codec.List(f, &a.consumers, GroupUsersMax, func(f *codec.Fields, h *Holder) { f.Fixed(h[:]) })
 }

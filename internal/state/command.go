@@ -108,6 +108,8 @@ const (
 	kindEndImport    kind = 174
 	kindAbortImport  kind = 175
 
+	kindStagePositions kind = 178
+
 	kindUntracedPublish  kind = 160
 	kindUntracedSchedule kind = 161
 
@@ -192,6 +194,8 @@ var addedInVersion2 = map[kind]handler{
 
 	kindUnprotectTopic: change("unprotect a topic", onUnprotectTopic, tried,
 		func(c *UnprotectTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+
+	kindStagePositions: handle("stage positions of groups", onStagePositions, 0),
 
 	kindAppendImport: handle("import records", ofImporter(importer.append), 0),
 	kindEndImport:    handle("end an import", ofImporter(importer.end), 0),

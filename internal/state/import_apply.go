@@ -298,7 +298,15 @@ func (im importer) end(c *EndImport, e *Effects) Result {
 		}
 	}
 
+	placement, refusal := placer{m}.prepare(&t, c.By, &c.Terms)
+	if placement == nil {
+		return refusal
+	}
+	t.Spec.Queue = t.Spec.Queue && placement.Queue
+
 	im.reveal(imp, &t, e)
+	placer{m}.unstage(imp.ID)
+	placer{m}.place(placement, &t, e)
 
 	r.Created = true
 	r.Topic = &t
@@ -352,6 +360,7 @@ func (im importer) abort(c *AbortImport, e *Effects) Result {
 
 // drop removes an unfinished import. Its records leave the disks and the bucket like those of any deleted topic.
 func (im importer) drop(imp *Import, e *Effects) {
+	placer{im.m}.unstage(imp.ID)
 	btree.Delete(&im.m.next.imports.unfinished, imp.Name)
 	im.m.removeTopic(im.m.next.TopicByIncarnation(imp.ID), e)
 }

@@ -76,15 +76,17 @@ func (c *AppendImport) fields(f *codec.Fields) {
 }
 
 // EndImport gives the topic of an import its name and its settings, and sets Result.Topic. It gets StatusConflict while
-// a partition lacks records. A repeat gets StatusDuplicate.
+// a partition lacks records, or if the groups do not fit the Terms. A repeat gets StatusDuplicate.
 type EndImport struct {
-	ID   topic.Incarnation
-	Spec Spec
-	By   string
+	ID    topic.Incarnation
+	Spec  Spec // Queue applies only if Placement.Queue is true, too.
+	Terms PlacementTerms
+	By    string
 }
 
 func (c *EndImport) fields(f *codec.Fields) {
 	codec.Uint(f, &c.ID)
+	c.Terms.fields(f)
 	setting.Topic.Fields(f, &c.Spec, nil)
 	codec.Str(f, &c.By, principalBytesMax)
 }

@@ -244,13 +244,18 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 		return r
 	}
 
+	g.store(m)
+	return Result{Created: !exists}
+}
+
+// store adds the group to a machine, or replaces it. It checks no limit.
+func (g *KafkaGroup) store(m *Machine) {
 	m.usage.countKafkaGroup(g, 1)
-	if exists {
+	if old, exists := m.next.KafkaGroup(g.Name); exists {
 		m.usage.countKafkaGroup(old, -1)
 	}
 
 	btree.Set(&m.next.kafkaGroups, g.Name, g)
-	return Result{Created: !exists}
 }
 
 // clone returns a copy of the group. Changes of the copy leave g as it is.

@@ -171,6 +171,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkHistories, read: (*restorer).readGroupHistory, optional: true},
 	{kind: chunkWriters, read: (*restorer).readWriters, optional: true, once: true},
 	{kind: chunkImports, read: (*restorer).readImport, optional: true},
+	{kind: chunkPositions, read: (*restorer).readStagedPositions, optional: true},
 	{kind: chunkEnd, read: (*restorer).readEnd, once: true},
 }
 

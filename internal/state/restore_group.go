@@ -151,8 +151,8 @@ func (r *restorer) readRecordItem(c *codec.Cursor, tag uint64) error {
 		return readRecord(c, tag, (*pendingReplay).fields, cur.settledOnce, &cur.replays, cur.edit)
 	case attemptTag:
 		return readRecord(c, tag, (*Attempt).fields, unsettled, &cur.attempts, cur.edit)
-	case parkedTag:
-		return readRecord(c, tag, (*ParkedRecord).fields, cur.Settled, &cur.parked, cur.edit)
+	case parkedTag: // A parked record may also wait for a replay that came from a dead letter.
+		return readRecord(c, tag, (*ParkedRecord).fields, cur.settledOnce, &cur.parked, cur.edit)
 	case holderTag:
 		return readRecord(c, tag, (*Holder).fields, unsettled, &cur.holders, cur.edit)
 	case deadLetterTag:

@@ -17,6 +17,7 @@ import (
 //	kafkaGroups                   consumers: the limits of groups and of cursors
 //	attachments                   managers and members of groups: Limits.GroupBytes
 //	imports                       importers: ImportsMax unfinished ones, and one finished one for each topic
+//	positions                     importers: Limits.GroupBytes, PrincipalGroupBytes
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; enforced by eviction
@@ -115,6 +116,10 @@ func (u *usage) rebuild(v *View) {
 	for history := range btree.All(&v.attachments.histories) {
 		creator, _ := v.GroupCreator(history.group)
 		u.groupBytes.add(creator, history.bytes())
+	}
+
+	for piece := range btree.All(&v.positions) {
+		u.groupBytes.add(piece.By, piece.bytes())
 	}
 
 	// Cursors come after the groups, because they are charged to the group's entry in uses.

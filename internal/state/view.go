@@ -63,6 +63,7 @@ type View struct {
 
 	attachments attachments
 	imports     imports
+	positions   btree.Tree[string, *StagePositions] // by import and number
 
 	scheduled         btree.Tree[topic.Offset, *Scheduled]  // by id
 	due               btree.Tree[string, *Scheduled]        // by dueKey
@@ -92,6 +93,7 @@ func (v *View) freeze() {
 	btree.Freeze(&v.cursors)
 	v.attachments.freeze()
 	v.imports.freeze()
+	btree.Freeze(&v.positions)
 	btree.Freeze(&v.scheduled)
 	btree.Freeze(&v.due)
 	btree.Freeze(&v.scheduledByOffset)

@@ -1,0 +1,149 @@
+package state
+
+import (
+	"crypto/sha256"
+	"errors"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Placement says what the end of an import will do to groups (docs/decisions/1050). Its lists are sorted by name.
+type Placement struct {
+	Placed []topic.Name // the groups that go on where they were
+	Losses []GroupLoss  // the groups whose position or attachment cannot return
+	Others []topic.Name // the groups that match the topic but get no position, and so may repeat all its records
+	Queue  bool         // The topic was a queue, and all its attachments return.
+	Terms  PlacementTerms
+
+	head    positionsHead
+	groups  []*formerGroup  // includes those that are not placed
+	details positionsReader // what follows the groups
+}
+
+// GroupLoss names a group that does not return as it was.
+type GroupLoss struct {
+	Group  topic.Name
+	Reason string // for people, such as "it was removed"
+}
+
+// PlacementTerms is what the importer has agreed to. The end of an import is refused if it would do anything else.
+type PlacementTerms struct {
+	Digest      [32]byte     // identifies Placement.Losses; zero if no positions are staged
+	Denied      []topic.Name // the former groups that the importer may not manage
+	AllowOthers bool         // A topic without staged positions may appear although groups match it.
+}
+
+func (t *PlacementTerms) fields(f *codec.Fields) {
+	f.Fixed(t.Digest[:])
+	codec.Packed(f, &t.Denied, formerGroupsMax, func(name *topic.Name, f *codec.Fields) {
+		codec.Str(f, name, topic.MaxBytes)
+	})
+	f.Bool(&t.AllowOthers)
+}
+
+var errPositions = errors.New("the positions of the groups are incomplete, malformed, or do not fit the records; " +
+	"abort the import, and begin again")
+
+// PlanPlacement returns what would happen to groups if an import ended now, and its topic got this name. may says
+// whether the importer may manage a group. It fails if the staged positions are incomplete or malformed.
+func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
+	may func(group topic.Name) bool) (*Placement, error) {
+	p := new(Placement)
+	err := p.readGroups(v.stagedPositions(imported))
+	if err != nil {
+		return nil, err
+	}
+
+	p.Queue = p.head.queue
+	for _, former := range p.groups {
+		loss, placed := v.lossOf(former, name)
+		if !may(former.name) {
+			loss, placed = "you lack the right manage on it", false
+			p.Terms.Denied = append(p.Terms.Denied, former.name)
+		}
+
+		if placed {
+			p.Placed = append(p.Placed, former.name)
+		}
+		if loss != "" {
+			p.Losses = append(p.Losses, GroupLoss{former.name, loss})
+			p.Queue = p.Queue && !former.attached
+		}
+	}
+
+	p.Others = slices.DeleteFunc(v.MatchingGroups(name), p.places)
+	slices.Sort(p.Others)
+	if p.head.pieces > 0 {
+		p.Terms.Digest = p.digest()
+	}
+
+	return p, nil
+}
+
+// digest identifies the losses. It leaves out their reasons, whose wording may differ between releases.
+func (p *Placement) digest() [32]byte {
+	return sha256.Sum256(codec.AppendFields(nil, func(f *codec.Fields) {
+		for _, loss := range p.Losses {
+			codec.Str(f, &loss.Group, topic.MaxBytes)
+			f.Bool(new(p.places(loss.Group)))
+		}
+	}))
+}
+
+func (p *Placement) places(group topic.Name) bool {
+	_, found := slices.BinarySearch(p.Placed, group)
+	return found
+}
+
+// readGroups reads the head and the groups, if there are any pieces.
+func (p *Placement) readGroups(pieces []*StagePositions) error {
+	if len(pieces) == 0 {
+		return nil
+	}
+
+	p.details.rest = pieces
+	valid := p.details.next(p.head.item)
+	if !valid || p.head.pieces != len(pieces) {
+		return errPositions
+	}
+
+	var last topic.Name
+	for range p.head.groups {
+		former := new(formerGroup)
+		valid := p.details.next(former.item)
+		_, err := topic.ParseID(string(former.name))
+		if !valid || err != nil || former.name <= last {
+			return errPositions
+		}
+
+		last = former.name
+		p.groups = append(p.groups, former)
+	}
+
+	return nil
+}
+
+// lossOf returns why a group cannot return to a topic as it was, or "". placed says that at least its position returns.
+// A reset since the removal is no obstacle, because it cannot have been meant for this topic.
+func (v *View) lossOf(former *formerGroup, name topic.Name) (loss string, placed bool) {
+	g, isNative := v.Group(former.name)
+	switch {
+	case former.id == 0 && isNative:
+		return "a native group has taken its name", false
+	case former.id == 0: // A Kafka group is only a name, and expires soon after it has lost its offsets.
+		return "", true
+	case !isNative:
+		return "it was removed", false
+	case g.ID != former.id || g.CreatedMs != former.createdMs:
+		return "it was removed and created again", false
+	case (former.deadLetter == name) != (g.Spec.DeadLetterTopic() == name):
+		// A cursor in a dead-letter topic has another meaning than one in a consumed topic.
+		return "its dead-letter topic has changed", false
+	case former.attached && !UsesTopic(&g.Spec, name):
+		return "it no longer consumes the topic", true
+	}
+
+	return "", true
+}

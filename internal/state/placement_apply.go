@@ -1,0 +1,307 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// placer gives groups their positions at the end of an import. All checks are in prepare, so that place cannot fail.
+type placer struct{ m *Machine }
+
+// preparedPlacement is a Placement with everything that it will store.
+type preparedPlacement struct {
+	*Placement
+	by          string
+	parts       map[topic.PartitionID]*partition // the imported partitions, by their former ids
+	cursors     map[cursorKey]*Cursor
+	kafka       map[topic.Name]*KafkaGroup // changed copies, and new groups
+	attachments []*Attachment
+	growth      map[topic.Name]int // how many more bytes each group will use
+}
+
+// prepare checks that the groups can be placed as the terms say in t, which is about to be revealed. It changes
+// nothing. If it returns nil, the Result is the refusal.
+func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedPlacement, Result) {
+	name := t.Name
+	denied := slices.Sorted(slices.Values(terms.Denied))
+	plan, err := pl.m.next.PlanPlacement(t.Incarnation, name, func(group topic.Name) bool {
+		_, isDenied := slices.BinarySearch(denied, group)
+		return !isDenied
+	})
+
+	switch {
+	case err != nil:
+		return nil, Result{Status: StatusInvalid, Text: err.Error()}
+	case plan.Terms.Digest != terms.Digest:
+		return nil, Result{Status: StatusConflict, Text: fmt.Sprintf(
+			"the groups of %s have changed during the import; run the restore again, to see what will not return", name)}
+	case plan.head.pieces == 0 && len(plan.Others) > 0 && !terms.AllowOthers:
+		return nil, Result{Status: StatusConflict, Text: fmt.Sprintf("existing groups match %s, and would repeat its "+
+			"records; choose another name, or allow it with --repeat-for-groups", name)}
+	case plan.head.pieces > 0 && len(plan.head.partitions) != len(t.Partitions):
+		return nil, Result{Status: StatusInvalid, Text: errPositions.Error()}
+	}
+
+	p := &preparedPlacement{Placement: plan, by: by, parts: map[topic.PartitionID]*partition{},
+		cursors: map[cursorKey]*Cursor{}, kafka: map[topic.Name]*KafkaGroup{}, growth: map[topic.Name]int{}}
+	for i, id := range plan.head.partitions {
+		p.parts[id] = pl.m.parts[t.Partitions[i]]
+	}
+
+	r := pl.prepareGroups(p, name)
+	if r.Status == StatusOK {
+		r = pl.readDetails(p)
+	}
+	if r.Status == StatusOK {
+		r = pl.checkMemory(p, t.Incarnation)
+	}
+	if r.Status != StatusOK {
+		return nil, r
+	}
+
+	return p, r
+}
+
+// prepareGroups makes the attachments and the Kafka groups. The importer is the author of all that is new, since any
+// other identity would only be its word.
+func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
+	m := pl.m
+	created := 0
+
+	for _, former := range p.groups {
+		if p.Queue && former.attached {
+			a := former.attachment
+			a.Queue, a.Group, a.By = name, former.name, p.by
+			p.attachments = append(p.attachments, &a)
+			p.growth[former.name] += a.bytes()
+		}
+		if former.id != 0 || !p.places(former.name) {
+			continue
+		}
+
+		g, r := m.editKafkaGroup(former.name, p.by)
+		if g == nil {
+			return r
+		}
+
+		p.kafka[g.Name] = g
+		if _, exists := m.next.KafkaGroup(g.Name); !exists {
+			created++
+		}
+	}
+
+	r, _ := m.usage.groups.check(p.by, created, m.limits.Groups, identityLimit(m.limits.Groups), LimitGroups, "groups")
+	return r
+}
+
+// readDetails reads the cursors and the Kafka offsets. The cursors pass through the reader of checkpoints, so an
+// importer can store none that a node would refuse at its next start.
+func (pl placer) readDetails(p *preparedPlacement) Result {
+	scratch := &restorer{m: &Machine{parts: p.parts}, groups: &restoredGroups{ids: map[GroupID]*Group{}}}
+	placed := map[GroupID]*formerGroup{}
+	for _, former := range p.groups {
+		scratch.groups.ids[former.id] = new(Group)
+		if former.id != 0 && p.places(former.name) {
+			placed[former.id] = former
+		}
+	}
+
+	// Items take more memory once they are read, so the limit on the pieces is not enough.
+	for total := 0; p.details.more(); {
+		bytes, valid := pl.readDetail(p, scratch)
+		if !valid || p.details.in.Err() != nil {
+			return Result{Status: StatusInvalid, Text: errPositions.Error()}
+		}
+
+		total += bytes
+		if total > pl.m.limits.GroupBytes {
+			return limitReached(LimitGroupBytes, "at most %d bytes of group state", pl.m.limits.GroupBytes)
+		}
+	}
+
+	for treeKey, c := range btree.Entries(&scratch.m.next.cursors, "") {
+		key := readCursorKey(treeKey)
+		if former := placed[key.group]; former != nil {
+			pl.findDeadLetters(former, c)
+			p.cursors[cursorKey{p.parts[key.partition].id, key.group}] = c
+			p.growth[former.name] += positionBytes + c.recordBytes()
+		}
+	}
+
+	return Result{}
+}
+
+// readDetail reads one item, and estimates the memory that it takes.
+func (pl placer) readDetail(p *preparedPlacement, scratch *restorer) (bytes int, valid bool) {
+	in := &p.details.in
+	last := scratch.groups
+	tag := tagOf(*in)
+
+	switch {
+	case tag == formerOffsetTag:
+		return pl.readOffset(p)
+	case tag == cursorTag:
+		return positionBytes, scratch.readCursor(in) == nil
+	case tag == groupTag || tag == holderTag || last.cursor == nil:
+		return 0, false
+	}
+
+	// A bitmap also grows with the length of its ranges, which Cursor.recordBytes ignores.
+	const offsetsPerByte = 1 << 10
+	bytesBefore := last.cursor.recordBytes()
+	settledBefore := last.settled
+	err := scratch.readTaggedGroupItem(in, tag)
+
+	return last.cursor.recordBytes() - bytesBefore + int((last.settled-settledBefore)/offsetsPerByte), err == nil
+}
+
+// readOffset reads a Kafka offset. Its time to live begins anew, or it could expire before its consumers are back.
+func (pl placer) readOffset(p *preparedPlacement) (bytes int, valid bool) {
+	var group topic.Name
+	o := &CommittedOffset{timeMs: pl.m.next.timeMs}
+	valid = p.details.next(o.formerItem(&group))
+	part := p.parts[o.Partition]
+	if !valid || part == nil {
+		return 0, false
+	}
+
+	if g := p.kafka[group]; g != nil {
+		o.Partition = part.id
+		g.setOffset(o)
+		p.growth[group] += o.bytes()
+	}
+
+	return o.bytes(), true
+}
+
+// findDeadLetters resolves the references that View.exportedCursor has written. If the group has lost its dead-letter
+// topic, the originals are parked. Otherwise the queue would delete the last copy of those jobs.
+func (pl placer) findDeadLetters(former *formerGroup, c *Cursor) {
+	view := &pl.m.next
+	g, _ := view.Group(former.name)
+
+	var partitions []topic.PartitionID
+	t, exists := view.Topic(g.Spec.DeadLetterTopic())
+	if exists && t.Name == former.deadLetter && t.CreatedMs == former.deadLetterCreatedMs {
+		partitions = t.Partitions
+	}
+
+	exported := c.deadLetters
+	c.deadLetters = nil
+	for at, ref := range exported.from(0) {
+		_, isParked := c.parked.get(at)
+		switch {
+		case ref.Partition > 0 && uint64(ref.Partition) <= uint64(len(partitions)):
+			c.deadLetters = c.deadLetters.with(c.edit, at, deadLetterRef{partitions[ref.Partition-1], ref.Offset})
+		case c.Settled(at) && !isParked:
+			c.parked = c.parked.with(c.edit, at, ParkedRecord{AtMs: view.timeMs, Reason: "its dead letter is gone"})
+		}
+	}
+}
+
+// checkMemory checks the limits of the groups' creators, as they will be without the staged pieces. A single group may
+// exceed its own limit, because it had that state before, and can always shrink.
+func (pl placer) checkMemory(p *preparedPlacement, imported topic.Incarnation) Result {
+	growth := map[string]int{}
+	for _, piece := range pl.m.next.stagedPositions(imported) {
+		growth[piece.By] -= piece.bytes()
+	}
+
+	for _, group := range p.Placed {
+		creator, exists := pl.m.next.GroupCreator(group)
+		if !exists {
+			creator = p.by
+		}
+
+		growth[creator] += p.growth[group]
+		if r, ok := pl.m.checkGroupBytes(creator, growth[creator]); !ok {
+			r.Text += fmt.Sprintf("; make room for the position of group %s, or remove that group", group)
+			return r
+		}
+	}
+
+	return Result{}
+}
+
+// place stores what prepare has made. The topic t and its partitions must have their name by now.
+func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
+	m := pl.m
+	maps.Copy(m.changedCursors, p.cursors)
+
+	for _, name := range p.Placed {
+		if g := p.kafka[name]; g != nil {
+			g.store(m)
+		} else if g, _ := m.next.Group(name); g.Spec.DeadLetterTopic() == t.Name {
+			pl.relinkDeadLetters(p, g)
+		}
+	}
+	m.flushCursors()
+
+	if t.Spec.Queue {
+		for _, a := range p.attachments {
+			attacher{m}.put(a)
+		}
+
+		// A review would attach further groups, so it stays due only if it was due at the removal.
+		if !p.head.unreviewed {
+			btree.Set(&m.next.attachments.reviews, t.Name, &queueReview{queue: t.Name})
+		}
+	}
+
+	pl.startOthers(p.Others, t)
+	e.Change |= ChangedGroups
+}
+
+// relinkDeadLetters makes the queues of a group keep the originals of the dead letters that have just returned.
+func (pl placer) relinkDeadLetters(p *preparedPlacement, g *Group) {
+	m := pl.m
+	for _, queue := range m.next.QueuesOf(&g.Spec) {
+		for _, id := range queue.Partitions {
+			old, _ := m.peekCursor(g, m.parts[id])
+
+			// Replacing a value moves no other, so the walk may go on even if the cursor is changed in place.
+			for at, ref := range old.deadLetters.from(0) {
+				if part := p.parts[ref.Partition]; part != nil {
+					c := m.editCursor(g, m.parts[id])
+					c.deadLetters = c.deadLetters.with(c.edit, at, deadLetterRef{part.id, ref.Offset})
+				}
+			}
+		}
+	}
+}
+
+// startOthers starts native groups at the first record, so that they do not count the earlier offsets as lost. A group
+// at its limit must not stop the import: it starts there without a cursor, and only its count is off.
+func (pl placer) startOthers(groups []topic.Name, t *Topic) {
+	m := pl.m
+	var starts []Position
+	for _, id := range t.Partitions {
+		if low := m.parts[id].low; low > 0 {
+			starts = append(starts, Position{id, low})
+		}
+	}
+
+	for _, name := range groups {
+		g, isNative := m.next.Group(name)
+		if !isNative {
+			continue
+		}
+
+		if _, hasRoom := m.checkNewCursors(g.CreatedBy, len(starts)); hasRoom {
+			m.setPositions(g, starts, true)
+			m.flushCursors()
+		}
+	}
+}
+
+// unstage drops the staged positions of an import.
+func (pl placer) unstage(imported topic.Incarnation) {
+	for _, piece := range pl.m.next.stagedPositions(imported) {
+		btree.Delete(&pl.m.next.positions, piece.key())
+		pl.m.usage.groupBytes.add(piece.By, -piece.bytes())
+	}
+}
