@@ -121,7 +121,7 @@ func (m *Machine) checkRemovals(list plan.Removals) error {
 			continue
 		}
 
-		t, _ := m.next.Topic(part.name)
+		t := m.next.TopicByIncarnation(part.incarnation)
 		removable := t.Spec.Compact || t.Spec.Queue || m.next.hasAborted(part.id)
 		if r.End > part.next || !removable {
 			return fmt.Errorf("topic %s is not compacted, or partition %d ends before offset %d", t.Name, part.index, r.End)

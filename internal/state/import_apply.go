@@ -147,12 +147,20 @@ func (im importer) resume(imp *Import, c *BeginImport, spec Spec) Result {
 // skipTo makes a new partition begin at an offset. Storage needs a batch for every offset from 0, so this appends empty
 // batches, and deletes them at once.
 func (im importer) skipTo(part *partition, low topic.Offset, e *Effects) {
+	if low == 0 {
+		return
+	}
+
 	for part.next < low {
 		gap := batch.VoidMeta(uint32(min(low-part.next, math.MaxInt32)))
 		im.m.storeWithTime(part, &gap, nil, e)
 	}
 
 	im.m.trim(part, low, e)
+
+	// Storage estimates sizes by offsets, so records that shared a segment with these batches would seem to take no
+	// space. The rotation is refused only if this entry has ended the segment already.
+	im.m.onRotateSegment(&RotateSegment{Segment: im.m.next.segment}, e)
 }
 
 // noteProgress stores a copy of an unfinished import, with the current time as that of its last step.

@@ -197,7 +197,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 // completes.
 func (m *Machine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
 	t, ok = m.next.Topic(name)
-	if !ok || isImporting(name) {
+	if !ok {
 		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
 	}
 

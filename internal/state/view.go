@@ -131,8 +131,14 @@ func (v *View) Generation() uint64 { return v.generation }
 // Segment is the number of the active segment of the log, from 1.
 func (v *View) Segment() uint64 { return v.segment }
 
-// Topic finds a topic by name.
-func (v *View) Topic(name topic.Name) (*Topic, bool) { return btree.Get(&v.topics, name) }
+// Topic finds a topic by name. It never finds that of an unfinished import, because the name may come from a client.
+func (v *View) Topic(name topic.Name) (*Topic, bool) {
+	if isImporting(name) {
+		return nil, false
+	}
+
+	return btree.Get(&v.topics, name)
+}
 
 // TopicByIncarnation finds a topic by its incarnation, or returns nil. Among many topics it is faster than Topic.
 func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }

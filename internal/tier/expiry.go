@@ -34,6 +34,11 @@ func firstRedeliverable(view *state.View, id topic.PartitionID) topic.Offset {
 		return first
 	}
 
+	// The groups of a topic that is being restored get their positions only at the end.
+	if state.IsHidden(part.Topic) {
+		return 0
+	}
+
 	for g := range view.Groups("") {
 		cursor, _ := view.Cursor(g.ID, id)
 		if cursor.Dead > 0 {
