@@ -56,6 +56,9 @@ func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.To
 }
 
 func checkCreation(c *session.Caller, m *protocol.TopicCheck) *apierror.Error {
+	if fail := c.CheckReserved(topic.Name(m.Name)); fail != nil {
+		return fail
+	}
 	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
 		return apierror.Invalid("%v", err)
 	}

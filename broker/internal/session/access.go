@@ -112,11 +112,11 @@ func (a *Access) ReadableNames(pattern topic.Pattern) map[uint64]topic.Name {
 	return names
 }
 
-// AutoCreates reports whether an auto_create rule of the policy covers a name, and the caller may use the rule.
+// AutoCreates reports whether an auto_create rule of the policy covers a name, and the caller may use the rule. No
+// rule applies while the topic is being restored.
 func (a *Access) AutoCreates(name topic.Name) bool {
 	_, ok := a.caller.Node.Authority.Policy().AutoCreate(name)
-	free := a.caller.Node.Replica.View().CheckReserved(name) == nil
-	return ok && free && autoCreating.Decide(a.Subject(), name).Allow
+	return ok && a.CheckReserved(name) == nil && autoCreating.Decide(a.Subject(), name).Allow
 }
 
 // PartitionBytes returns the size of a partition on this node's disk. t must come from Topic or Topics, which check the

@@ -35,6 +35,18 @@ func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error
 	return a.caller.CheckSettings(name, spec)
 }
 
+// CheckReserved fails as the creation of a topic would while an import reserves its name. Check the right first.
+func (c *Caller) CheckReserved(name topic.Name) *apierror.Error {
+	if err := c.Node.Replica.View().CheckReserved(name); err != nil {
+		return apierror.Rejected(protocol.CodeConflict, err.Error())
+	}
+
+	return nil
+}
+
+// CheckReserved is Caller.CheckReserved for a front end.
+func (a *Access) CheckReserved(name topic.Name) *apierror.Error { return a.caller.CheckReserved(name) }
+
 // CreateTopic creates a topic. Check the right first.
 func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec state.Spec,
 	ifNotExists bool) (state.Result, uint64, *apierror.Error) {

@@ -125,6 +125,7 @@ var countedLimits = []string{
 	"group_partitions", "kafka_members", "parked_records", "idempotency_keys", "scheduled", "scheduled_bytes",
 	"tokens", "certificates", "renewals", "revocations", "snapshots", "publish_quota", "read_quota", "storage_quota",
 	"transactions", "transaction_bytes", "compaction_backlog", "tier_backlog", "group_memory", "changes_per_day",
+	"imports",
 }
 
 // startAtZero creates every series with the value 0. Prometheus would not see the first increase of a series that

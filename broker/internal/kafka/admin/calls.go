@@ -50,7 +50,7 @@ func codeOf(err error) int16 {
 		return api.RequestTimedOut
 	}
 
-	// The requests of this package conflict only with the protection of a topic.
+	// The requests of this package conflict only with the protection of a topic, or with its restore.
 	if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeConflict {
 		return api.PolicyViolation
 	}

@@ -78,6 +78,9 @@ func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (sp
 	if _, err := l.namedLatest(t.Topic); !errors.Is(err, errUnknownTopic) {
 		return spec, cmp.Or(err, errTopicExists)
 	}
+	if fail := l.caller.CheckReserved(topic.Name(t.Topic)); fail != nil {
+		return spec, fail
+	}
 
 	spec, err := partitionsOf(l.caller, t)
 	if err != nil {
