@@ -199,7 +199,7 @@ var addedInVersion2 = map[kind]handler{
 
 	kindAppendImport: handle("import records", ofImporter(importer.append), 0),
 	kindEndImport:    handle("end an import", ofImporter(importer.end), 0),
-	kindBeginImport: change("begin to restore a topic", ofImporter(importer.begin), tried,
+	kindBeginImport: change(ActionBeginImport, ofImporter(importer.begin), tried,
 		func(c *BeginImport) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindAbortImport: change("abort the restore of a topic", ofImporter(importer.abort), 0,
 		func(c *AbortImport) *DescribedChange { return changeOf(c.Name, c.By) }),

@@ -6,6 +6,7 @@ import "github.com/waxwing-mq/waxwing/protocol/topic"
 const (
 	ActionDeleteTopic = "delete a topic"
 	ActionPurgeTopic  = "purge a topic"
+	ActionBeginImport = "begin to restore a topic"
 )
 
 // CutAtRemoval finds in the entry b a DeleteTopic for a name, after skipping n such commands. It returns an entry with
