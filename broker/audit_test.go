@@ -50,7 +50,7 @@ func startAudited(t *testing.T, policy string) (*brokertest.Node, func() []audit
 // TestA12EachDecisionOnce compares the audit log with what was sent: each administrative request that went through,
 // each denial, each connection and its end has one line, with who, what and the rule; nothing else has any.
 func TestA12EachDecisionOnce(t *testing.T) {
-	document := brokertest.PolicyFor("nobody", "publish", "elsewhere")
+	document := brokertest.PolicyFor("admin", "import", "mine")
 	n, end := startAudited(t, document)
 	admin := n.Dial(t, "admin")
 	if m := admin.Request(&protocol.TopicCreate{Name: "mine"}); brokertest.Code(m) != 0 {
@@ -90,7 +90,8 @@ func TestA12EachDecisionOnce(t *testing.T) {
 
 		refused["change admin "+k.String()] = brokertest.Code(admin.Request(request)) != 0
 		if slices.Contains([]string{"manage", "admin", "backup", "issue"}, verb) && !reads[k] ||
-			k == protocol.KindScheduleCancel || k == protocol.KindFence {
+			k == protocol.KindScheduleCancel || k == protocol.KindFence ||
+			k == protocol.KindImportBegin || k == protocol.KindImportEnd {
 			add("change admin " + k.String())
 		}
 	}

@@ -76,7 +76,7 @@ bindings:
       - {verbs: [observe, admin]}
   - identity: "spiffe://test.example/client/client"
     allow:
-      - {verbs: [publish, subscribe, consume, manage], topics: ["own.>"], groups: ["own.>"]}
+      - {verbs: [publish, subscribe, consume, manage, import], topics: ["own.>"], groups: ["own.>"]}
 auto_create:
   - {topics: ">"}
 `

@@ -18,6 +18,7 @@ var (
 	subscribing = session.Subscribing
 	consuming   = session.Consuming
 	managing    = session.Managing // For TOPIC_CREATE with auto, publish is enough.
+	importing   = session.Importing
 	observing   = session.Right{Verb: policy.Observe}
 	admin       = session.Right{Verb: policy.Admin}
 	backup      = session.Right{Verb: policy.Backup}
@@ -88,6 +89,15 @@ var requests = map[protocol.Kind]operation{
 		(*manage.Snapshots).Read)},
 	protocol.KindSnapshotClose: {keeps: memory, right: backup, logged: never, handle: onWithID(snapshotsOf,
 		(*manage.Snapshots).Close)},
+
+	protocol.KindImportBegin: {keeps: change, right: importing, logged: always,
+		handle: onWithAuthVersion(manage.BeginImport)},
+	protocol.KindImportPositions: {keeps: change, right: importing, handle: onWithAuthVersion(manage.StagePositions)},
+	protocol.KindImportPlan:      {keeps: memory, right: importing, handle: on(manage.PlanImport)},
+	protocol.KindImportAppend:    {keeps: records, right: importing, inline: inline(callerOf, session.AppendImport)},
+	protocol.KindImportAbort:     {keeps: change, right: managing, handle: onWithAuthVersion(manage.AbortImport)},
+	protocol.KindImportEnd: {keeps: change, right: importing, logged: always,
+		handle: onWithAuthVersion(manage.EndImport)},
 
 	protocol.KindScheduleList: {keeps: memory, right: anybody, handle: on(manage.ListScheduled)},
 	// Without admin, a caller can cancel only its own records.

@@ -46,6 +46,18 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.TopicDetach{Name: topicName, Group: "billing"}
 	case protocol.KindTopicPurge:
 		return &protocol.TopicPurge{Name: topicName}
+	case protocol.KindImportBegin:
+		return &protocol.ImportBegin{Name: topicName}
+	case protocol.KindImportPositions:
+		return &protocol.ImportPositions{Name: topicName}
+	case protocol.KindImportPlan:
+		return &protocol.ImportPlan{Name: topicName}
+	case protocol.KindImportAppend:
+		return &protocol.ImportAppend{Name: topicName}
+	case protocol.KindImportEnd:
+		return &protocol.ImportEnd{Name: topicName}
+	case protocol.KindImportAbort:
+		return &protocol.ImportAbort{Name: topicName}
 	case protocol.KindGroupCreate:
 		return &protocol.GroupCreate{Name: topicName, Spec: protocol.GroupSpec{Topics: []string{"mine"}},
 			Start: protocol.StartEarliest}
@@ -168,7 +180,8 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			m := n.Dial(t, "one-verb").Request(request)
 			denied := brokertest.Code(m) == protocol.CodeDenied
 			onTopic := v.HasResource() && v != policy.Transact
-			may := verb == v.String() || k == protocol.KindTopicGet && onTopic ||
+			enough := verb == v.String() && v != policy.Import // An import needs manage and publish as well.
+			may := enough || k == protocol.KindTopicGet && onTopic ||
 				k == protocol.KindTopicCheck && (onTopic || v == policy.Admin) ||
 				k == protocol.KindGroupGet && v == policy.Consume || v == policy.Issue &&
 				(k == protocol.KindTokenList || k == protocol.KindTokenRemove || k == protocol.KindCertList)

@@ -235,6 +235,11 @@ func (w *walker) request(k protocol.Kind) {
 		// not while this runs
 		m.Producer, m.DelayMs = [16]byte{byte(w.steps), byte(w.steps >> 8), byte(w.steps >> 16), 3}, 3_600_000
 		w.ask(m, code, protocol.KindScheduled)
+	case protocol.KindImportAbort:
+		w.ask(requestOf(w.t, k, "a.missing"), protocol.CodeNotFound, 0)
+	case protocol.KindImportBegin, protocol.KindImportPositions, protocol.KindImportPlan, protocol.KindImportAppend,
+		protocol.KindImportEnd:
+		w.ask(requestOf(w.t, k, "a.missing"), protocol.CodeDenied, 0)
 	case protocol.KindTransactionList:
 		w.ask(&protocol.TransactionList{}, 0, protocol.KindTransactions)
 	case protocol.KindScheduleList:

@@ -28,6 +28,9 @@ type Message struct {
 
 	// Origin says from where the broker has moved the record, as it does with a dead letter. It is nil for a record that
 	// was published directly. The Publisher of a dead letter is the member that rejected the record.
+	//
+	// Only the Origin of a dead letter names another topic. If its Reason begins with "restored", Publisher has restored
+	// the record from a backup, and the Origin is that identity's word.
 	Origin *Origin
 }
 

@@ -16,6 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
+// Space returns the space of this node's disk, less what the queued commands will take.
+func (r *Replica) Space() storage.Space { return r.reclaimer.Space() }
+
 // CheckSpace returns an error if publishes must be refused for lack of disk space. On a follower it returns nil,
 // because the leader decides. While the disk is below its guard and space is being freed, it waits up to 10 s.
 func (r *Replica) CheckSpace() error {

@@ -105,7 +105,8 @@ func (a *api) expose(t types.Type) {
 func (a *api) exposeMembers(t *types.Named) {
 	a.expose(t.Underlying())
 	for m := range t.Methods() {
-		if m.Exported() && m.Name() != "Kind" { // which only the codec needs
+		// Only the codec and the command line need these methods.
+		if m.Exported() && !slices.Contains([]string{"Kind", "Import", "ImportRecords"}, m.Name()) {
 			a.expose(m.Type())
 		}
 	}

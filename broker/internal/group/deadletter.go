@@ -250,7 +250,7 @@ func (w *deadLetterWriter) fill(s *state.Settlement) error {
 		return err
 	case errors.Is(err, ErrCompacted):
 		return nil
-	case err == nil && MovedFrom(b, part.Topic):
+	case err == nil && b.IsDeadLetterIn(part.Topic):
 		// A dead letter is not copied again: it could circle between topics, and would lose its origin.
 		return nil
 	}
@@ -274,20 +274,12 @@ func (w *deadLetterWriter) fill(s *state.Settlement) error {
 	deadLetter.Target = w.partition(&part, raw)
 	deadLetter.Info = info
 	deadLetter.Records = bytes.Clone(raw) // raw is only valid until the next read.
+
+	// The publisher is the one that the broker has verified. The origin of a restored record is only its importer's word.
 	deadLetter.Origin = batch.Origin{Topic: string(part.Topic), Partition: part.Index, Offset: s.Offset, TimeMs: b.TimeMs,
 		Publisher: b.Publisher, SPKI: b.SPKI}
 
-	// If the broker itself appended the record, as it does for a delayed one, name the client that published it.
-	if b.Origin != nil {
-		deadLetter.Origin.Publisher = b.Origin.Publisher
-		deadLetter.Origin.SPKI = b.Origin.SPKI
-	}
 	return nil
-}
-
-// MovedFrom reports whether the broker has moved a batch here from another topic.
-func MovedFrom(b *batch.Batch, to topic.Name) bool {
-	return b.Origin != nil && b.Origin.Topic != "" && b.Origin.Topic != string(to)
 }
 
 // partition chooses the partition by key, as clients do. Records without a key keep their order.

@@ -218,7 +218,7 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 
 			// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it. Hides is true if the
 			// caller may not consume the topic that the record came from.
-			ofThisGroup := group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID
+			ofThisGroup := b.IsDeadLetterIn(part.Topic) && state.GroupID(b.Epoch) == p.group.ID
 			if ofThisGroup && !cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
 				p.deadLetters = rest // for upcoming
 				p.addDeadLetter(ctx, part, &b)
@@ -236,6 +236,13 @@ func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partitio
 		Publisher: o.Publisher, PublisherSPKI: hex.EncodeToString(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
 		Item: protocol.DeadItem{Offset: int64(o.Offset), DeadLetterID: uint64(part.ID),
 			DeadLetterOffset: int64(b.BaseOffset)}}
+
+	// The list names only publishers that the broker has verified.
+	if o.IsRestoredDeadLetter() {
+		r.Publisher = b.Publisher
+		r.PublisherSPKI = hex.EncodeToString(b.SPKI[:])
+	}
+
 	if from, ok := p.originOf(b); ok && o.Offset >= from.Low && !p.isRemoved(ctx, &from, b) {
 		r.Item.ID = uint64(from.ID)
 		r.Gone = !p.group.Spec.Matches(from.Topic)

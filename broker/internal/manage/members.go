@@ -12,7 +12,10 @@ import (
 
 // ClusterStatus returns the nodes and the state that each of them reports.
 func ClusterStatus(c *session.Caller, _ *protocol.ClusterStatus) (protocol.Message, *apierror.Error) {
-	return c.Node.Replica.Members(c.Context()), nil
+	status := c.Node.Replica.Members(c.Context())
+	status.Imports = importStatuses(c)
+
+	return status, nil
 }
 
 // AddMember adds a node to the cluster, or changes its address.

@@ -85,13 +85,23 @@ func (s *Storage) usageOf(p *policy.Policy, q *policy.StorageQuota) *usage {
 // measure sums up the topics of a quota. It visits only the range of names that have the quota's prefix.
 func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
 	before := q.Prefix[:max(len(q.Prefix)-1, 0)] // Topics begins after this name
-	s.View().Topics(before, func(t *state.Topic) bool {
+	view := s.View()
+	view.Topics(before, func(t *state.Topic) bool {
 		if q.Covers(t.Name) {
 			local, tiered := s.TopicBytes(t)
 			bytes += local + tiered
 		}
 		return string(t.Name) < q.Prefix || strings.HasPrefix(string(t.Name), q.Prefix)
 	})
+
+	// A topic that is being restored counts under the name that it will get.
+	for imp := range view.Imports() {
+		if q.Covers(imp.Name) {
+			local, tiered := s.TopicBytes(view.TopicByIncarnation(imp.ID))
+			bytes += local + tiered
+		}
+	}
+
 	return bytes
 }
 

@@ -42,6 +42,9 @@ type Caller struct {
 	// toldThrottled is when the client last got EventThrottled. Owned by the goroutine that reads requests.
 	toldThrottled time.Time
 
+	// importBlocked is since when an import has lacked disk space, or zero. Owned by the same goroutine.
+	importBlocked time.Time
+
 	// readTicket is the quota.Ticket that the next delivery waits for.
 	readTicket atomic.Int64
 

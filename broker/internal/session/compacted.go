@@ -31,7 +31,13 @@ func (c *Caller) backlogLimit(name topic.Name) (uint64, *quota.Meter) {
 		return 0, nil
 	}
 
-	switch t, ok := c.Node.Replica.View().Topic(name); {
+	view := c.Node.Replica.View()
+	t, ok := view.Topic(name)
+	if imp := view.Import(name); imp != nil {
+		t, ok = view.TopicByIncarnation(imp.ID), true
+	}
+
+	switch {
 	case !ok || !c.Node.Authority.Policy().For(string(c.Peer.Principal)).Decide(policy.Publish, name).Allow:
 	case t.Spec.Compact:
 		return rate, &c.Account.compacted

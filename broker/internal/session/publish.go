@@ -60,6 +60,7 @@ type publication struct {
 	counts  []recordCount // one for each batch of the command
 
 	transactionID topic.Name // Empty unless the records belong to a Kafka transaction.
+	imported      topic.Name // The name that an import has reserved. Its publication has no targets.
 }
 
 // recordCount is the size of a batch, for the metrics.

@@ -35,6 +35,9 @@ func (p *publication) recheck() (cluster.AuthVersion, bool) {
 	if p.transactionID != "" && !Transacting.Decide(subject, p.transactionID).Allow {
 		return auth, false
 	}
+	if p.imported != "" && !Importing.Decide(subject, p.imported).Allow {
+		return auth, false
+	}
 	return auth, accepted && !slices.ContainsFunc(p.targets, func(t target) bool {
 		return t.fail == nil && !Publishing.Decide(subject, t.topic.Name).Allow
 	})

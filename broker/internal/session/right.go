@@ -11,6 +11,7 @@ import (
 type Right struct {
 	Verb policy.Verb   // The main verb, which a denial names.
 	Or   []policy.Verb // Each of these verbs is enough, too.
+	and  []policy.Verb // These verbs are needed as well.
 
 	group   bool // The name is a group or a transactional id. Verbs with groups match it against those.
 	pattern bool // The name may have wildcards.
@@ -23,6 +24,8 @@ var (
 	Consuming   = Right{Verb: policy.Consume, group: true} // the topics are checked at delivery
 	Responding  = Right{Verb: policy.Consume, pattern: true}
 	Managing    = Right{Verb: policy.Manage}
+
+	Importing = Right{Verb: policy.Import, and: []policy.Verb{policy.Manage, policy.Publish}}
 
 	ManagingGroup = Right{Verb: policy.Manage, group: true}
 	LeavingGroup  = Right{Verb: policy.Consume, Or: []policy.Verb{policy.Manage}, group: true}
@@ -66,6 +69,14 @@ func (r Right) Decide(s *policy.Subject, name topic.Name) policy.Decision {
 			d = other // a deny rule explains more than the default does
 		}
 	}
+
+	for _, v := range r.and {
+		if other := r.decideVerb(s, v, name); d.Allow && !other.Allow {
+			d = other
+			d.Reason = "it needs " + v.String() + " as well: " + d.Reason
+		}
+	}
+
 	return d
 }
 
@@ -142,6 +153,12 @@ func namesOf(m protocol.Message) []string {
 		name = m.Group
 	case *protocol.TakeSettle:
 		name = m.Group
+	case *protocol.ImportPositions:
+		name = m.Name
+	case *protocol.ImportPlan:
+		name = m.Name
+	case *protocol.ImportAppend:
+		name = m.Name
 	case protocol.ChangeRequest:
 		name, _ = m.AuditDetail()
 	}

@@ -114,7 +114,10 @@ export class Received {
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Where a dead letter comes from. */
+/**
+ * Where a dead letter comes from. For a scheduled or a restored record, `topic` is its own topic. If `reason` begins
+ * with "restored", the origin is only the word of the record's publisher, who has restored it.
+ */
 export interface Origin {
   topic: string;
   partition: number;

@@ -157,6 +157,9 @@ func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo
 				return err
 			}
 
+			if a.Flags.Output != "json" {
+				printImports(a, &info)
+			}
 			if s := info.Tier(); s != nil && a.Flags.Output != "json" {
 				for _, line := range tierLines(s) {
 					a.Infof("%s", a.Wrap(line, statusColumns))
@@ -172,6 +175,15 @@ func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo
 			}
 			return nil
 		})
+}
+
+// printImports prints a line for each topic that is being restored.
+func printImports(a *cli.App, info *client.ClusterInfo) {
+	for _, s := range info.Imports {
+		line := fmt.Sprintf("restoring topic %s: %d of %d offsets, last step at %s, by %s", cli.OrDash(s.Topic), s.Offsets,
+			s.Total, cli.FormatTime(s.Progress), cli.Printable(s.By))
+		a.Infof("%s", a.Wrap(line, statusColumns))
+	}
 }
 
 func warnOfKeys(a *cli.App, members []client.MemberInfo) {

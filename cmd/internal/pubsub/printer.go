@@ -82,8 +82,11 @@ func (p *Printer) Pretty(m *client.Message) error {
 
 	fmt.Fprintf(p.Out, " from %s%s\n", cli.Printable(m.Publisher), plain)
 
-	// A dead letter also says where the original record was, and why it failed.
-	if o := m.Origin; o != nil {
+	switch o := m.Origin; {
+	case o == nil:
+	case o.Topic == m.Topic && o.Reason == batch.ReasonRestored:
+		fmt.Fprintf(p.Out, "%srestored; said to be first published by %s%s\n", dim, cli.Printable(o.Publisher), plain)
+	default: // A dead letter also says where the original record was, and why it failed.
 		fmt.Fprintf(p.Out, "%swas %s/%d@%d %s from %s, %d deliveries: %s%s\n", dim, o.Topic, o.Partition, o.Offset,
 			cli.FormatTime(o.Time), cli.Printable(o.Publisher), o.Attempts, cli.Printable(o.Reason), plain)
 	}

@@ -59,7 +59,7 @@ func (w *Writer) packsWith(m *batch.Meta) bool {
 	return len(w.out)-w.open.start < packedBytesMax && m.Publisher == w.open.publisher && originOf(m) == w.open.origin
 }
 
-// originOf returns the first publisher of a dead letter, or "".
+// originOf returns the first publisher of a dead letter or a restored record, or "".
 func originOf(m *batch.Meta) string {
 	if m.Origin == nil {
 		return ""

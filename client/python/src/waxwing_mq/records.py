@@ -126,7 +126,10 @@ class Cursor(NamedTuple):
 
 
 class Origin(NamedTuple):
-    """Where a dead letter comes from."""
+    """Where a dead letter comes from. For a scheduled or a restored record, `topic` is its own topic.
+
+    If `reason` begins with "restored", the origin is only the word of the record's publisher, who has restored it.
+    """
 
     topic: str
     partition: int
