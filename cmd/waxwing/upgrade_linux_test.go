@@ -91,7 +91,7 @@ type upgrade struct {
 }
 
 func newUpgrade(t *testing.T, old, next string, settings map[string]string) *upgrade {
-	nodes := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, Settings: settings})}
+	nodes := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, Settings: settings, OldPolicy: true})}
 	u := &upgrade{threeNodes: nodes, old: old, next: next}
 	for _, name := range threeNames {
 		u.start(u.old, name)

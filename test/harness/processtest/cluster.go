@@ -2,6 +2,7 @@
 package processtest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -17,11 +18,15 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
 // Options change the nodes.
 type Options struct {
+	// OldPolicy leaves the verb import out of the default policy, so that the first release can read it.
+	OldPolicy bool
+
 	Nodes        int               // of a cluster: n1, n2, ...; 0 = n1 alone, on other ports at each start
 	HTTPS, Kafka bool              // also listen for these
 	Binary       string            // default: the running program, which must then act as the broker
@@ -65,6 +70,10 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	if o.Authority == nil {
 		o.Authority = identitytest.New(t).Authority
+	}
+
+	if o.OldPolicy {
+		o.Policy = bytes.Replace(policy.Dev(o.Authority.TrustDomain), []byte(", import"), nil, 1)
 	}
 
 	c := &Cluster{Site: &launch.Site{Dir: o.Dir, Authority: o.Authority, Policy: o.Policy}, t: t, options: o,
