@@ -57,7 +57,7 @@ var layers = [][]string{
 	{"broker/internal/group", "broker/internal/kafkagroup", "broker/internal/issuer"},
 	{"broker/internal/activity"},
 	{"cluster/recovery", "broker/internal/session"},
-	{"broker/internal/kafkasession"},
+	{"broker/internal/kafkasession", "internal/topicrestore"},
 	{"broker/internal/manage", "broker/internal/reqreply", "broker/internal/schedule"},
 	{"internal/uiproxy", "broker", "examples", "internal/launch"},
 	{"broker/internal/mux"},

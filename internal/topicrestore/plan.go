@@ -1,0 +1,146 @@
+package topicrestore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Result describes a restore, both for the question before it and when it is done.
+type Result struct {
+	Name       string    `json:"name"`
+	Cluster    string    `json:"cluster"` // of the source
+	Index      uint64    `json:"index"`   // the entry of the source
+	Time       time.Time `json:"time"`    // the log time of that entry
+	RemovedBy  string    `json:"removed_by,omitempty"`
+	Partitions int       `json:"partitions"`
+	Offsets    uint64    `json:"offsets"`              // in all partitions, with those of compacted and aborted records
+	ResumedAt  uint64    `json:"resumed_at,omitempty"` // how many of them earlier runs have written
+
+	// AlreadyDone says that an earlier run has finished, and this one changed nothing. The fields below are then empty.
+	AlreadyDone bool `json:"already_done"`
+
+	Queue    bool     `json:"queue,omitempty"`
+	Groups   []string `json:"groups,omitempty"`   // the groups that go on where they were
+	Warnings []string `json:"warnings,omitempty"` // what does not return as it was, for people
+}
+
+// plan asks the cluster what will become of the groups.
+func (r *restore) plan(ctx context.Context) (*protocol.ImportPlanned, error) {
+	plan, err := ask[*protocol.ImportPlanned](ctx, r, &protocol.ImportPlan{Name: r.name, ID: r.begun.ID})
+	if err != nil {
+		return nil, err
+	}
+
+	if others := otherGroups(plan); others != "" && r.isCopy() && !r.RepeatForGroups {
+		r.declined = true
+		return nil, fmt.Errorf("groups match the name %s, and would repeat the jobs in it: %s; choose another name, or "+
+			"accept that with --repeat-for-groups", r.name, others)
+	}
+
+	return plan, nil
+}
+
+// otherGroups lists the groups that match the name but have no position in the topic. It is "" if there are none.
+func otherGroups(plan *protocol.ImportPlanned) string {
+	names := slices.Clone(plan.Others)
+	if plan.Hidden > 0 {
+		names = append(names, fmt.Sprintf("%d that you may not see", plan.Hidden))
+	}
+
+	return strings.Join(names, ", ")
+}
+
+// confirm shows the operator what the restore will do.
+func (r *restore) confirm(plan *protocol.ImportPlanned) error {
+	r.result.Queue = plan.Queue
+	r.result.Groups = plan.Placed
+	r.result.Warnings = nil
+	r.warnOfRecords()
+	r.warnOfRetention()
+	r.warnOfGroups(plan)
+
+	if r.Confirm == nil {
+		return nil
+	}
+
+	err := r.Confirm(&r.result)
+	r.declined = err != nil
+	return err
+}
+
+func (r *restore) warnf(format string, values ...any) {
+	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, values...))
+}
+
+// warnOfRecords names the records that the source does not give back.
+func (r *restore) warnOfRecords() {
+	var scheduled uint64
+	for _, p := range r.source.Partitions {
+		scheduled += r.source.View.ScheduledFor(p.ID)
+		if p.Tier == nil {
+			continue
+		}
+
+		for _, lost := range p.Tier.Lost {
+			r.warnf("offsets %d to %d of partition %d were given up in the tier, and do not return", lost.From, lost.End-1,
+				p.Index)
+		}
+	}
+
+	if scheduled > 0 {
+		r.warnf("scheduled records that do not return: %d", scheduled)
+	}
+	if r.source.OpenTransactions > 0 {
+		r.warnf("open transactions whose records do not return: %d", r.source.OpenTransactions)
+	}
+}
+
+// warnOfRetention names the records that the topic will delete as soon as it is back.
+func (r *restore) warnOfRetention() {
+	oldest := time.Now().Add(-r.spec.MaxAge).UTC()
+	switch age := units.Duration(r.spec.MaxAge); {
+	case r.spec.MaxAge == 0:
+	case oldest.After(r.result.Time):
+		r.warnf("max_age %v deletes ALL records at once; keep them with --max-age 0", age)
+	default:
+		r.warnf("max_age %v deletes at once any record from before %s; change it with --max-age", age,
+			oldest.Format(time.RFC3339))
+	}
+
+	var excess uint64
+	for _, p := range r.source.Partitions {
+		offsets := uint64(p.Next - p.Low)
+		excess += offsets - min(offsets, r.spec.MaxRecords)
+	}
+	if r.spec.MaxRecords > 0 && excess > 0 {
+		r.warnf("max_records deletes %d of the records at once; change it with --max-records", excess)
+	}
+
+	if r.spec.MaxBytes > 0 {
+		r.warnf("max_bytes deletes at once the oldest records beyond %v in a partition, and restored batches are a little "+
+			"larger; change it with --max-bytes", units.Bytes(r.spec.MaxBytes))
+	}
+}
+
+// warnOfGroups names the groups that do not go on where they were.
+func (r *restore) warnOfGroups(plan *protocol.ImportPlanned) {
+	for _, loss := range plan.Losses {
+		r.warnf("group %s: %s", loss.Group, loss.Reason)
+	}
+	if others := otherGroups(plan); others != "" {
+		r.warnf("groups that start at the first record: %s", others)
+	}
+
+	if r.spec.Queue && !plan.Queue {
+		r.warnf("%s will be no queue, so it keeps the records that groups acknowledge", r.name)
+	}
+	if r.isCopy() {
+		r.warnf("a copy has no positions of groups, and its readers need a right only on %s, not on %s", r.name, r.Topic)
+	}
+}
