@@ -12,6 +12,7 @@ type commandCase struct {
 
 	impossible bool   // the broker of the test, a single node, cannot do this, so the exit code must never be 0
 	mayRefuse  string // a reason for which the broker may refuse it, depending on the time
+	cleanup    string // a command line that removes what a failed line may have left; it may fail, too
 }
 
 const (
@@ -52,6 +53,8 @@ var commandCases = []commandCase{
 	{line: "topic detach $N $N", setup: "topic create $N --queue; group create $N $N", check: "topic show $N",
 		shows: "no group is attached"},
 	{line: "topic rm $N", setup: "topic create $N", check: "topic ls", lacks: "$N"},
+	{line: "topic restore $N $F --as $N-copy", setup: withRecords + "; snapshot save $F", check: "topic peek $N-copy",
+		shows: `(?s)body.*body`, cleanup: "topic restore $N-copy --abort"},
 	{line: "transaction ls -o json", shows: `\[\]`},
 	{line: "transaction abort 12345", impossible: true},
 

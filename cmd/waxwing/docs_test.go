@@ -33,6 +33,7 @@ var testedCommands = []struct {
 	{"docs/runbooks/lost-tail.md", `^\$ `, "TestLostMajorityPage"},
 	{"docs/runbooks/divergence.md", `^\$ `, "TestDivergencePage"},
 	{"docs/runbooks/lost-region.md", `^\$ `, "TestLostRegionPage"},
+	{"docs/runbooks/deleted-topic.md", `^\$ `, "TestDeletedTopicPage"},
 	{"docs/runbooks/archive.md", `^\$ `, "TestArchiveRunbook"},
 	{"docs/operations/cluster.md", `^\$ `, "TestClusterPage"},
 	{"docs/runbooks/clocks.md", `^\$ `, "TestClocksPage"},

@@ -127,6 +127,33 @@ func TestArchivePage(t *testing.T) {
 	s.admin.sh("waxwing cert renew")
 }
 
+// TestDeletedTopicPage undoes a purge and a removal, while all nodes keep running.
+func TestDeletedTopicPage(t *testing.T) {
+	const page = "docs/runbooks/deleted-topic.md"
+	const restore = "waxwing topic restore orders " + bucketURL + " --decrypt-key archive.key 2>&1"
+
+	s := startForRunbook(t, 3)
+	s.setUpArchive(s.hosts...)
+	s.awaitArchive()
+
+	s.admin.sh("waxwing pub orders purged; waxwing topic purge orders -y")
+	s.awaitArchive()
+	purge := s.find(`--before (\d+)`, s.admin.sh("! "+restore))
+	s.follow(page, "A copy", "URL", bucketURL+" -y", "INDEX", purge)
+	s.find(`^purged$`, s.admin.sh("waxwing topic peek orders-copy -o raw"))
+
+	s.admin.sh(`waxwing group create billing orders; waxwing pub orders first; waxwing sub --group billing -n 1
+		waxwing pub orders second; waxwing topic rm orders -y`)
+	s.awaitArchive()
+	s.follow(page, "Restore it", "URL", bucketURL+" -y")
+	s.wantOrders(s.hosts[2], "first second")
+	s.find(`^second$`, s.admin.sh("timeout 120 waxwing sub --group billing -n 1 -o raw"))
+
+	s.admin.sh("waxwing topic unprotect orders -y; waxwing topic rm orders -y")
+	s.awaitArchive()
+	s.find(`choose a removal.*\nINDEX.*(\n\d+ .*/admin +2){2}`, s.admin.sh("! "+restore))
+}
+
 // TestArchiveRunbook rehearses a restore on a new host, and removes what that leaves in the bucket. Then it lets the
 // cluster resume the deletions that a foreign object has stopped.
 func TestArchiveRunbook(t *testing.T) {

@@ -30,7 +30,7 @@ const operatorPolicy = `bindings:
     allow:
       - {verbs: [admin, observe, backup]}
       - {verbs: [issue], identities: ["spiffe://site.example/client/*"]}
-      - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
+      - {verbs: [publish, subscribe, consume, manage, import], topics: [">"], groups: [">"]}
 `
 
 // commandRunner runs command lines in this process, against a broker in another one.
@@ -146,6 +146,10 @@ func (r *commandRunner) try(ctx context.Context, t *testing.T, c commandCase, re
 	var out strings.Builder
 	code, said := r.run(ctx, line, expand(c.input), &out)
 	steps = stop()
+
+	if code != cli.ExitOK && c.cleanup != "" {
+		r.run(t.Context(), expand(c.cleanup), "", io.Discard)
+	}
 
 	evidence := out.String()
 	if evidence == "" {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -40,6 +41,7 @@ type archiveFlags struct {
 	before  uint64
 
 	trustRevoked []string
+	preferred    string // the cluster to use if the bucket has several; "" lets the user choose
 }
 
 func (f *archiveFlags) add(c *cobra.Command) {
@@ -93,16 +95,34 @@ func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (li
 	return list, err
 }
 
-// options turns the flags into the options of a restore or a verification. It chooses the cluster, then one history of
-// that cluster, and then the last entry to apply. If there are several clusters or histories, the user must choose.
+// catalog chooses the cluster, and then one history of that cluster. If there are several, the user must choose.
+func (f *archiveFlags) catalog(c *cobra.Command, a *cli.App, url string) (*archive.Catalog, error) {
+	// files are the private keys of --decrypt-key.
+	if len(f.files) == 0 {
+		return nil, cli.UsageError("%s %s: --decrypt-key is required", c.Parent().Name(), c.Name())
+	}
+
+	list, err := f.catalogs(c.Context(), a, url)
+	if err != nil {
+		return nil, err
+	}
+
+	chosen := slices.IndexFunc(list, func(c *archive.Catalog) bool { return len(list) == 1 || c.Cluster == f.preferred })
+	if chosen < 0 {
+		return nil, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
+			strings.Join(clusterTable(list).Lines(), "\n"))
+	}
+
+	// A cluster has several histories if a copy of a data folder has written to the same archive.
+	return list[chosen].Choose(c.Context(), f.history)
+}
+
+// options turns the flags into the options of a restore or a verification: the catalog, and the last entry to apply.
 func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o recovery.ArchiveOptions, err error) {
 	at := c.Flags().Changed("at")
 	before := c.Flags().Changed("before")
 	var atMs int64
 	switch {
-	// files are the private keys of --decrypt-key.
-	case len(f.files) == 0:
-		err = cli.UsageError("archive %s: --decrypt-key is required", c.Name())
 	case at && before:
 		err = cli.UsageError("give --at or --before, not both")
 	case before && f.before == 0:
@@ -115,17 +135,7 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 		return o, err
 	}
 
-	list, err := f.catalogs(c.Context(), a, url)
-	if err != nil {
-		return o, err
-	}
-	if len(list) > 1 {
-		return o, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
-			strings.Join(clusterTable(list).Lines(), "\n"))
-	}
-
-	// A cluster has several histories if a copy of a data folder has written to the same archive.
-	if o.Catalog, err = list[0].Choose(c.Context(), f.history); err != nil {
+	if o.Catalog, err = f.catalog(c, a, url); err != nil {
 		return o, err
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
@@ -36,9 +37,10 @@ var usage = map[string]string{
 
 // NewCommand returns `waxwing topic`.
 func NewCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("topic", "Create, list, show, change, purge and remove topics",
+	return cli.CommandGroup("topic", "Create, list, show, change, purge, remove and restore topics",
 		newTopicCreate(a), newTopicList(a), newTopicShow(a), newTopicAlter(a), newTopicPurge(a), newTopicRemove(a),
-		newTopicPeek(a), newTopicDetach(a), newTopicProtect(a), newTopicUnprotect(a))
+		newTopicPeek(a), newTopicDetach(a), newTopicProtect(a), newTopicUnprotect(a),
+		storage.NewTopicRestoreCommand(a, usage))
 }
 
 func newTopicCreate(a *cli.App) *cobra.Command {
