@@ -12,8 +12,10 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// operations are what an operator does meanwhile, one at a time. Most are repeated until they succeed.
+// operations are what an operator does meanwhile, one at a time. Most are repeated until they succeed. Every run
+// begins with the first one.
 var operations = []action{
+	{"remove and restore a topic", restoreTopic},
 	{"transfer leadership", transfer},
 	{"change the encryption key", changeKey},
 	{"erase", func(n *nemesis) { n.erase() }},
@@ -34,6 +36,7 @@ bindings:
   - identity: %q
     allow:
       - {verbs: [publish, subscribe, consume, manage, describe], topics: [">"], groups: [">"]}
+      - {verbs: [import], topics: ["removed.>"]}
       - {verbs: [transact], transactional_ids: [">"]}
       - {verbs: [observe, admin, backup]}
   - identity: %q
@@ -198,10 +201,16 @@ func churnTopic(n *nemesis) {
 		return err
 	})
 
-	n.await("delete "+name, func(ctx context.Context) error {
-		if err := n.admin.Topics().Delete(ctx, name); !errors.Is(err, client.ErrNotFound) {
-			return err
+	n.remove(name, n.admin.Topics().Delete)
+}
+
+// remove repeats the removal of a topic or group until it is gone.
+func (l *load) remove(name string, attempt func(context.Context, string) error) {
+	l.await("delete "+name, func(ctx context.Context) error {
+		err := attempt(ctx, name)
+		if errors.Is(err, client.ErrNotFound) {
+			return nil
 		}
-		return nil
+		return err
 	})
 }

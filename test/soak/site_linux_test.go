@@ -34,6 +34,7 @@ const (
 
 	attemptTimeout = time.Minute      // after it, a request is made again
 	patience       = 10 * time.Minute // what has not happened by then is stuck
+	archiveKeep    = time.Minute      // how far back the archive can restore
 )
 
 var (
@@ -81,7 +82,7 @@ func newSite(t *testing.T) *site {
 			"encryption.key_file":        dir + "/data.keys",
 			"archive.url":                "file://" + dir + "/bucket",
 			"archive.recipients":         regexp.MustCompile(`age1\w+`).FindString(string(public)),
-			"archive.keep":               "1m",
+			"archive.keep":               archiveKeep.String(),
 			"kafka.publisher_header":     "true",
 			"storage.segment_bytes":      "1048576",
 			"storage.guard_bytes":        "1073741824",

@@ -83,6 +83,7 @@ func soak(t *testing.T, seed uint64, e ending) {
 func disturb(l *load, seed uint64) {
 	disruptor := newNemesis(l, disruptions, rand.New(rand.NewPCG(seed, 1)))
 	operator := newNemesis(l, operations, rand.New(rand.NewPCG(seed, 2)))
+	operator.deck = slices.Clone(operations[:1]) // A short run has no time for all operations.
 	began, measured := time.Now(), make([]Level, len(levels))
 	var metrics map[string]float64
 	for quarter := range quarters {
