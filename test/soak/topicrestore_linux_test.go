@@ -172,6 +172,10 @@ func (r *removedTopic) describe() (lines []string) {
 		if err != nil {
 			return err
 		}
+
+		for i := range info.Attached {
+			info.Attached[i].By = "" // A restore attaches groups by the right of the importer.
+		}
 		lines = []string{fmt.Sprintf("%+v %+v, end %d", info.TopicSpec, info.Attached, info.Offsets[0].Next)}
 
 		for _, name := range []string{r.group, r.kafkaGroup} {
