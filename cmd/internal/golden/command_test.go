@@ -144,6 +144,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.postponed(orders)
 		l.skipped(orders)
 		l.untraced(orders)
+		l.imports()
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
@@ -390,6 +391,33 @@ func (l *commandLog) attachments() {
 	l.do(state.Encode(&state.AttachGroup{Group: "kafka", By: someone, Rights: rights}))
 	l.do(state.Encode(&state.CommitOffsets{Group: "kafka", By: someone,
 		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+}
+
+// imports removes the queue jobs, and restores it with its groups. It then begins a copy, and aborts that.
+func (l *commandLog) imports() {
+	source := l.machine.View()
+	queue, _ := source.Topic("jobs")
+	l.do(state.Encode(&state.DeleteTopic{Name: "jobs", By: someone}))
+
+	begin := state.BeginImport{Name: "jobs", Spec: queue.Spec, Ranges: []state.OffsetRange{{From: 3, End: 4}},
+		CreatedMs: queue.CreatedMs, By: someone, TopicsMax: 10, PartitionsMax: 1000,
+		Source: state.ImportSource{Cluster: "one", Index: source.Applied(), Chain: 7, Topic: "jobs",
+			Incarnation: queue.Incarnation}}
+	id := l.do(state.Encode(&begin)).Incarnation
+
+	record := batch.AppendRecord(nil, &batch.Record{Body: []byte("body")})
+	stored := batch.Append(nil, &batch.Meta{BaseOffset: 3, Count: 1, TimeMs: firstEntryMs}, record)
+	l.do(state.Encode(&state.AppendImport{ID: id, Batches: stored, By: someone, SPKI: [32]byte{4}, PolicyVersion: 1}))
+	for i, piece := range source.ExportPositions(queue) {
+		l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Piece: piece, By: someone}))
+	}
+
+	placement := must(l.machine.View().PlanPlacement(id, "jobs", func(topic.Name) bool { return true }))
+	l.do(state.Encode(&state.EndImport{ID: id, Spec: queue.Spec, By: someone, Terms: placement.Terms}))
+
+	begin.Name = "copy"
+	id = l.do(state.Encode(&begin)).Incarnation
+	l.do(state.Encode(&state.AbortImport{ID: id, Name: "copy", By: someone}))
 }
 
 func (l *commandLog) recovery() {
