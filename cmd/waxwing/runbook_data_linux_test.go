@@ -142,7 +142,7 @@ func TestDeletedTopicPage(t *testing.T) {
 	s.follow(page, "A copy", "URL", bucketURL+" -y", "INDEX", purge)
 	s.find(`^purged$`, s.admin.sh("waxwing topic peek orders-copy -o raw"))
 
-	s.admin.sh(`waxwing group create billing orders; waxwing pub orders first; waxwing sub --group billing -n 1
+	s.admin.sh(`waxwing group create billing --topic orders; waxwing pub orders first; waxwing sub --group billing -n 1
 		waxwing pub orders second; waxwing topic rm orders -y`)
 	s.awaitArchive()
 	s.follow(page, "Restore it", "URL", bucketURL+" -y")

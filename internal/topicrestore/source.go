@@ -98,7 +98,7 @@ func noRemovalError(c *archive.Catalog, purges []archive.Change) error {
 			last.Time.Format(time.RFC3339), last.Index)
 	}
 
-	return fmt.Errorf("its removal was %w in the archive of cluster %s, which has %v; if the archive is behind, try "+
+	return fmt.Errorf("the removal was %w in the archive of cluster %s, which has %v; if the archive is behind, try "+
 		"again later; %s", client.ErrNotFound, c.Cluster, c.Periods, advice)
 }
 

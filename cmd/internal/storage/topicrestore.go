@@ -214,7 +214,7 @@ func (r *topicRestore) restore(ctx context.Context, c *client.Client) error {
 		r.a.Warnf("%v", topicrestore.ErrUnfinished)
 	}
 	if err != nil {
-		return fmt.Errorf("restore %s: %w", r.options.Topic, withRestoreAdvice(err))
+		return withRestoreAdvice(err)
 	}
 
 	if result.AlreadyDone {
@@ -248,8 +248,6 @@ func withRestoreAdvice(err error) error {
 		return &cli.ExitError{Code: cli.ExitNotFound, Err: err}
 	case errors.Is(err, recovery.ErrNeedsBucket):
 		return cli.UsageError("%w; give the URL in archive.url with --bucket", err)
-	case errors.Is(err, recovery.ErrScratch):
-		return fmt.Errorf("%w; give --scratch a folder that has room", err)
 	}
 
 	return withAdvice(err)
