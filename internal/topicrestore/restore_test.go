@@ -174,6 +174,24 @@ func TestArchiveThatCannotShowTheUseOfTheNameGivesOnlyACopy(t *testing.T) {
 	})
 }
 
+func TestHistoryOfACloneProvesNothing(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.publish("a")
+		s.remove()
+		s.AwaitComplete()
+
+		// The clone gets so far ahead that its archive has an entry with the index of the reservation.
+		clone := archivetest.TieredSite{Site: s.Site}.Clone(false)
+		clone.Start("n1")
+		clone.Publish(20)
+		clone.AwaitComplete()
+
+		catalog := clone.Catalog()
+		ofClone := func(context.Context) (*archive.Catalog, error) { return catalog, nil }
+		s.wantRefused(topicrestore.Options{Archive: ofClone}, "a copy of the cluster has written", dropped)
+	})
+}
+
 func TestInterruptedRestoreResumesAndEndsOnce(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		// No two of these records fit into one frame.
