@@ -19,7 +19,7 @@ func BeginImport(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	r, _, fail := c.Do(auth, state.Encode(cmd))
+	r, _, fail := doChecked(c, auth, state.Encode(cmd))
 	if fail != nil {
 		return nil, fail
 	}
@@ -178,12 +178,22 @@ func AbortImport(c *session.Caller, auth cluster.AuthVersion,
 
 // importStep proposes a command that is answered by OK.
 func importStep(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (protocol.Message, *apierror.Error) {
-	_, index, fail := c.Do(auth, cmd)
+	_, index, fail := doChecked(c, auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}
 
 	return &protocol.OK{Applied: index}, nil
+}
+
+// doChecked is Caller.Do for a command with values straight from a client. The leader would log a value out of range as
+// a fault of this program.
+func doChecked(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+	if state.Check(cmd) != nil {
+		return state.Result{}, 0, apierror.Invalid("an offset, time, setting or piece is out of range; see PROTOCOL.md")
+	}
+
+	return c.Do(auth, cmd)
 }
 
 // importStatuses describes the unfinished imports.
