@@ -26,7 +26,7 @@ type auditLine struct {
 
 // reads are the requests of admins that change nothing.
 var reads = map[protocol.Kind]bool{protocol.KindPolicyGet: true, protocol.KindRevokeList: true,
-	protocol.KindCertList: true, protocol.KindPolicyCheck: true,
+	protocol.KindCertList: true, protocol.KindPolicyCheck: true, protocol.KindTopicPreview: true,
 	protocol.KindSnapshotRead: true, protocol.KindSnapshotClose: true, protocol.KindTokenList: true}
 
 // startAudited starts a node whose audit log can be read once it has ended.
