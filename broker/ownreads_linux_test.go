@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"os"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -52,15 +50,11 @@ func TestFilteredGroupsStayWithinTheMemory(t *testing.T) {
 	}
 	members.Wait()
 
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", nodes.Process("n1").PID()))
-	noError(t, err)
-	_, field, _ := strings.Cut(string(status), "VmHWM:")
-	var peakKiB int
-	_, err = fmt.Sscan(field, &peakKiB)
+	peakBytes, err := processtest.PeakMemory(nodes.Process("n1").PID())
 	noError(t, err)
 
-	t.Logf("the node took up to %d MiB", peakKiB>>10)
-	if peakKiB > 512<<10 {
+	t.Logf("the node took up to %d MiB", peakBytes>>20)
+	if peakBytes > 512<<20 {
 		t.Error("that is more than half of its limit of 1 GiB")
 	}
 }

@@ -38,19 +38,7 @@ func (p *brokerProcess) mount(folder, row, kind string, bytes int64) {
 
 	switch kind {
 	case "tmpfs":
-		if err := os.MkdirAll(data, 0o700); err != nil {
-			p.t.Fatal(err)
-		}
-		if err := unix.Mount("tmpfs", data, "tmpfs", 0, fmt.Sprintf("mode=0700,size=%d", bytes)); err != nil {
-			p.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
-		}
-
-		p.t.Cleanup(func() {
-			kill()
-			if err := unix.Unmount(data, 0); err != nil {
-				p.t.Error(err)
-			}
-		})
+		p.MountTmpfs(folder, bytes)
 	case "ext4":
 		d, err := powercut.NewDisk(p.path(folder+".image"), data, bytes)
 		if err != nil {

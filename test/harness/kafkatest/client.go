@@ -38,6 +38,11 @@ func DialWith(t testing.TB, n *brokertest.Node, cert *ca.Issued) *Client {
 	t.Cleanup(func() { raw.Close() })
 	conn := tls.Client(raw, n.PKI.ClientConfig(cert))
 	conn.HandshakeContext(t.Context()) // Send and Receive return its error
+	return New(t, conn)
+}
+
+// New returns a client on a connection that the caller has opened and will close.
+func New(t testing.TB, conn *tls.Conn) *Client {
 	const unansweredMax = 1 << 14
 	return &Client{Conn: conn, t: t, expected: make(chan int32, unansweredMax)}
 }
