@@ -18,7 +18,7 @@ import (
 
 var (
 	records      = flag.Int("records", 2_000_000, "in each run of BenchmarkPublishWithArchive")
-	restoreBytes = flag.Int("restore-bytes", 1e9, "of the records in BenchmarkRestore")
+	restoreBytes = flag.Int("restore-bytes", 1e9, "of the records in BenchmarkRestore and BenchmarkTopicRestore")
 )
 
 // flood publishes n records that cannot be compressed through 8 connections to the leader, as fast as it can.

@@ -3,5 +3,6 @@
 // dependencies. `make s3` runs the tests with both, and these are the benchmarks:
 //
 //	go test -C test/s3 -run '^$' -bench PublishWithArchive -benchtime 5x
-//	go test -C test/s3 -run '^$' -bench Restore -benchtime 1x -timeout 1h -args -restore-bytes 5000000000
+//	go test -C test/s3 -run '^$' -bench BenchmarkRestore -benchtime 1x -timeout 1h -args -restore-bytes 5000000000
+//	go test -C test/s3 -run '^$' -bench TopicRestore -benchtime 3x -timeout 1h
 package s3
