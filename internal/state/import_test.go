@@ -179,7 +179,8 @@ func TestImportRefusesBatchesThatDoNotFit(t *testing.T) {
 		"missing offsets":          {l.appendOf(good, sourceBatch(15, 16, 200)), state.StatusInvalid},
 		"offsets after the range":  {l.appendOf(good, sourceBatch(14, 21, 200)), state.StatusInvalid},
 		"a truncated batch":        {l.appendOf(good, good[:20]), state.StatusInvalid},
-		"another importer":         {state.Encode(&state.AppendImport{ID: l.id, Batches: good, By: "eve"}), state.StatusDenied},
+		"another importer": {state.Encode(&state.AppendImport{ID: l.id, Batches: good, By: "eve"}),
+			state.StatusDenied},
 		"another partition": {state.Encode(&state.AppendImport{ID: l.id, Partition: 1, Batches: good, By: "admin"}),
 			state.StatusInvalid},
 	} {
