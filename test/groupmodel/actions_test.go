@@ -16,6 +16,8 @@ type action struct {
 	weight int
 	calm   bool // the model must know its outcome, so it is left out during faults
 	do     func(*scenario)
+
+	needsArchive bool
 }
 
 var actions = []action{
@@ -41,6 +43,7 @@ var actions = []action{
 	{weight: 1, do: inGroup((*scenario).resetGroup), calm: true},
 	{weight: 1, do: (*scenario).addPartition},
 	{weight: 1, do: (*scenario).purgeTopic, calm: true},
+	{weight: 3, do: (*scenario).removeAndRestore, calm: true, needsArchive: true},
 
 	// Tenants with few rights.
 	{weight: 3, do: (*scenario).meddle, calm: true},
@@ -60,7 +63,9 @@ func inGroup(do func(*scenario, *group)) func(*scenario) {
 func (s *scenario) act() {
 	var choices []action
 	for _, a := range actions {
-		choices = append(choices, slices.Repeat([]action{a}, a.weight)...)
+		if !a.needsArchive || s.archive.Bucket != nil {
+			choices = append(choices, slices.Repeat([]action{a}, a.weight)...)
+		}
 	}
 
 	chosen := pick(s.dice, choices...)

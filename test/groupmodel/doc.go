@@ -12,6 +12,7 @@
 //	publish_test.go   publishers
 //	member_test.go    what members do with a job; native_test.go and https_test.go have their protocols
 //	kafka_test.go     a Kafka group
+//	restore_test.go   the removal and the restore of a topic
 //
 // To add an action, write a method of scenario and give it a row in the table. Tell the model what may happen before
 // sending a request, and what has happened after the answer.

@@ -55,7 +55,7 @@ func startScenario(w *world, number int) *scenario {
 	s := &scenario{world: w, dice: d, name: fmt.Sprint("s", number), topic: fmt.Sprintf("jobs.s%d.secret", number)}
 
 	s.spec.Partitions = pick[uint32](d, 1, 1, 2, 3)
-	if w.hasBucket && !d.oneIn(4) {
+	if w.hasTiers && !d.oneIn(4) {
 		s.spec.Tiered = true
 		s.spec.LocalAge = pick(d, time.Second, 3*time.Second)
 	} else {

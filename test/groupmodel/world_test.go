@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -38,7 +40,7 @@ const policy = `
 bindings:
   - identity: spiffe://test.example/client/admin
     allow:
-      - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
+      - {verbs: [publish, subscribe, consume, manage, import], topics: [">"], groups: [">"]}
       - {verbs: [observe, admin]}
   - identity: "spiffe://test.example/client/member/*"
     allow:
@@ -80,21 +82,22 @@ type world struct {
 	cluster   *brokertest.Cluster
 	admin     *client.Client
 	scenarios []*scenario
+	archive   archive.Reader // without a bucket if the cluster has no archive
 
-	hasBucket bool
-	erases    bool
-	heal      func()    // ends the current fault; nil = there is none
-	calmAt    time.Time // when the cluster has recovered from the last fault
+	hasTiers bool
+	erases   bool
+	heal     func()    // ends the current fault; nil = there is none
+	calmAt   time.Time // when the cluster has recovered from the last fault
 }
 
 func startWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, seed: seed, dice: dice{rand.New(rand.NewPCG(seed, 0))}, began: time.Now()}
-	w.hasBucket = w.dice.oneIn(4)
+	w.hasTiers = w.dice.oneIn(4)
 	w.erases = w.dice.oneIn(12)
 
 	var archiveOptions *cluster.ArchiveOptions
-	if w.hasBucket {
-		archiveOptions = newArchive(t)
+	if w.hasTiers || seed%4 == 2 { // An archive slows a seed down, so most have none.
+		archiveOptions = w.newArchive()
 	}
 	onlyPanics := slog.NewTextHandler(logtest.PanicWriter(t, nil), &slog.HandlerOptions{Level: slog.LevelError})
 	w.cluster = brokertest.StartCluster(t, brokertest.Options{
@@ -122,15 +125,24 @@ func startWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-func newArchive(t *testing.T) *cluster.ArchiveOptions {
-	_, public, err := archive.GenerateKey()
+// newArchive sets the reader of a new archive, and returns the options for the nodes.
+func (w *world) newArchive() *cluster.ArchiveOptions {
+	t := w.t
+	private, public, err := archive.GenerateKey()
 	clienttest.Check(t, err)
 	recipients, err := archive.ParseRecipients([]string{public})
+	clienttest.Check(t, err)
+
+	keyFile := filepath.Join(t.TempDir(), "archive.key")
+	clienttest.Check(t, os.WriteFile(keyFile, private, 0o600))
+	keys, err := archive.ReadKeys(keyFile)
 	clienttest.Check(t, err)
 
 	url := "file://" + t.TempDir()
 	folder, err := bucket.Open(url)
 	clienttest.Check(t, err)
+
+	w.archive = archive.Reader{Bucket: folder, Keys: keys}
 	return &cluster.ArchiveOptions{Bucket: folder, URL: url, Recipients: recipients, Keep: time.Hour}
 }
 
