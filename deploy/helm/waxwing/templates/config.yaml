@@ -51,7 +51,7 @@ archive:
 {{- define "waxwing.bindings" -}}
 - identity: spiffe://{{ .Values.trustDomain }}/client/admin
   allow:
-    - {verbs: [publish, subscribe, consume, manage, describe, import], topics: [">"], groups: [">"]}
+    - {verbs: [publish, subscribe, consume, manage, describe], topics: [">"], groups: [">"]}
     - {verbs: [observe, admin, backup]}
     - {verbs: [issue], identities: ["spiffe://{{ .Values.trustDomain }}/client/*"]}
 - identity: spiffe://{{ .Values.trustDomain }}/client/prometheus
