@@ -1,6 +1,7 @@
 package topicrestore_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func (s *site) remove() uint64 {
 }
 
 func (s *site) restore(o topicrestore.Options) (*topicrestore.Result, error) {
-	o.Topic = "jobs"
+	o.Topic = cmp.Or(o.Topic, "jobs")
 	if o.Archive == nil {
 		o.Archive = func(context.Context) (*archive.Catalog, error) { return s.Catalog(), nil }
 	}
