@@ -38,3 +38,20 @@ func (r *Replica) LeaderArchive(ctx context.Context) (_ *protocol.ArchiveStatus,
 
 	return figures.Archive, keep, nil
 }
+
+// ArchiveNeedsPause reports whether the archive works, but is so far behind that many more writes would give it a gap.
+// It is false if the archive fails, or if the leader cannot tell: a pause might then never end.
+func (r *Replica) ArchiveNeedsPause(ctx context.Context) bool {
+	if r.archiver == nil {
+		return false
+	}
+
+	atRisk := r.reclaimer.Trimmer.LastAtRisk()
+	if r.archiver.FirstNeeded() >= atRisk {
+		return false
+	}
+
+	// What a follower knows of the archive is seconds old.
+	status, _, err := r.LeaderArchive(ctx)
+	return err == nil && status != nil && status.Error == "" && status.Uploaded < atRisk
+}

@@ -122,6 +122,12 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 		return nil, fail
 	}
 
+	// After a gap in the archive, no topic that was removed before it could get its old name back.
+	if c.Node.Replica.ArchiveNeedsPause(c.ctx) {
+		return nil, apierror.New(protocol.CodeOverloaded,
+			"the restore waits for the archive to catch up; if that lasts, see: waxwing cluster status")
+	}
+
 	convert := batch.Import{From: imp.Source.Topic, To: imp.Name, Partition: m.Partition, Limits: c.Node.batchLimits(t)}
 	managed := sync.OnceValue(func() map[state.GroupID]bool { return a.managedGroups(view, imp.Name) })
 	stored := make([]byte, 0, a.size)

@@ -49,8 +49,21 @@ func (t *LogTrimmer) Trim(h storage.Head) {
 	}
 
 	keep := t.keepForFollowers(plan.KeepLog(h.From, h.Point.Index, plan.LogWindow), followerLogTime, nobody)
-	most := min(max(followerLogBytes, followerLogSegments*t.Log.SegmentBytes()), int64(space.Total/followerLogDiskDivisor))
-	t.deleteBefore(max(min(keep, t.Unarchived()), t.RaftLog.FirstWithin(most)))
+	t.deleteBefore(max(min(keep, t.Unarchived()), t.RaftLog.FirstWithin(t.keptBytesMax(space))))
+}
+
+// keptBytesMax returns how much of the log may be kept for followers and for the archive.
+func (t *LogTrimmer) keptBytesMax(space storage.Space) int64 {
+	return min(max(followerLogBytes, followerLogSegments*t.Log.SegmentBytes()), int64(space.Total/followerLogDiskDivisor))
+}
+
+// LastAtRisk returns the last entry that Trim may soon delete even if the archive lacks it, or 0. It leaves half of the
+// space to the writes that go on meanwhile.
+func (t *LogTrimmer) LastAtRisk() uint64 {
+	space := t.Log.Space()
+	safeBytes := min(t.keptBytesMax(space), int64(space.Room()/storage.DiskFactor)) / 2
+
+	return max(t.RaftLog.FirstWithin(safeBytes), 1) - 1
 }
 
 // trimErased deletes the entries up to index, except those that a node needs which is catching up right now. Nodes that
