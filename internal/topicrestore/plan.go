@@ -88,11 +88,14 @@ func (r *restore) warnOfRecords() {
 		}
 
 		for _, lost := range p.Tier.Lost {
-			r.warnf("offsets %d to %d of partition %d were given up in the tier, and do not return", lost.From, lost.End-1,
-				p.Index)
+			r.warnf("offsets %d to %d of partition %d were given up in the tier, and do not return; readers will pass "+
+				"over them without being told of a gap", lost.From, lost.End-1, p.Index)
 		}
 	}
 
+	if advice := purgeAdvice(r.purges, 0); advice != "" {
+		r.warnf("this undoes the removal, but no purge; %s", advice)
+	}
 	if scheduled > 0 {
 		r.warnf("scheduled records that do not return: %d", scheduled)
 	}

@@ -63,6 +63,7 @@ type restore struct {
 	name   string // the name that the topic gets
 
 	source *recovery.TopicSource
+	purges []archive.Change   // of the name, oldest first; nil unless the source is a removal
 	spec   protocol.TopicSpec // the settings of the source, with the operator's changes
 	begun  *protocol.ImportBegun
 	stored uint64 // how many offsets the import has, including those of earlier runs
@@ -83,7 +84,7 @@ func Run(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	}
 
 	if err := r.openSource(ctx); err != nil {
-		return nil, err
+		return nil, r.withEarlierImport(ctx, err)
 	}
 	if err := r.begin(ctx); err != nil {
 		return nil, err
@@ -126,6 +127,13 @@ func (r *restore) begin(ctx context.Context) (err error) {
 	}
 
 	r.begun, err = ask[*protocol.ImportBegun](ctx, r, request)
+
+	// If the name was purged since its removal, the operator wants to undo that, and an earlier restore is no success.
+	inUse := errors.Is(err, client.ErrExists) || err == nil && r.begun.Done
+	if advice := purgeAdvice(r.purges, s.Index); inUse && advice != "" && !r.isCopy() {
+		return fmt.Errorf("topic %s %w; %s; to undo the earlier removal, %w", r.name, client.ErrExists, advice,
+			ErrNeedsNewName)
+	}
 	if errors.Is(err, client.ErrExists) {
 		return fmt.Errorf("topic %s %w; leave it as it is, and %w", r.name, client.ErrExists, ErrNeedsNewName)
 	}

@@ -213,6 +213,9 @@ func TestInterruptedRestoreResumesAndEndsOnce(t *testing.T) {
 		interrupted.wantRefused(topicrestore.Options{Progress: progress}, "canceled", kept)
 		s.wantRefused(topicrestore.Options{Confirm: decline}, errNo.Error(), kept)
 
+		damaged := func(context.Context) (*archive.Catalog, error) { return nil, archive.ErrCorrupt }
+		s.wantRefused(topicrestore.Options{Archive: damaged}, "--abort", kept)
+
 		resumed := s.wantRestored(topicrestore.Options{}, bodies...)
 		if resumed.ResumedAt == 0 || resumed.AlreadyDone {
 			t.Errorf("the run has not resumed: %+v", resumed)
@@ -309,5 +312,24 @@ func TestDamageAfterTheQuestionDropsTheImport(t *testing.T) {
 		object := slices.Max(s.Objects("log"))
 		damage := func(*topicrestore.Result) error { return os.Truncate(object, 100) }
 		s.wantRefused(topicrestore.Options{Confirm: damage}, filepath.Base(object), dropped)
+	})
+}
+
+func TestPurgeIsNotTakenForARemoval(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		purge := func() (advice string) {
+			s.publish("a")
+			_, err := s.Client.Topics().Purge(t.Context(), "jobs")
+			s.Check(err)
+
+			return fmt.Sprintf("--before %d --as NEW", s.AwaitLeader().Replica.View().Applied())
+		}
+
+		advice := purge()
+		s.remove()
+		wantWarnings(t, s.wantRestored(topicrestore.Options{}), advice)
+
+		advice = purge()
+		s.wantRefused(topicrestore.Options{}, advice, dropped)
 	})
 }

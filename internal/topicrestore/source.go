@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -72,6 +73,7 @@ func (r *restore) openSource(ctx context.Context) (err error) {
 		return &ChoiceError{removals}
 	}
 
+	r.purges = purges
 	r.result.RemovedBy = removals[chosen].By
 	r.source, err = archived.BeforeRemoval(ctx, removals[chosen])
 	return err
@@ -93,13 +95,38 @@ func (r *restore) openArchive(ctx context.Context, c *archive.Catalog) (*recover
 func noRemovalError(c *archive.Catalog, purges []archive.Change) error {
 	advice := "for a copy of any moment, use --at TIME --as NEW"
 	if len(purges) > 0 {
-		last := purges[len(purges)-1]
-		advice = fmt.Sprintf("for a copy from before the purge of %s, use --before %d --as NEW",
-			last.Time.Format(time.RFC3339), last.Index)
+		advice = purgeAdvice(purges, 0)
 	}
 
 	return fmt.Errorf("the removal was %w in the archive of cluster %s, which has %v; if the archive is behind, try "+
 		"again later; %s", client.ErrNotFound, c.Cluster, c.Periods, advice)
+}
+
+// purgeAdvice says how to undo the last purge. It returns "" unless there is one after the given entry.
+func purgeAdvice(purges []archive.Change, after uint64) string {
+	if len(purges) == 0 || purges[len(purges)-1].Index <= after {
+		return ""
+	}
+
+	last := purges[len(purges)-1]
+	return fmt.Sprintf("for a copy from before the purge of %s, use --before %d --as NEW",
+		last.Time.Format(time.RFC3339), last.Index)
+}
+
+// isReserved reports whether an unfinished import has the name.
+func (r *restore) isReserved(imports []protocol.ImportStatus) bool {
+	return slices.ContainsFunc(imports, func(running protocol.ImportStatus) bool { return running.Topic == r.name })
+}
+
+// withEarlierImport adds ErrUnfinished to an error of openSource if an earlier run has left an import. That is not
+// dropped, because this run may merely have a wrong URL or key.
+func (r *restore) withEarlierImport(ctx context.Context, cause error) error {
+	status, err := r.client.Cluster().Status(ctx)
+	if err != nil || !r.isReserved(status.Imports) {
+		return cause
+	}
+
+	return fmt.Errorf("%w; %w", cause, ErrUnfinished)
 }
 
 // lastEntry returns the entry that the archive must have for a search to find every removal.
@@ -112,10 +139,8 @@ func (r *restore) lastEntry(ctx context.Context) (index uint64) {
 	status, _ := r.client.Cluster().Status(ctx)
 
 	// An earlier run has found the removal, and the archive may be busy with the records of that run.
-	for _, running := range status.Imports {
-		if running.Topic == r.name {
-			return 0
-		}
+	if r.isReserved(status.Imports) {
+		return 0
 	}
 
 	for _, member := range status.Members {
