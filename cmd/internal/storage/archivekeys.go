@@ -110,7 +110,8 @@ func withAdvice(err error) error {
 		// With a nested error, the object is a base, and the fault is in one of its segments.
 		if segment, ok := errors.AsType[*archive.ObjectError](object.Err); ok {
 			advice = append(advice, "to try an older base, use --ignore "+object.Name,
-				"to use a later copy of the segment, or else lose its records, use --ignore "+segment.Name)
+				"to use a later copy of the segment, or else lose its records (not with 'topic restore'), use --ignore "+
+					segment.Name)
 		} else {
 			advice = append(advice, "to do without it, use --ignore "+object.Name)
 		}
