@@ -23,6 +23,9 @@ const (
 	RecoverEpochMax Epoch = 2_000_000_000
 
 	ancestorsMax = 32 // Beyond this number, the oldest ancestor is forgotten.
+
+	// ancestorEndsMax keeps repeated imports from growing an ancestor for ever. That many end offsets take 16 MiB.
+	ancestorEndsMax = 1 << 20
 )
 
 // Ancestor is a cluster from which this one was recovered or restored, as of the last entry that both have. The
@@ -35,7 +38,7 @@ type Ancestor struct {
 	TimeMs  int64    // log time, unix ms
 	Members []Member // its nodes, except removed ones and standbys; only the fields of SetMember are set
 
-	ends []Position // the end offsets of all its partitions, sorted by partition id
+	ends []Position // the end offsets of its partitions and of their restored successors, sorted by partition id
 }
 
 // End returns the offset after the last record of a partition that this cluster has inherited from the ancestor. It
@@ -100,6 +103,34 @@ func (m *Machine) addAncestor() {
 
 	kept := m.next.ancestors[max(len(m.next.ancestors)+1-ancestorsMax, 0):]
 	m.next.ancestors = append(slices.Clone(kept), a)
+}
+
+// inheritEpochs gives the partitions of a restored topic the end offsets that its former partitions have in each
+// ancestor. Otherwise a Kafka consumer whose last record is from an earlier epoch would go back to the first offset.
+func (pl placer) inheritEpochs(former []topic.PartitionID, t *Topic) {
+	view := &pl.m.next
+	view.ancestors = slices.Clone(view.ancestors)
+
+	for i, a := range view.ancestors {
+		var added []Position
+		for index, id := range former {
+			// The former ids are the importer's word, so an end must not lie beyond the restored partition.
+			part := pl.m.parts[t.Partitions[index]]
+			end, had := a.End(id)
+			_, known := a.End(part.id)
+			if had && !known {
+				added = append(added, Position{part.id, min(end, part.next)})
+			}
+		}
+		if len(added) == 0 || len(a.ends) >= ancestorEndsMax {
+			continue
+		}
+
+		changed := *a
+		changed.ends = slices.Concat(a.ends, added)
+		slices.SortFunc(changed.ends, func(x, y Position) int { return cmp.Compare(x.Partition, y.Partition) })
+		view.ancestors[i] = &changed
+	}
 }
 
 // Tags of items in a chunk of ancestors.

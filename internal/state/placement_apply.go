@@ -253,6 +253,7 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 	}
 
 	pl.startOthers(p.Others, t)
+	pl.inheritEpochs(p.head.partitions, t)
 	e.Change |= ChangedGroups
 }
 

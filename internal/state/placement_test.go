@@ -217,6 +217,28 @@ func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
 	}
 }
 
+// TestARestoredTopicKeepsTheEndsOfEarlierEpochs is about a Kafka consumer that has read its last record before a
+// recovery. It still commits with that epoch, and the broker moves such a commit back to the end of the epoch.
+func TestARestoredTopicKeepsTheEndsOfEarlierEpochs(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	first := l.topic("q").Partitions[0]
+	want := l.m.View().NextOffset(first)
+
+	l.apply(state.Encode(&state.Init{ClusterID: "first"}))
+	l.recover(100)
+	l.apply(publish(first, "later", 9, 0, 0, 2))
+
+	for range 2 {
+		l.remove("q").restore()
+		l.restart(state.Limits{})
+
+		_, got := l.m.View().EndOfEpoch(l.topic("q").Partitions[0], state.FirstEpoch)
+		if got != want {
+			t.Errorf("the first epoch ends at offset %d, want %d", got, want)
+		}
+	}
+}
+
 func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
 	remove := state.Encode(&state.DeleteGroup{Name: "workers"})
 	create := func(name topic.Name) []byte {
