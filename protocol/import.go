@@ -39,7 +39,7 @@ type ImportBegin struct {
 	Spec   TopicSpec     `json:"spec"`
 	Ranges []ImportRange `json:"ranges" max:"4096"` // one for each partition
 
-	// CreatedMs and AddedMs say when the topic was created, and when it got more partitions. A copy leaves them out.
+	// CreatedMs and AddedMs say when the topic was created, and when it got more partitions. A copy is created now.
 	CreatedMs int64   `json:"created_ms"`
 	AddedMs   []int64 `json:"added_ms" max:"4096"`
 }

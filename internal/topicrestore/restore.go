@@ -117,9 +117,9 @@ func (r *restore) begin(ctx context.Context) (err error) {
 		Topic:       r.Topic,
 		Incarnation: uint64(s.Topic.Incarnation),
 	}}
+	request.AddedMs = s.Topic.AddedMs // Groups need these times to keep the order of a key that has changed partitions.
 	if !r.isCopy() {
 		request.CreatedMs = s.Topic.CreatedMs
-		request.AddedMs = s.Topic.AddedMs
 	}
 	for _, p := range s.Partitions {
 		request.Ranges = append(request.Ranges, protocol.ImportRange{From: int64(p.Low), End: int64(p.Next)})

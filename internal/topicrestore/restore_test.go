@@ -252,6 +252,60 @@ func TestOperatorIsAskedAgainIfLessReturns(t *testing.T) {
 	})
 }
 
+func TestCopyKnowsWhenItsPartitionsWereAdded(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.publish("a")
+		_, err := s.Client.Topics().Alter(t.Context(), "jobs", client.TopicSpec{Partitions: 5})
+		s.Check(err)
+
+		original, _ := s.AwaitLeader().Replica.View().Topic("jobs")
+		s.remove()
+		s.wantRestored(topicrestore.Options{As: "copy"}, "a")
+
+		copied, _ := s.AwaitLeader().Replica.View().Topic("copy")
+		if !slices.Equal(copied.AddedMs, original.AddedMs) {
+			t.Errorf("partitions were added at %v, want %v", copied.AddedMs, original.AddedMs)
+		}
+	})
+}
+
+func TestDeadLetterOfACopyFindsItsOriginalOnlyThere(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.publish("a")
+		s.remove()
+		s.wantRestored(topicrestore.Options{As: "copy"}, "a")
+
+		spec := client.GroupSpec{Topics: []string{"copy"}, DeadLetter: "orders"}
+		_, err := s.Client.Groups().Create(t.Context(), "workers", spec, client.Earliest())
+		s.Check(err)
+
+		consumer, err := s.Client.OpenConsumer(t.Context(), "workers", client.ConsumeOptions{})
+		s.Check(err)
+		job, err := consumer.Next(t.Context())
+		s.Check(err)
+		s.Check(job.Term(t.Context(), "bad"))
+
+		replayable := func() (count int) {
+			for record, err := range s.Client.Groups().DeadRecords(t.Context(), "workers") {
+				s.Check(err)
+				if record.DeadLetterTopic != "" && !record.Gone {
+					count++
+				}
+			}
+			return count
+		}
+		if replayable() != 1 {
+			t.Error("the dead letter cannot be replayed")
+		}
+
+		s.Check(s.Client.Topics().Delete(t.Context(), "copy"))
+		s.wantRestored(topicrestore.Options{As: "copy", RepeatForGroups: true}, "a")
+		if replayable() != 0 {
+			t.Error("the dead letter would replay a record of a later topic")
+		}
+	})
+}
+
 func wantWarnings(t *testing.T, r *topicrestore.Result, texts ...string) {
 	t.Helper()
 	if !slices.EqualFunc(r.Warnings, texts, strings.Contains) {

@@ -303,8 +303,14 @@ func (p *deadLetterPage) originOf(deadLetter *batch.Batch) (state.Partition, boo
 		return state.Partition{}, false
 	}
 
+	// The records of a restored copy are older than their topic. Only their death shows that the topic existed.
+	existedMs := o.TimeMs
+	if p.view.Import(topic.Name(o.Topic)) != nil {
+		existedMs = deadLetter.TimeMs
+	}
+
 	t, ok := p.view.Topic(topic.Name(o.Topic))
-	if !ok || t.CreatedMs > o.TimeMs || int(o.Partition) >= len(t.Partitions) {
+	if !ok || t.CreatedMs > existedMs || int(o.Partition) >= len(t.Partitions) {
 		return state.Partition{}, false
 	}
 
