@@ -313,6 +313,15 @@ func TestImportRefusesInvalidStepsAsAWhole(t *testing.T) {
 		s.want(s.frame(0, "", make([]batch.Meta, 5000)...), protocol.CodeTooLarge, "in a frame")
 		s.want(&protocol.ImportPositions{Name: "jobs", ID: s.id}, protocol.CodeInvalid, "")
 
+		for _, forged := range []*batch.Origin{
+			{Topic: "a\x1b[2J"},
+			{Topic: "a", TimeMs: math.MaxInt64},
+			{Topic: "a", TimeMs: math.MinInt64},
+			{Topic: "a", Partition: math.MaxUint32},
+		} {
+			s.want(s.frame(0, "", batch.Meta{Origin: forged}), protocol.CodeInvalid, "its origin")
+		}
+
 		frame := s.frame(0, "", batch.Meta{})
 		frame.Batches = batch.Append(frame.Batches, &batch.Meta{BaseOffset: 1, Count: 1}, []byte("garbage"))
 		s.want(frame, protocol.CodeInvalid, "offset 1 of partition 0")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -135,6 +136,9 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 	for i := range a.batches {
 		b := &a.batches[i]
 		header, err := convert.Header(b)
+		if err == nil && b.IsDeadLetterIn(convert.From) {
+			err = checkOrigin(b.Origin)
+		}
 		if err != nil {
 			return nil, a.refusal(b, err)
 		}
@@ -153,6 +157,20 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 
 	return state.Encode(&state.AppendImport{ID: imp.ID, Partition: m.Partition, Batches: stored,
 		By: string(c.Peer.Principal), SPKI: c.Peer.SPKI, PolicyVersion: auth.Policy}), nil
+}
+
+// checkOrigin refuses an origin that no broker can have given a dead letter. Readers print its topic as it is, and
+// Python has no time after the year 9999.
+func checkOrigin(o *batch.Origin) error {
+	if _, err := topic.ParseName(o.Topic); err != nil {
+		return fmt.Errorf("its origin: %w", err)
+	}
+
+	if o.Partition >= setting.PartitionsMax || o.TimeMs < 0 || time.UnixMilli(o.TimeMs).UTC().Year() > 9999 {
+		return errors.New("the partition or the time of its origin is out of range")
+	}
+
+	return nil
 }
 
 // managedGroups returns the groups that send their dead letters to a topic, and on which the caller has manage.
