@@ -83,6 +83,21 @@ func TestPreviewCountsRecordsAndUnfinishedGroups(t *testing.T) {
 	})
 }
 
+func TestPreviewCountsDeadLettersOfARemovedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := pagetest.New(t, brokertest.Options{Memory: true})
+		s.Publish("orders", pagetest.Orders(1)...)
+		s.Group("billing", "orders", "dead")
+		s.Reject("billing", "bad")
+
+		if err := s.Ops.Topics().Delete(t.Context(), "orders"); err != nil {
+			t.Fatal(err)
+		}
+
+		wantPreview(t, s.Nodes["n1"], "ops", &protocol.TopicPreview{Name: "dead"}, "billing", "up to 1 dead")
+	})
+}
+
 func TestPreviewPromisesOnlyAWorkingArchive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.NewSite(t, 3)

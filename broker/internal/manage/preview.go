@@ -82,12 +82,13 @@ func (p *preview) recordLines() []string {
 // groupLines names the groups that have not finished the records. It only counts those that the caller may not see.
 func (p *preview) groupLines() (lines []string) {
 	subject := p.caller.Subject()
+	unclaimed := p.unclaimed()
 	var hidden, omitted int
 
 	for _, name := range p.view.MatchingGroups(p.topic.Name) {
 		// As in describeQueue, the manager of a queue sees the groups that are attached to it.
 		visible := session.DescribingGroup.Decide(subject, name).Allow || p.view.Attachment(p.topic.Name, name) != nil
-		line := p.groupLine(name)
+		line := p.groupLine(name, unclaimed)
 
 		switch {
 		case line == "":
@@ -114,7 +115,7 @@ func (p *preview) groupLines() (lines []string) {
 }
 
 // groupLine says what a group of either kind still needs of the topic. It returns "" if the group needs nothing.
-func (p *preview) groupLine(name topic.Name) string {
+func (p *preview) groupLine(name topic.Name, unclaimed uint64) string {
 	g, native := p.view.Group(name)
 	if !native {
 		return p.kafkaGroupLine(name)
@@ -122,12 +123,7 @@ func (p *preview) groupLine(name topic.Name) string {
 
 	var pending, dead uint64
 	if g.Spec.DeadLetterTopic() == p.topic.Name {
-		p.view.TopicsOf(&g.Spec, func(source *state.Topic) bool {
-			_, copied := p.died(g, source)
-			dead += copied
-			return true
-		})
-		dead = min(dead, p.openDeadLetters(g))
+		dead = min(p.copiedBy(g)+unclaimed, p.openDeadLetters(g))
 	} else {
 		for _, id := range p.topic.Partitions {
 			pending += p.lag.Native(g, id).Records + p.held(id)
@@ -182,6 +178,33 @@ func (p *preview) died(g *state.Group, t *state.Topic) (parked, copied uint64) {
 	}
 
 	return parked, all - min(all, parked)
+}
+
+// copiedBy counts the records of all its present topics that a group may have copied to dead letters.
+func (p *preview) copiedBy(g *state.Group) (count uint64) {
+	p.view.TopicsOf(&g.Spec, func(source *state.Topic) bool {
+		_, copied := p.died(g, source)
+		count += copied
+		return true
+	})
+
+	return count
+}
+
+// unclaimed counts the offsets of the topic that copiedBy attributes to no group. They may be dead letters from a
+// removed topic, and so the last copy of any group's jobs.
+func (p *preview) unclaimed() (count uint64) {
+	for _, id := range p.topic.Partitions {
+		count += uint64(p.view.NextOffset(id))
+	}
+
+	for g := range p.view.Groups("") {
+		if g.Spec.DeadLetterTopic() == p.topic.Name {
+			count -= min(count, p.copiedBy(g))
+		}
+	}
+
+	return count
 }
 
 // openDeadLetters counts the records in a group's dead-letter topic that it has neither replayed nor purged. Some of
