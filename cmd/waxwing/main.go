@@ -29,6 +29,7 @@ func signals() (context.Context, context.CancelFunc) {
 
 // run runs one command line and returns its exit code.
 func run(ctx context.Context, a *cli.App, args []string) int {
+	a.Interrupted = ctx.Done()
 	a.WatchOutput()
 
 	c := root.NewCommand(a)

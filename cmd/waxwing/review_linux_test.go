@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -50,6 +51,21 @@ func (s *watchedScreen) Write(b []byte) (int, error) {
 		s.onQuestion()
 	}
 	return len(b), nil
+}
+
+func TestInterruptEndsAQuestion(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	_, input := openTerminal(t)
+	screen := &watchedScreen{onQuestion: interrupt}
+	env := map[string]string{"WAXWING_CONFIG_DIR": t.TempDir()}
+	a := &cli.App{Stdin: input, Stdout: screen, Stderr: screen, Env: func(key string) string { return env[key] }}
+
+	code := run(ctx, a, []string{"group", "rm", "billing"})
+	if code != cli.ExitInterrupt {
+		t.Errorf("got exit code %d, want %d\n%s", code, cli.ExitInterrupt, screen.text)
+	}
 }
 
 func TestOlderPolicyFileAsksAtATerminal(t *testing.T) {

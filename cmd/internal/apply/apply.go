@@ -109,7 +109,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		return &cli.ExitError{Code: cli.ExitFailure}
 	case changes[len(changes)-1].Action == "delete": // deletions come last, so this finds out if there are any
 		if a.Flags.Output == "json" { // The JSON comes too late for the decision.
-			a.Infof("%s", strings.TrimSpace(describe(changes)))
+			a.ShowStakes(strings.TrimSpace(describe(changes)))
 		}
 		if err := a.Confirm("Make " + count + ", including the deletions?"); err != nil {
 			return err

@@ -11,6 +11,8 @@ type App struct {
 	HangUp         func()         // closes all sockets before Exit; nil leaves that to the kernel
 	Exit           func(code int) // ends the process at once, for fatal errors only
 
+	Interrupted <-chan struct{} // is closed by a signal to stop, which also ends a question; may be nil
+
 	Flags GlobalFlags
 	Work  Work // the kind of command that is running
 

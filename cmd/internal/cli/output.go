@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -244,6 +245,13 @@ func IsTerminal(stream any) bool {
 // CanAsk reports whether a person can answer a question.
 func (a *App) CanAsk() bool { return !a.Flags.noInput && IsTerminal(a.Stdin) }
 
+// ShowStakes prints what the user must know to answer Confirm. -q hides it only together with -y.
+func (a *App) ShowStakes(text string) {
+	if !a.Flags.Quiet || !a.Flags.yes {
+		fmt.Fprintln(a.Stderr, text)
+	}
+}
+
 // Confirm asks a yes/no question. The default is no.
 func (a *App) Confirm(question string) error {
 	switch {
@@ -254,7 +262,7 @@ func (a *App) Confirm(question string) error {
 	}
 
 	fmt.Fprintf(a.Stderr, "%s [y/N] ", question)
-	answer, err := bufio.NewReader(a.Stdin).ReadString('\n')
+	answer, err := a.readAnswer()
 	if err != nil && err != io.EOF {
 		return err
 	}
@@ -262,6 +270,27 @@ func (a *App) Confirm(question string) error {
 		return nil
 	}
 	return &ExitError{ExitFailure, errNotConfirmed}
+}
+
+// readAnswer reads a line, unless the command is interrupted first. A read from a terminal cannot be cancelled, so it
+// then lasts until the process ends.
+func (a *App) readAnswer() (string, error) {
+	var line string
+	done := make(chan error, 1)
+
+	go func() {
+		var err error
+		line, err = bufio.NewReader(a.Stdin).ReadString('\n')
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		return line, err
+	case <-a.Interrupted:
+		fmt.Fprintln(a.Stderr)
+		return "", context.Canceled
+	}
 }
 
 // FormatTime returns RFC 3339 in UTC with milliseconds, or "-" if there is no time.

@@ -178,7 +178,7 @@ func newTopicPurge(a *cli.App) *cobra.Command {
 // confirmLoss shows what would be deleted, and asks. It also shows that with -y, so the log of a script has it.
 func confirmLoss(a *cli.App, loss client.TopicLoss, question string) error {
 	for _, line := range loss.Lines {
-		a.Infof("%s", cli.Printable(line))
+		a.ShowStakes(cli.Printable(line))
 	}
 
 	return a.Confirm(question)
