@@ -35,7 +35,11 @@ async def produce(job):
     codec = None if job["Compression"] == "none" else job["Compression"]
     async with connect(AIOKafkaProducer, job, enable_idempotence=job["Idempotent"], compression_type=codec) as producer:
         async for number, record in records():
-            sent = await producer.send(job["Topic"], **record)
+            try:
+                sent = await producer.send(job["Topic"], **record)
+            except Exception as error:  # The client refuses a record at once while it knows that the topic is gone.
+                driver.print_answer(number, 0, error)
+                continue
             sent.add_done_callback(functools.partial(print_answer, number))
 
 

@@ -12,8 +12,11 @@ def produce(job):
 
     def send():
         for number, key, value, headers, time_ms in driver.records():
-            producer.produce(job["Topic"], key=key, value=value, headers=headers, timestamp=time_ms,
-                             on_delivery=lambda error, m, n=number: driver.print_answer(n, m.offset(), error))
+            try:
+                producer.produce(job["Topic"], key=key, value=value, headers=headers, timestamp=time_ms,
+                                 on_delivery=lambda error, m, n=number: driver.print_answer(n, m.offset(), error))
+            except Exception as error:  # The client refuses a record at once while it knows that the topic is gone.
+                driver.print_answer(number, 0, error)
 
     sender = threading.Thread(target=send)
     sender.start()
