@@ -139,6 +139,21 @@ func TestOnlyTheLastTopicWithRecordsGetsItsOldName(t *testing.T) {
 	})
 }
 
+func TestCopyOfAProtectedTopicIsProtected(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.create(client.TopicSpec{Protected: true})
+		s.publish("a")
+
+		now := s.AwaitLeader().Replica.View().Applied()
+		s.wantRestored(topicrestore.Options{Entry: now, As: "copy"}, "a")
+
+		err := s.Client.Topics().Delete(t.Context(), "copy")
+		if !errors.Is(err, client.ErrConflict) {
+			t.Errorf("the removal of the copy ends with %v, want a conflict", err)
+		}
+	})
+}
+
 func TestOldNameWaitsForRemovalsThatAreNotArchived(t *testing.T) {
 	logtest.Expect(t, "archiving failed")
 	onSite(t, func(t *testing.T, s *site) {
