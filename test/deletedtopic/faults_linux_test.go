@@ -36,7 +36,6 @@ func TestFailedRestoreLeavesNothingBehind(t *testing.T) {
 	intact, err := os.ReadFile(object)
 	must(t, err)
 
-	freeWithTopic := s.freeBytes("data-n1")
 	must(t, s.admin.Topics().Delete(t.Context(), orders))
 
 	changed := slices.Clone(intact)
@@ -52,8 +51,16 @@ func TestFailedRestoreLeavesNothingBehind(t *testing.T) {
 	s.checkRestoreFails("no space left.*--scratch")
 	must(t, filler.Close())
 
-	// The dropped imports leave the disk by themselves. After the erasure, no more space will become free.
-	s.await("the node to free its disk", func() bool { return s.freeBytes("data-n1") > freeWithTopic+topicBytes*3/4 })
+	// The dropped imports leave the disk by themselves. Free space would not show it, as the raft log varies in size.
+	s.await("the node to delete its segments", func() bool {
+		const alwaysKept = 4 // the two newest sealed segments, the active one, and the next
+		left, err := os.ReadDir(s.File("data-n1/storage/segments"))
+		must(t, err)
+
+		return len(left) <= alwaysKept
+	})
+
+	// After the erasure, no more space will become free.
 	s.erase()
 
 	// The topic would fit, but not above the node's guard. Other topics must not notice.
