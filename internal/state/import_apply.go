@@ -368,7 +368,7 @@ func (im importer) abort(c *AbortImport, e *Effects) Result {
 
 // drop removes an unfinished import. Its records leave the disks and the bucket like those of any deleted topic.
 func (im importer) drop(imp *Import, e *Effects) {
-	placer{im.m}.unstage(imp.ID)
+	placer(im).unstage(imp.ID)
 	btree.Delete(&im.m.next.imports.unfinished, imp.Name)
 	im.m.removeTopic(im.m.next.TopicByIncarnation(imp.ID), e)
 }

@@ -49,7 +49,7 @@ func newSite(t *testing.T, nodes int) *site {
 		}})
 	s := &site{Cluster: cluster, t: t}
 
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	must(t, err)
 	must(t, os.WriteFile(s.File("archive.key"), []byte(key.String()), 0o600))
 	must(t, os.Mkdir(s.File("scratch"), 0o700))
