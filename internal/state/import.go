@@ -23,6 +23,9 @@ const (
 	// ImportsMax is how many imports can be unfinished at a time.
 	ImportsMax = 16
 
+	// IdentityImportsMax is how many of those one identity can have, so that it cannot keep others from restoring.
+	IdentityImportsMax = ImportsMax / 2
+
 	// ImportIdleMax is the log time without progress after which the leader drops an import.
 	ImportIdleMax = 24 * time.Hour
 

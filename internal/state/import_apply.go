@@ -47,6 +47,9 @@ func (im importer) begin(c *BeginImport, e *Effects) Result {
 		return im.resume(old, c, spec)
 	case btree.Len(&view.imports.unfinished) >= ImportsMax:
 		return limitReached(LimitImports, "at most %d topics can be restored at a time; finish or abort one", ImportsMax)
+	case im.unfinishedOf(c.By) >= IdentityImportsMax:
+		return limitReached(LimitImports, "an identity can restore at most %d topics at a time; finish or abort one",
+			IdentityImportsMax)
 	}
 
 	r, ok := m.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
@@ -72,6 +75,17 @@ func (im importer) begin(c *BeginImport, e *Effects) Result {
 	im.noteProgress(&Import{Name: c.Name, ID: id, Source: c.Source, By: c.By, Index: view.applied, BeganMs: view.timeMs,
 		Ranges: c.Ranges, lastMs: make([]int64, len(c.Ranges))})
 	return Result{Created: true, Incarnation: id}
+}
+
+// unfinishedOf counts the unfinished imports of an identity.
+func (im importer) unfinishedOf(by string) (n int) {
+	for imp := range im.m.next.Imports() {
+		if imp.By == by {
+			n++
+		}
+	}
+
+	return n
 }
 
 // hiddenSpec checks a BeginImport, and returns the settings of its hidden topic. None of them deletes a record. The

@@ -222,13 +222,19 @@ func TestBeginImportIsChecked(t *testing.T) {
 		}
 	}
 
-	for i := range state.ImportsMax - 1 {
-		l.begin.Name = topic.Name(strings.Repeat("a", topic.MaxBytes-i))
-		l.step(state.StatusOK, state.Encode(&l.begin))
-	}
+	for running := 1; running <= state.ImportsMax; running++ {
+		l.begin.Name = topic.Name(strings.Repeat("a", topic.MaxBytes+1-running))
+		if running%state.IdentityImportsMax == 0 {
+			l.step(state.StatusLimit, state.Encode(&l.begin))
+			l.begin.By += "-colleague"
+		}
 
-	l.begin.Name = "one-too-many"
-	l.step(state.StatusLimit, state.Encode(&l.begin))
+		want := state.StatusOK
+		if running == state.ImportsMax {
+			want = state.StatusLimit
+		}
+		l.step(want, state.Encode(&l.begin))
+	}
 }
 
 func TestDroppedImportLeavesNothing(t *testing.T) {
