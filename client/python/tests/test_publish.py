@@ -98,6 +98,26 @@ def test_a_lost_answer_stores_nothing_twice(waxwing: Client, proxy: Proxy, name:
     assert bodies(waxwing, name) == stored
 
 
+def test_a_publish_does_not_time_out_with_an_earlier_one_to_the_same_topic(proxy: Proxy, name: str) -> None:
+    timeout = 3
+
+    async def seconds_until_failure(client: AsyncClient, delay: float) -> float:
+        await asyncio.sleep(delay)
+        began = time.monotonic()
+        with pytest.raises(mq.UnavailableError):
+            await client.publish(name, "never stored")
+        return time.monotonic() - began
+
+    async def main() -> None:
+        async with AsyncClient(servers=proxy.address, discovery=False, timeout=timeout) as client:
+            proxy.down = True
+            proxy.cut()
+            waits = await asyncio.gather(seconds_until_failure(client, 0), seconds_until_failure(client, timeout / 2))
+            assert min(waits) > timeout * 0.95  # A slow machine only makes them longer.
+
+    asyncio.run(main())
+
+
 def test_a_timeout_is_unknown_only_if_the_record_was_sent(waxwing: Client, proxy: Proxy, name: str) -> None:
     with Client(servers=proxy.address, discovery=False, timeout=3) as client:
         client.publish(name, "first")

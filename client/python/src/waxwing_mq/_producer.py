@@ -27,7 +27,7 @@ from ._pending import STALLED, Watchdog
 from ._scope import ClientFailures, FailedRecord, Failures, LogRun, Scope, Tally, current_scope
 from ._signal import Signal
 from ._wire import Fields
-from .errors import ClosedError, Failure, WaxwingError, shared_producer_error, unknown
+from .errors import ClosedError, Failure, UnavailableError, WaxwingError, shared_producer_error, unknown
 from .records import Ack, time_of
 
 T = TypeVar("T")
@@ -290,6 +290,17 @@ class Producer:
         if (topic := self._topics.get(name)) and not topic.stale:
             return topic
 
+        # A question that is already under way may run out of time before this caller does.
+        if name in self._resolving:
+            try:
+                return await self._await_topic(name, deadline)
+            except UnavailableError:
+                if deadline <= monotonic():
+                    raise
+
+        return await self._await_topic(name, deadline)
+
+    async def _await_topic(self, name: str, deadline: float) -> Topic:
         # Callers share the task. Unlike wait_for, asyncio.wait does not cancel it when one of them gives up.
         task = self._refresh(name)
         await asyncio.wait([task], timeout=deadline - monotonic() + 0.1)
