@@ -22,6 +22,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
@@ -89,9 +90,12 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 
 // callWith calls f with valid arguments. It returns the error of the call, of its future, or of its iterator.
 func callWith(ctx context.Context, f reflect.Value) error {
+	frame := &protocol.ImportAppend{Name: "orders"}
+	frames := func(yield func(*protocol.ImportAppend, error) bool) { yield(frame, nil) }
 	samples := []any{ctx, "orders", time.Hour, io.Discard, client.SubscribeOptions{Topics: []string{"orders"}},
 		client.AtomicRecord{Topic: "orders"}, &client.DeadRecord{}, &client.ResetPlan{},
-		client.TopicSpec{MaxBytes: 1 << 20}}
+		client.TopicSpec{MaxBytes: 1 << 20}, frame, frames}
+
 	var args []reflect.Value
 	for in := range f.Type().Ins() {
 		if in.Kind() == reflect.Slice { // variadic
@@ -156,7 +160,7 @@ func dialCalls(t *testing.T, s *testCluster) map[string]reflect.Value {
 
 // declaredCalls lists the exported functions and methods with a context, from the source.
 func declaredCalls(t *testing.T) (names []string) {
-	files, err := filepath.Glob("*.go")
+	files, err := filepath.Glob("../*.go")
 	check(t, err)
 	for _, path := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
