@@ -128,7 +128,7 @@ func (t *topicState) pick(key []byte, size int, opt PublishOption) (*batchQueue,
 	if chosen || count == 1 {
 		return t.parts[n], nil
 	}
-	if !t.producer.fitsLocked(t.parts[t.sticky%count].open, 1, size) {
+	if !t.producer.takesLocked(t.parts[t.sticky%count].open, size) {
 		t.sticky++
 	}
 	return t.parts[t.sticky%count], nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -264,6 +265,45 @@ func TestPublishTimeout(t *testing.T) {
 			t.Errorf("after it: %+v, %v", ack, err)
 		}
 	})
+}
+
+// A record that is published late in an outage does not time out with the records before it.
+func TestLateRecordHasItsOwnTimeout(t *testing.T) {
+	for _, resolved := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newFixture(t)
+			w.broker.create("orders", 1)
+			c := w.dial()
+			if resolved {
+				publishMany(t, c, 1)
+			}
+
+			w.broker.mu.Lock()
+			w.broker.onFrame = func(_ *fakeConn, _ uint64, m protocol.Message) bool {
+				switch m.(type) {
+				case *protocol.Publish, *protocol.TopicResolve:
+					return true
+				}
+				return false
+			}
+			w.broker.mu.Unlock()
+
+			// The first records are sent at once. The others wait for their answers, and could share a batch.
+			var waiting sync.WaitGroup
+			for i := range 20 {
+				waiting.Go(func() {
+					began := time.Now()
+					_, err := c.PublishAsync(t.Context(), "orders", client.Record{Body: body(i)}).Wait(t.Context())
+					took := time.Since(began)
+					if !errors.Is(err, client.ErrTimeout) || took < client.DefaultRequestTimeout {
+						t.Errorf("resolved %v: record %d has ended after %v: %v", resolved, i, took, err)
+					}
+				})
+				<-time.After(2100 * time.Millisecond)
+			}
+			waiting.Wait()
+		})
+	}
 }
 
 // If a context ends while a record is in flight, the outcome is unknown.

@@ -59,6 +59,7 @@ type producer struct {
 	freeBytes     int           // their total capacity
 
 	// Timeouts.
+	tick           uint32    // counts the checks for timeouts, which saves reading the clock for each record
 	oldest         time.Time // no pending batch is older than this
 	throttledUntil time.Time // until when the broker is known to delay publishes for their quota
 }
@@ -188,10 +189,16 @@ func (p *producer) openBatchLocked(t *topicState, key []byte, n int, opt Publish
 	if err != nil {
 		return nil, err
 	}
-	if !p.fitsLocked(q.open, 1, n) {
+	if !p.takesLocked(q.open, n) {
 		q.push(p.newBatchLocked(t.name, n))
 	}
 	return q.open, nil
+}
+
+// takesLocked reports whether a new record of n bytes may join b. The records of a batch time out together, so a batch
+// takes none after the tick in which it began. Otherwise, a record late in an outage would fail at once.
+func (p *producer) takesLocked(b *pubBatch, n int) bool {
+	return p.fitsLocked(b, 1, n) && b.tick == p.tick
 }
 
 // fitsLocked reports whether b has room for this many more records, with n bytes in total. A nil batch has none.
@@ -434,10 +441,16 @@ func (p *producer) expire(now time.Time, lastErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	limit := p.client.opts.RequestTimeout
+	if limit < 0 {
+		return
+	}
+
+	p.tick++
+
 	// Walk the topics only if some batch may be too old. Waiting for a quota is no failure, so the timeout starts
 	// again when throttling ends.
-	limit := p.client.opts.RequestTimeout
-	if limit < 0 || now.Sub(p.oldest) <= limit || now.Sub(p.throttledUntil) <= limit {
+	if now.Sub(p.oldest) <= limit || now.Sub(p.throttledUntil) <= limit {
 		return
 	}
 

@@ -40,7 +40,8 @@ type pubBatch struct {
 	merged   []*pubBatch        // batches whose records were moved into this one
 	futures  []Future
 	created  time.Time
-	lastErr  error // why the latest attempt failed
+	tick     uint32 // producer.tick at that time
+	lastErr  error  // why the latest attempt failed
 	state    batchState
 	pins     uint8 // how many writers are reading the records without the lock
 	unknown  bool  // an earlier attempt may be in the log
@@ -56,7 +57,7 @@ type pubBatch struct {
 
 // newBatchLocked returns an empty batch of one part, with room for n bytes.
 func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
-	b := &pubBatch{producer: p, created: time.Now()}
+	b := &pubBatch{producer: p, created: time.Now(), tick: p.tick}
 	b.parts = b.onePart[:]
 	b.stored = b.oneStored[:0]
 	b.futures = b.twoFutures[:0]

@@ -24,7 +24,7 @@ type unroutedBatch struct {
 func (p *producer) unroutedBatchLocked(t *topicState, key []byte, n int, opt PublishOption) *pubBatch {
 	if len(t.unrouted) > 0 {
 		u := &t.unrouted[len(t.unrouted)-1]
-		if u.opt == opt && (u.key == nil) == (key == nil) && bytes.Equal(u.key, key) && p.fitsLocked(u.batch, 1, n) {
+		if u.opt == opt && (u.key == nil) == (key == nil) && bytes.Equal(u.key, key) && p.takesLocked(u.batch, n) {
 			return u.batch
 		}
 	}
@@ -42,7 +42,7 @@ func (p *producer) routeLocked(t *topicState) {
 		switch q, err := t.pick(u.key, b.bytes(), u.opt); {
 		case err != nil:
 			p.finishLocked(b, err)
-		case p.fitsLocked(q.open, b.parts[0].Count, b.bytes()):
+		case p.fitsLocked(q.open, b.parts[0].Count, b.bytes()) && q.open.tick == b.tick:
 			q.open.merge(b)
 		default:
 			q.push(b)
