@@ -135,10 +135,17 @@ func (s *scene) must(err error) {
 	}
 }
 
-// await repeats a check until it succeeds.
+// await repeats a check until it succeeds. It gives up once the scene has failed or run out of time.
 func (s *scene) await(what string, check func() error) {
 	s.Helper()
-	poll.Until(s, what, 100*time.Millisecond, poll.Timeout, check)
+	poll.Until(s, what, 100*time.Millisecond, poll.Timeout, func() error {
+		err := check()
+		if err != nil && s.ctx.Err() != nil {
+			s.Fatalf("the scene has ended while it waited for %s: %v", what, err)
+		}
+
+		return err
+	})
 }
 
 // sideBySide runs a test for each language at once, with a scene of its own. other is the next language.
