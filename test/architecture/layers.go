@@ -25,7 +25,7 @@ var layers = [][]string{
 
 	// Formats and identity.
 	{"protocol/topic", "internal/codec", "internal/bucket", "internal/lineage"},
-	{"protocol/batch"},
+	{"protocol/batch", "internal/topicregex"},
 	{"internal/recordjson"},
 	{"protocol", "identity", "internal/snapshot"},
 	{"internal/renew", "internal/tlsmetrics", "internal/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
