@@ -65,9 +65,10 @@ type queueReview struct {
 
 // groupHistory is what a review needs to know about the past of a group. It never changes.
 type groupHistory struct {
-	group  topic.Name
-	users  []string     // the identities that have joined or altered it, except its creator; the oldest first
-	topics []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
+	group   topic.Name
+	users   []string     // the identities that have joined or altered it, except its creator; the oldest first
+	topics  []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
+	regexes []string     // the regular expressions of those members
 }
 
 func (h *groupHistory) bytes() (n int) {
@@ -78,6 +79,10 @@ func (h *groupHistory) bytes() (n int) {
 	for _, name := range h.topics {
 		n += perItem + len(name)
 	}
+
+	// Each review compiles the expressions, and even a short one can be costly. A high price keeps their number low.
+	const perRegex = 16 * KafkaRegexBytesMax
+	n += perRegex * len(h.regexes)
 
 	return n
 }
@@ -209,7 +214,8 @@ func (v *View) QueuesAmong(names []topic.Name) (queues []*Topic) {
 	return queues
 }
 
-// MatchingQueues returns the queues that a group of either kind uses, whether it is attached to them or not.
+// MatchingQueues returns the queues that a group of either kind uses, whether it is attached to them or not. A
+// regular expression counts only through the partitions that its member has, because there can be many queues.
 func (v *View) MatchingQueues(group topic.Name) []*Topic {
 	if g, ok := v.Group(group); ok {
 		return v.QueuesOf(&g.Spec)
@@ -221,15 +227,24 @@ func (v *View) MatchingQueues(group topic.Name) []*Topic {
 	return nil
 }
 
-// MatchingGroups returns the groups of both kinds that use a topic, whether they are attached to it or not.
-func (v *View) MatchingGroups(name topic.Name) (groups []topic.Name) {
+// MatchingGroups returns the groups of both kinds that use a topic, whether they are attached to it or not. It
+// compiles the regular expressions of Kafka groups, so Apply must not call it.
+func (v *View) MatchingGroups(name topic.Name) []topic.Name {
+	return v.MatchingGroupsWith(name, allRegexes)
+}
+
+func allRegexes(topic.Name) bool { return true }
+func noRegexes(topic.Name) bool  { return false }
+
+// MatchingGroupsWith is MatchingGroups, but compiles the expressions of only those groups that regexesOf accepts.
+func (v *View) MatchingGroupsWith(name topic.Name, regexesOf func(group topic.Name) bool) (groups []topic.Name) {
 	for g := range v.Groups("") {
 		if UsesTopic(&g.Spec, name) {
 			groups = append(groups, g.Name)
 		}
 	}
 	for g := range v.KafkaGroups("") {
-		if slices.Contains(v.kafkaTopics(g), name) {
+		if slices.Contains(v.kafkaTopics(g), name) || v.matchesByRegex(g, name, regexesOf) {
 			groups = append(groups, g.Name)
 		}
 	}

@@ -213,27 +213,34 @@ func (a attacher) rememberUser(group topic.Name, principal string) {
 	creator, _ := view.GroupCreator(group)
 	old := view.attachments.history(group)
 	if principal != creator && !slices.Contains(old.users, principal) {
-		a.setHistory(&groupHistory{group, withNewest(old.users, principal), old.topics})
+		history := *old
+		history.users = withNewest(old.users, principal)
+		a.setHistory(&history)
 	}
 }
 
-// rememberMembers notes the members of a Kafka group. If the last ones have just left, it keeps their topics, because
-// a queue may appear while they restart.
-func (a attacher) rememberMembers(g *KafkaGroup, before *KafkaGeneration) {
+// rememberMembers notes the identities of members as users of their Kafka group.
+func (a attacher) rememberMembers(group topic.Name, members []KafkaMember) {
+	for i := range members {
+		a.rememberUser(group, members[i].Principal)
+	}
+}
+
+// rememberSubscriptions keeps the subscriptions of a Kafka group's last members while the group is empty, because a
+// queue may appear while they restart.
+func (a attacher) rememberSubscriptions(g *KafkaGroup, before *KafkaGeneration) {
 	if !a.m.next.HasAttachments() || a.m.dryRun {
 		return
-	}
-
-	for i := range g.Members {
-		a.rememberUser(g.Name, g.Members[i].Principal)
 	}
 
 	history := *a.m.next.attachments.history(g.Name)
 	if len(g.Members) > 0 {
 		history.topics = nil
+		history.regexes = nil
 	} else if len(before.Members) > 0 {
 		topics := before.topics()
 		history.topics = slices.Clone(topics[:min(len(topics), PositionsMax)])
+		history.regexes = before.regexes()
 	}
 	a.setHistory(&history)
 }
@@ -283,7 +290,7 @@ func (a attacher) attachAllThatCount() {
 	}
 
 	for g := range view.KafkaGroups("") {
-		a.rememberMembers(g, &g.KafkaGeneration)
+		a.rememberMembers(g.Name, g.Members)
 	}
 }
 

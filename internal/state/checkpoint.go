@@ -46,6 +46,7 @@ import (
 //	26 kafka *        node id and Kafka address, by member number
 //	28 kafka group *  [0] a Kafka group, by name; after each, [1] its members, [2] its committed offsets, and [3] its
 //	                  offsets in open transactions. Offsets that let a queue delete records have [4] and [5] instead.
+//	                  A group of the consumer protocol has [6] instead of [0], and other fields in its members.
 //	40 transaction *  [0] a transactional id, by id and principal; after each, [1] its partitions and [2] its groups
 //	41 aborted *      partition, producer, first offset, end, principal
 //	29 erasure *      one item
@@ -54,7 +55,7 @@ import (
 //	60 tiers *        a header with the Tiering; partition ids with their tiers, by id
 //	61 queues *       name, the entry that made it a queue, and whether a review is due; by name
 //	62 attachments *  by queue and group
-//	63 histories *    the past users and topics of a group, by name
+//	63 histories *    the past users, topics and regular expressions of a group, by name
 //	64 writers *      one item
 //	65 imports *      the unfinished imports by name, then the finished ones
 //	70 positions *    the staged positions of groups, by import and number

@@ -27,7 +27,8 @@ func (a *Attachment) committerFields(f *codec.Fields) {
 func (h *groupHistory) item(f *codec.Fields) {
 	codec.Str(f, &h.group, topic.MaxBytes)
 	codec.List(f, &h.users, GroupUsersMax, func(f *codec.Fields, user *string) { codec.Str(f, user, principalBytesMax) })
-	codec.List(f, &h.topics, PositionsMax, func(f *codec.Fields, name *topic.Name) { codec.Str(f, name, topic.MaxBytes) })
+	codec.List(f, &h.topics, PositionsMax, topicNameField)
+	codec.List(f, &h.regexes, KafkaMembersMax, regexField)
 }
 
 func (c *Checkpoint) writeAttachments(w *chunkWriter) {

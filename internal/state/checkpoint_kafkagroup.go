@@ -17,6 +17,7 @@ const (
 
 	kafkaConsumedOffsetTag = 4
 	kafkaConsumedStagedTag = 5
+	kafkaConsumerGroupTag  = 6
 )
 
 // tagField visits the tag of an offset. The choice between the two tags stores CommittedOffset.consumed.
@@ -33,8 +34,15 @@ func (o *CommittedOffset) tagField(f *codec.Fields, plain, consumed uint64) {
 	}
 }
 
+// item visits a group. To read one, set its Type from the tag first.
 func (g *KafkaGroup) item(f *codec.Fields) {
-	tag(f, kafkaGroupTag)
+	if g.Type == KafkaConsumerGroup {
+		tag(f, kafkaConsumerGroupTag)
+		codec.Uint(f, &g.Revision)
+	} else {
+		tag(f, kafkaGroupTag)
+	}
+
 	codec.Str(f, &g.Name, topic.MaxBytes)
 	codec.UintMax(f, &g.CreatedMs, timeMsMax)
 	codec.Str(f, &g.CreatedBy, principalBytesMax)
@@ -42,9 +50,15 @@ func (g *KafkaGroup) item(f *codec.Fields) {
 	g.headFields(f)
 }
 
-func (m *KafkaMember) item(f *codec.Fields) {
-	tag(f, kafkaMemberTag)
-	m.fields(f)
+func (m *KafkaMember) item(t KafkaGroupType) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, kafkaMemberTag)
+		if t == KafkaConsumerGroup {
+			m.consumerFields(f)
+		} else {
+			m.fields(f)
+		}
+	}
 }
 
 func (o *CommittedOffset) item(f *codec.Fields) {
@@ -72,7 +86,7 @@ func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
 		}
 
 		for i := range g.Members {
-			w.add(g.Members[i].item)
+			w.add(g.Members[i].item(g.Type))
 		}
 
 		for o := range g.Offsets() {
@@ -88,8 +102,10 @@ func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
 // readKafkaItem reads a Kafka group, or a member or an offset of the last group.
 func (r *restorer) readKafkaItem(c *codec.Cursor) error {
 	switch t := tagOf(*c); {
+	case t == kafkaConsumerGroupTag:
+		return r.readKafkaGroup(c, KafkaConsumerGroup)
 	case t == kafkaGroupTag || r.lastKafka == nil:
-		return r.readKafkaGroup(c)
+		return r.readKafkaGroup(c, KafkaClassicGroup)
 	case t == kafkaMemberTag:
 		return r.readKafkaMember(c, r.lastKafka)
 	case t == kafkaStagedTag || t == kafkaConsumedStagedTag:
@@ -101,8 +117,9 @@ func (r *restorer) readKafkaItem(c *codec.Cursor) error {
 	return r.readKafkaOffset(c, r.lastKafka)
 }
 
-func (r *restorer) readKafkaGroup(c *codec.Cursor) error {
+func (r *restorer) readKafkaGroup(c *codec.Cursor, t KafkaGroupType) error {
 	g := new(KafkaGroup)
+	g.Type = t
 	if !read(c, g.item) {
 		return nil
 	}
@@ -121,12 +138,26 @@ func (r *restorer) readKafkaGroup(c *codec.Cursor) error {
 
 func (r *restorer) readKafkaMember(c *codec.Cursor, g *KafkaGroup) error {
 	var m KafkaMember
-	if read(c, m.item) && len(g.Members) == KafkaMembersMax {
+	if read(c, m.item(g.Type)) && len(g.Members) == KafkaMembersMax {
 		return checkpointError("Kafka group %q has too many members", g.Name)
 	}
 
 	g.Members = append(g.Members, m)
 	g.bytes += m.Bytes()
+	return nil
+}
+
+// checkKafkaConsumers checks the members of the consumer protocol, as ChangeConsumers does.
+func (r *restorer) checkKafkaConsumers() error {
+	for g := range r.m.next.KafkaGroups("") {
+		if g.Type != KafkaConsumerGroup {
+			continue
+		}
+		if err := g.checkConsumers(g.Members); err != nil {
+			return checkpointError("Kafka group %q: %w", g.Name, err)
+		}
+	}
+
 	return nil
 }
 

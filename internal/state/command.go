@@ -114,6 +114,8 @@ const (
 	kindUntracedSchedule kind = 161
 
 	kindUnprotectTopic kind = 170
+
+	kindChangeConsumers kind = 181
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -194,6 +196,8 @@ var addedInVersion2 = map[kind]handler{
 
 	kindUnprotectTopic: change("unprotect a topic", onUnprotectTopic, tried,
 		func(c *UnprotectTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+
+	kindChangeConsumers: handle("change members of a Kafka group", onChangeConsumers, tried|aboutData),
 
 	kindStagePositions: handle("stage positions of groups", onStagePositions, 0),
 

@@ -79,6 +79,7 @@
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.
 //   - A name belongs to a native group or to a Kafka group. While a Kafka group has members, only they commit offsets
 //     outside transactions.
+//   - The members of a Kafka group speak one protocol. With the consumer protocol, a partition has at most one owner.
 //   - Every command except a publish is safe to repeat, or carries a version to compare.
 //   - Everything that clients can make grow has a limit, and most of it is counted per identity (usage.go).
 //   - Nothing keeps a reference to the bytes of an entry.

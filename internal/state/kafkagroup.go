@@ -43,12 +43,27 @@ type KafkaGroup struct {
 	bytes    int                                // the estimated memory of members and offsets
 }
 
-// KafkaGeneration is the outcome of a rebalance.
+// KafkaGeneration is the outcome of a classic rebalance, or the current members of a consumer group.
 type KafkaGeneration struct {
-	Generation   int
+	Generation   int           // The consumer protocol calls it the epoch of the group.
 	ProtocolType string        // "consumer", "connect"
 	Protocol     string        // the assignor
-	Members      []KafkaMember // The first member is the group's leader.
+	Members      []KafkaMember // The first member of a classic group is its leader.
+
+	// SetGeneration does not carry these fields, and resets them.
+	Type     KafkaGroupType
+	Revision uint64 // how many ChangeConsumers the group has applied
+}
+
+// Member returns the member with an id, or nil.
+func (g *KafkaGeneration) Member(id string) *KafkaMember {
+	for i := range g.Members {
+		if g.Members[i].ID == id {
+			return &g.Members[i]
+		}
+	}
+
+	return nil
 }
 
 func (g *KafkaGeneration) headFields(f *codec.Fields) {
@@ -74,11 +89,16 @@ type KafkaMember struct {
 	ClientID, Host     string
 	SessionTimeoutMs   uint32
 	RebalanceTimeoutMs uint32
-	Protocols          []KafkaProtocol // the preferred one first
-	Assignment         []byte
+
+	// Only classic members have these fields.
+	Protocols  []KafkaProtocol // the preferred one first
+	Assignment []byte
+
+	KafkaConsumer // zero for a classic member
 }
 
-func (m *KafkaMember) fields(f *codec.Fields) {
+// commonFields visits the fields that members of both protocols have.
+func (m *KafkaMember) commonFields(f *codec.Fields) {
 	codec.Str(f, &m.ID, KafkaNameBytesMax)
 	codec.Str(f, &m.InstanceID, KafkaNameBytesMax)
 	codec.Str(f, &m.Principal, principalBytesMax)
@@ -87,6 +107,11 @@ func (m *KafkaMember) fields(f *codec.Fields) {
 	codec.Str(f, &m.Host, KafkaNameBytesMax)
 	codec.Uint(f, &m.SessionTimeoutMs)
 	codec.Uint(f, &m.RebalanceTimeoutMs)
+}
+
+// fields visits a classic member.
+func (m *KafkaMember) fields(f *codec.Fields) {
+	m.commonFields(f)
 	codec.Packed(f, &m.Protocols, KafkaProtocolsMax, (*KafkaProtocol).fields)
 	f.Require(m.MetadataBytes() <= KafkaMemberBytesMax, codec.ErrRange)
 	f.Bin(&m.Assignment, KafkaMemberBytesMax)
@@ -104,7 +129,7 @@ func (m *KafkaMember) MetadataBytes() (n int) {
 func (m *KafkaMember) Bytes() int {
 	const structs = 1 << 10
 	return structs + len(m.ID) + len(m.InstanceID) + len(m.Principal) + len(m.ClientID) + len(m.Host) +
-		len(m.Chain) + m.MetadataBytes() + len(m.Assignment)
+		len(m.Chain) + m.MetadataBytes() + len(m.Assignment) + m.KafkaConsumer.bytes()
 }
 
 // Metadata returns what the member has sent for a protocol, and whether it supports that protocol.

@@ -10,8 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// SetGeneration stores the members of a Kafka group and their assignments. It creates the group if necessary. A
-// generation older than the stored one is refused with StatusFenced.
+// SetGeneration stores the members of a classic Kafka group and their assignments. It creates the group if necessary.
+// It is refused with StatusConflict if the group has members of the consumer protocol, and with StatusFenced if the
+// stored generation is newer.
 type SetGeneration struct {
 	Group topic.Name
 	KafkaGeneration
@@ -30,18 +31,38 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 	if g == nil {
 		return r
 	}
+	if r, ok := g.admits(KafkaClassicGroup); !ok {
+		return r
+	}
 	if c.Generation < g.Generation {
 		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s is at generation %d", g.Name, g.Generation)}
 	}
 
-	g.bytes += c.Bytes() - g.Bytes()
+	return g.storeGeneration(m, c.KafkaGeneration, c.Members)
+}
+
+// admits checks that the group has no members of another protocol.
+func (g *KafkaGroup) admits(t KafkaGroupType) (Result, bool) {
+	if g.Type == t || len(g.Members) == 0 {
+		return Result{}, true
+	}
+
+	return Result{Status: StatusConflict,
+		Text: fmt.Sprintf("group %s has members with group.protocol=%s; wait until they have left", g.Name, g.Type)}, false
+}
+
+// storeGeneration stores g, which must be a copy, with another generation, unless that exceeds a limit. joined must
+// include the members that are new.
+func (g *KafkaGroup) storeGeneration(m *Machine, next KafkaGeneration, joined []KafkaMember) Result {
+	g.bytes += next.Bytes() - g.Bytes()
 	before := g.KafkaGeneration
-	g.KafkaGeneration = c.KafkaGeneration
+	g.KafkaGeneration = next
 	g.ChangedMs = m.next.timeMs
 
-	r = m.setKafkaGroup(g)
+	r := m.setKafkaGroup(g)
 	if r.Status.Done() {
-		attacher{m}.rememberMembers(g, &before)
+		attacher{m}.rememberMembers(g.Name, joined)
+		attacher{m}.rememberSubscriptions(g, &before)
 	}
 
 	return r
@@ -52,7 +73,7 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 // partitions are left out.
 type CommitOffsets struct {
 	Group      topic.Name
-	Generation int
+	Generation int // In a consumer group, it is an epoch of the member; see KafkaConsumer.MayCommit.
 	Member     string
 	Offsets    []CommittedOffset
 	By         string
@@ -105,10 +126,17 @@ func (m *Machine) onResetOffsets(c *ResetOffsets, e *Effects) Result {
 	return m.onCommitOffsets(&c.CommitOffsets, e)
 }
 
-// hasCommitter reports whether the member of a commit is in the stored generation.
+// hasCommitter reports whether the member of a commit is in the group, and may commit with that generation.
 func (g *KafkaGroup) hasCommitter(c *CommitOffsets) bool {
-	return c.Generation == g.Generation &&
-		slices.ContainsFunc(g.Members, func(k KafkaMember) bool { return k.ID == c.Member && k.Principal == c.By })
+	member := g.Member(c.Member)
+	if member == nil || member.Principal != c.By {
+		return false
+	}
+	if g.Type == KafkaConsumerGroup {
+		return member.MayCommit(c.Generation, c.Offsets)
+	}
+
+	return c.Generation == g.Generation
 }
 
 // DeleteKafkaGroup removes a Kafka group that has no members, with its offsets.

@@ -10,9 +10,16 @@ import (
 // ConsumerProtocol is the protocol type of consumers. Only its metadata and assignments have a known format.
 const ConsumerProtocol = "consumer"
 
-// Topics yields the topics to which a member has subscribed in any of its protocols, and those assigned to it.
+// Topics yields the topics to which a member has subscribed in any of its protocols, and those assigned to it. For
+// the consumer protocol, it yields only KafkaConsumer.Subscribed; see KafkaGeneration.Subscribes for expressions.
 func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 	return func(yield func(topic.Name) bool) {
+		for _, name := range m.Subscribed {
+			if !yield(name) {
+				return
+			}
+		}
+
 		more := protocolType == ConsumerProtocol && eachTopic(m.Assignment, true, yield)
 		for _, p := range m.Protocols {
 			more = more && eachTopic(p.Metadata, false, yield)

@@ -28,22 +28,23 @@ type preparedPlacement struct {
 func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedPlacement, Result) {
 	name := t.Name
 	denied := slices.Sorted(slices.Values(terms.Denied))
-	plan, err := pl.m.next.PlanPlacement(t.Incarnation, name, func(group topic.Name) bool {
+	may := func(group topic.Name) bool {
 		_, isDenied := slices.BinarySearch(denied, group)
 		return !isDenied
-	})
+	}
 
+	plan, err := pl.m.next.planPlacement(t.Incarnation, name, may, noRegexes)
 	switch {
 	case err != nil:
 		return nil, Result{Status: StatusInvalid, Text: err.Error()}
 	case plan.Terms.Digest != terms.Digest:
 		return nil, Result{Status: StatusConflict, Text: fmt.Sprintf(
 			"the groups of %s have changed during the import; run the restore again, to see what will not return", name)}
-	case plan.head.pieces == 0 && len(plan.Others) > 0 && !terms.AllowOthers:
-		return nil, Result{Status: StatusConflict, Text: fmt.Sprintf("existing groups match %s, and would repeat its "+
-			"records; choose another name, or allow it with --repeat-for-groups", name)}
 	case plan.head.pieces > 0 && len(plan.head.partitions) != len(t.Partitions):
 		return nil, Result{Status: StatusInvalid, Text: errPositions.Error()}
+	}
+	if err := plan.CheckOthers(name, terms); err != nil {
+		return nil, Result{Status: StatusConflict, Text: err.Error()}
 	}
 
 	p := &preparedPlacement{Placement: plan, by: by, parts: map[topic.PartitionID]*partition{},

@@ -42,7 +42,7 @@ func (v *View) Queues() (list []*Queue) {
 func (v *View) Queue(t *Topic) *Queue {
 	var names []topic.Name
 	if !v.HasAttachments() {
-		names = v.MatchingGroups(t.Name)
+		names = v.MatchingGroupsWith(t.Name, noRegexes)
 	}
 	for _, a := range v.attachments.ofQueue(t.Name) {
 		names = append(names, a.Group)
@@ -124,7 +124,7 @@ func matchingQueues(s *GroupSpec, all []*Queue, byName map[topic.Name]*Queue) (l
 	return list
 }
 
-// kafkaTopics returns the topics in which a group has an offset, or to which its last members have subscribed, sorted.
+// kafkaTopics returns the topics in which a group has an offset or a partition, or that its last members name, sorted.
 func (v *View) kafkaTopics(g *KafkaGroup) []topic.Name {
 	names := append(g.topics(), v.attachments.history(g.Name).topics...)
 	for o := range g.Offsets() {
@@ -132,11 +132,19 @@ func (v *View) kafkaTopics(g *KafkaGroup) []topic.Name {
 		names = append(names, p.Topic)
 	}
 
+	for i := range g.Members {
+		for _, owned := range g.Members[i].Owned {
+			if p, ok := v.Partition(owned.ID); ok {
+				names = append(names, p.Topic)
+			}
+		}
+	}
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// topics returns the topics to which the members have subscribed, sorted.
+// topics returns the topics to which the members have subscribed by name, sorted.
 func (g *KafkaGeneration) topics() []topic.Name {
 	names := map[topic.Name]bool{}
 	for i := range g.Members {

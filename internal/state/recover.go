@@ -116,14 +116,11 @@ func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 func (m *Machine) endMemberships() {
 	for _, old := range slices.Collect(m.next.KafkaGroups("")) {
 		if len(old.Members) > 0 {
-			g := old.clone()
-			g.bytes -= g.Bytes()
-			g.Generation = min(g.Generation+1, math.MaxInt32)
-			g.Protocol = ""
-			g.Members = nil
-			g.ChangedMs = m.next.timeMs
-			m.setKafkaGroup(g)
-			attacher{m}.rememberMembers(g, &old.KafkaGeneration)
+			empty := old.KafkaGeneration
+			empty.Generation = min(old.Generation+1, math.MaxInt32)
+			empty.Protocol = ""
+			empty.Members = nil
+			old.clone().storeGeneration(m, empty, nil)
 		}
 	}
 }

@@ -379,6 +379,9 @@ func (r *restorer) finish() error {
 	if err := r.checkQueues(); err != nil {
 		return err
 	}
+	if err := r.checkKafkaConsumers(); err != nil {
+		return err
+	}
 	if err := r.checkImports(); err != nil {
 		return err
 	}

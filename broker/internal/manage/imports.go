@@ -152,6 +152,9 @@ func EndImport(c *session.Caller, auth cluster.AuthVersion, m *protocol.ImportEn
 
 	cmd := &state.EndImport{ID: topic.Incarnation(m.ID), Spec: m.Spec, By: string(c.Peer.Principal), Terms: plan.Terms}
 	cmd.Terms.AllowOthers = m.AllowOthers
+	if err := plan.CheckOthers(topic.Name(m.Name), &cmd.Terms); err != nil {
+		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
+	}
 
 	return importStep(c, auth, state.Encode(cmd))
 }
