@@ -145,6 +145,8 @@ type GroupInfo struct {
 	Scheduled GroupScheduled `json:"scheduled,omitzero" doc:"Records that will be published to its topics. Not in lists."`
 
 	Unattached []string `json:"unattached,omitempty" doc:"Queues that it matches, but that keep no records for it."`
+
+	KafkaInfo *KafkaGroupInfo `json:"kafka,omitempty" doc:"Only of a Kafka group."`
 }
 
 // GroupRecordsMax is the most records in each list of a GroupInfo.
@@ -240,10 +242,12 @@ type GroupMembers struct {
 
 // GroupMember is a member of a group, or an identity that holds records which it has taken without a membership.
 type GroupMember struct {
-	ID       string `json:"id" doc:"Tells members of one identity apart. Empty in a Kafka group."`
+	ID       string `json:"id" doc:"Tells members of one identity apart. In a Kafka group, the member id."`
 	Identity string `json:"identity" doc:"For taken records, it is empty from an election until the next request."`
 	Node     string `json:"node" doc:"To which it is connected; empty if it is not."`
 	Held     uint64 `json:"held" doc:"Records that it holds."`
+
+	KafkaInfo *KafkaMemberInfo `json:"kafka,omitempty" doc:"Only in a Kafka group."`
 }
 
 // GroupAlter changes the settings that are not zero in Spec. A setting that is zero there and named in Reset gets its

@@ -242,7 +242,10 @@ func TestListsOfEmptyMapsCostLittle(t *testing.T) {
 func TestLargestAnswersPass(t *testing.T) {
 	group := protocol.GroupInfo{Name: "a", Kind: protocol.GroupKafka}
 	group.Positions = slices.Repeat([]protocol.GroupPosition{{Topic: "a"}}, 10_000)
-	group.Members.List = slices.Repeat([]protocol.GroupMember{{Identity: "a"}}, protocol.GroupMembersMax)
+	assignment := protocol.KafkaAssignment{Member: "a", Topic: "a", Partitions: []uint32{0}}
+	group.KafkaInfo = &protocol.KafkaGroupInfo{Assignments: slices.Repeat([]protocol.KafkaAssignment{assignment}, 10_000)}
+	member := protocol.GroupMember{Identity: "a", KafkaInfo: &protocol.KafkaMemberInfo{}}
+	group.Members.List = slices.Repeat([]protocol.GroupMember{member}, protocol.GroupMembersMax)
 	topic := protocol.TopicInfo{Name: "a", Offsets: []protocol.PartitionInfo{{ID: 1}}}
 	for _, m := range []protocol.Message{
 		&protocol.ConsumerGroup{Info: group},
