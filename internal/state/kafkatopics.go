@@ -20,10 +20,37 @@ func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 			}
 		}
 
-		more := protocolType == ConsumerProtocol && eachTopic(m.Assignment, true, yield)
+		yieldName := func(name topic.Name, _ []byte) bool { return yield(name) }
+		more := protocolType == ConsumerProtocol && eachTopic(m.Assignment, true, yieldName)
 		for _, p := range m.Protocols {
-			more = more && eachTopic(p.Metadata, false, yield)
+			more = more && eachTopic(p.Metadata, false, yieldName)
 		}
+	}
+}
+
+// Partitions yields the topic and index of each partition that a member has, also of those that it is giving up. A
+// client computes a classic assignment, so that may repeat partitions, or name some that do not exist.
+func (m *KafkaMember) Partitions(v *View, protocolType string) iter.Seq2[topic.Name, uint32] {
+	return func(yield func(topic.Name, uint32) bool) {
+		if protocolType != ConsumerProtocol {
+			return
+		}
+
+		for _, owned := range m.Owned {
+			p, exists := v.Partition(owned.ID)
+			if exists && !yield(p.Topic, p.Index) {
+				return
+			}
+		}
+
+		eachTopic(m.Assignment, true, func(name topic.Name, indexes []byte) bool {
+			for ; len(indexes) >= 4; indexes = indexes[4:] {
+				if !yield(name, binary.BigEndian.Uint32(indexes)) {
+					return false
+				}
+			}
+			return true
+		})
 	}
 }
 
@@ -32,7 +59,7 @@ func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 // numbers below are sizes in bytes; integers are big-endian:
 //
 //	version 2 | count 4 | count times: length 2, name, [count 4, count times: partition 4]
-func eachTopic(b []byte, partitions bool, yield func(topic.Name) bool) bool {
+func eachTopic(b []byte, partitions bool, yield func(name topic.Name, indexes []byte) bool) bool {
 	// The bytes come from a client, so take returns a short field instead of reading past the end.
 	take := func(n uint64) (field []byte) {
 		n = min(n, uint64(len(b)))
@@ -49,13 +76,15 @@ func eachTopic(b []byte, partitions bool, yield func(topic.Name) bool) bool {
 	for ; count > 0 && len(b) >= 2; count-- {
 		nameBytes := binary.BigEndian.Uint16(take(2))
 		name, err := topic.ParseName(string(take(uint64(nameBytes))))
-		if err == nil && !yield(name) {
-			return false
-		}
 
+		var indexes []byte
 		if partitions && len(b) >= 4 {
 			partitionCount := max(int32(binary.BigEndian.Uint32(take(4))), 0) // A null array has the count -1.
-			take(4 * uint64(partitionCount))
+			indexes = take(4 * uint64(partitionCount))
+		}
+
+		if err == nil && !yield(name, indexes) {
+			return false
 		}
 	}
 
