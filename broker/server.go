@@ -117,7 +117,8 @@ func New(o Options) (*Server, error) {
 		Share:  n.Accounts.GroupShare,
 		Failed: func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
 
-	n.KafkaGroups = kafkagroup.New(o.Replica, kafkasession.MayStayMember(n), o.Limits.MemoryBytes/32, o.Logger)
+	n.KafkaGroups = kafkagroup.New(o.Replica, kafkasession.MayStayMember(n), kafkasession.MayRead(n),
+		o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	for kind := range requests {
 		n.Metrics.Requests.WithLabelValues(kind.String()) // Let the series start at 0.

@@ -30,6 +30,7 @@ type Allowed func(principal string, chain []byte, group topic.Name, topics iter.
 type Coordinator struct {
 	replica Replica
 	allowed Allowed
+	mayRead MayRead
 	logger  *slog.Logger
 	memory  memory
 
@@ -39,9 +40,9 @@ type Coordinator struct {
 }
 
 // New makes the coordinator of a node. memberBytes limits the memory for all members together; 0 means no limit.
-func New(replica Replica, allowed Allowed, memberBytes int, logger *slog.Logger) *Coordinator {
-	return &Coordinator{replica: replica, allowed: allowed, logger: logger, groups: map[topic.Name]*group{},
-		memory: memory{size: memberBytes, byIdentity: map[string]int{}}}
+func New(replica Replica, allowed Allowed, mayRead MayRead, memberBytes int, logger *slog.Logger) *Coordinator {
+	return &Coordinator{replica: replica, allowed: allowed, mayRead: mayRead, logger: logger,
+		groups: map[topic.Name]*group{}, memory: memory{size: memberBytes, byIdentity: map[string]int{}}}
 }
 
 // Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.

@@ -25,6 +25,9 @@ type replica struct {
 	mu     sync.Mutex
 	broken atomic.Bool
 	delay  atomic.Int64
+
+	losesResults atomic.Bool            // Commands are applied, but their outcome is unknown.
+	lastFailed   atomic.Pointer[[]byte] // the last command that was proposed while the log was broken
 }
 
 func (*replica) LogTimeMs() int64 { return time.Now().UnixMilli() }
@@ -32,8 +35,19 @@ func (*replica) LogTimeMs() int64 { return time.Now().UnixMilli() }
 func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (state.Result, uint64, error) {
 	time.Sleep(time.Duration(r.delay.Load()))
 	if r.broken.Load() {
+		r.lastFailed.Store(&cmd)
 		return state.Result{}, 0, errors.New("no quorum")
 	}
+
+	result, index, err := r.apply(cmd)
+	if r.losesResults.Load() {
+		return state.Result{}, 0, errors.New("timeout")
+	}
+
+	return result, index, err
+}
+
+func (r *replica) apply(cmd []byte) (state.Result, uint64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var e state.Effects
@@ -47,16 +61,37 @@ type fixture struct {
 	*kafkagroup.Coordinator
 	replica  *replica
 	stepDown func()
+	denied   sync.Map // The keys are revoked certificates as strings, and forbidden topics as topic.Name.
+}
+
+func (f *fixture) mayRead(string) func(topic.Name) bool {
+	return func(name topic.Name) bool {
+		_, denied := f.denied.Load(name)
+		return !denied
+	}
+}
+
+func (f *fixture) allowed(principal string, chain []byte, _ topic.Name, topics iter.Seq[topic.Name]) bool {
+	for name := range topics {
+		if !f.mayRead(principal)(name) {
+			return false
+		}
+	}
+
+	_, revoked := f.denied.Load(string(chain))
+	return !revoked
 }
 
 func inBubble(t *testing.T, test func(f *fixture)) { withMemory(t, 0, test) }
 
 func withMemory(t *testing.T, memberBytes int, test func(f *fixture)) {
+	withLimits(t, state.Limits{}, memberBytes, test)
+}
+
+func withLimits(t *testing.T, limits state.Limits, memberBytes int, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{T: t, replica: &replica{Machine: state.New(state.Limits{})}}
-		allowed := func(string, []byte, topic.Name, iter.Seq[topic.Name]) bool { return true }
-		f.Coordinator = kafkagroup.New(f.replica, allowed, memberBytes,
-			slog.New(slog.DiscardHandler))
+		f := &fixture{T: t, replica: &replica{Machine: state.New(limits)}}
+		f.Coordinator = kafkagroup.New(f.replica, f.allowed, f.mayRead, memberBytes, slog.New(slog.DiscardHandler))
 		f.lead()
 		test(f)
 	})

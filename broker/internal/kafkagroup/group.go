@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// retryDelay is the time between two tries to store that a group is empty.
+// retryDelay is the time between two tries to store that members are gone.
 const retryDelay = time.Second
 
 // recheckEvery is how often the rights of members are checked between their requests.
@@ -33,13 +34,19 @@ type group struct {
 	protocol     string
 	members      []*member // the first one is the group leader
 	pending      []*member // members that were given an id, and have not joined with it yet
+
+	consumers  *consumerGroup // nil unless the group uses the consumer protocol; phase is then always Stable
+	turnedAway time.Time      // when a consumer of the other protocol last tried to join
+	warned     time.Time      // when the log last said so
 }
 
 // loop serves calls and timeouts until the group is empty or the term ends. Any event can complete a rebalance, so
-// advance follows each.
+// settle follows each.
 func (g *group) loop(ctx context.Context) {
 	defer g.end()
 	g.load()
+	_ = g.settle(ctx) // A new leader computes the targets. After a failure, a later round tries again.
+
 	recheck := time.NewTicker(recheckEvery)
 	defer recheck.Stop()
 
@@ -48,24 +55,49 @@ func (g *group) loop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case c := <-g.calls:
-			err := c.run(ctx, g)
-			g.advance(ctx) // before the answer, so that the group is stored as empty when the last Leave returns
-			c.done <- err
+			g.serve(ctx, c)
 		case <-g.revoked:
 			g.removeDenied(true)
-			g.advance(ctx)
 		case <-recheck.C:
 			g.removeDenied(false)
-			g.advance(ctx)
 		case <-time.After(g.nextTimeout()):
 			g.expireMembers()
-			g.advance(ctx)
 		}
 
+		_ = g.settle(ctx) // The heartbeats that have waited for a failed write get its error.
 		if g.phase == Empty && len(g.pending) == 0 {
 			return
 		}
 	}
+}
+
+// serve runs a call. If that queues a heartbeat, it also runs the calls that are waiting, so that many heartbeats share
+// one write.
+func (g *group) serve(ctx context.Context, c call) {
+	c.done <- c.run(ctx, g)
+
+	for range state.KafkaMembersMax {
+		if g.consumers == nil || len(g.consumers.queue) == 0 {
+			return
+		}
+
+		select {
+		case next := <-g.calls:
+			next.done <- next.run(ctx, g)
+		default:
+			return
+		}
+	}
+}
+
+// settle acts on the changes of the members. If it fails, they are undone; that happens only in the consumer protocol.
+func (g *group) settle(ctx context.Context) error {
+	if g.consumers != nil {
+		return g.consumers.flush(ctx)
+	}
+
+	g.advance(ctx)
+	return nil
 }
 
 // load continues with the stored generation.
@@ -73,6 +105,10 @@ func (g *group) load() {
 	g.phase = Empty
 	stored, ok := g.stored()
 	if !ok {
+		stored = &state.KafkaGroup{}
+	}
+	if stored.Type == state.KafkaConsumerGroup && len(stored.Members) > 0 {
+		g.loadConsumers()
 		return
 	}
 
@@ -109,9 +145,7 @@ func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) e
 	began := time.Now()
 	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx,
 		state.Encode(&state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}))
-	for _, m := range g.members {
-		m.expires = m.expires.Add(time.Since(began))
-	}
+	g.prolong(time.Since(began))
 
 	if err != nil {
 		return ErrNotCoordinator // clients then look for the coordinator and try again
@@ -120,6 +154,14 @@ func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) e
 		return fail
 	}
 	return nil
+}
+
+// prolong postpones the timeouts of all members.
+func (g *group) prolong(d time.Duration) {
+	for _, m := range g.members {
+		m.expires = m.expires.Add(d)
+		m.revokingSince = m.revokingSince.Add(d)
+	}
 }
 
 func (g *group) rebalancing() bool {
@@ -142,20 +184,24 @@ func (g *group) nextTimeout() time.Duration {
 
 	for _, m := range slices.Concat(g.members, g.pending) {
 		if m.waiting == nil {
-			next = min(next, time.Until(m.expires))
+			next = min(next, time.Until(m.deadline()))
 		}
+	}
+
+	if g.consumers != nil {
+		next = max(next, time.Until(g.consumers.retryAt))
 	}
 	return next
 }
 
 // expireMembers removes the members that are silent, and the dynamic ones that have not taken part in a rebalance in
-// time. A static member stays until its session ends.
+// time. A static member of a classic group stays until its session ends.
 func (g *group) expireMembers() {
 	now := time.Now()
 	late := g.rebalancing() && !now.Before(g.deadline)
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
-		gone := m.waiting == nil && (late && m.InstanceID == "" || !now.Before(m.expires))
-		if m.waiting == nil && late {
+		gone := m.waiting == nil && (late && m.InstanceID == "" || !now.Before(m.deadline()))
+		if m.waiting == nil && late || gone && m.revoking() {
 			g.coordinator.logger.Warn("a member of a Kafka group has missed a rebalance", "group", g.name,
 				"identity", m.Principal, "member", m.ID, "timeout", millis(m.RebalanceTimeoutMs), "removed", gone)
 		}
@@ -174,9 +220,30 @@ func (g *group) removeDenied(allChains bool) {
 		if allChains || !m.checked {
 			chain, m.checked = m.Chain, true
 		}
-		return !g.coordinator.allowed(m.Principal, chain, g.name, m.Topics(g.protocolType))
+		return !g.coordinator.allowed(m.Principal, chain, g.name, g.topicsOf(m))
 	})
 	if removed {
 		g.rebalance("a member has lost its right")
 	}
+	if g.consumers != nil {
+		g.consumers.recheck = true
+	}
+}
+
+// topicsOf yields the topics for which a member needs its right. A forbidden topic that only matches an expression just
+// leaves the member's target. It counts here if the member does not give it up soon.
+func (g *group) topicsOf(m *member) iter.Seq[topic.Name] {
+	if !m.revoking() || time.Since(m.revokingSince) < recheckEvery {
+		return m.Topics(g.protocolType)
+	}
+
+	view := g.coordinator.replica.View()
+	names := slices.Clone(m.Subscribed)
+	for _, owned := range m.Owned {
+		if p, ok := view.Partition(owned.ID); ok {
+			names = append(names, p.Topic)
+		}
+	}
+
+	return slices.Values(names)
 }

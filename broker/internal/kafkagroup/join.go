@@ -60,8 +60,14 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 // join handles a Join in the group's loop. Unless it returns an error, the answer arrives on waiting: at once, or when
 // the rebalance has collected all members.
 func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
-	m, err := find(slices.Concat(g.members, g.pending),
-		MemberRef{Principal: j.Principal, ID: j.ID, InstanceID: j.InstanceID})
+	ref := MemberRef{Principal: j.Principal, ID: j.ID, InstanceID: j.InstanceID}
+	if g.consumers != nil {
+		if err := g.changeProtocol(ctx, state.KafkaClassicGroup, ref); err != nil {
+			return err
+		}
+	}
+
+	m, err := find(slices.Concat(g.members, g.pending), ref)
 	switch {
 	case j.ID == "" && !errors.Is(err, ErrFencedInstance):
 		// A new member gets an id. So does a static member that has restarted; m is then its old entry.

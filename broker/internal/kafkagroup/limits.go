@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -69,7 +70,6 @@ func limitReached(limit int, what string) error {
 
 // check refuses a join that no group accepts.
 func (j *Join) check() error {
-	invalid := func(name string) bool { return len(name) > state.KafkaNameBytesMax || !utf8.ValidString(name) }
 	switch timeout := millis(j.SessionTimeoutMs); {
 	case timeout < sessionTimeoutMin || timeout > sessionTimeoutMax:
 		return ErrSessionTimeout
@@ -81,8 +81,8 @@ func (j *Join) check() error {
 		return limitReached(state.KafkaMemberBytesMax, "bytes of metadata of a member")
 	case len(j.Chain) > state.KafkaChainBytesMax:
 		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
-	case invalid(j.InstanceID) || invalid(j.ProtocolType) ||
-		slices.ContainsFunc(j.Protocols, func(p state.KafkaProtocol) bool { return invalid(p.Name) }):
+	case invalidName(j.InstanceID) || invalidName(j.ProtocolType) ||
+		slices.ContainsFunc(j.Protocols, func(p state.KafkaProtocol) bool { return invalidName(p.Name) }):
 		return apierror.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",
 			state.KafkaNameBytesMax)
 	}
@@ -90,10 +90,41 @@ func (j *Join) check() error {
 	return nil
 }
 
+// Check refuses a heartbeat that no group accepts.
+func (h *ConsumerHeartbeat) Check() error {
+	switch {
+	case h.SessionTimeout < sessionTimeoutMin || h.SessionTimeout > sessionTimeoutMax:
+		return ErrSessionTimeout
+	case h.Assignor != nil && !assignor.Known(*h.Assignor):
+		return ErrAssignor
+	case len(h.Names) > state.KafkaSubscribedMax:
+		return limitReached(state.KafkaSubscribedMax, "subscribed topics of a member")
+	case len(h.Chain) > state.KafkaChainBytesMax:
+		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
+	case invalidName(h.ID) || invalidName(h.InstanceID) || h.Rack != nil && invalidName(*h.Rack):
+		return apierror.Invalid("member ids, instance ids and racks must be UTF-8 of at most %d bytes",
+			state.KafkaNameBytesMax)
+	}
+
+	return nil
+}
+
+func invalidName(name string) bool {
+	return len(name) > state.KafkaNameBytesMax || !utf8.ValidString(name)
+}
+
+// countedBytes is the memory that counts against a member's identity. Its partitions do not: others choose them.
+func countedBytes(info state.KafkaMember) int {
+	info.Assignment = nil
+	info.Owned = nil
+
+	return info.Bytes()
+}
+
 // checkRoom checks that a member fits in place of old, which is nil for a new member.
 func (g *group) checkRoom(info *state.KafkaMember, old *member) error {
 	all := slices.Concat(g.members, g.pending)
-	growth := info.Bytes()
+	growth := countedBytes(*info)
 	used := 0
 	for _, m := range all {
 		used += m.bytes

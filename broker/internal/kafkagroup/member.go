@@ -37,6 +37,9 @@ type member struct {
 	checked bool        // whether its Chain was checked against the revocations
 	expires time.Time   // the end of its session; ignored while the member waits
 	waiting chan answer // for its open join (PreparingRebalance) or sync (CompletingRebalance), or nil
+	removed bool        // whether it is no longer in the group
+
+	progress // only for the consumer protocol
 }
 
 func (g *group) newMember(info state.KafkaMember) *member {
@@ -47,7 +50,7 @@ func (g *group) newMember(info state.KafkaMember) *member {
 
 // update replaces what is known about a member.
 func (g *group) update(m *member, info state.KafkaMember) {
-	bytes := info.Bytes() - len(info.Assignment)
+	bytes := countedBytes(info)
 	g.coordinator.memory.add(info.Principal, bytes-m.bytes)
 	m.KafkaMember = info
 	m.bytes = bytes
@@ -56,6 +59,16 @@ func (g *group) update(m *member, info state.KafkaMember) {
 }
 
 func (m *member) renew() { m.expires = time.Now().Add(millis(m.SessionTimeoutMs)) }
+
+// deadline is the end of the member's session, or of its time to give partitions up if that comes first.
+func (m *member) deadline() time.Time {
+	revokeBy := m.revokingSince.Add(millis(m.RebalanceTimeoutMs))
+	if revokeBy.Before(m.expires) && m.revoking() {
+		return revokeBy
+	}
+
+	return m.expires
+}
 
 func millis(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
 
@@ -83,6 +96,7 @@ func (g *group) remove(err error, match func(*member) bool) bool {
 		}
 		m.reply(answer{err: err})
 		g.coordinator.memory.add(m.Principal, -m.bytes)
+		m.removed = true
 		return true
 	}
 
@@ -111,10 +125,12 @@ func find(list []*member, ref MemberRef) (*member, error) {
 	return nil, ErrUnknownMember
 }
 
-// current returns a member of the current generation, and renews its session.
+// current returns a classic member of the current generation, and renews its session.
 func (g *group) current(ref MemberRef) (*member, error) {
 	m, err := find(g.members, ref)
 	switch {
+	case g.consumers != nil:
+		return nil, ErrUnknownMember
 	case err != nil:
 		return nil, err
 	case ref.ID == "": // only its instance id has matched
@@ -148,11 +164,12 @@ func (c *Coordinator) Heartbeat(name topic.Name, ref MemberRef) error {
 
 // Leave removes a member. If the member belongs to another identity, it stays, and owner is that identity.
 func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err error) {
-	err = c.do(name, func(_ context.Context, g *group) error {
+	err = c.do(name, func(ctx context.Context, g *group) error {
 		m, err := find(slices.Concat(g.members, g.pending), ref)
 		removed := g.remove(ErrUnknownMember, func(other *member) bool { return other == m })
 		if removed {
 			g.rebalance("a member has left")
+			return g.settle(ctx) // before the answer, so that the group is stored as empty when the last Leave returns
 		}
 
 		for _, m := range g.members {
@@ -168,9 +185,14 @@ func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err e
 
 // CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.
 // Until the assignments of the member's generation are stored, that is an earlier generation. As in Kafka, only a
-// transaction may commit while the group waits for assignments.
+// transaction may commit while the group waits for assignments. In the consumer protocol, it is the epoch of ref.
 func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef, transaction bool) (generation int, err error) {
 	err = c.do(name, func(_ context.Context, g *group) error {
+		if g.consumers != nil {
+			generation = ref.Generation
+			return g.checkEpoch(ref)
+		}
+
 		stored, ok := g.stored()
 		if !ok && len(g.members) == 0 {
 			return ErrGeneration
@@ -195,6 +217,10 @@ func (c *Coordinator) CheckOutsider(name topic.Name, ref MemberRef) error {
 		if len(g.members) == 0 {
 			return nil
 		}
+		if g.consumers != nil {
+			return g.checkEpoch(ref)
+		}
+
 		_, err := g.current(ref)
 		return err
 	})

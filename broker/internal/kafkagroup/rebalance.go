@@ -10,13 +10,18 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// rebalance makes all members join again.
+// rebalance makes all members join again. In the consumer protocol, it asks for new targets instead.
 func (g *group) rebalance(reason string) {
 	if g.phase == PreparingRebalance {
 		return
 	}
 
 	g.coordinator.logger.Debug("Kafka group rebalances", "group", g.name, "generation", g.generation, "reason", reason)
+	if g.consumers != nil {
+		g.consumers.membersChanged = true
+		return
+	}
+
 	for _, m := range g.members {
 		m.reply(answer{err: ErrRebalancing})
 		if g.phase == CompletingRebalance {

@@ -71,6 +71,19 @@ func MayStayMember(n *session.Node) kafkagroup.Allowed {
 	}
 }
 
+// MayRead returns the check with which the coordinator selects the topics that it may assign to an identity.
+func MayRead(n *session.Node) kafkagroup.MayRead {
+	return func(principal string) func(topic.Name) bool {
+		n.Authority.CatchUp() // The coordinator keeps the verdicts until it sees a newer policy in the state.
+		subject := n.Authority.Policy().For(principal)
+
+		return func(name topic.Name) bool {
+			denied := subject.Decide(policy.Consume, name).Reason == policy.ReasonDenied
+			return !denied && session.Subscribing.Decide(subject, name).Allow
+		}
+	}
+}
+
 // notDenied fails if a deny rule keeps the caller from consuming a topic. It needs no allow rule, because members of
 // Kafka groups read with subscribe.
 func (g *Group) notDenied(name topic.Name) *apierror.Error {

@@ -1,0 +1,285 @@
+package kafkagroup
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Epochs with a special meaning in a ConsumerHeartbeat.
+const (
+	JoinEpoch        = 0  // The member is new, or has given up all its partitions.
+	LeaveEpoch       = -1 // The member leaves for good.
+	StaticLeaveEpoch = -2 // A static member leaves, and keeps its partitions until its session ends.
+)
+
+// ConsumerSessionTimeout is the default for ConsumerHeartbeat.SessionTimeout, as in Kafka.
+const ConsumerSessionTimeout = 45 * time.Second
+
+// ConsumerHeartbeat is the request with which a member of the consumer protocol joins, stays and leaves.
+type ConsumerHeartbeat struct {
+	MemberRef          // Generation is the member's epoch. A member that joins without an ID gets one.
+	ClientID, Host     string
+	SessionTimeout     time.Duration // from 1 s to 30 min
+	RebalanceTimeoutMs int32         // how long the member may take to give partitions up; negative if unchanged
+
+	// In these fields, nil means "unchanged", and an empty value means "none".
+	Names    []topic.Name // the subscribed topics
+	Regex    *string      // an expression for more topics, which the caller has validated
+	Assignor *string
+	Rack     *string
+	Owned    []topic.PartitionID // the partitions that the member is using
+
+	// Created is called if the heartbeat creates the group. It must not block.
+	Created func()
+}
+
+// ConsumerAnswer is what a member learns from a ConsumerHeartbeat.
+type ConsumerAnswer struct {
+	MemberID   string
+	Epoch      int
+	Interval   time.Duration       // the time until its next heartbeat; 0 if it has left
+	Assignment []topic.PartitionID // the partitions that it may use, sorted and read-only; nil if it knows them
+}
+
+// heartbeat is a ConsumerHeartbeat that waits for its answer.
+type heartbeat struct {
+	ConsumerHeartbeat
+	done chan struct{}
+
+	// Owned by the group's loop until done is closed.
+	member *member // nil if the heartbeat is refused, or the member leaves
+	behind bool    // The member has missed the answer that raised its epoch.
+	answer ConsumerAnswer
+	err    error
+}
+
+// ConsumerHeartbeat answers a heartbeat once its effects are stored. It never waits for other members. After
+// ErrUnknownMember or ErrFencedEpoch, the member must give up its partitions and join again. After ErrNotCoordinator or
+// ErrOtherProtocol, it repeats the heartbeat.
+func (c *Coordinator) ConsumerHeartbeat(name topic.Name, request ConsumerHeartbeat) (ConsumerAnswer, error) {
+	if err := request.Check(); err != nil {
+		return ConsumerAnswer{}, err
+	}
+
+	h := &heartbeat{ConsumerHeartbeat: request, done: make(chan struct{})}
+	h.Names = sortedSet(h.Names)
+	h.Owned = sortedSet(h.Owned)
+	if h.ID == "" && h.Generation == JoinEpoch {
+		h.ID = rand.Text()
+	}
+
+	err := c.do(name, func(ctx context.Context, g *group) error { return g.enqueue(ctx, h) })
+	if err != nil {
+		return ConsumerAnswer{}, err
+	}
+
+	<-h.done
+	return h.answer, h.err
+}
+
+// sortedSet returns a sorted copy of a list without its repeats. It is nil only if the list is nil.
+func sortedSet[T cmp.Ordered](list []T) []T {
+	sorted := slices.Clone(list)
+	slices.Sort(sorted)
+
+	return slices.Clone(slices.Compact(sorted)) // The second copy frees the room of the repeats.
+}
+
+// enqueue adds a heartbeat to the next batch. A join gives an empty group the consumer protocol.
+func (g *group) enqueue(ctx context.Context, h *heartbeat) error {
+	if g.consumers == nil {
+		if h.Generation != JoinEpoch {
+			return ErrUnknownMember
+		}
+		if err := g.changeProtocol(ctx, state.KafkaConsumerGroup, h.MemberRef); err != nil {
+			return err
+		}
+
+		g.loadConsumers()
+	}
+
+	g.consumers.queue = append(g.consumers.queue, h)
+	return nil
+}
+
+// accept applies what a heartbeat says about its member. It returns the member, or nil if that leaves.
+func (g *consumerGroup) accept(h *heartbeat) (*member, error) {
+	if h.Generation == JoinEpoch {
+		return g.acceptJoin(h)
+	}
+
+	m, err := find(g.members, h.MemberRef)
+	if err != nil {
+		return nil, err
+	}
+
+	switch {
+	case h.Generation == StaticLeaveEpoch && m.InstanceID != "":
+		m.Away = true
+		m.unsaved = true
+		m.renew()
+		return nil, nil
+	case h.Generation < 0:
+		g.remove(nil, func(other *member) bool { return other == m })
+		g.rebalance("a member has left")
+		return nil, nil
+	}
+
+	// A member that has missed an answer may go on, unless it uses a partition that another member could have by now.
+	h.behind = h.Generation != m.Epoch
+	if m.Away || h.behind && (h.Generation != m.PreviousEpoch || !m.ownsAll(h.Owned)) {
+		return nil, ErrFencedEpoch
+	}
+
+	expires := m.expires
+	if err := g.change(m, h.applyTo(m.KafkaMember)); err != nil {
+		return nil, err
+	}
+
+	// A member that is behind is not asked for partitions, so it must catch up before its session ends.
+	if h.behind {
+		m.expires = expires
+		return m, nil
+	}
+
+	m.renew()
+	if g.hasRevoked(m, h.Owned) {
+		g.release(m, isRevoking)
+	}
+
+	return m, nil
+}
+
+// acceptJoin adds a member. If that joins again, or succeeds a static member, it takes the old entry's partitions over.
+func (g *consumerGroup) acceptJoin(h *heartbeat) (*member, error) {
+	old, err := g.predecessor(h.MemberRef)
+	if err != nil {
+		return nil, err
+	}
+
+	info := h.applyTo(state.KafkaMember{ID: h.ID, InstanceID: h.InstanceID, Principal: h.Principal, Host: h.Host})
+	info.ClientID = strings.Clone(codec.CutText(h.ClientID, state.KafkaNameBytesMax))
+	if err := g.checkRoom(&info, old); err != nil {
+		return nil, err
+	}
+
+	m := g.newMember(info)
+	m.unsaved = true
+	g.members = append(g.members, m)
+	if g.creator == "" {
+		g.creator = h.Principal
+		g.created = h.Created
+	}
+
+	if old != nil {
+		m.Epoch = old.Epoch
+		m.Owned = old.Owned
+		m.target = old.target
+		g.remove(nil, func(other *member) bool { return other == old })
+	}
+	if old == nil || !sameInput(&old.KafkaMember, &info) {
+		g.rebalance("a member has joined")
+	}
+
+	return m, nil
+}
+
+// predecessor returns the entry that a joining member replaces, or nil.
+func (g *consumerGroup) predecessor(ref MemberRef) (old *member, _ error) {
+	for _, m := range g.members {
+		sameID := m.ID == ref.ID
+		sameInstance := m.InstanceID == ref.InstanceID && m.InstanceID != ""
+
+		switch {
+		case !sameID && !sameInstance:
+		case sameID && m.Principal != ref.Principal:
+			return nil, apierror.Rejected(protocol.CodeDenied, "another identity has this member id; choose a new one")
+		case m.Principal != ref.Principal || m.InstanceID != ref.InstanceID:
+			return nil, ErrFencedInstance
+		case !sameID && !m.Away:
+			return nil, ErrUnreleasedInstance
+		default:
+			old = m
+		}
+	}
+
+	return old, nil
+}
+
+// applyTo returns a member with the changes that the heartbeat asks for.
+func (h *heartbeat) applyTo(info state.KafkaMember) state.KafkaMember {
+	info.Chain = h.Chain // After a renewal, revoking the old certificate must not remove the member.
+	info.Regex = *cmp.Or(h.Regex, &info.Regex)
+	info.Assignor = *cmp.Or(h.Assignor, &info.Assignor)
+	info.Rack = *cmp.Or(h.Rack, &info.Rack)
+	if h.Names != nil {
+		info.Subscribed = h.Names
+	}
+
+	info.SessionTimeoutMs = uint32(h.SessionTimeout.Milliseconds())
+	askedMs := uint32(max(h.RebalanceTimeoutMs, 0))
+	info.RebalanceTimeoutMs = min(cmp.Or(askedMs, info.RebalanceTimeoutMs, info.SessionTimeoutMs), rebalanceTimeoutMsMax)
+
+	return info
+}
+
+// change updates a member with the result of applyTo. Most heartbeats change nothing, and cause no write.
+func (g *consumerGroup) change(m *member, info state.KafkaMember) error {
+	keepsTarget := sameInput(&m.KafkaMember, &info)
+	sameTimeouts := m.SessionTimeoutMs == info.SessionTimeoutMs && m.RebalanceTimeoutMs == info.RebalanceTimeoutMs
+	if keepsTarget && sameTimeouts && m.Rack == info.Rack && slices.Equal(m.Chain, info.Chain) {
+		return nil
+	}
+	if err := g.checkRoom(&info, m); err != nil {
+		return err
+	}
+
+	g.update(m, info)
+	m.unsaved = true
+	if !keepsTarget {
+		g.rebalance("a member has changed its subscription")
+	}
+
+	return nil
+}
+
+// sameInput reports whether two members ask for the same topics and the same assignor.
+func sameInput(a, b *state.KafkaMember) bool {
+	return a.Regex == b.Regex && a.Assignor == b.Assignor && slices.Equal(a.Subscribed, b.Subscribed)
+}
+
+// CheckFetch checks a member that asks for the group's offsets. It fails with ErrUnknownMember or ErrStaleEpoch.
+// Classic and missing groups let every member pass.
+func (c *Coordinator) CheckFetch(name topic.Name, ref MemberRef) error {
+	return c.do(name, func(_ context.Context, g *group) error {
+		if g.groupType() != state.KafkaConsumerGroup {
+			return nil
+		}
+
+		return g.checkEpoch(ref)
+	})
+}
+
+// checkEpoch checks that a request about offsets comes from a member of the consumer protocol. An older epoch passes,
+// because the request may have crossed a heartbeat. For a commit, the state machine then checks each partition.
+func (g *group) checkEpoch(ref MemberRef) error {
+	m, err := find(g.members, MemberRef{Principal: ref.Principal, ID: ref.ID})
+	if err != nil {
+		return err
+	}
+	if m.Away || ref.Generation < 0 || ref.Generation > m.Epoch {
+		return ErrStaleEpoch
+	}
+
+	return nil
+}
