@@ -45,6 +45,7 @@ import (
 const (
 	evil, victim   = "evil", "good"
 	evilTopic      = "evil.orders"
+	evilConsumers  = "evil.consumers" // a group with Kafka's consumer protocol
 	evilPartitions = 2000
 	siegeTime      = 2 * time.Second // of one row, after which its answers are no longer awaited
 )
@@ -204,6 +205,10 @@ func validKafka(q kmsg.Request, i int) kmsg.Request {
 		q.TransactionTimeoutMillis = 60_000
 	case *kmsg.JoinGroupRequest:
 		q.MemberID, q.ProtocolType, q.Protocols[0].Metadata = "", "connect", []byte(largestBody()[:200<<10])
+	case *kmsg.ConsumerGroupHeartbeatRequest:
+		return kafkatest.JoiningHeartbeat(evilConsumers, q.MemberID, costlyRegex(i))
+	case *kmsg.ConsumerGroupDescribeRequest:
+		q.Groups = []string{evilConsumers}
 	case *kmsg.OffsetCommitRequest:
 		q.MemberID = ""
 		q.InstanceID = nil
@@ -217,6 +222,9 @@ func validKafka(q kmsg.Request, i int) kmsg.Request {
 	}
 	return q
 }
+
+// costlyRegex returns a large expression that matches all topics. Each differs from the others, so no cache helps.
+func costlyRegex(i int) string { return fmt.Sprint("(?:.?){900}|", i) }
 
 func kafkaRow(c kafkaapi.Call) row {
 	return kafkaRowOf(c.Key.Name(), c.Keeps, func(i int) kmsg.Request { return largestKafka(c, i) })
@@ -402,10 +410,11 @@ func startSiege(t *testing.T, nodes int) *siege {
 	s := &siege{t: t, ctx: ctx, changes: 1,
 		Cluster: processtest.New(t, processtest.Options{Nodes: nodes, HTTPS: true, Kafka: true,
 			Binary: processtest.Build(t), Policy: []byte(tenantsPolicy), Settings: map[string]string{
-				"limits.failures_per_second": "1000000",
-				"archive.url":                "file://" + t.TempDir(),
-				"archive.recipients":         recipient,
-				"storage.segment_bytes":      "16MiB"}})}
+				"limits.failures_per_second":     "1000000",
+				"kafka.consumer_session_timeout": "30m", // Only the revocation removes these members.
+				"archive.url":                    "file://" + t.TempDir(),
+				"archive.recipients":             recipient,
+				"storage.segment_bytes":          "16MiB"}})}
 	for i, id := range s.IDs {
 		node := s.SpawnWith(id, cgroups[i].Options())
 		go func() {
@@ -573,6 +582,21 @@ func (s *siege) wantLevelDisk(rows []row) {
 	s.t.Errorf("the tenant still writes after %d rounds, %.0f bytes in all", roundsMax, s.metric(published))
 }
 
+// deleteOnceEmpty deletes a group whose members are revoked. The leader needs a moment to remove them.
+func (s *siege) deleteOnceEmpty(admin *client.Client, group string) (err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
+	defer cancel()
+
+	for range tick.NowAndEvery(ctx, 100*time.Millisecond) {
+		err = admin.Groups().Delete(s.ctx, group)
+		if !errors.Is(err, client.ErrConflict) {
+			return err
+		}
+	}
+
+	return cmp.Or(err, ctx.Err())
+}
+
 // removeTenant lets a new connection of the admin end the tenant, and waits until it holds nothing.
 func (s *siege) removeTenant() {
 	admin := s.dial("admin")
@@ -582,7 +606,7 @@ func (s *siege) removeTenant() {
 	for g, err := range admin.Groups().List(s.ctx) {
 		s.must("list", err)
 		if strings.HasPrefix(g.Name, "evil.") {
-			s.must("delete a group", admin.Groups().Delete(s.ctx, g.Name))
+			s.must("delete a group", s.deleteOnceEmpty(admin, g.Name))
 		}
 	}
 

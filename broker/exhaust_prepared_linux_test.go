@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
@@ -46,6 +47,7 @@ func (s *siege) tryPrepared() {
 		preparedRow("ANSWER of a responder", broker.KeepsOf(protocol.KindAnswer), answerAsResponder),
 		preparedRow("Kafka transaction", everything, runTransaction),
 		preparedRow("Kafka member", apierror.KeepsChange, actAsKafkaMember),
+		preparedRow("Kafka member of the consumer protocol", apierror.KeepsChange, actAsKafkaConsumer),
 		preparedRow("tokens", broker.KeepsOf(protocol.KindTokenCreate), issueTokens),
 	} {
 		s.succeeded.Store(0)
@@ -327,6 +329,22 @@ func actAsKafkaMember(c *conversation, i int) {
 
 	if i%2 == 0 {
 		c.askKafka(c.coordinator, &kmsg.LeaveGroupRequest{Group: group, MemberID: id})
+	}
+}
+
+// actAsKafkaConsumer subscribes to all topics and many missing ones, and describes its group. The first member stays.
+func actAsKafkaConsumer(c *conversation, i int) {
+	id := fmt.Sprint("member-", i)
+	join := kafkatest.JoiningHeartbeat(evilConsumers, id, costlyRegex(i))
+	for n := range state.KafkaSubscribedMax {
+		join.SubscribedTopicNames = append(join.SubscribedTopicNames, evilName(n))
+	}
+
+	c.askKafka(c.coordinator, join)
+	c.askKafka(c.coordinator, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{evilConsumers}})
+
+	if i > 0 {
+		c.askKafka(c.coordinator, &kmsg.ConsumerGroupHeartbeatRequest{Group: evilConsumers, MemberID: id, MemberEpoch: -1})
 	}
 }
 

@@ -63,7 +63,6 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"", of(protocol.KindPublish, "orders"), produceRequest("orders", nil, kmsg.Record{}), ""},
 		{"", of(protocol.KindTopicResolve, "new.a"), produceRequest("new.a", nil, kmsg.Record{}), ""},
 		{"", &protocol.Ping{}, &kmsg.InitProducerIDRequest{}, ""},
-		{"", &protocol.Ping{}, &kmsg.ConsumerGroupHeartbeatRequest{}, ""},
 		{"", &protocol.Ping{}, &kmsg.ShareGroupHeartbeatRequest{}, ""},
 		{"getOpenAPI", &protocol.Ping{}, &kmsg.ApiVersionsRequest{}, ""},
 		{"readRecords", of(protocol.KindSubscribe, "orders"), &kmsg.FetchRequest{Version: 4,
@@ -125,6 +124,7 @@ func sameOperations(t *testing.T) []sameOperation {
 
 		{"listGroups", &protocol.GroupList{}, &kmsg.ListGroupsRequest{}, ""},
 		{"getGroup", billing, &kmsg.DescribeGroupsRequest{Groups: []string{"billing"}}, ""},
+		{"", billing, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"billing"}}, ""},
 		{"", billing, &kmsg.OffsetFetchRequest{Version: 2, Group: "billing"}, ""},
 		{"", billing, &kmsg.FindCoordinatorRequest{CoordinatorKey: "billing"}, "find the coordinator of a group"},
 		{"createGroup", &protocol.GroupCreate{Name: "shipping", Start: protocol.StartEarliest,
@@ -145,6 +145,7 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"takeRecords", &protocol.Take{Sub: 2, Group: "billing", Max: 10},
 			&kmsg.SyncGroupRequest{Group: "billing"}, ""},
 		{"settleLeases", member, &kmsg.HeartbeatRequest{Group: "billing"}, ""},
+		{"", member, &kmsg.ConsumerGroupHeartbeatRequest{Group: "billing", MemberID: "m", MemberEpoch: 1}, ""},
 		{"", member, &kmsg.LeaveGroupRequest{Group: "billing"}, "remove a member of a group"},
 		{"listDeadLetters", of(protocol.KindDeadList, "billing"), nil, ""},
 		{"replayDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadReplay}, nil, ""},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 )
 
 const apiVersionsMax = 4
@@ -16,7 +17,7 @@ const apiVersionsMax = 4
 // withAPIVersions adds the call that lists all calls, and sorts them by key.
 func withAPIVersions(calls []api.Call) []api.Call {
 	// The handler captures the variable calls, so it also lists the call that is appended below.
-	list := func(_ context.Context, _ *api.Request, _ *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
+	list := func(_ context.Context, r *api.Request, _ *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 		for _, c := range calls {
 			if c.ListedFromZero {
 				c.Min = 0
@@ -35,6 +36,16 @@ func withAPIVersions(calls []api.Call) []api.Call {
 			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2},
 			{Name: release, MinVersionLevel: level, MaxVersionLevel: level}}
 		resp.FinalizedFeaturesEpoch = 0
+
+		// Level 1 of this feature tells tools that groups can have the consumer protocol.
+		const kip848 = "group.version"
+		resp.SupportedFeatures = append(resp.SupportedFeatures,
+			kmsg.ApiVersionsResponseSupportedFeature{Name: kip848, MinVersion: 1, MaxVersion: 1})
+		if kafkasession.HasConsumerProtocol(r.Caller()) {
+			resp.FinalizedFeatures = append(resp.FinalizedFeatures,
+				kmsg.ApiVersionsResponseFinalizedFeature{Name: kip848, MinVersionLevel: 1, MaxVersionLevel: 1})
+			resp.FinalizedFeaturesEpoch = 1
+		}
 	}
 
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: apierror.KeepsMemory, Max: apiVersionsMax,

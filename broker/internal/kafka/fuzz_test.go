@@ -102,6 +102,10 @@ func FuzzRequests(f *testing.F) {
 	for call, version := range versions {
 		f.Add(uint8(call.Key), uint8(version), kafkatest.Frame(sample(call.Key, version, 2, 2), 1)[12:])
 	}
+
+	join := kafkatest.JoiningHeartbeat("consumers", "member", "(^ord.*)|[a-z]{1,9}", sampleName)
+	f.Add(uint8(join.Key()), uint8(join.Version), kafkatest.Frame(join, 1)[12:])
+
 	m := newMeter(f)
 	f.Fuzz(func(t *testing.T, key, version uint8, body []byte) {
 		frame := binary.BigEndian.AppendUint32(nil, uint32(8+len(body)))

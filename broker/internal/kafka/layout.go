@@ -31,8 +31,8 @@ var layouts = map[kmsg.Key][]field{
 
 	kmsg.OffsetCommit: {text, fixed(4), text, since(7, text), between(2, 4, fixed(8)),
 		structs(text, structs(fixed(12), between(1, 1, fixed(8)), since(6, fixed(4)), text))},
-	kmsg.OffsetFetch: {between(0, 7, text), between(0, 7, topicPartitions), since(8, structs(text, topicPartitions)),
-		since(7, fixed(1))},
+	kmsg.OffsetFetch: {between(0, 7, text), between(0, 7, topicPartitions),
+		since(8, structs(text, since(9, text), since(9, fixed(4)), topicPartitions)), since(7, fixed(1))},
 	kmsg.FindCoordinator: {between(0, 3, text), since(1, fixed(1)), since(4, array(text))},
 	kmsg.JoinGroup: {text, fixed(4), since(1, fixed(4)), text, since(5, text), text, structs(text, blob),
 		since(8, text)},
@@ -46,7 +46,8 @@ var layouts = map[kmsg.Key][]field{
 
 	kmsg.ConsumerGroupHeartbeat: {text, text, fixed(4), text, text, fixed(4), array(text), since(1, text), text,
 		structs(fixed(16), array(fixed(4)))},
-	kmsg.ShareGroupHeartbeat: {text, text, fixed(4), text, array(text)},
+	kmsg.ConsumerGroupDescribe: {array(text), fixed(1)},
+	kmsg.ShareGroupHeartbeat:   {text, text, fixed(4), text, array(text)},
 
 	kmsg.ApiVersions: {since(3, text), since(3, text)},
 	kmsg.Metadata: {structs(since(10, fixed(16)), text), since(4, fixed(1)), between(8, 10, fixed(1)),

@@ -23,6 +23,7 @@ var routineCodes = []int16{
 	api.MemberIDRequired, api.UnknownMemberID, api.IllegalGeneration, api.RebalanceInProgress,
 	api.NotLeaderOrFollower, api.ElectionNotNeeded, api.NoReassignmentInProgress, api.FencedLeaderEpoch,
 	api.UnstableOffsetCommit, api.OperationNotAttempted, api.TransactionalIDNotFound, api.SecurityDisabled,
+	api.FencedMemberEpoch, api.StaleMemberEpoch,
 
 	api.TopicAuthorizationFailed, api.GroupAuthorizationFailed, // session has logged these, with the rule
 }

@@ -81,12 +81,15 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 		commit := sample(kmsg.OffsetCommit, 8, 1, 1).(*kmsg.OffsetCommitRequest)
 		commit.Topics[0].Partitions[0].Metadata = new(strings.Repeat("x", 5000))
 		for pattern, q := range map[string]kmsg.Request{
-			`Produce orders.*error (2|87)\b.*batch`:           sample(kmsg.Produce, 9, 1, 1),
-			`JoinGroup orders.*error 26.*from 1 s to 30 min`:  &kmsg.JoinGroupRequest{Group: "orders"},
-			`FindCoordinator.*error 24.*1 to 255 bytes`:       &kmsg.FindCoordinatorRequest{},
-			`OffsetCommit orders orders.*error 12.*4096`:      commit,
-			`ConsumerGroupHeartbeat g .*35.*protocol=classic`: &kmsg.ConsumerGroupHeartbeatRequest{Group: "g"},
-			`ShareGroupHeartbeat g .*35.*share groups`:        &kmsg.ShareGroupHeartbeatRequest{GroupID: "g"},
+			`Produce orders.*error (2|87)\b.*batch`:          sample(kmsg.Produce, 9, 1, 1),
+			`JoinGroup orders.*error 26.*from 1 s to 30 min`: &kmsg.JoinGroupRequest{Group: "orders"},
+			`FindCoordinator.*error 24.*1 to 255 bytes`:      &kmsg.FindCoordinatorRequest{},
+			`OffsetCommit orders orders.*error 12.*4096`:     commit,
+			`ConsumerGroupHeartbeat g .*42.*empty list`:      &kmsg.ConsumerGroupHeartbeatRequest{Group: "g"},
+			`ShareGroupHeartbeat g .*35.*share groups`:       &kmsg.ShareGroupHeartbeatRequest{GroupID: "g"},
+			`DescribeConfigs g .*42.*consumer_session_timeout`: &kmsg.DescribeConfigsRequest{
+				Resources: []kmsg.DescribeConfigsRequestResource{
+					{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"}}},
 			`Metadata a/b.*error 17.*segments`: &kmsg.MetadataRequest{
 				Topics: []kmsg.MetadataRequestTopic{{Topic: new("a/b")}}},
 			`Fetch a/b.*error 17.*segments`: &kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{

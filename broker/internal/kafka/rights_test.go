@@ -46,7 +46,7 @@ var (
 	denied = regexp.MustCompile(`"ErrorCode":(29|30|53),`)
 	// These requests need no right. They must not show a name that the caller may not use.
 	open = []kmsg.Key{kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.DescribeLogDirs, kmsg.ListGroups,
-		kmsg.ConsumerGroupHeartbeat, kmsg.ShareGroupHeartbeat,
+		kmsg.ShareGroupHeartbeat,
 		kmsg.ListPartitionReassignments, kmsg.DescribeQuorum, kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs,
 		kmsg.ListTransactions, kmsg.DescribeTransactions} // the last two for those who observe
 )

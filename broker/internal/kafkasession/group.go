@@ -218,6 +218,7 @@ func ListGroups(a *session.Access) (list []kafkagroup.Description, err error) {
 				return nil, authz.ErrNoQuorum
 			}
 			d.Members = nil
+			d.Targets = nil
 			list = append(list, d)
 		}
 	}

@@ -16,10 +16,7 @@ import (
 // CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
 func (g *Group) CommitPartitions(text string) ([]topic.PartitionID, *apierror.Error) {
 	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error {
-		if fail := g.caller.Require(session.Subscribing, name); fail != nil {
-			return fail
-		}
-		if fail := g.notDenied(name); fail != nil {
+		if fail := g.requireRead(name); fail != nil {
 			return fail
 		}
 		return g.caller.RequireOnQueue(name, g.name)
@@ -98,6 +95,8 @@ func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset
 	switch {
 	case fail == nil:
 		return nil
+	case fail.Code() == protocol.CodeFenced && g.isConsumerGroup():
+		return kafkagroup.ErrStaleEpoch
 	case fail.Code() == protocol.CodeFenced:
 		return kafkagroup.ErrRebalancing
 	case fail.Code() == protocol.CodeConflict:

@@ -104,7 +104,7 @@ func (t *Transaction) AddGroup(g *Group) *apierror.Error {
 func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
 	adds bool) error {
 	commit, err := g.commitCommand(ref, offsets, true)
-	if err == kafkagroup.ErrRebalancing { // Transactional producers do not expect this error.
+	if err == kafkagroup.ErrRebalancing || err == kafkagroup.ErrStaleEpoch { // Producers do not expect these errors.
 		err = kafkagroup.ErrGeneration
 	}
 	if err != nil {

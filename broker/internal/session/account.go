@@ -41,6 +41,7 @@ type Account struct {
 	publishes Budget // unanswered publishes
 	creations Budget // topics that auto_create rules are creating; it counts topics, not bytes
 	Unpacking Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
+	Matching  Budget // a lock: one regular expression of a Kafka consumer is compiled and matched at a time
 	requests  Budget // open requests of a front end that reads several at once
 	streams   Budget // open streams, and their positions
 }
@@ -115,6 +116,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		streams:   Budget{max: math.MaxInt, pool: a.pools.open},
 		creations: Budget{max: creationsMax},
 		Unpacking: Budget{max: 1},
+		Matching:  Budget{max: 1},
 		Unsent:    newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
 	}
 	account.rates.Store(&rates{})

@@ -20,6 +20,17 @@ func Sample(key kmsg.Key, version int16, name string, outer, inner int) kmsg.Req
 	return q
 }
 
+// JoiningHeartbeat returns the request with which a member of the consumer protocol joins. regex may be empty.
+func JoiningHeartbeat(group, member, regex string, names ...string) *kmsg.ConsumerGroupHeartbeatRequest {
+	q := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: group, MemberID: member, RebalanceTimeoutMillis: 60_000,
+		SubscribedTopicNames: names, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
+	if regex != "" {
+		q.SubscribedTopicRegex = &regex
+	}
+
+	return q
+}
+
 func fill(v reflect.Value, name string, elements, inner int) {
 	if d, ok := v.Addr().Interface().(interface{ Default() }); ok {
 		d.Default()

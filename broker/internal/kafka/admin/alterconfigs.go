@@ -50,6 +50,8 @@ func replaceConfigs(ctx context.Context, r *api.Request, q *kmsg.AlterConfigsReq
 var (
 	errNotTopic       = api.Errorf(api.InvalidRequest, "only topics can be changed; brokers have a configuration file")
 	errRepeatedConfig = api.Errorf(api.InvalidRequest, "the request names a config more than once")
+	errGroupConfig    = api.Errorf(api.InvalidRequest,
+		"groups have no configs; the broker's setting kafka.consumer_session_timeout applies to all of them")
 )
 
 // alterAll changes the configs of topics, and returns one result for each resource. baseConfigs returns the configs to
@@ -60,6 +62,9 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	repeated := repeats(list, func(r *resource) string { return r.ResourceName })
 	alter := func(asked *resource) error {
+		if asked.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+			return errGroupConfig
+		}
 		if asked.ResourceType != kmsg.ConfigResourceTypeTopic {
 			return errNotTopic
 		}

@@ -84,6 +84,8 @@ func configsOf(l *lookup, table configTable, asked *kmsg.DescribeConfigsRequestR
 		return table.describe(t.Spec), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return brokerConfigs(l.caller, asked.ConfigNames), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return nil, errGroupConfig
 	}
 	return nil, api.Errorf(api.InvalidRequest, "only topics and brokers have settings")
 }

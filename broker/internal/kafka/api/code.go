@@ -11,6 +11,7 @@ const (
 	RequestTimedOut                    = 7
 	MessageTooLarge                    = 10
 	OffsetMetadataTooLarge             = 12
+	CoordinatorLoadInProgress          = 14
 	CoordinatorNotAvailable            = 15
 	NotCoordinator                     = 16
 	InvalidTopic                       = 17
@@ -62,6 +63,11 @@ const (
 	ProducerFenced                     = 90
 	UnknownTopicID                     = 100
 	TransactionalIDNotFound            = 105
+	FencedMemberEpoch                  = 110
+	UnreleasedInstanceID               = 111
+	UnsupportedAssignor                = 112
+	StaleMemberEpoch                   = 113
 	UnsupportedEndpointType            = 115
 	TransactionAbortable               = 120
+	InvalidRegularExpression           = 128
 )

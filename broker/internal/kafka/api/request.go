@@ -17,6 +17,10 @@ type Options struct {
 	// and a negative value means no wait.
 	InitialRebalanceDelay time.Duration
 
+	// ConsumerSessionTimeout is how long a member of the consumer protocol stays in its group without a heartbeat. Zero
+	// means 45 s.
+	ConsumerSessionTimeout time.Duration
+
 	// TransactionTimeoutMax is the longest timeout that a producer may ask for, at most state.TransactionTimeoutMax. Zero
 	// means TransactionTimeoutMaxDefault.
 	TransactionTimeoutMax time.Duration

@@ -21,3 +21,9 @@ func TopicID(n topic.Incarnation) (id [16]byte) {
 	binary.BigEndian.PutUint64(id[8:], uint64(n))
 	return id
 }
+
+// IncarnationOf is the reverse of TopicID. It reports false for an id that no topic can have.
+func IncarnationOf(id [16]byte) (topic.Incarnation, bool) {
+	n := topic.Incarnation(binary.BigEndian.Uint64(id[8:]))
+	return n, TopicID(n) == id
+}

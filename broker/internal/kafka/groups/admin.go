@@ -2,7 +2,6 @@ package groups
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -26,6 +25,11 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 		g, err := kafkasession.OpenGroup(r.Caller(), name)
 		if err == nil {
 			d, err = g.Describe()
+		}
+
+		// As on Kafka, this request knows only classic groups. Tools ask for the others with ConsumerGroupDescribe.
+		if d.Type == state.KafkaConsumerGroup {
+			d = kafkagroup.Description{Phase: kafkagroup.Dead}
 		}
 
 		answer := kmsg.NewDescribeGroupsResponseGroup()
@@ -79,25 +83,27 @@ func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a 
 		return
 	}
 
-	for i, phase := range q.StatesFilter {
-		q.StatesFilter[i] = strings.ToLower(strings.TrimSpace(phase))
-	}
-
-	slices.Sort(q.StatesFilter)
 	groups, err := kafkasession.ListGroups(r.Caller())
 	a.ErrorCode = explain(r, err)
-	const groupType = "classic"
-	isClassic := func(name string) bool { return strings.EqualFold(name, groupType) }
-	if len(q.TypesFilter) > 0 && !slices.ContainsFunc(q.TypesFilter, isClassic) {
-		return
-	}
 
+	wantsPhase := listFilter(q.StatesFilter)
+	wantsType := listFilter(q.TypesFilter)
 	for _, g := range groups {
-		if _, ok := slices.BinarySearch(q.StatesFilter, strings.ToLower(string(g.Phase))); ok || len(q.StatesFilter) == 0 {
+		if wantsPhase(string(g.Phase)) && wantsType(g.Type.String()) {
 			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: string(g.Name), ProtocolType: g.ProtocolType,
-				GroupState: string(g.Phase), GroupType: groupType})
+				GroupState: string(g.Phase), GroupType: g.Type.String()})
 		}
 	}
+}
+
+// listFilter returns a test for the values in a list, which ignores case. An empty list accepts all values.
+func listFilter(values []string) func(string) bool {
+	wanted := map[string]bool{}
+	for _, value := range values {
+		wanted[strings.ToLower(strings.TrimSpace(value))] = true
+	}
+
+	return func(value string) bool { return len(wanted) == 0 || wanted[strings.ToLower(value)] }
 }
 
 func deleteGroups(ctx context.Context, r *api.Request, q *kmsg.DeleteGroupsRequest, a *kmsg.DeleteGroupsResponse) {

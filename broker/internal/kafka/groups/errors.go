@@ -6,6 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
+	"github.com/waxwing-mq/waxwing/internal/topicregex"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -19,6 +21,14 @@ var coordinatorCodes = map[error]int16{
 	kafkagroup.ErrFencedInstance:   api.FencedInstanceID,
 	kafkagroup.ErrProtocol:         api.InconsistentGroupProtocol,
 	kafkagroup.ErrSessionTimeout:   api.InvalidSessionTimeout,
+
+	kafkagroup.ErrFencedEpoch:        api.FencedMemberEpoch,
+	kafkagroup.ErrStaleEpoch:         api.StaleMemberEpoch,
+	kafkagroup.ErrUnreleasedInstance: api.UnreleasedInstanceID,
+	kafkagroup.ErrAssignor:           api.UnsupportedAssignor,
+	kafkagroup.ErrOtherProtocol:      api.CoordinatorLoadInProgress,
+	kafkasession.ErrClusterVersion:   api.UnsupportedVersion,
+	topicregex.ErrInvalid:            api.InvalidRegularExpression,
 }
 
 var requestCodes = map[protocol.Code]int16{

@@ -18,6 +18,10 @@ var (
 	errNoPartition  = api.Errorf(api.UnknownTopicOrPartition, "the topic or the partition does not exist")
 	errMetadataSize = api.Errorf(api.OffsetMetadataTooLarge, "an offset can have %d bytes of metadata",
 		state.KafkaMetadataBytesMax)
+
+	// Earlier versions cannot tell a member that its epoch is stale.
+	errCommitVersion = api.Errorf(api.UnsupportedVersion,
+		"a member of the consumer protocol must send version 9 of OffsetCommit; raise the client's Kafka version")
 )
 
 // offsetsAtOnce is how many offsets fit into one command with all their metadata. A larger commit is split: as on
@@ -26,6 +30,10 @@ const offsetsAtOnce = 3_000
 
 func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
 	commit(r, q, a, nil, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+		if q.Version < 9 && g.HasConsumer(m.ID) {
+			return errCommitVersion
+		}
+
 		err := g.Commit(m, offsets)
 		if m.Generation < 0 && code(err) == api.UnknownMemberID { // otherwise this code is routine
 			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" from outside was refused", errNotEmpty.Error())

@@ -72,10 +72,16 @@ func usedTopics(g *kafkasession.Group) (map[topic.Name]bool, error) {
 	}
 
 	used := map[topic.Name]bool{}
-	for i := range d.Members {
-		for name := range d.Members[i].Topics(d.ProtocolType) {
+	for _, m := range d.Members {
+		for name := range m.Topics(d.ProtocolType) {
 			used[name] = true
 		}
+
+		// The coordinator has matched the regular expressions already, and has given each partition to some member.
+		for _, t := range g.ByTopic(append(ownedIDs(&m), d.Targets[m.ID]...)) {
+			used[t.Name] = true
+		}
 	}
+
 	return used, nil
 }

@@ -40,7 +40,7 @@ func offsetFetch(_ context.Context, r *api.Request, q *kmsg.OffsetFetchRequest, 
 	for _, g := range q.Groups {
 		if !seen[g.Group] {
 			seen[g.Group] = true
-			topics, outcome := reader.group(g.Group, g.Topics)
+			topics, outcome := reader.group(g)
 			a.Groups = append(a.Groups, kmsg.OffsetFetchResponseGroup{Group: g.Group, Topics: topics, ErrorCode: outcome})
 		}
 	}
@@ -59,7 +59,7 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 		asked[i].Partitions = t.Partitions
 	}
 
-	topics, outcome := r.group(q.Group, asked)
+	topics, outcome := r.group(kmsg.OffsetFetchRequestGroup{Group: q.Group, Topics: asked})
 	a.ErrorCode = outcome
 	if outcome != 0 && q.Version < 2 { // These versions have error codes only for partitions.
 		for _, t := range asked {
@@ -77,24 +77,27 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 	}
 }
 
-// group returns offsets of a group, or an error code. If asked is nil, it returns all that the caller may see.
-func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTopic) ([]fetchedTopic, int16) {
+// group returns offsets of a group, or an error code. If asked.Topics is nil, it returns all that the caller may see.
+func (r *offsetReader) group(asked kmsg.OffsetFetchRequestGroup) ([]fetchedTopic, int16) {
 	if r.unconfirmed != nil {
 		return nil, api.NotCoordinator // all clients try again after this code
 	}
 
-	g, err := kafkasession.OpenGroup(r.caller, name)
+	g, err := kafkasession.OpenGroup(r.caller, asked.Group)
+	if err == nil {
+		err = g.CheckFetch(memberRef(text(asked.MemberID), nil, asked.MemberEpoch))
+	}
 	if err != nil {
 		return nil, explain(r.size.request, err)
 	}
 
-	topics := make([]fetchedTopic, len(asked))
+	topics := make([]fetchedTopic, len(asked.Topics))
 	stored, visible := g.Stored()
-	for i, t := range asked {
+	for i, t := range asked.Topics {
 		topics[i] = r.topic(g, stored, t)
 	}
 
-	if asked == nil {
+	if asked.Topics == nil {
 		topics = r.allTopics(stored, visible)
 	}
 	if r.size.tooLarge() {
