@@ -253,6 +253,9 @@ func (c *configChecker) identity() {
 	if _, err := units.ParseDuration(c.config.RebalanceDelay); err != nil {
 		c.problem("kafka.initial_rebalance_delay", "%q: it must be a duration, such as 3s or 0s", c.config.RebalanceDelay)
 	}
+	if d := Duration(c.config.ConsumerSession); d < 2*time.Second || d > 30*time.Minute {
+		c.problem("kafka.consumer_session_timeout", "%q: it must be a duration from 2s to 30m", c.config.ConsumerSession)
+	}
 	if d := Duration(c.config.TransactionMax); d < time.Second || d > state.TransactionTimeoutMax {
 		c.problem("kafka.transaction_timeout_max", "%q: it must be a duration from 1s to 12h", c.config.TransactionMax)
 	}

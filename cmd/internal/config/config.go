@@ -25,6 +25,7 @@ type Config struct {
 	ListenKafka      string
 	PublisherHeader  string
 	RebalanceDelay   string
+	ConsumerSession  string
 	TransactionMax   string
 	AdvertiseKafka   string
 	AdvertiseClient  string

@@ -47,6 +47,9 @@ func (c *Config) nodeSettings() []setting {
 		{key: "kafka.initial_rebalance_delay", text: &c.RebalanceDelay, defaultText: "3s",
 			doc: "How long an empty Kafka group waits for more members after each one that joins, so that consumers " +
 				"which start together need one rebalance. 0s = it does not wait."},
+		{key: "kafka.consumer_session_timeout", text: &c.ConsumerSession, defaultText: "45s",
+			doc: "How long a Kafka consumer with group.protocol=consumer keeps its partitions without a heartbeat, " +
+				"from 2s to 30m. Classic consumers choose their own session.timeout.ms."},
 		{key: "kafka.transaction_timeout_max", text: &c.TransactionMax, defaultText: "1h",
 			doc: "Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. An open transaction " +
 				"delays the readers of its partitions."},

@@ -41,6 +41,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 
 	// In the configuration, 0 means no delay. In the options, 0 means the default, and a negative value means no delay.
 	o.Kafka.InitialRebalanceDelay = cmp.Or(config.Duration(c.RebalanceDelay), -1)
+	o.Kafka.ConsumerSessionTimeout = config.Duration(c.ConsumerSession)
 	o.Kafka.TransactionTimeoutMax = config.Duration(c.TransactionMax)
 	if c.PolicyFile != "" {
 		o.FirstPolicy = func() ([]byte, error) { return readPolicy(c.PolicyFile) }
