@@ -113,9 +113,10 @@ func New(o Options) (*Server, error) {
 
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: n.Store, Authority: n.Authority,
 		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
-		Reads:  n.Reads,
-		Share:  n.Accounts.GroupShare,
-		Failed: func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
+		KafkaStatus: manage.KafkaStatus(n),
+		Reads:       n.Reads,
+		Share:       n.Accounts.GroupShare,
+		Failed:      func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
 
 	n.KafkaGroups = kafkagroup.New(o.Replica, kafkasession.MayStayMember(n), kafkasession.MayRead(n),
 		o.Limits.MemoryBytes/32, o.Logger)

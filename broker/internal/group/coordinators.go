@@ -44,6 +44,10 @@ type Options struct {
 
 	// Connected is called when members of this node can register with a leader.
 	Connected func()
+
+	// KafkaStatus returns State and Waiting of a Kafka group, or nil if this node does not lead. It may wait for the
+	// log. Other nodes ask for it over the link for groups.
+	KafkaStatus func(topic.Name) *protocol.KafkaGroupInfo
 }
 
 // Coordinators are the coordinators of all consumer groups, as one node sees them: those on this node while it is the

@@ -222,11 +222,11 @@ func (l *leaderLink) remove(number uint64) *remoteRegistration {
 	return r
 }
 
-// leases asks the leader which members hold records of a group. If it gets no answer, Known is false in the result.
-func (l *leaderLink) leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
-	answer, err := l.link.Call(ctx, &protocol.GroupGet{Name: string(g.Name)})
+// describe asks for what only the leader knows of a group. If it gets no answer, the result is zero.
+func (l *leaderLink) describe(ctx context.Context, name topic.Name) protocol.GroupInfo {
+	answer, err := l.link.Call(ctx, &protocol.GroupGet{Name: string(name)})
 	if m, ok := answer.(*protocol.ConsumerGroup); ok && err == nil {
-		return m.Info.Members
+		return m.Info
 	}
-	return protocol.GroupMembers{}
+	return protocol.GroupInfo{}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// leasesTimeout is how long Leases waits for the leader.
+// leasesTimeout is how long Leases and KafkaStatus wait for the leader.
 const leasesTimeout = 2 * time.Second
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.
@@ -22,7 +22,7 @@ func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.Grou
 	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
 	defer cancel()
 	if link, _ := c.awaitLeader(ctx); link != nil {
-		return link.leases(ctx, g)
+		return link.describe(ctx, g.Name).Members
 	}
 	return c.localLeases(g)
 }

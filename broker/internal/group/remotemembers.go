@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -23,6 +24,9 @@ type remoteMembers struct {
 	coordinators *Coordinators
 	link         *peer.Link
 	members      map[uint64]*member // Owned by the link's reader. By the number of the registration.
+
+	describing sync.WaitGroup // the goroutines that wait for the status of a Kafka group
+	describers chan struct{}  // holds one element for each of them
 }
 
 // remoteReceiver sends the leases of one member to its node.
@@ -53,7 +57,9 @@ func (r remoteReceiver) Ended(fail *apierror.Error) {
 // ServeNode serves the members that another node registers over a link, until the link ends. The members can then
 // come back on any node.
 func (c *Coordinators) ServeNode(conn *peer.Conn) {
-	r := &remoteMembers{coordinators: c, members: map[uint64]*member{}}
+	r := &remoteMembers{coordinators: c, members: map[uint64]*member{}, describers: make(chan struct{}, describersMax)}
+	defer r.describing.Wait()
+
 	r.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax, Independent: true,
 		QueueBytesMax: remoteQueueBytes, OnMessage: r.onMessage})
 	err := r.link.Run(context.Background())
@@ -102,11 +108,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 			member.Demand(m)
 		}
 	case *protocol.GroupGet:
-		answer := &protocol.ConsumerGroup{}
-		if group, ok := r.coordinators.options.Replica.View().Group(topic.Name(m.Name)); ok {
-			answer.Info.Members = r.coordinators.localLeases(group)
-		}
-		r.link.Reply(id, answer)
+		r.describe(id, topic.Name(m.Name))
 	default:
 		return fmt.Errorf("the other node sent %v", m.Kind())
 	}

@@ -144,8 +144,15 @@ func tooManyPositions() *apierror.Error {
 
 // GetGroup shows a group, its positions, and its leased, retried and scheduled records.
 func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *apierror.Error) {
-	m, fail := measureGroup(c, topic.Name(q.Name))
 	view := c.Node.Replica.View()
+	if g, ok := view.KafkaGroup(topic.Name(q.Name)); ok {
+		answer := kafkaGroupAnswer(c, view, g)
+		addKafkaMembers(c, view, g, &answer.Info)
+		return answer, nil
+	}
+
+	m, fail := measureGroup(c, topic.Name(q.Name))
+	view = c.Node.Replica.View()
 	if g, ok := view.Group(topic.Name(q.Name)); ok && fail == nil {
 		addWork(c, view, g, &m.(*protocol.ConsumerGroup).Info)
 	}

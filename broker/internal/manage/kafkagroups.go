@@ -56,6 +56,8 @@ func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.Group
 	}
 	return protocol.GroupInfo{Name: string(g.kafka.Name), Created: codec.TimeOf(g.kafka.CreatedMs),
 		Kind: protocol.GroupKafka, CreatedBy: g.kafka.CreatedBy,
+		KafkaInfo: &protocol.KafkaGroupInfo{Protocol: g.kafka.Type.String(), Assignor: g.kafka.Protocol,
+			Epoch: uint32(g.kafka.Generation)},
 		GroupSpec: protocol.GroupSpec{Topics: committedTopics(subject, view, g.kafka, kafkaTopicsShown)}}
 }
 
@@ -72,7 +74,7 @@ func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGr
 	return names
 }
 
-// kafkaGroupAnswer shows the committed offsets as positions, and the members of the last rebalance.
+// kafkaGroupAnswer shows the committed offsets as positions, and counts the stored members.
 func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view)}
@@ -95,9 +97,6 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 		return reader.Kafka(o)
 	})
 
-	for _, m := range g.Members[:min(len(g.Members), protocol.GroupMembersMax)] {
-		a.Info.Members.List = append(a.Info.Members.List, protocol.GroupMember{Identity: m.Principal})
-	}
 	return a
 }
 

@@ -1,0 +1,45 @@
+package group
+
+import (
+	"context"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// describersMax is how many questions of one node about Kafka groups may wait at the leader. Further ones get an empty
+// answer.
+const describersMax = 64
+
+// KafkaStatus returns the result of Options.KafkaStatus on the leader, or nil if the leader does not answer. A leader
+// of release 0.1.0 has no such answer.
+func (c *Coordinators) KafkaStatus(ctx context.Context, name topic.Name) *protocol.KafkaGroupInfo {
+	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
+	defer cancel()
+	if link, _ := c.awaitLeader(ctx); link != nil {
+		return link.describe(ctx, name).KafkaInfo
+	}
+	return c.options.KafkaStatus(name)
+}
+
+// describe tells another node what only the leader knows of a group.
+func (r *remoteMembers) describe(id uint64, name topic.Name) {
+	answer := &protocol.ConsumerGroup{}
+	if g, ok := r.coordinators.options.Replica.View().Group(name); ok {
+		answer.Info.Members = r.coordinators.localLeases(g)
+		r.link.Reply(id, answer)
+		return
+	}
+
+	// A Kafka group may be waiting for the log, which must not hold up the link's reader.
+	select {
+	case r.describers <- struct{}{}:
+		r.describing.Go(func() {
+			answer.Info.KafkaInfo = r.coordinators.options.KafkaStatus(name)
+			<-r.describers
+			r.link.Reply(id, answer)
+		})
+	default:
+		r.link.Reply(id, answer)
+	}
+}

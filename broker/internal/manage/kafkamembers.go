@@ -1,0 +1,74 @@
+package manage
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// addKafkaMembers adds what lists leave out: the stored members with their partitions, and the state of the group.
+func addKafkaMembers(c *session.Caller, view *state.View, g *state.KafkaGroup, info *protocol.GroupInfo) {
+	members := g.Members[:min(len(g.Members), protocol.GroupMembersMax)]
+	for _, m := range members {
+		revoking := slices.ContainsFunc(m.Owned, func(p state.OwnedPartition) bool { return p.Revoking })
+		info.Members.List = append(info.Members.List, protocol.GroupMember{ID: m.ID, Identity: m.Principal,
+			KafkaInfo: &protocol.KafkaMemberInfo{InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host,
+				Away: m.Away, Revoking: revoking}})
+	}
+
+	kafka := info.KafkaInfo
+	kafka.Assignments, kafka.More = visibleAssignments(c.Subject(), view, g.ProtocolType, members)
+
+	status := c.Node.Groups.KafkaStatus(c.Context(), g.Name)
+	if status != nil {
+		kafka.State = status.State
+		kafka.Waiting = status.Waiting
+	}
+}
+
+// KafkaStatus returns the function for group.Options.KafkaStatus.
+func KafkaStatus(n *session.Node) func(topic.Name) *protocol.KafkaGroupInfo {
+	return func(name topic.Name) *protocol.KafkaGroupInfo {
+		d, err := n.KafkaGroups.Describe(name)
+		if err != nil {
+			return nil
+		}
+		return &protocol.KafkaGroupInfo{State: string(d.Phase), Waiting: d.Waiting}
+	}
+}
+
+// visibleAssignments returns the partitions of members in the topics that the subject may use. It ends after
+// state.PositionsMax partitions, and reports whether there are more.
+func visibleAssignments(subject *policy.Subject, view *state.View, protocolType string,
+	members []state.KafkaMember) (list []protocol.KafkaAssignment, more bool) {
+	left := state.PositionsMax
+	var hidden topic.Name // The last hidden topic saves asking the policy for each of its partitions.
+	for _, m := range members {
+		byTopic := map[topic.Name][]uint32{}
+		for name, index := range m.Partitions(view, protocolType) {
+			if name == hidden || !session.MayUse(subject, name) {
+				hidden = name
+				continue
+			}
+			if left == 0 {
+				more = true
+				break
+			}
+
+			left--
+			byTopic[name] = append(byTopic[name], index)
+		}
+
+		for _, name := range slices.Sorted(maps.Keys(byTopic)) {
+			slices.Sort(byTopic[name])
+			list = append(list, protocol.KafkaAssignment{Member: m.ID, Topic: string(name), Partitions: byTopic[name]})
+		}
+	}
+
+	return list, more
+}
