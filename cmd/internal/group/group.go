@@ -87,7 +87,7 @@ func newGroupList(a *cli.App) *cobra.Command {
 					ackWait, paused = "-", "-"
 				}
 
-				t.Add(append([]any{info.Name, strings.Join(info.Topics, " "), ackWait, paused, info.Kind},
+				t.Add(append([]any{info.Name, strings.Join(info.Topics, " "), ackWait, paused, kindCell(&info)},
 					LagCells(&info)...)...)
 			}
 

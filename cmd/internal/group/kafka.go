@@ -1,6 +1,9 @@
 package group
 
 import (
+	"cmp"
+	"strings"
+
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
@@ -18,8 +21,57 @@ func showKafkaGroup(a *cli.App, info *client.GroupInfo) error {
 
 	a.Infof("kind kafka, %d members", info.Members.Count)
 	showLag(a, info.Lag)
-	for _, m := range info.Members.List {
-		a.Infof("%s is a member", m.Identity)
-	}
+	showKafkaMembers(a, info)
 	return nil
+}
+
+// showKafkaMembers prints how a Kafka group assigns its partitions, and who has them. Clients choose the names of
+// members and assignors, so these are escaped.
+func showKafkaMembers(a *cli.App, info *client.GroupInfo) {
+	kafka := info.KafkaInfo
+	if kafka == nil { // A broker of release 0.1.0 only names the identities.
+		for _, m := range info.Members.List {
+			a.Infof("%s is a member", m.Identity)
+		}
+		return
+	}
+
+	a.Infof("protocol %s, assignor %s, epoch %d, state %s", kafka.Protocol, cli.OrDash(cli.Printable(kafka.Assignor)),
+		kafka.Epoch, cmp.Or(kafka.State, "unknown, because the leader did not answer"))
+	for _, m := range info.Members.List {
+		partitions := cmp.Or(kafka.AssignedTo(m.ID), "no partition")
+		a.Infof("%s has %s (%s)", m.Identity, partitions, cli.Printable(describeKafkaMember(m)))
+	}
+
+	if kafka.More {
+		a.Infof("the members have more partitions than are shown")
+	}
+	if kafka.Waiting {
+		a.Infof("consumers of the other protocol wait until all members with group.protocol=%s have stopped",
+			kafka.Protocol)
+	}
+}
+
+// describeKafkaMember lists what tells a member from the others of its identity.
+func describeKafkaMember(m client.GroupMember) string {
+	kafka := m.KafkaInfo
+	words := []string{"member " + m.ID, "client " + cmp.Or(kafka.ClientID, "-"), "host " + cmp.Or(kafka.Host, "-")}
+	if kafka.InstanceID != "" {
+		words = append(words, "instance "+kafka.InstanceID)
+	}
+	if kafka.Away {
+		words = append(words, "away")
+	}
+	if kafka.Revoking {
+		words = append(words, "giving up partitions")
+	}
+	return strings.Join(words, ", ")
+}
+
+// kindCell returns the kind of a group for a list, with the protocol of a Kafka group unless that is the classic one.
+func kindCell(info *client.GroupInfo) string {
+	if info.KafkaInfo == nil || info.KafkaInfo.Protocol == "classic" {
+		return string(info.Kind)
+	}
+	return string(info.Kind) + "/" + info.KafkaInfo.Protocol
 }
