@@ -25,7 +25,8 @@ type consumerGroup struct {
 	inDoubt bool      // A write has an unknown outcome. The next one rules it out, or is refused because of it.
 	retryAt time.Time // After a failed write, timeouts wait until then.
 
-	resolver       resolver
+	searches map[searchKey]*search // for the members' regular expressions
+
 	membersChanged bool      // A member has joined, left or changed its subscription since the last targets.
 	recheck        bool      // Rights may have changed since the last targets.
 	topicsVersion  uint64    // the View.Generation of the last targets
@@ -123,6 +124,8 @@ func (g *consumerGroup) step(ctx context.Context, batch []*heartbeat) error {
 	for _, h := range batch {
 		switch {
 		case h.member == nil:
+		case h.member.refusal != nil:
+			h.err = h.member.refusal
 		case h.member.Away || !slices.Contains(g.members, h.member):
 			h.err = ErrFencedEpoch // The member has left or joined again, later in this batch.
 		default:

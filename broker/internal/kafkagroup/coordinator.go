@@ -34,6 +34,8 @@ type Coordinator struct {
 	logger  *slog.Logger
 	memory  memory
 
+	scanning sync.Map // The keys are the identities for which a group is matching topics against an expression now.
+
 	mu     sync.Mutex
 	start  func(*group)          // Guarded by mu. Starts the loop of a group. It is nil unless this node leads.
 	groups map[topic.Name]*group // Guarded by mu. The groups whose loop is running.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -62,10 +63,16 @@ type fixture struct {
 	replica  *replica
 	stepDown func()
 	denied   sync.Map // The keys are revoked certificates as strings, and forbidden topics as topic.Name.
+
+	rightDelay atomic.Int64 // how long mayRead takes for a topic whose name begins with "slow", in nanoseconds
 }
 
 func (f *fixture) mayRead(string) func(topic.Name) bool {
 	return func(name topic.Name) bool {
+		if strings.HasPrefix(string(name), "slow") {
+			time.Sleep(time.Duration(f.rightDelay.Load()))
+		}
+
 		_, denied := f.denied.Load(name)
 		return !denied
 	}

@@ -123,26 +123,29 @@ func countedBytes(info state.KafkaMember) int {
 
 // checkRoom checks that a member fits in place of old, which is nil for a new member.
 func (g *group) checkRoom(info *state.KafkaMember, old *member) error {
-	all := slices.Concat(g.members, g.pending)
 	growth := countedBytes(*info)
-	used := 0
-	for _, m := range all {
-		used += m.bytes
-	}
-
 	if old != nil {
 		growth -= old.bytes
-	}
-
-	switch {
-	case growth <= 0: // A member that does not grow always fits.
-	case old == nil && len(all) >= state.KafkaMembersMax:
+	} else if len(g.members)+len(g.pending) >= state.KafkaMembersMax {
 		return limitReached(state.KafkaMembersMax, "members of a group")
-	case used+growth > groupBytesMax:
-		return limitReached(groupBytesMax, "bytes for the members of a group")
-	default:
-		return g.coordinator.memory.checkRoom(info.Principal, growth)
 	}
 
-	return nil
+	return g.checkGrowth(info.Principal, growth)
+}
+
+// checkGrowth checks that a member of an identity may use this many more bytes. One that does not grow always fits.
+func (g *group) checkGrowth(principal string, bytes int) error {
+	if bytes <= 0 {
+		return nil
+	}
+
+	used := 0
+	for _, m := range slices.Concat(g.members, g.pending) {
+		used += m.bytes + m.matchedBytes
+	}
+	if used+bytes > groupBytesMax {
+		return limitReached(groupBytesMax, "bytes for the members of a group")
+	}
+
+	return g.coordinator.memory.checkRoom(principal, bytes)
 }

@@ -39,7 +39,10 @@ type member struct {
 	waiting chan answer // for its open join (PreparingRebalance) or sync (CompletingRebalance), or nil
 	removed bool        // whether it is no longer in the group
 
-	progress // only for the consumer protocol
+	// Only for the consumer protocol.
+	progress
+	matchedBytes int   // what the topics that its expression matches add to bytes
+	refusal      error // the limit that those topics exceed, if the member was removed for that
 }
 
 func (g *group) newMember(info state.KafkaMember) *member {
@@ -95,7 +98,7 @@ func (g *group) remove(err error, match func(*member) bool) bool {
 			return false
 		}
 		m.reply(answer{err: err})
-		g.coordinator.memory.add(m.Principal, -m.bytes)
+		g.coordinator.memory.add(m.Principal, -m.bytes-m.matchedBytes)
 		m.removed = true
 		return true
 	}

@@ -17,58 +17,83 @@ const searchTimeMax = 50 * time.Millisecond
 // that this node has applied, because a forbidden topic is not tried again until the policy changes.
 type MayRead func(principal string) func(topic.Name) bool
 
-// subscription is what a member asks to read.
-type subscription struct {
-	principal string
-	names     []topic.Name
-	regex     string // "" for none
-}
+// matchBytes is the memory that a member is charged for each topic that its expression matches. Each member pays, even
+// if it shares its search, because that also limits the input of the assignor.
+const matchBytes = 16
 
-// resolver finds the topics of the subscriptions in one group. The zero value is ready. The group's loop owns it.
-type resolver struct {
-	searches map[searchKey]*search // those that the last call of resolve needed
-}
-
-// resolve returns the topics of each subscription, sorted by name, without missing, hidden and forbidden ones. If
-// complete is false, an expression needs more time and the lists may lack topics: call it again before using them.
-func (r *resolver) resolve(view *state.View, mayRead MayRead, subs []subscription) (_ [][]*state.Topic, complete bool) {
-	searches := map[searchKey]*search{}
+// advanceSearches continues the search for each expression in the group. It removes the members whose matches exceed a
+// limit, and forgets the searches that no member needs.
+func (g *consumerGroup) advanceSearches(view *state.View) {
+	needed := map[searchKey]*search{}
 	deadline := time.Now().Add(searchTimeMax)
-	complete = true
 
-	for _, sub := range subs {
-		key := searchKey{sub.principal, sub.regex}
-		if sub.regex == "" || searches[key] != nil {
-			continue
+	for _, m := range slices.Clone(g.members) {
+		key := m.searchKey()
+		s := cmp.Or(needed[key], g.searches[key], &search{searchKey: key})
+		if m.Regex != "" {
+			s.advance(g.coordinator, view, deadline)
 		}
 
-		s := cmp.Or(r.searches[key], &search{searchKey: key})
-		s.advance(view, mayRead(sub.principal), deadline)
-		searches[key] = s
-		complete = complete && s.done.view != nil
+		m.refusal = g.chargeMatches(m, max(len(s.done.matches), len(s.running.matches)))
+		if m.refusal != nil {
+			g.coordinator.logger.Warn("the regular expression of a Kafka consumer matches too many topics; narrow it",
+				"group", g.name, "identity", m.Principal, "member", m.ID, "error", m.refusal)
+			g.remove(nil, func(other *member) bool { return other == m })
+			g.rebalance("a member has exceeded a limit")
+		} else if m.Regex != "" {
+			needed[key] = s
+		}
 	}
-	r.searches = searches
 
-	topics := make([][]*state.Topic, len(subs))
-	for i, sub := range subs {
+	g.searches = needed
+}
+
+// chargeMatches counts a member's matching topics against the limits of its group and its identity.
+func (g *consumerGroup) chargeMatches(m *member, matches int) error {
+	growth := matches*matchBytes - m.matchedBytes
+	if err := g.checkGrowth(m.Principal, growth); err != nil {
+		return err
+	}
+
+	g.coordinator.memory.add(m.Principal, growth)
+	m.matchedBytes += growth
+	return nil
+}
+
+// searching reports whether a search has not caught up with a view.
+func (g *consumerGroup) searching(view *state.View) bool {
+	for _, s := range g.searches {
+		if !s.upToDate(view) {
+			return true
+		}
+	}
+
+	return false
+}
+
+// subscribedTopics returns the topics of each member, without missing, hidden and forbidden ones. It returns false
+// until every search has a first result, because a part of the topics would move partitions after a failover.
+func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*state.Topic, complete bool) {
+	topics = make([][]*state.Topic, len(g.members))
+
+	for i, m := range g.members {
 		// In most groups all members have the same subscription.
-		if i > 0 && sub.equal(subs[i-1]) {
+		if i > 0 && m.searchKey() == g.members[i-1].searchKey() && slices.Equal(m.Subscribed, g.members[i-1].Subscribed) {
 			topics[i] = topics[i-1]
 			continue
 		}
 
-		names := sub.names
-		if s := searches[searchKey{sub.principal, sub.regex}]; s != nil {
+		names := m.Subscribed
+		if s := g.searches[m.searchKey()]; s != nil {
+			if s.done.view == nil {
+				return nil, false
+			}
 			names = slices.Concat(names, s.done.matches)
 		}
-		topics[i] = readableTopics(view, names, mayRead(sub.principal))
+		topics[i] = readableTopics(view, names, g.coordinator.mayRead(m.Principal))
 	}
 
-	return topics, complete
-}
-
-func (s subscription) equal(other subscription) bool {
-	return s.principal == other.principal && s.regex == other.regex && slices.Equal(s.names, other.names)
+	return topics, true
 }
 
 // readableTopics returns the named topics that exist and may be read, sorted by name and each once.
@@ -86,6 +111,8 @@ func readableTopics(view *state.View, names []topic.Name, mayRead func(topic.Nam
 
 type searchKey struct{ principal, regex string }
 
+func (m *member) searchKey() searchKey { return searchKey{m.Principal, m.Regex} }
+
 // search follows the topics that match an expression and that an identity may read.
 type search struct {
 	searchKey
@@ -93,25 +120,38 @@ type search struct {
 	running scan // It has no view between two scans.
 }
 
-// scan is one pass over the topics of a view. It keeps to that view, so it ends even if topics are created all the time.
+// scan is one pass over the topics of a view. It keeps to that view, so it ends even while topics keep changing.
 type scan struct {
 	view    *state.View
 	last    topic.Name   // the last topic that was tried
 	matches []topic.Name // sorted
 }
 
+func (s *search) upToDate(view *state.View) bool {
+	return s.done.hasPolicyOf(view) && s.done.view.Generation() == view.Generation()
+}
+
 // advance starts a scan if topics or the policy have changed, and continues it until it ends or the deadline passes.
-func (s *search) advance(view *state.View, mayRead func(topic.Name) bool, deadline time.Time) {
-	if s.running.view == nil && s.done.hasPolicyOf(view) && s.done.view.Generation() == view.Generation() {
+func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
+	if s.upToDate(view) {
 		s.done.view = view // The old view would keep old state in memory.
 		return
 	}
-	if time.Now().After(deadline) {
+	if !time.Now().Before(deadline) {
 		return
 	}
 
+	// An identity gets one core, however many groups it has. Its other groups try again at their next heartbeat.
+	_, busy := c.scanning.LoadOrStore(s.principal, nil)
+	if busy {
+		return
+	}
+	defer c.scanning.Delete(s.principal)
+
 	// The compiled form is far larger than the text, so it is not kept. The text was checked when the member sent it.
 	regex, _ := topicregex.Compile(s.regex)
+	mayRead := c.mayRead(s.principal)
+
 	run := &s.running
 	run.view = cmp.Or(run.view, view)
 	sameRights := s.done.hasPolicyOf(run.view)

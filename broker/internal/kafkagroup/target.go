@@ -16,16 +16,13 @@ const restFactor = 10
 func (g *consumerGroup) updateTargets() {
 	view := g.coordinator.replica.View()
 	began := time.Now()
-	outdated := g.assigning || g.recheck || view.Generation() != g.topicsVersion
+	outdated := g.assigning || g.recheck || view.Generation() != g.topicsVersion || g.searching(view)
 	if !g.membersChanged && (!outdated || began.Before(g.restUntil)) {
 		return
 	}
 
-	subscriptions := make([]subscription, len(g.members))
-	for i, m := range g.members {
-		subscriptions[i] = subscription{principal: m.Principal, names: m.Subscribed, regex: m.Regex}
-	}
-	topics, complete := g.resolver.resolve(view, g.coordinator.mayRead, subscriptions)
+	g.advanceSearches(view)
+	topics, complete := g.subscribedTopics(view)
 
 	changed := g.membersChanged
 	g.protocol = g.chooseAssignor()

@@ -52,7 +52,7 @@ func assignUniform(members []Member, topics []*subscribedTopic) [][]topic.Partit
 	return target
 }
 
-// pool has the topics with the same subscribers. Any of its partitions can go to any of them. Most groups have one pool.
+// pool has the topics with the same subscribers. Any of its partitions can go to any of them. Most groups have one.
 type pool struct {
 	topics  []*subscribedTopic
 	shares  []*share // one for each subscriber
@@ -71,7 +71,7 @@ type partition struct {
 	number int // in its topic
 }
 
-// newPools groups topics by their subscribers. The pools with few subscribers come first, because they have less choice.
+// newPools groups topics by their subscribers. Pools with few subscribers come first, because they have less choice.
 func newPools(topics []*subscribedTopic, members int) []*pool {
 	var pools []*pool
 	loads := make([]int, members)
