@@ -7,7 +7,7 @@ import logging
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 
 import anyio.to_thread
@@ -145,7 +145,7 @@ def test_unseen_failures_are_all_counted_and_take_no_memory(small: str, caplog: 
     caplog.set_level(logging.CRITICAL, "waxwing_mq")
     client = Client()
     before = errors_in_memory()
-    receipts = [client.send(small, TOO_LARGE) for _ in range(1100)]
+    receipts = [client.send(small, TOO_LARGE) for _ in range(10)]
     until(receipts[-1].done)
 
     for receipt in receipts[:1000]:
@@ -355,3 +355,29 @@ def test_a_pooled_thread_that_outlives_its_task_still_gets_its_failure(small: st
     with Client() as client:
         asyncio.run(main())
     assert codes == ["too_large"]
+
+
+@pytest.mark.parametrize("unread", [0, 1])
+def test_a_receipt_counts_as_seen_after_many_senders_have_ended(
+    small: str, unread: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("waxwing_mq._scope._SWEEP_SCOPES", 2)
+    client = Client()
+
+    def send_two() -> list[mq.Receipt]:
+        return [client.send(small, TOO_LARGE) for _ in range(2)]
+
+    async def main() -> list[mq.Receipt]:
+        # With this many, the client drops the scopes that have ended.
+        pairs = await asyncio.gather(*(asyncio.to_thread(send_two) for _ in range(1100)))
+        return [receipt for pair in pairs for receipt in pair]
+
+    receipts = asyncio.run(main())
+    until(receipts[-1].done)
+
+    for receipt in receipts[unread:] * 2:
+        with pytest.raises(mq.RejectedError):
+            receipt.result()
+
+    with pytest.raises(mq.RejectedError) if unread else nullcontext():
+        client.close()

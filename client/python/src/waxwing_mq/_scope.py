@@ -86,6 +86,10 @@ class Tally:
         self.shared: Tally | None = None
         self.shared_count = 0
 
+        # Only after its scope has ended: `heir` stands for `heir_count` of its failures in another scope.
+        self.heir: FailedRecord | None = None
+        self.heir_count = 0
+
 
 class Failures:
     """The failures that a scope has not been told of, or those that nobody in a client has seen.
@@ -121,6 +125,15 @@ class Failures:
         self.report(None)
         return errors
 
+    def pass_on(self, heir: Failures, client: Failures) -> None:
+        """Leaves the failures of a scope that has ended to another. They still count as seen if receipts raise them."""
+        for tally in self._tallies.values():
+            if tally.count:
+                tally.heir = FailedRecord(tally.error, heir, client)
+                tally.heir_count = tally.count
+
+        self.report(None)
+
     def report(self, before: Tally | None) -> WaxwingError | None:
         """Counts all failures as reported, and returns one. `before` is what `reported` was when the call began."""
         tallies = [tally for tally in self._tallies.values() if tally.count]
@@ -154,7 +167,14 @@ class FailedRecord:
 
     def mark_seen(self, scope: Failures) -> None:
         """Notes that the record's receipt has raised the failure in `scope`."""
-        if not self._own.count:  # A flush of its scope has reported it.
+        heir = self._own.heir
+        if heir and not self._seen_in_scope:
+            self._seen_in_scope = True
+            self._own.heir_count -= 1
+            if not self._own.heir_count:
+                heir.mark_seen(heir._scope)
+
+        if not self._own.count:  # A flush of its scope has reported it, or it was passed on.
             return
 
         if not self._seen and self._own.shared is self._shared:
@@ -239,14 +259,12 @@ class ClientFailures:
         for call in list(self._failed):
             if call.task and call.owner and call.owner.ended:
                 self._failed.add(call.task)
-                for error in call.take():
-                    FailedRecord(error, call.task, self.unseen)
+                call.pass_on(call.task, self.unseen)
 
         ended = {scope for scope in self._failed if not scope.task and scope.owner and scope.owner.ended}
         for scope in ended:
             if isinstance(scope.owner, Caller):
-                for error in scope.take():
-                    FailedRecord(error, self._abandoned, self.unseen)  # Creating it counts the failure in both.
+                scope.pass_on(self._abandoned, self.unseen)
 
         self._failed = {scope for scope in self._failed - ended if scope.errors()}
         self._sweep_at = len(self._failed) + _SWEEP_SCOPES
