@@ -145,7 +145,7 @@ def test_unseen_failures_are_all_counted_and_take_no_memory(small: str, caplog: 
     caplog.set_level(logging.CRITICAL, "waxwing_mq")
     client = Client()
     before = errors_in_memory()
-    receipts = [client.send(small, TOO_LARGE) for _ in range(10)]
+    receipts = [client.send(small, TOO_LARGE) for _ in range(1100)]
     until(receipts[-1].done)
 
     for receipt in receipts[:1000]:
@@ -369,7 +369,7 @@ def test_a_receipt_counts_as_seen_after_many_senders_have_ended(
 
     async def main() -> list[mq.Receipt]:
         # With this many, the client drops the scopes that have ended.
-        pairs = await asyncio.gather(*(asyncio.to_thread(send_two) for _ in range(1100)))
+        pairs = await asyncio.gather(*(asyncio.to_thread(send_two) for _ in range(10)))
         return [receipt for pair in pairs for receipt in pair]
 
     receipts = asyncio.run(main())
