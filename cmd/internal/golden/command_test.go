@@ -145,6 +145,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.skipped(orders)
 		l.untraced(orders)
 		l.imports()
+		l.kafkaConsumers()
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
@@ -391,6 +392,23 @@ func (l *commandLog) attachments() {
 	l.do(state.Encode(&state.AttachGroup{Group: "kafka", By: someone, Rights: rights}))
 	l.do(state.Encode(&state.CommitOffsets{Group: "kafka", By: someone,
 		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+}
+
+// kafkaConsumers lets a member of the consumer protocol join, commit with an older epoch, and leave.
+func (l *commandLog) kafkaConsumers() {
+	queue, _ := l.machine.View().Topic("jobs")
+	epoch := l.machine.View().KafkaEpoch("consumers") + 2
+	member := state.KafkaMember{ID: "m", InstanceID: "i", Principal: someone, Chain: []byte{1}, ClientID: "c", Host: "h",
+		SessionTimeoutMs: 45_000, RebalanceTimeoutMs: 300_000}
+	member.KafkaConsumer = state.KafkaConsumer{Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
+		Subscribed: []topic.Name{"orders"}, Regex: "j.*",
+		Owned: []state.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}
+
+	l.do(state.Encode(&state.ChangeConsumers{Group: "consumers", Epoch: epoch, Assignor: "range", By: someone,
+		Changed: []state.KafkaMember{member}}))
+	l.do(state.Encode(&state.CommitOffsets{Group: "consumers", Generation: epoch - 1, Member: "m", By: someone,
+		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+	l.do(state.Encode(&state.ChangeConsumers{Group: "consumers", Revision: 1, Epoch: epoch + 1, Removed: []string{"m"}}))
 }
 
 // imports removes the queue jobs, and restores it with its groups. It then begins a copy, and aborts that.
