@@ -236,17 +236,6 @@ func TestARegularExpressionMatchesLaterTopicsAsANameDoes(t *testing.T) {
 	}
 }
 
-func TestMembersSubscribeByNamesAndExpressions(t *testing.T) {
-	g := state.KafkaGeneration{Members: []state.KafkaMember{subscriber("m", "job."), subscriber("n", "", "named")}}
-	subscribes := g.Subscribes()
-
-	for name, want := range map[topic.Name]bool{"named": true, "jobs": true, "jobs2": false} {
-		if got := subscribes(name); got != want {
-			t.Errorf("a member subscribes to %s: %t, want %t", name, got, want)
-		}
-	}
-}
-
 func TestACopyNeedsConsentForARegularExpression(t *testing.T) {
 	l := newBusyQueue(t, state.Limits{})
 	l.want(state.StatusOK, changeConsumers(0, 1, nil, subscriber("m", "co.*")))

@@ -11,7 +11,7 @@ import (
 const ConsumerProtocol = "consumer"
 
 // Topics yields the topics to which a member has subscribed in any of its protocols, and those assigned to it. For
-// the consumer protocol, it yields only KafkaConsumer.Subscribed; see KafkaGeneration.Subscribes for expressions.
+// the consumer protocol, it yields only KafkaConsumer.Subscribed, and not the matches of a regular expression.
 func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 	return func(yield func(topic.Name) bool) {
 		for _, name := range m.Subscribed {
