@@ -32,7 +32,6 @@ var actions = []action{
 	{weight: 3, do: inGroup((*scenario).stopMember)},
 	{weight: 2, do: inGroup((*scenario).disconnectMember)},
 	{weight: 3, do: inGroup((*scenario).claimUndelivered), calm: true},
-	{weight: 6, do: (*scenario).consumeKafka, calm: true},
 
 	// Operators.
 	{weight: 4, do: (*scenario).activateGroups},
@@ -59,10 +58,18 @@ func inGroup(do func(*scenario, *group)) func(*scenario) {
 	}
 }
 
-// act draws an action and carries it out.
+// act takes one step of a round.
 func (s *scenario) act() {
+	s.actFrom(actions)
+	if s.kafka != nil {
+		s.actFrom(kafkaActions)
+	}
+}
+
+// actFrom draws an action from a table, and carries it out.
+func (s *scenario) actFrom(table []action) {
 	var choices []action
-	for _, a := range actions {
+	for _, a := range table {
 		if !a.needsArchive || s.archive.Bucket != nil {
 			choices = append(choices, slices.Repeat([]action{a}, a.weight)...)
 		}
@@ -169,6 +176,7 @@ func reset(ctx context.Context, c *client.Client, group string, to client.Start)
 }
 
 func (s *scenario) addPartition() {
+	s.allowRebalance()
 	s.spec.Partitions++
 	s.logf("grow to %d partitions", s.spec.Partitions)
 	s.must("add a partition", func(ctx context.Context) error {

@@ -19,7 +19,11 @@ const (
 // it asks, so a difference is a failure only if it lasts.
 func (s *scenario) agrees(roundEnded time.Time) bool {
 	quietAt := later(roundEnded, s.calmAt)
-	var differences []error
+	if s.kafka != nil && s.kafka.hasCrashed {
+		quietAt = quietAt.Add(kafkaSessionTime)
+	}
+
+	differences := []error{s.compareKafka()}
 	for _, g := range s.groups {
 		differences = append(differences, s.compareGroup(g))
 		s.locked(func() { quietAt = later(quietAt, g.quietAt()) })

@@ -11,7 +11,8 @@
 //	actions_test.go   the table of actions, and those of operators and tenants
 //	publish_test.go   publishers
 //	member_test.go    what members do with a job; native_test.go and https_test.go have their protocols
-//	kafka_test.go     a Kafka group
+//	kafka_test.go     a Kafka group; kafkaconsumer_test.go has a member of the consumer protocol, and
+//	                  kafkaowners_test.go the actions of such members and what is promised to them
 //	restore_test.go   the removal and the restore of a topic
 //
 // To add an action, write a method of scenario and give it a row in the table. Tell the model what may happen before

@@ -11,11 +11,17 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
-// kafkaGroup is a Kafka group with one member, which restarts between any two actions.
+// kafkaGroup is a Kafka group that changes its protocol. Members of the consumer protocol stay from one action to the
+// next. While there are none, a classic member joins for single actions.
 type kafkaGroup struct {
 	name      string
 	identity  string
 	committed map[uint32]int64 // by partition
+
+	consumers  []*kafkaConsumer
+	hasCrashed bool        // the session of a crashed member may still last
+	owners     kafkaOwners // Guarded by the scenario's mu.
+	observer   *coordinatorConn
 }
 
 // needs reports whether the group exists, and has not committed a record.
@@ -35,20 +41,39 @@ func (s *scenario) wantNoKafkaError(request string, code int16) {
 	}
 }
 
-// createKafkaGroup lets the member join and leave without a commit.
+// createKafkaGroup lets a member of either protocol join and leave without a commit. That binds the group to a queue,
+// also to one that is created later.
 func (s *scenario) createKafkaGroup() {
 	identity := pick(s.dice, "admin", "reader")
-	s.kafka = &kafkaGroup{name: identity + ".kafka." + s.name, identity: identity, committed: map[uint32]int64{}}
+	s.kafka = &kafkaGroup{name: identity + ".kafka." + s.name, identity: identity, committed: map[uint32]int64{},
+		owners: kafkaOwners{current: map[kafkaPartition]*kafkaConsumer{}}, observer: s.newCoordinatorConn("admin")}
 	s.logf("create %s", s.kafka.name)
-	s.leaveKafka(s.joinKafka())
+
+	if s.dice.oneIn(3) {
+		s.leaveKafka(s.joinKafka())
+		return
+	}
+
+	c := s.drawKafkaConsumer()
+	s.awaitJoin(c)
+	c.leave(leaveEpoch)
 }
 
-func (s *scenario) joinKafka() kafkaMember {
-	m := kafkaMember{Client: kafkatest.Dial(s.t, s.cluster.AwaitLeader(), s.kafka.identity), group: s.kafka.name}
+func (s *scenario) dialKafka() kafkaMember {
+	return kafkaMember{Client: kafkatest.Dial(s.t, s.cluster.AwaitLeader(), s.kafka.identity), group: s.kafka.name}
+}
+
+func (s *scenario) joinRequest() *kmsg.JoinGroupRequest {
 	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{s.topic}}
-	joined := kafkatest.Do[*kmsg.JoinGroupResponse](m.Client, &kmsg.JoinGroupRequest{Version: 3, Group: m.group,
+	return &kmsg.JoinGroupRequest{Version: 3, Group: s.kafka.name,
 		SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 30_000, ProtocolType: "consumer",
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}})
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}}
+}
+
+// joinKafka joins with the classic protocol, and takes all partitions.
+func (s *scenario) joinKafka() kafkaMember {
+	m := s.dialKafka()
+	joined := kafkatest.Do[*kmsg.JoinGroupResponse](m.Client, s.joinRequest())
 	s.wantNoKafkaError("JoinGroup", joined.ErrorCode)
 	m.id, m.generation = joined.MemberID, joined.Generation
 
@@ -71,8 +96,9 @@ func (s *scenario) leaveKafka(m kafkaMember) {
 }
 
 func (m kafkaMember) commit(topic string, at place) (code int16) {
-	partition := kmsg.OffsetCommitRequestTopicPartition{Partition: int32(at.partition), Offset: at.offset}
-	request := &kmsg.OffsetCommitRequest{Version: 5, Group: m.group, Generation: m.generation, MemberID: m.id,
+	partition := kmsg.OffsetCommitRequestTopicPartition{Partition: int32(at.partition), Offset: at.offset,
+		LeaderEpoch: -1}
+	request := &kmsg.OffsetCommitRequest{Version: 9, Group: m.group, Generation: m.generation, MemberID: m.id,
 		Topics: []kmsg.OffsetCommitRequestTopic{
 			{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{partition}},
 		}}
@@ -81,20 +107,43 @@ func (m kafkaMember) commit(topic string, at place) (code int16) {
 
 // consumeKafka fetches once from each partition, and commits what it got.
 func (s *scenario) consumeKafka() {
-	if s.kafka == nil {
+	if len(s.groups) == 0 { // A queue requires that all groups exist before the first one starts to work.
 		return
 	}
+
+	for _, c := range s.kafka.consumers {
+		s.consumeOwned(c)
+	}
+	if len(s.kafka.consumers) > 0 || s.kafka.hasCrashed {
+		return
+	}
+
 	m := s.joinKafka()
 	defer s.leaveKafka(m)
 
 	for _, partition := range s.showTopic().Offsets {
-		from := place{partition.Partition, max(partition.Low, s.kafka.committed[partition.Partition])}
-		next := s.fetchKafka(m, from)
-		if next > from.offset {
-			s.logf("%s commits %d@%d", m.group, from.partition, next)
-			s.kafka.committed[from.partition] = next
-			s.wantNoKafkaError("OffsetCommit", m.commit(s.topic, place{from.partition, next}))
-		}
+		s.consumePartition(m, place{partition.Partition, partition.Low})
+	}
+}
+
+// consumePartition fetches once from the committed offset, or from the first record if that is later, and commits.
+func (s *scenario) consumePartition(m kafkaMember, first place) {
+	committed := s.kafka.committed[first.partition]
+	request := &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{{
+		Group: m.group, MemberID: &m.id, MemberEpoch: m.generation,
+		Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: s.topic, Partitions: []int32{int32(first.partition)}}},
+	}}}
+	answer := kafkatest.Do[*kmsg.OffsetFetchResponse](m.Client, request).Groups[0]
+	if answer.ErrorCode != 0 || max(answer.Topics[0].Partitions[0].Offset, 0) != committed {
+		s.report(fmt.Errorf("commits last: %s gets %+v, want offset %d", m.id, answer, committed))
+	}
+
+	from := place{first.partition, max(first.offset, committed)}
+	next := s.fetchKafka(m, from)
+	if next > from.offset {
+		s.logf("%s commits %d@%d", m.group, from.partition, next)
+		s.kafka.committed[from.partition] = next
+		s.wantNoKafkaError("OffsetCommit", m.commit(s.topic, place{from.partition, next}))
 	}
 }
 

@@ -24,6 +24,7 @@ func (s *scenario) removeAndRestore() {
 
 	// A settlement that comes after the removal is not stored, so the runs until then count as disturbed.
 	s.logf("remove the topic")
+	s.allowRebalance()
 	s.setRemoved(true)
 	s.must("remove the topic", func(ctx context.Context) error { return s.admin.Topics().Delete(ctx, s.topic) })
 	for began := time.Now(); time.Since(began) < roundTimeMax; {

@@ -80,6 +80,10 @@ func startScenario(w *world, number int) *scenario {
 
 	s.noteSettings("topic: %d partitions, queue %v, local_age %v, max_records %d, max_age %v, erasure %v",
 		s.spec.Partitions, s.spec.Queue, s.spec.LocalAge, s.spec.MaxRecords, s.spec.MaxAge, w.erases)
+
+	if d.oneIn(6) { // This group is older than its topic.
+		s.createKafkaGroup()
+	}
 	_, err := w.admin.Topics().Create(w.t.Context(), s.topic, s.spec)
 	clienttest.Check(w.t, err)
 
@@ -94,7 +98,7 @@ func (s *scenario) createGroups() {
 	for range pick(s.dice, 1, 1, 2) {
 		s.createGroup()
 	}
-	if s.dice.oneIn(4) && s.calm() {
+	if s.kafka == nil && s.dice.oneIn(4) && s.calm() {
 		s.createKafkaGroup()
 	}
 }

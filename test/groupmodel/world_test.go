@@ -84,6 +84,8 @@ type world struct {
 	scenarios []*scenario
 	archive   archive.Reader // without a bucket if the cluster has no archive
 
+	kafkaAddresses map[string]string // by the ID of the node
+
 	hasTiers bool
 	erases   bool
 	heal     func()    // ends the current fault; nil = there is none
@@ -114,6 +116,11 @@ func startWorld(t *testing.T, seed uint64) *world {
 			}
 		},
 	})
+
+	w.kafkaAddresses = map[string]string{}
+	for id, n := range w.cluster.Nodes {
+		w.kafkaAddresses[id] = n.KafkaAddr()
+	}
 
 	w.admin = w.cluster.Native("admin")
 	_, err := w.admin.Topics().Create(t.Context(), "results", client.TopicSpec{})
