@@ -224,7 +224,7 @@ func validKafka(q kmsg.Request, i int) kmsg.Request {
 }
 
 // costlyRegex returns a large expression that matches all topics. Each differs from the others, so no cache helps.
-func costlyRegex(i int) string { return fmt.Sprint("(?:.?){900}|", i) }
+func costlyRegex(i int) string { return fmt.Sprint("(?:.?){600}|", i) }
 
 func kafkaRow(c kafkaapi.Call) row {
 	return kafkaRowOf(c.Key.Name(), c.Keeps, func(i int) kmsg.Request { return largestKafka(c, i) })

@@ -46,8 +46,8 @@ func (s *siege) tryPrepared() {
 		preparedRow("HTTPS settle with leases", apierror.KeepsRecords, settleOverHTTPS),
 		preparedRow("ANSWER of a responder", broker.KeepsOf(protocol.KindAnswer), answerAsResponder),
 		preparedRow("Kafka transaction", everything, runTransaction),
-		preparedRow("Kafka member", apierror.KeepsChange, actAsKafkaMember),
 		preparedRow("Kafka member of the consumer protocol", apierror.KeepsChange, actAsKafkaConsumer),
+		preparedRow("Kafka member", apierror.KeepsChange, actAsKafkaMember),
 		preparedRow("tokens", broker.KeepsOf(protocol.KindTokenCreate), issueTokens),
 	} {
 		s.succeeded.Store(0)
