@@ -10,9 +10,11 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
 )
 
@@ -28,6 +30,7 @@ func TestInChromium(t *testing.T) {
 	b.audit("overview", nil)
 	findTopicByKeyboard(b, s)
 	readRecords(b, s)
+	watchKafkaGroup(b, s, p.URL())
 	useForms(b, p.URL())
 	removeTopic(b, p.URL())
 	changePolicy(b)
@@ -131,6 +134,21 @@ func comeFromAnotherPort(b *browser, url string) {
 	b.open(other.URL)
 	b.load(click("button"))
 	b.check(`document.body.innerText.includes("other sites may not use this proxy")`)
+}
+
+// watchKafkaGroup sees a member with a hostile name appear without a reload.
+func watchKafkaGroup(b *browser, s *pagetest.Site, url string) {
+	s.Topic("parcels", client.TopicSpec{Partitions: 3})
+	k := kafkatest.Dial(b.t, s.Leader(), "ops")
+	kafkatest.Do[kmsg.Response](k, kafkatest.StaticJoin("shipping", "pod-1", "parcels"))
+	b.open(url + "group?name=shipping")
+	b.await("#facts", "uniform")
+	b.await("#members", "parcels/0-2")
+
+	kafkatest.Do[kmsg.Response](k, kafkatest.StaticJoin("shipping", string(hostile().Key[:200]), "parcels"))
+	b.check(`await update()`)
+	b.await("#members", pagetest.Attack)
+	b.audit("Kafka group", nil)
 }
 
 func replayWithoutScript(b *browser, url string) {
