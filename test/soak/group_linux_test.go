@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -108,26 +109,56 @@ func consumeHTTPS(w *worker) {
 	}
 }
 
-// transform is an instance of the pipeline. After an error it starts again, which fences what it has left open.
+// transform is an instance of the pipeline. After an error it starts again, which fences what it has left open. It also
+// starts again to change its protocol.
 func transform(w *worker) {
 	for ctx := range w.every(300 * time.Millisecond) {
-		s, err := kgo.NewGroupTransactSession(w.kafkaOptions(w.members, kgo.WithContext(w.until),
+		options := w.kafkaOptions(w.members, kgo.WithContext(w.until),
 			kgo.TransactionalID(w.name), kgo.TransactionTimeout(attemptTimeout/2), kgo.InstanceID(w.name),
 			kgo.ConsumeTopics(events), kgo.ConsumerGroup(pipeline), kgo.SessionTimeout(requestTimeout),
-			kgo.RebalanceTimeout(requestTimeout), kgo.HeartbeatInterval(time.Second))...)
+			kgo.RebalanceTimeout(requestTimeout), kgo.HeartbeatInterval(time.Second))
+		protocol := w.pipelineProtocol()
+		if protocol == "consumer" {
+			options = append(options, kgo.ServerSideBalancer())
+		}
 
+		s, err := kgo.NewGroupTransactSession(options...)
 		w.must(err)
 		if _, _, err = s.Client().ProducerID(ctx); err == nil {
 			for ctx := range w.every(300 * time.Millisecond) {
-				if err = w.transact(ctx, s); err != nil {
+				err = w.transact(ctx, s)
+				if err != nil || protocol != w.pipelineProtocol() {
 					break
 				}
 			}
 		}
 
-		w.progress(err)
+		if err != nil { // A change of the protocol is no progress.
+			w.progress(err)
+		}
 		s.Close()
 	}
+}
+
+// pipelineProtocol returns the group.protocol that the pipeline is to use now.
+func (s *site) pipelineProtocol() string {
+	if s.protocolChanges.Load()%2 == 0 {
+		return "consumer"
+	}
+	return "classic"
+}
+
+// awaitProtocol waits until the pipeline's group has members of the intended protocol. Without this check, franz-go
+// could fall back to the classic one unnoticed.
+func (l *load) awaitProtocol() {
+	want := l.pipelineProtocol()
+	l.await("the pipeline to use the protocol "+want, func(ctx context.Context) error {
+		info, err := l.admin.Groups().Get(ctx, pipeline)
+		if err == nil && (info.KafkaInfo.Protocol != want || info.Members.Count == 0) {
+			err = fmt.Errorf("it has %d members: %+v", info.Members.Count, info.KafkaInfo)
+		}
+		return err
+	})
 }
 
 // transact writes a debit and a credit for some events. It aborts some transactions, and abandons a few.

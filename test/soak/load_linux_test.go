@@ -143,8 +143,10 @@ func (l *load) close() {
 	}
 }
 
-// awaitProgress waits until each workload has achieved something more.
+// awaitProgress waits until each workload has achieved something more, and the pipeline with its current protocol.
 func (l *load) awaitProgress() {
+	l.awaitProtocol()
+
 	var before []int64
 	for _, w := range l.workers {
 		before = append(before, w.achieved.Load())

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,6 +58,8 @@ type site struct {
 	standbyConfig []byte    // without the settings for its renewal
 	issued        time.Time // when issue last ran
 	stopping      sync.Map  // has the processes that may end
+
+	protocolChanges atomic.Uint64 // Each step makes the pipeline change its group.protocol.
 }
 
 // newSite writes all files.
@@ -79,17 +82,18 @@ func newSite(t *testing.T) *site {
 	s.must(err)
 	s.Cluster = processtest.New(t, processtest.Options{Nodes: len(voters), HTTPS: true, Kafka: true, Binary: s.binary,
 		Dir: dir, Policy: policy(true), Settings: map[string]string{
-			"encryption.key_file":        dir + "/data.keys",
-			"archive.url":                "file://" + dir + "/bucket",
-			"archive.recipients":         regexp.MustCompile(`age1\w+`).FindString(string(public)),
-			"archive.keep":               archiveKeep.String(),
-			"kafka.publisher_header":     "true",
-			"storage.segment_bytes":      "1048576",
-			"storage.guard_bytes":        "1073741824",
-			"storage.retention_interval": "2s",
-			"storage.erase_within":       "1m",
-			"storage.stall_reject":       patience.String(),
-			"storage.stall_end":          patience.String(),
+			"encryption.key_file":            dir + "/data.keys",
+			"archive.url":                    "file://" + dir + "/bucket",
+			"archive.recipients":             regexp.MustCompile(`age1\w+`).FindString(string(public)),
+			"archive.keep":                   archiveKeep.String(),
+			"kafka.publisher_header":         "true",
+			"kafka.consumer_session_timeout": requestTimeout.String(),
+			"storage.segment_bytes":          "1048576",
+			"storage.guard_bytes":            "1073741824",
+			"storage.retention_interval":     "2s",
+			"storage.erase_within":           "1m",
+			"storage.stall_reject":           patience.String(),
+			"storage.stall_end":              patience.String(),
 		}})
 
 	s.Set(s.issuerSettings())

@@ -43,6 +43,7 @@ func TestSoak(t *testing.T) {
 func soak(t *testing.T, seed uint64, e ending) {
 	s := newSite(t)
 	defer s.cancel()
+	s.protocolChanges.Store(seed % 2)
 	s.spawn(nodes...)
 	old := newLoad(s, nodes)
 	defer old.close()
@@ -87,6 +88,7 @@ func disturb(l *load, seed uint64) {
 	began, measured := time.Now(), make([]Level, len(levels))
 	var metrics map[string]float64
 	for quarter := range quarters {
+		l.protocolChanges.Add(1)
 		until := began.Add(*soakTime * time.Duration(quarter+1) / quarters)
 		var both sync.WaitGroup
 		both.Go(func() { operator.run(until, func() {}) })
@@ -102,7 +104,7 @@ func disturb(l *load, seed uint64) {
 		l.awaitProgress()
 		l.erase()
 		metrics = l.measure(measured, quarter)
-		l.logf("quarter %d has ended", quarter+1)
+		l.logf("quarter %d has ended, with group.protocol=%s", quarter+1, l.pipelineProtocol())
 	}
 
 	l.logf("%v\n%v", disruptor.counts, operator.counts)
