@@ -3,7 +3,6 @@ package state
 import (
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -51,12 +50,6 @@ var errPositions = errors.New("the positions of the groups are incomplete, malfo
 // whether the importer may manage a group. It fails if the staged positions are incomplete or malformed.
 func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
 	may func(group topic.Name) bool) (*Placement, error) {
-	return v.planPlacement(imported, name, may, allRegexes)
-}
-
-// planPlacement is PlanPlacement with regexesOf as in MatchingGroupsWith.
-func (v *View) planPlacement(imported topic.Incarnation, name topic.Name,
-	may, regexesOf func(group topic.Name) bool) (*Placement, error) {
 	p := new(Placement)
 	err := p.readGroups(v.stagedPositions(imported))
 	if err != nil {
@@ -80,24 +73,13 @@ func (v *View) planPlacement(imported topic.Incarnation, name topic.Name,
 		}
 	}
 
-	p.Others = slices.DeleteFunc(v.MatchingGroupsWith(name, regexesOf), p.places)
+	p.Others = slices.DeleteFunc(v.MatchingGroups(name), p.places)
 	slices.Sort(p.Others)
 	if p.head.pieces > 0 {
 		p.Terms.Digest = p.digest()
 	}
 
 	return p, nil
-}
-
-// CheckOthers fails if groups match a topic without staged positions, unless the terms allow that. The proposer of
-// EndImport must call it too, because Apply does not see the groups that match by a regular expression.
-func (p *Placement) CheckOthers(name topic.Name, terms *PlacementTerms) error {
-	if p.head.pieces > 0 || len(p.Others) == 0 || terms.AllowOthers {
-		return nil
-	}
-
-	return fmt.Errorf("existing groups match %s, and would repeat its records; choose another name, or allow it with "+
-		"--repeat-for-groups", name)
 }
 
 // digest identifies the losses. It leaves out their reasons, whose wording may differ between releases.

@@ -28,6 +28,7 @@ var ErrInvalid = errors.New("invalid regular expression")
 // Regex is a compiled expression. Many goroutines may use it at once. A nil Regex matches nothing.
 type Regex struct {
 	compiled *regexp.Regexp
+	cost     int // estimates the work of compiling and one match, in instructions
 }
 
 // Compile checks and compiles an expression. It returns nil for "", with which a client says that it has none. Every
@@ -53,14 +54,17 @@ func Compile(expr string) (*Regex, error) {
 			"instead of counted repetitions", ErrInvalid, instructionsMax)
 	}
 
-	compiled, err := regexp.Compile(expr)
+	// The empty group keeps Go from optimising an expression that starts with ^, which can take cubic time and memory.
+	compiled, err := regexp.Compile("()" + expr)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 
 	// If the whole name matches, that is the longest match. Anchors around the text would not work after an open \Q.
 	compiled.Longest()
-	return &Regex{compiled}, nil
+
+	cost := len(expr) + instructions(parsed) + unicodeItems(expr)*instructionsMax
+	return &Regex{compiled, cost}, nil
 }
 
 // Match reports whether the expression matches the whole name.

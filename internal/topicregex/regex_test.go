@@ -2,6 +2,7 @@ package topicregex_test
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -58,5 +59,35 @@ func TestMalformedAndCostlyExpressionsAreRefused(t *testing.T) {
 				t.Errorf("got %v, want an ErrInvalid about %q", err, c.want)
 			}
 		})
+	}
+}
+
+func TestAnAnchorDoesNotMakeCompilingCostly(t *testing.T) {
+	var optional strings.Builder
+	for i := range 250 {
+		fmt.Fprintf(&optional, `\%03o?`, 2*i+1)
+	}
+
+	allocations := testing.AllocsPerRun(1, func() {
+		_, err := topicregex.Compile("^" + optional.String() + "$")
+		if err != nil {
+			t.Error(err)
+		}
+	})
+	if allocations > 10_000 {
+		t.Errorf("got %.0f allocations, want at most 10,000", allocations)
+	}
+}
+
+func TestAProbeGivesUpOnlyOnCostlyExpressions(t *testing.T) {
+	for format, want := range map[string]bool{`orders\.%d\..*`: false, `x{900}%d`: true, `\x{100}%d`: true} {
+		probe := topicregex.NewProbe("jobs")
+		for i := range 3_000 {
+			probe.MayMatch(fmt.Sprintf(format, i%1_000))
+		}
+
+		if got := probe.MayMatch("other"); got != want {
+			t.Errorf("after expressions like %s: got %t, want %t", format, got, want)
+		}
 	}
 }

@@ -71,33 +71,25 @@ func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64)
 // entitledGroups returns the groups to attach to a queue: they match it, are not attached yet, and have a user with a
 // right on it.
 func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list []state.ReviewedGroup) {
-	// Regular expressions are costly, and those of strangers must not delay the review.
-	entitled := func(name topic.Name) bool { return reviewGroup(p, view, queue, name).By != "" }
-
-	for _, name := range view.MatchingGroupsWith(queue, entitled) {
+	for _, name := range view.MatchingGroups(queue) {
 		if view.Attachment(queue, name) != nil {
 			continue
 		}
 
-		if reviewed := reviewGroup(p, view, queue, name); reviewed.By != "" {
+		_, isKafka := view.KafkaGroup(name)
+		reviewed := state.ReviewedGroup{Group: name}
+		for _, user := range view.GroupUsers(name) {
+			attaches, consumes := rightOnQueue(p.For(user), queue, isKafka)
+			if attaches && !view.IdentityRevoked(user) {
+				reviewed.By = user
+				reviewed.Subscribers = reviewed.Subscribers || !consumes
+			}
+		}
+
+		if reviewed.By != "" {
 			list = append(list, reviewed)
 		}
 	}
 
 	return list
-}
-
-// reviewGroup checks the rights of a group's users on a queue. The field By is empty if none of them has a right.
-func reviewGroup(p *policy.Policy, view *state.View, queue, name topic.Name) state.ReviewedGroup {
-	_, isKafka := view.KafkaGroup(name)
-	reviewed := state.ReviewedGroup{Group: name}
-	for _, user := range view.GroupUsers(name) {
-		attaches, consumes := rightOnQueue(p.For(user), queue, isKafka)
-		if attaches && !view.IdentityRevoked(user) {
-			reviewed.By = user
-			reviewed.Subscribers = reviewed.Subscribers || !consumes
-		}
-	}
-
-	return reviewed
 }
