@@ -68,7 +68,7 @@ type groupHistory struct {
 	group   topic.Name
 	users   []string     // the identities that have joined or altered it, except its creator; the oldest first
 	topics  []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
-	regexes []string     // the regular expressions of those members
+	regexes []KafkaRegex // the regular expressions of those members
 }
 
 func (h *groupHistory) bytes() (n int) {
@@ -79,10 +79,9 @@ func (h *groupHistory) bytes() (n int) {
 	for _, name := range h.topics {
 		n += perItem + len(name)
 	}
-
-	// Each review compiles the expressions, and even a short one can be costly. A high price keeps their number low.
-	const perRegex = 16 * KafkaRegexBytesMax
-	n += perRegex * len(h.regexes)
+	for _, regex := range h.regexes {
+		n += perItem + len(regex.Principal) + len(regex.Text)
+	}
 
 	return n
 }
@@ -228,23 +227,15 @@ func (v *View) MatchingQueues(group topic.Name) []*Topic {
 }
 
 // MatchingGroups returns the groups of both kinds that use a topic, whether they are attached to it or not. It
-// compiles the regular expressions of Kafka groups, so Apply must not call it.
-func (v *View) MatchingGroups(name topic.Name) []topic.Name {
-	return v.MatchingGroupsWith(name, allRegexes)
-}
-
-func allRegexes(topic.Name) bool { return true }
-func noRegexes(topic.Name) bool  { return false }
-
-// MatchingGroupsWith is MatchingGroups, but compiles the expressions of only those groups that regexesOf accepts.
-func (v *View) MatchingGroupsWith(name topic.Name, regexesOf func(group topic.Name) bool) (groups []topic.Name) {
+// does not evaluate the KafkaRegexes.
+func (v *View) MatchingGroups(name topic.Name) (groups []topic.Name) {
 	for g := range v.Groups("") {
 		if UsesTopic(&g.Spec, name) {
 			groups = append(groups, g.Name)
 		}
 	}
 	for g := range v.KafkaGroups("") {
-		if slices.Contains(v.kafkaTopics(g), name) || v.matchesByRegex(g, name, regexesOf) {
+		if slices.Contains(v.kafkaTopics(g), name) {
 			groups = append(groups, g.Name)
 		}
 	}

@@ -28,7 +28,7 @@ func (h *groupHistory) item(f *codec.Fields) {
 	codec.Str(f, &h.group, topic.MaxBytes)
 	codec.List(f, &h.users, GroupUsersMax, func(f *codec.Fields, user *string) { codec.Str(f, user, principalBytesMax) })
 	codec.List(f, &h.topics, PositionsMax, topicNameField)
-	codec.List(f, &h.regexes, KafkaMembersMax, regexField)
+	codec.List(f, &h.regexes, KafkaMembersMax, kafkaRegexFields)
 }
 
 func (c *Checkpoint) writeAttachments(w *chunkWriter) {

@@ -64,12 +64,11 @@ func (m *KafkaMember) consumerFields(f *codec.Fields) {
 	codec.Str(f, &m.Rack, KafkaNameBytesMax)
 	codec.Str(f, &m.Assignor, KafkaNameBytesMax)
 	codec.List(f, &m.Subscribed, KafkaSubscribedMax, topicNameField)
-	regexField(f, &m.Regex)
+	codec.Str(f, &m.Regex, KafkaRegexBytesMax)
 	codec.Packed(f, &m.Owned, KafkaOwnedMax, (*OwnedPartition).fields)
 }
 
 func topicNameField(f *codec.Fields, name *topic.Name) { codec.Str(f, name, topic.MaxBytes) }
-func regexField(f *codec.Fields, regex *string)        { codec.Str(f, regex, KafkaRegexBytesMax) }
 
 // bytes estimates the memory that the fields refer to.
 func (c *KafkaConsumer) bytes() int {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -198,7 +199,7 @@ func TestAnOlderEpochCommitsOnlyWhatItsMemberHasOwnedSince(t *testing.T) {
 	}
 }
 
-func TestARegularExpressionMatchesLaterTopicsAsANameDoes(t *testing.T) {
+func TestARegularExpressionIsKeptAsLongAsAName(t *testing.T) {
 	leave := changeConsumers(1, 2, []string{"m"})
 
 	for _, test := range []struct {
@@ -224,30 +225,15 @@ func TestARegularExpressionMatchesLaterTopicsAsANameDoes(t *testing.T) {
 			}
 
 			view := l.m.View()
-			for name, want := range map[topic.Name]bool{"named": test.want, "jobs": test.want, "jobs2": false} {
-				if got := slices.Contains(view.MatchingGroups(name), "g"); got != want {
-					t.Errorf("the group matches %s: %t, want %t", name, got, want)
-				}
+			hasName := slices.Contains(view.MatchingGroups("named"), "g")
+			hasRegex := maps.Collect(view.KafkaRegexes())["g"] == state.KafkaRegex{Principal: "worker", Text: "job."}
+			if hasName != test.want || hasRegex != test.want {
+				t.Errorf("the group has the name: %t, and the expression: %t; want %t", hasName, hasRegex, test.want)
 			}
 			if got := view.GroupUsers("g"); !slices.Contains(got, "worker") {
 				t.Errorf("a review would check the rights of %v, want worker among them", got)
 			}
 		})
-	}
-}
-
-func TestACopyNeedsConsentForARegularExpression(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
-	l.want(state.StatusOK, changeConsumers(0, 1, nil, subscriber("m", "co.*")))
-
-	r := l.remove("q")
-	r.as = "copy"
-	r.pieces = nil
-	r.begin()
-
-	plan := r.plan()
-	if plan.CheckOthers("copy", &plan.Terms) == nil {
-		t.Error("the copy may appear, although a group would repeat its records")
 	}
 }
 

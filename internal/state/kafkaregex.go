@@ -1,43 +1,48 @@
 package state
 
 import (
-	"maps"
-	"slices"
+	"iter"
 
-	"github.com/waxwing-mq/waxwing/internal/topicregex"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// The state has the text of a member's regular expression, and not its matches, so that the expression also covers
-// topics that appear later. Apply never evaluates one: that would delay all writes, and nodes that were built with
-// different releases of Go could disagree.
+// KafkaRegex is the regular expression of a member. It covers only the topics that the member's identity may read.
+//
+// The state has its text and not its matches, so that it also covers topics that appear later. This package never
+// evaluates one: that would need the policy and delay all writes, and two releases of Go could disagree.
+type KafkaRegex struct {
+	Principal, Text string
+}
 
-// matchesByRegex reports whether a topic matches an expression of a group's members, or of its last ones. It asks
-// regexesOf only if there is an expression.
-func (v *View) matchesByRegex(g *KafkaGroup, name topic.Name, regexesOf func(group topic.Name) bool) bool {
-	regexes := append(g.regexes(), v.attachments.history(g.Name).regexes...)
-	if len(regexes) == 0 || !regexesOf(g.Name) {
-		return false
+func kafkaRegexFields(f *codec.Fields, r *KafkaRegex) {
+	codec.Str(f, &r.Principal, principalBytesMax)
+	codec.Str(f, &r.Text, KafkaRegexBytesMax)
+}
+
+// KafkaRegexes yields the name of each Kafka group with each expression of its members, or of its last ones.
+func (v *View) KafkaRegexes() iter.Seq2[topic.Name, KafkaRegex] {
+	return func(yield func(topic.Name, KafkaRegex) bool) {
+		for g := range v.KafkaGroups("") {
+			for _, regex := range append(g.regexes(), v.attachments.history(g.Name).regexes...) {
+				if !yield(g.Name, regex) {
+					return
+				}
+			}
+		}
 	}
+}
 
-	for _, regex := range regexes {
-		// If only another release can compile the expression, it matches, so that no queue deletes what the group needs.
-		compiled, err := topicregex.Compile(regex)
-		if err != nil || compiled.Match(name) {
-			return true
+// regexes returns the distinct regular expressions of the members, in the order of the members.
+func (g *KafkaGeneration) regexes() (list []KafkaRegex) {
+	listed := map[KafkaRegex]bool{}
+	for i := range g.Members {
+		regex := KafkaRegex{g.Members[i].Principal, g.Members[i].Regex}
+		if regex.Text != "" && !listed[regex] {
+			listed[regex] = true
+			list = append(list, regex)
 		}
 	}
 
-	return false
-}
-
-// regexes returns the distinct regular expressions of the members, sorted.
-func (g *KafkaGeneration) regexes() []string {
-	found := map[string]bool{}
-	for i := range g.Members {
-		found[g.Members[i].Regex] = true
-	}
-	delete(found, "")
-
-	return slices.Sorted(maps.Keys(found))
+	return list
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -73,13 +74,29 @@ func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
 		}
 	}
 
-	p.Others = slices.DeleteFunc(v.MatchingGroups(name), p.places)
-	slices.Sort(p.Others)
+	p.SetOthers(v.MatchingGroups(name))
 	if p.head.pieces > 0 {
 		p.Terms.Digest = p.digest()
 	}
 
 	return p, nil
+}
+
+// SetOthers sets Others from a list of all groups that match the topic, and takes that list over.
+func (p *Placement) SetOthers(matching []topic.Name) {
+	p.Others = slices.DeleteFunc(matching, p.places)
+	slices.Sort(p.Others)
+}
+
+// CheckOthers fails if groups match a topic without staged positions, unless the terms allow that. The proposer of
+// EndImport must call it too, because Apply does not see the groups that match by a regular expression.
+func (p *Placement) CheckOthers(name topic.Name, terms *PlacementTerms) error {
+	if p.head.pieces > 0 || len(p.Others) == 0 || terms.AllowOthers {
+		return nil
+	}
+
+	return fmt.Errorf("existing groups match %s, and would repeat its records; choose another name, or allow it with "+
+		"--repeat-for-groups", name)
 }
 
 // digest identifies the losses. It leaves out their reasons, whose wording may differ between releases.

@@ -33,7 +33,7 @@ func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedP
 		return !isDenied
 	}
 
-	plan, err := pl.m.next.planPlacement(t.Incarnation, name, may, noRegexes)
+	plan, err := pl.m.next.PlanPlacement(t.Incarnation, name, may)
 	switch {
 	case err != nil:
 		return nil, Result{Status: StatusInvalid, Text: err.Error()}

@@ -42,7 +42,7 @@ func (v *View) Queues() (list []*Queue) {
 func (v *View) Queue(t *Topic) *Queue {
 	var names []topic.Name
 	if !v.HasAttachments() {
-		names = v.MatchingGroupsWith(t.Name, noRegexes)
+		names = v.MatchingGroups(t.Name)
 	}
 	for _, a := range v.attachments.ofQueue(t.Name) {
 		names = append(names, a.Group)

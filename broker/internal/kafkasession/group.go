@@ -77,10 +77,7 @@ func MayRead(n *session.Node) kafkagroup.MayRead {
 		n.Authority.CatchUp() // The coordinator keeps the verdicts until it sees a newer policy in the state.
 		subject := n.Authority.Policy().For(principal)
 
-		return func(name topic.Name) bool {
-			denied := subject.Decide(policy.Consume, name).Reason == policy.ReasonDenied
-			return !denied && session.Subscribing.Decide(subject, name).Allow
-		}
+		return func(name topic.Name) bool { return session.MayBeAssigned(subject, name) }
 	}
 }
 

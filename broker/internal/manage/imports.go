@@ -124,6 +124,9 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.Placement, *
 		return nil, apierror.Invalid("restore topic %s: %v", name, err)
 	}
 
+	// The state does not know which regular expressions match.
+	plan.SetOthers(session.MatchingGroups(c.Node.Authority.Policy(), view, imp.Name))
+
 	return plan, nil
 }
 

@@ -85,7 +85,7 @@ func (p *preview) groupLines() (lines []string) {
 	unclaimed := p.unclaimed()
 	var hidden, omitted int
 
-	for _, name := range p.view.MatchingGroups(p.topic.Name) {
+	for _, name := range session.MatchingGroups(p.caller.Node.Authority.Policy(), p.view, p.topic.Name) {
 		// As in describeQueue, the manager of a queue sees the groups that are attached to it.
 		visible := session.DescribingGroup.Decide(subject, name).Allow || p.view.Attachment(p.topic.Name, name) != nil
 		line := p.groupLine(name, unclaimed)

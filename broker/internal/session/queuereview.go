@@ -71,7 +71,7 @@ func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64)
 // entitledGroups returns the groups to attach to a queue: they match it, are not attached yet, and have a user with a
 // right on it.
 func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list []state.ReviewedGroup) {
-	for _, name := range view.MatchingGroups(queue) {
+	for _, name := range MatchingGroups(p, view, queue) {
 		if view.Attachment(queue, name) != nil {
 			continue
 		}
