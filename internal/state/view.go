@@ -163,6 +163,9 @@ func (v *View) Topics(from string, yield func(*Topic) bool) {
 	})
 }
 
+// NextIncarnation returns the incarnation that the next topic or import will get. All earlier ones are lower.
+func (v *View) NextIncarnation() topic.Incarnation { return v.nextIncarnation }
+
 // StoredTopics yields every topic, including those that no client can see.
 func (v *View) StoredTopics(yield func(*Topic) bool) {
 	btree.All(&v.topics)(yield)

@@ -85,7 +85,7 @@ func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*state.To
 
 		names := m.Subscribed
 		if s := g.searches[m.searchKey()]; s != nil {
-			if s.done.view == nil {
+			if !s.done.begun {
 				return nil, false
 			}
 			names = slices.Concat(names, s.done.matches)
@@ -116,28 +116,45 @@ func (m *member) searchKey() searchKey { return searchKey{m.Principal, m.Regex} 
 // search follows the topics that match an expression and that an identity may read.
 type search struct {
 	searchKey
-	done    scan // the last complete scan; it has no view until the first one ends
-	running scan // It has no view between two scans.
+	done    scan // the last complete scan; zero until the first one ends
+	running scan // zero between two scans
 }
 
-// scan is one pass over the topics of a view. It keeps to that view, so it ends even while topics keep changing.
+// scan is one pass over the topics that were visible when it began, so it ends even while topics keep appearing. It
+// must not keep a view: a client could make many slow scans, each with another old state in memory.
 type scan struct {
-	view    *state.View
+	begun           bool
+	policyVersion   uint64
+	topicsVersion   uint64              // the View.Generation
+	nextIncarnation topic.Incarnation   // Topics from this one on were created later.
+	importing       []topic.Incarnation // These topics were still hidden.
+
 	last    topic.Name   // the last topic that was tried
 	matches []topic.Name // sorted
 }
 
+func beginScan(view *state.View) scan {
+	s := scan{begun: true, policyVersion: view.Policy().Version, topicsVersion: view.Generation(),
+		nextIncarnation: view.NextIncarnation()}
+	for imp := range view.Imports() {
+		s.importing = append(s.importing, imp.ID)
+	}
+
+	return s
+}
+
+// covers reports whether a topic was visible when the scan began.
+func (s *scan) covers(t *state.Topic) bool {
+	return t.Incarnation < s.nextIncarnation && !slices.Contains(s.importing, t.Incarnation)
+}
+
 func (s *search) upToDate(view *state.View) bool {
-	return s.done.hasPolicyOf(view) && s.done.view.Generation() == view.Generation()
+	return s.done.begun && s.done.policyVersion == view.Policy().Version && s.done.topicsVersion == view.Generation()
 }
 
 // advance starts a scan if topics or the policy have changed, and continues it until it ends or the deadline passes.
 func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
-	if s.upToDate(view) {
-		s.done.view = view // The old view would keep old state in memory.
-		return
-	}
-	if !time.Now().Before(deadline) {
+	if s.upToDate(view) || !time.Now().Before(deadline) {
 		return
 	}
 
@@ -153,13 +170,19 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
 	mayRead := c.mayRead(s.principal)
 
 	run := &s.running
-	run.view = cmp.Or(run.view, view)
-	sameRights := s.done.hasPolicyOf(run.view)
+	if !run.begun {
+		*run = beginScan(view)
+	}
+	sameRights := s.done.policyVersion == run.policyVersion
 	inTime := true
 
-	run.view.Topics(string(run.last), func(t *state.Topic) bool {
+	view.Topics(string(run.last), func(t *state.Topic) bool {
+		if !run.covers(t) {
+			return true
+		}
+
 		var matches bool
-		if sameRights && s.done.view.TopicByIncarnation(t.Incarnation) == t {
+		if sameRights && s.done.covers(t) {
 			_, matches = slices.BinarySearch(s.done.matches, t.Name)
 		} else {
 			// The right comes first, or the time of a match could reveal the name of a forbidden topic.
@@ -177,8 +200,4 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
 	if inTime {
 		s.done, s.running = s.running, scan{}
 	}
-}
-
-func (s *scan) hasPolicyOf(view *state.View) bool {
-	return s.view != nil && s.view.Policy().Version == view.Policy().Version
 }

@@ -2,9 +2,11 @@ package kafkagroup_test
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -72,6 +74,39 @@ func TestSlowSearchIsSpreadOverHeartbeatsAndMovesNothing(t *testing.T) {
 		f.failOver()
 		f.run(6*time.Second, a)
 		f.wantGroup(kafkagroup.Stable, epoch, 1)
+	})
+}
+
+func TestSlowSearchKeepsNoOldState(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.slowDownSearches()
+		old := weak.Make(f.replica.View())
+		a := f.regexClient("a", ".*t")
+		f.want(a.beat(), nil)
+
+		// The search has passed the first name, and not yet the second.
+		f.createTopic("at", 1)
+		f.createTopic("zt", 1)
+		runtime.GC()
+		if old.Value() != nil {
+			f.Error("the state from the start of the search is still in memory")
+		}
+
+		f.run(10*time.Second, a)
+		a.wantUsing(8)
+	})
+}
+
+func TestExpressionGainsATopicWhenItsImportEnds(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.apply(state.Encode(&state.BeginImport{Name: "t2", Ranges: []state.OffsetRange{{}}}))
+		a := f.regexClient("a", "t.*")
+		f.want(a.beat(), nil)
+		a.wantUsing(6)
+
+		f.apply(state.Encode(&state.EndImport{ID: f.replica.View().Import("t2").ID}))
+		f.want(a.beat(), nil)
+		a.wantUsing(7)
 	})
 }
 
