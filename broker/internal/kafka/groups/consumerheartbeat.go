@@ -33,7 +33,12 @@ func consumerGroupHeartbeat(_ context.Context, r *api.Request, q *kmsg.ConsumerG
 		return
 	}
 
-	a.MemberID = &answer.MemberID
+	// librdkafka reads the id up to the next zero byte, which is usually the first byte of the epoch. A high epoch, as
+	// after a restore, would become a part of its id. Since version 1, members choose their ids and need no answer.
+	if q.Version == 0 || answer.Epoch < 1<<24 {
+		a.MemberID = &answer.MemberID
+	}
+
 	a.MemberEpoch = int32(answer.Epoch)
 	a.HeartbeatIntervalMillis = int32(answer.Interval.Milliseconds())
 	if answer.Assignment == nil {
