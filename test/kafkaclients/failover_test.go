@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -18,13 +19,20 @@ func (m *matrix) runFailover(t *testing.T, all []library) {
 	defer cells.Wait()
 	defer close(killed)
 
-	for _, l := range all {
+	start := func(l library, name string, test func(c *cell, started func(), killed chan struct{})) {
 		starting.Add(1)
 		started := sync.OnceFunc(starting.Done)
 		cells.Go(func() {
 			defer started() // the cell may be skipped or fail
-			m.run(t, l, row{"leader-killed", func(c *cell) { leaderKilled(c, started, killed) }})
+			m.run(t, l, row{name, func(c *cell) { test(c, started, killed) }})
 		})
+	}
+
+	for _, l := range all {
+		start(l, "leader-killed", leaderKilled)
+	}
+	for _, l := range withBothProtocols(all) {
+		start(l, "coordinator-killed", coordinatorKilled)
 	}
 
 	starting.Wait()
@@ -84,4 +92,20 @@ func leaderKilled(c *cell, started func(), killed chan struct{}) {
 	sent := len(producer.sent)
 	c.produceUntil(producer, "the new leader answered", func() bool { return producer.count(driver.Answer) > sent })
 	c.finish(producer, consumer, plain(-1))
+}
+
+// coordinatorKilled requires that two members read on after a failover, and commit at the new leader.
+func coordinatorKilled(c *cell, started func(), killed chan struct{}) {
+	first, second, last := c.startPair(joining, joining)
+	started()
+	<-killed
+
+	observer := c.kafkaClient(nativeName)
+	oldEnd := last + 1
+	for next := time.Tick(driver.Interval); slices.Min(c.groupOffsets(observer, 2)) <= oldEnd; <-next {
+		last = c.round(last+1, first, second)
+	}
+
+	c.awaitSharing(last, first, second)
+	c.checkMembers(first, second)
 }

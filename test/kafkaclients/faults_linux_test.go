@@ -2,7 +2,6 @@ package clients
 
 import (
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/waxwing-mq/waxwing/test/harness/history"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
 // fault is what happens to the leader or to a worker.
@@ -51,20 +50,18 @@ func rounds() []round {
 	return append(each, lane.Pick(nil, nil, pairs)...)
 }
 
-// TestPipelinesProcessExactlyOnce runs a pipeline with KIP-890 and one without it through faults of leaders and
-// workers, and then checks their histories.
+// TestPipelinesProcessExactlyOnce runs pipelines with KIP-890 and without it, in both protocols of groups, through
+// faults of leaders and workers, and then checks their histories.
 func TestPipelinesProcessExactlyOnce(t *testing.T) {
 	lane.Slow(t)
-	all := slices.DeleteFunc(libraries(t), func(l library) bool {
-		return l.name != "franz-go" && l.name != "confluent-kafka-go"
-	})
+	all := withBothProtocols(libraries(t))
 	for _, l := range all {
 		l.need(t, "pipeline")
 	}
 
 	n, m := startNemesis(t)
 	for _, l := range all {
-		n.pipelines = append(n.pipelines, startPipeline(m.newCell(t, l, "pipeline")))
+		n.pipelines = append(n.pipelines, startPipeline(m.newCell(t, l, "pipeline"), l))
 	}
 
 	n.awaitProgress()
@@ -75,13 +72,7 @@ func TestPipelinesProcessExactlyOnce(t *testing.T) {
 	}
 
 	for _, p := range n.pipelines {
-		violations, kinds := history.CheckPipeline(p.finish()), map[string]int{}
-		for _, v := range violations {
-			kinds[v.Kind]++
-			if kinds[v.Kind] <= 3 {
-				t.Errorf("%s: %v (one of %d violations)", p.library.name, v, len(violations))
-			}
-		}
+		p.checkHistory()
 	}
 }
 
@@ -110,7 +101,8 @@ type nemesis struct {
 
 func startNemesis(t *testing.T) (*nemesis, *matrix) {
 	cluster := processtest.New(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
-		Settings: map[string]string{"kafka.initial_rebalance_delay": "0s"}})
+		Settings: map[string]string{"kafka.initial_rebalance_delay": "0s",
+			sessionSetting: driver.SessionTimeout.String()}})
 	n := &nemesis{T: t, Links: processtest.NewLinks(t, cluster, cluster.IDs...), cluster: cluster}
 	for _, id := range cluster.IDs {
 		n.Spawn(id)
@@ -180,11 +172,11 @@ func (n *nemesis) awaitProgress() {
 	for next := time.Tick(5 * pace); len(goals) > 0; <-next {
 		for p, goal := range goals {
 			if p.reached() > goal {
-				n.Logf("progress of %s after %v", p.library.name, time.Since(began).Round(time.Second/10))
+				n.Logf("progress of %s after %v", p.library.column(), time.Since(began).Round(time.Second/10))
 				delete(goals, p)
 			} else if end, ok := p.ctx.Deadline(); ok && time.Until(end) < 10*time.Second {
 				p.logStacks()
-				n.Fatalf("the pipeline of %s is stuck", p.library.name)
+				n.Fatalf("the pipeline of %s is stuck", p.library.column())
 			}
 		}
 

@@ -7,33 +7,73 @@ import (
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
-// memberKilled lets two members share two partitions and kills the first one, which leads the group. The second one
-// must take over at the committed offset.
+var joining = driver.Job{Action: driver.Join}
+
+// memberKilled lets two members share two partitions and kills the first one, which leads a classic group. The
+// second one must take over at the committed offset.
 func memberKilled(c *cell) {
+	first, second, last := c.startPair(joining, joining)
+
+	first.kill()
+	c.round(last+1, first, second)
+
+	c.checkMembers(first, second)
+}
+
+// startPair creates two partitions, and starts two members: the second once the first has committed in both. It returns
+// when each reads one partition, with the last offset of these.
+func (c *cell) startPair(firstJob, secondJob driver.Job) (first, second *process, last int64) {
+	c.Helper()
 	c.create(c.topic, 2)
 	observer := c.kafkaClient(nativeName)
 
-	first := c.start("first", driver.Job{Action: driver.Join}, driver.Record{})
-	last, next := int64(-1), time.Tick(driver.Interval)
-	for ; slices.Min(c.groupOffsets(observer, 2)) <= 0; <-next {
+	first = c.start("first", firstJob, driver.Record{})
+	last = -1
+	for next := time.Tick(driver.Interval); slices.Min(c.groupOffsets(observer, 2)) <= 0; <-next {
 		last = c.round(last+1, first, first)
 	}
-	second := c.start("second", driver.Job{Action: driver.Join}, driver.Record{})
-	for ; !first.hasReadOne(last) || !second.hasReadOne(last); <-next {
+
+	second = c.start("second", secondJob, driver.Record{})
+	return first, second, c.awaitSharing(last, first, second)
+}
+
+// awaitSharing publishes records after the offset last, until each member reads one partition. It checks the group's
+// type, and returns the new last offset.
+func (c *cell) awaitSharing(last int64, first, second *process) int64 {
+	c.Helper()
+	for next := time.Tick(driver.Interval); !first.hasReadOne(last) || !second.hasReadOne(last); <-next {
+		c.wantRunning(first, second)
 		last = c.round(last+1, first, second)
 	}
-	first.kill()
-	c.round(last+1, first, second)
-	c.wantClassicProtocol()
 
+	c.wantGroupType()
+	return last
+}
+
+func (c *cell) wantRunning(processes ...*process) {
+	c.Helper()
+	for _, p := range processes {
+		if p.ended() {
+			c.Fatalf("%s has ended", p.name)
+		}
+	}
+}
+
+// checkMembers ends the members of startPair and their successors. Together they must have read every record, and only
+// the first may have begun at the start.
+func (c *cell) checkMembers(members ...*process) {
+	c.Helper()
 	for partition := range int32(2) {
-		for _, r := range c.check(partition, first, second) {
-			if !first.hasRead(partition, r.Offset) && !second.hasRead(partition, r.Offset) {
+		for _, r := range c.check(partition, members...) {
+			if !slices.ContainsFunc(members, func(p *process) bool { return p.hasRead(partition, r.Offset) }) {
 				c.Errorf("no member read offset %d of partition %d", r.Offset, partition)
 			}
 		}
-		if second.hasRead(partition, 0) {
-			c.Errorf("the second member read partition %d from the start, not from the committed offset", partition)
+
+		for _, p := range members[1:] {
+			if p.hasRead(partition, 0) {
+				c.Errorf("%s read partition %d from the start, not from the committed offset", p.name, partition)
+			}
 		}
 	}
 }

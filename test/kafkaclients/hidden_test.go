@@ -59,4 +59,6 @@ func noLag(c *cell) {
 			}
 		}
 	}
+
+	c.wantGroupType()
 }

@@ -24,6 +24,9 @@ type library struct {
 
 	checksEpochs bool // it notices a restore without a group (KIP-320)
 	commitsAlone bool // if its group has forgotten it, it commits its position as if it were no member
+
+	hasBothProtocols bool // it has the consumer protocol (KIP-848), and its driver has driver.Transform
+	consumerProtocol bool // its members use that protocol in this column
 }
 
 // python is the interpreter that sees Debian's packages.
@@ -59,7 +62,7 @@ func libraries(t *testing.T) []library {
 				transactions:      "kafka-python 2.0 has no transactions",
 				"null-header":     "kafka-python 2.0 refuses to send a header without a value"}},
 		{name: "franz-go", command: []string{purego, "franz-go"}, lacks: map[string]string{"no-lag": commitsRecords},
-			checksEpochs: true},
+			checksEpochs: true, hasBothProtocols: true},
 		{name: "sarama", command: []string{purego, "sarama"}, lacks: map[string]string{"no-lag": commitsRecords}},
 		{name: "kafka-go", command: []string{purego, "kafka-go"},
 			lacks: map[string]string{
@@ -68,7 +71,8 @@ func libraries(t *testing.T) []library {
 				"empty-value":     "the Reader of kafka-go returns nil for an empty value",
 				"denied-metadata": "the Writer of kafka-go reports a topic that it may not see as unknown",
 				transactions:      "the Writer of kafka-go has no transactions"}},
-		{name: "confluent-kafka-go", command: []string{filepath.Join(dir, "confluent")}, missing: gcc, checksEpochs: true},
+		{name: "confluent-kafka-go", command: []string{filepath.Join(dir, "confluent")}, missing: gcc,
+			checksEpochs: true, hasBothProtocols: true},
 	}
 }
 
@@ -77,16 +81,21 @@ func fetchedLibraries(t *testing.T) []library { return []library{java(t), aiokaf
 
 // java has these jars in its class path, too.
 func java(t *testing.T, jars ...string) library {
+	l := library{name: "java", checksEpochs: true, hasBothProtocols: true}
 	if apachekafka.Need() != nil {
-		return library{name: "java", missing: "default-jdk-headless maven"}
+		l.missing = "default-jdk-headless maven"
+		return l
 	}
+
 	classpath, err := apachekafka.Compile(t.Context(), "driver/java", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return library{name: "java", checksEpochs: true, command: slices.Concat([]string{"java"}, apachekafka.QuickJVM,
+
+	l.command = slices.Concat([]string{"java"}, apachekafka.QuickJVM,
 		[]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-			"-cp", strings.Join(append(jars, classpath), ":"), "Driver"})}
+			"-cp", strings.Join(append(jars, classpath), ":"), "Driver"})
+	return l
 }
 
 func aiokafka(t *testing.T) library {
@@ -180,12 +189,21 @@ func librdkafka(job driver.Job) map[string]string {
 		p["group.id"], p["enable.auto.commit"] = job.Topic, "false" // the libraries need a group even to assign
 	case driver.Join:
 		p["group.id"], p["auto.offset.reset"] = job.Topic, "earliest"
-		p["session.timeout.ms"] = fmt.Sprint(driver.SessionTimeout.Milliseconds())
-		p["heartbeat.interval.ms"], p["auto.commit.interval.ms"] = interval, interval
-		if job.NewProtocol {
+		p["auto.commit.interval.ms"] = interval
+		if job.ConsumerProtocol {
 			p["group.protocol"] = "consumer"
-			delete(p, "session.timeout.ms")
-			delete(p, "heartbeat.interval.ms")
+		} else {
+			p["session.timeout.ms"] = fmt.Sprint(job.SessionTimeoutMs)
+			p["heartbeat.interval.ms"] = interval
+		}
+		if job.GroupInstanceID != "" {
+			p["group.instance.id"] = job.GroupInstanceID
+		}
+		if job.SessionTimeoutMs > driver.Timeout.Milliseconds() { // librdkafka refuses an interval below the session.
+			p["max.poll.interval.ms"] = fmt.Sprint(job.SessionTimeoutMs)
+		}
+		if job.Range {
+			p["group.remote.assignor"] = "range"
 		}
 	case driver.Transact:
 		p["transactional.id"], p["transaction.timeout.ms"] = job.Topic, timeout
@@ -197,9 +215,6 @@ func librdkafka(job driver.Job) map[string]string {
 		p["socket.timeout.ms"], p["socket.connection.setup.timeout.ms"], p["request.timeout.ms"] = timeout, timeout, timeout
 		p["topic.metadata.refresh.interval.ms"], p["reconnect.backoff.max.ms"] = timeout, timeout
 		p["fetch.wait.max.ms"], p["log_level"] = "100", "3"
-		if job.Static {
-			p["group.instance.id"] = job.TransactionalID
-		}
 	}
 
 	return p

@@ -45,7 +45,6 @@ var shortRows = []row{
 	{"tombstone", roundTrip(driver.Job{}, tombstone)},
 	{"empty-value", roundTrip(driver.Job{}, emptyValue)},
 	{"timestamp", roundTrip(driver.Job{}, outOfOrder)},
-	{"new-protocol", newProtocol},
 	{"denied-produce", denied(driver.Produce, "read-only")},
 	{"denied-consume", denied(driver.Consume, "write-only")},
 	{"denied-metadata", denied(driver.Produce, "hidden")},
@@ -55,9 +54,13 @@ var shortRows = []row{
 }
 
 var longRows = []row{
-	{"member-killed", memberKilled},
 	{"revoked", revoked},
 	{"hidden-end", hiddenEnd},
+}
+
+// groupRows run with each protocol that the client has.
+var groupRows = []row{
+	{"member-killed", memberKilled},
 	{"no-lag", noLag},
 }
 
@@ -67,13 +70,19 @@ func TestMatrix(t *testing.T) {
 	lane.Slow(t)
 	all := append(libraries(t), fetchedLibraries(t)...)
 	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
-		Policy: []byte(matrixPolicy)})}
+		Policy: []byte(matrixPolicy), Settings: map[string]string{sessionSetting: driver.SessionTimeout.String()}})}
 	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))
 	var cells sync.WaitGroup
 
 	for _, l := range all {
 		cells.Go(func() { m.run(t, l, shortRows...) })
 		for _, r := range longRows {
+			cells.Go(func() { m.run(t, l, r) })
+		}
+	}
+
+	for _, l := range withEachProtocol(all...) {
+		for _, r := range groupRows {
 			cells.Go(func() { m.run(t, l, r) })
 		}
 	}
@@ -101,7 +110,7 @@ type cell struct {
 
 func (m *matrix) run(t *testing.T, l library, rows ...row) {
 	for _, r := range rows {
-		t.Run(l.name+"/"+r.name, func(t *testing.T) {
+		t.Run(l.column()+"/"+r.name, func(t *testing.T) {
 			l.need(t, r.name)
 			r.test(m.newCell(t, l, r.name))
 		})
@@ -109,7 +118,7 @@ func (m *matrix) run(t *testing.T, l library, rows ...row) {
 }
 
 func (m *matrix) newCell(t *testing.T, l library, name string) *cell {
-	return &cell{T: t, matrix: m, library: l, topic: l.name + "-" + name, ctx: beforeTimeout(t),
+	return &cell{T: t, matrix: m, library: l, topic: l.column() + "-" + name, ctx: beforeTimeout(t),
 		changed: make(chan struct{}, 1), history: history.NewRecorder()}
 }
 

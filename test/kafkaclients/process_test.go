@@ -61,6 +61,8 @@ func (c *cell) start(role string, job driver.Job, sample driver.Record) *process
 	job.Cert = files.Cert
 	job.Key = files.Key
 	job.Topic, job.Compression = cmp.Or(job.Topic, c.topic), cmp.Or(job.Compression, "none")
+	job.ConsumerProtocol = c.library.consumerProtocol
+	job.SessionTimeoutMs = cmp.Or(job.SessionTimeoutMs, driver.SessionTimeout.Milliseconds())
 	job.Librdkafka = librdkafka(job)
 	argument, err := json.Marshal(job)
 	c.must(err)
@@ -132,7 +134,7 @@ func (p *process) send(r driver.Record) {
 	_, _ = io.WriteString(p.input, string(p.format.encode(r))+"\n")
 }
 
-// finish waits until a producer has all its answers.
+// finish waits until a producer has all its answers, or a member has left its group.
 func (p *process) finish() {
 	p.input.Close()
 	<-p.done

@@ -40,8 +40,10 @@ func denied(action, prefix string) func(*cell) {
 		c.create(topic, 1)
 		c.publish(topic, 0, plain(0))
 		p := c.start(prefix, driver.Job{Action: action, Topic: topic}, plain(1))
-		p.send(plain(1))
-		p.input.Close()
+		if action == driver.Produce {
+			p.send(plain(1))
+			p.input.Close()
+		}
 		c.awaitError(p, topicDenied)
 		if log := c.log(topic, 0); len(log) != 1 {
 			c.Errorf("%s has %d records, want 1", topic, len(log))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -46,8 +45,12 @@ func TestMatrixAfterARestore(t *testing.T) {
 	defer cells.Wait()
 	defer close(restored)
 
-	for _, l := range all {
+	for _, l := range withEachProtocol(all...) {
 		for _, r := range restoreRows {
+			if l.consumerProtocol && r.name != "group" {
+				continue
+			}
+
 			arrived[0].Add(1)
 			arrived[1].Add(1)
 			cells.Go(func() {
@@ -92,11 +95,7 @@ func TestMatrixAfterARestore(t *testing.T) {
 func restoredReader(c *cell, next func(), action string, notices bool) {
 	c.create(c.topic, 1)
 	p, observer := c.start("consumer", driver.Job{Action: action}, driver.Record{}), c.kafkaClient(nativeName)
-	hasRead := func(number int) bool {
-		return slices.ContainsFunc(p.all(driver.Read), func(e driver.Event) bool {
-			return bytes.Equal(e.Value, plain(number).Value)
-		})
-	}
+	hasRead := func(number int) bool { return p.hasReadValue(plain(number).Value) }
 
 	write := func(from, count int) {
 		for number := range count {
@@ -130,6 +129,10 @@ func restoredReader(c *cell, next func(), action string, notices bool) {
 		if want := notices || number >= lost; hasRead(first+number) != want {
 			c.Fatalf("it read new record %d: %v, want %v", number, !want, want)
 		}
+	}
+
+	if action == driver.Join {
+		c.wantGroupType()
 	}
 }
 

@@ -34,10 +34,15 @@ func TestMatrixAfterATopicRestore(t *testing.T) {
 	defer cells.Wait()
 
 	for _, l := range append(libraries(t), fetchedLibraries(t)...) {
-		rows := []row{
-			{"group", func(c *cell) { readerOfRestoredTopic(c, restore, driver.Join) }},
-			{"producer", func(c *cell) { producerOfRestoredTopic(c, restore) }},
+		group := row{"group", func(c *cell) {
+			readerOfRestoredTopic(c, restore, driver.Join)
+			c.wantGroupType()
+		}}
+		for _, column := range withEachProtocol(l) {
+			cells.Go(func() { m.run(t, column, group) })
 		}
+
+		rows := []row{{"producer", func(c *cell) { producerOfRestoredTopic(c, restore) }}}
 
 		// Without a group, a restarted consumer has no position to keep.
 		if !l.rereads && !l.losesRemovedTopic() {

@@ -5,7 +5,9 @@
 package driver
 
 import (
+	"context"
 	"encoding/json"
+	"io"
 	"iter"
 	"os"
 	"time"
@@ -17,8 +19,8 @@ const (
 	Consume  = "consume"  // reads partition 0 from the start
 	Join     = "join"     // reads as a member of the group that is named like the topic, and commits
 	Transact = "transact" // is Produce in transactions, one line at a time; at the end of its input it commits
-	// Transform reads like Join, and writes Outputs for each record, exactly once. Only the drivers of franz-go and
-	// confluent-kafka-go have it.
+	// Transform reads like Join, and writes Outputs for each record, exactly once. Only the drivers of Java,
+	// franz-go and confluent-kafka-go have it. These three also leave the group of Join at the end of their input.
 	Transform = "transform"
 )
 
@@ -29,7 +31,7 @@ const (
 	Abort  = "abort"
 )
 
-// Settings of all drivers. The Python drivers repeat them.
+// Settings of all drivers. Those in other languages repeat them.
 const (
 	Timeout        = 4 * time.Minute
 	Retries        = 100_000
@@ -46,13 +48,19 @@ type Job struct {
 	Compression   string // none, gzip, snappy, lz4 or zstd
 	Idempotent    bool
 	ReadCommitted bool
-	NewProtocol   bool  // Join uses group.protocol=consumer in librdkafka and Java, and a share group in franz-go
-	LastPartition int32 // the drivers that have Transform also Consume the partitions up to this one
+	ShareGroup    bool  // franz-go uses a share group for Join
+	LastPartition int32 // franz-go and confluent-kafka-go also Consume the partitions up to this one
+
+	// For Join and Transform, in the drivers that have both.
+	ConsumerProtocol bool   // group.protocol=consumer
+	SessionTimeoutMs int64  // of a classic member; in the consumer protocol the broker sets it
+	GroupInstanceID  string // makes the member static
+	Regex            string // replaces the topic in Join; it begins with ^, and needs ConsumerProtocol
+	Range            bool   // asks for the assignor range; it needs ConsumerProtocol
 
 	// For Transform.
 	TransactionalID string
 	Instance        string // no other process has this name
-	Static          bool   // the transactional id is also the member's group.instance.id
 
 	// Librdkafka has the same settings as properties, for the clients that are built on this library.
 	Librdkafka map[string]string
@@ -111,6 +119,17 @@ func Input() iter.Seq2[int, Record] {
 			}
 		}
 	}
+}
+
+// UntilInputEnds returns a context that ends with the input, which it discards.
+func UntilInputEnds() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		_, _ = io.Copy(io.Discard, os.Stdin)
+	}()
+
+	return ctx
 }
 
 // Transactor is a transactional producer.

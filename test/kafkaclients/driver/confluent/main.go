@@ -4,7 +4,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -73,7 +75,7 @@ func read(job driver.Job) error {
 	}
 
 	if job.Action == driver.Join {
-		err = c.Subscribe(job.Topic, nil)
+		err = c.Subscribe(cmp.Or(job.Regex, job.Topic), nil)
 	} else {
 		var all []kafka.TopicPartition
 		for partition := range job.LastPartition + 1 {
@@ -86,8 +88,12 @@ func read(job driver.Job) error {
 		return err
 	}
 
-	for {
-		m, err := c.ReadMessage(-1)
+	ctx := driver.UntilInputEnds()
+	for ctx.Err() == nil {
+		m, err := c.ReadMessage(driver.Interval)
+		if e, ok := errors.AsType[kafka.Error](err); ok && e.IsTimeout() {
+			continue
+		}
 		if err != nil {
 			driver.PrintError(err)
 			continue
@@ -95,6 +101,8 @@ func read(job driver.Job) error {
 		driver.PrintRead(m.TopicPartition.Partition, int64(m.TopicPartition.Offset), driver.Record{Key: m.Key,
 			Value: m.Value, Headers: driver.Headers[driver.Header](m.Headers), TimeMs: m.Timestamp.UnixMilli()})
 	}
+
+	return c.Close()
 }
 
 func transact(job driver.Job) error {

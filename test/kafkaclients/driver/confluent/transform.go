@@ -42,8 +42,10 @@ func transform(job driver.Job) (err error) {
 		return err
 	}
 
-	err = t.consumer.Subscribe(job.Topic, func(c *kafka.Consumer, _ kafka.Event) (err error) {
-		t.inputs = nil
+	err = t.consumer.Subscribe(job.Topic, func(c *kafka.Consumer, event kafka.Event) (err error) {
+		if revoked, ok := event.(kafka.RevokedPartitions); ok {
+			t.dropInputs(revoked.Partitions)
+		}
 		t.group, err = c.GetConsumerGroupMetadata()
 		return err
 	})
@@ -51,6 +53,13 @@ func transform(job driver.Job) (err error) {
 		return err
 	}
 	return driver.Transformer{Poll: t.poll, Begin: t.producer.BeginTransaction, Write: t.write, End: t.end}.Run(job)
+}
+
+// dropInputs keeps the inputs of other partitions, because the consumer protocol does not deliver those again.
+func (t *transformer) dropInputs(revoked []kafka.TopicPartition) {
+	for _, p := range revoked {
+		t.inputs = slices.DeleteFunc(t.inputs, func(in driver.Place) bool { return in.Partition == p.Partition })
+	}
 }
 
 func repeat(call func(context.Context) error) error {

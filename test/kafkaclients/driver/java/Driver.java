@@ -12,6 +12,7 @@ import java.util.StringJoiner;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -30,6 +31,7 @@ public class Driver {
             switch (job.get("Action").asText()) {
                 case "produce" -> produce(job);
                 case "transact" -> transact(job);
+                case "transform" -> new Transformer(job).run();
                 default -> read(job);
             }
         } catch (Exception e) {
@@ -48,6 +50,7 @@ public class Driver {
         p.put("ssl.truststore.location", job.get("CA").asText());
         p.put("ssl.keystore.type", "PEM");
         p.put("ssl.keystore.location", keystore.toString());
+        p.put("auto.offset.reset", "earliest");
         p.put("max.block.ms", TIMEOUT_MS);
         p.put("delivery.timeout.ms", TIMEOUT_MS);
         p.put("default.api.timeout.ms", TIMEOUT_MS);
@@ -115,37 +118,56 @@ public class Driver {
         }
     }
 
+    /** Returns the properties of a member of the job's group. */
+    static Properties memberConfig(JsonNode job) throws Exception {
+        Properties p = config(job);
+        p.put("group.id", job.get("Topic").asText());
+        p.put("auto.commit.interval.ms", 300);
+        if (job.get("ConsumerProtocol").asBoolean()) {
+            p.put("group.protocol", "consumer");
+        } else {
+            p.put("group.protocol", "classic");
+            p.put("session.timeout.ms", job.get("SessionTimeoutMs").asText());
+            p.put("heartbeat.interval.ms", 300);
+        }
+        if (!job.get("GroupInstanceID").asText().isEmpty()) {
+            p.put("group.instance.id", job.get("GroupInstanceID").asText());
+        }
+        if (job.get("Range").asBoolean()) {
+            p.put("group.remote.assignor", "range");
+        }
+        return p;
+    }
+
     static void read(JsonNode job) throws Exception {
         String topic = job.get("Topic").asText();
+        String regex = job.get("Regex").asText();
         boolean join = job.get("Action").asText().equals("join");
-        Properties p = config(job);
-        p.put("auto.offset.reset", "earliest");
+        Properties p = join ? memberConfig(job) : config(job);
         if (job.get("ReadCommitted").asBoolean()) {
             p.put("isolation.level", "read_committed");
         }
-        if (join) {
-            p.put("group.id", topic);
-            p.put("auto.commit.interval.ms", 300);
-        }
-        if (job.get("NewProtocol").asBoolean()) {
-            p.put("group.protocol", "consumer");
-        } else {
-            p.put("session.timeout.ms", 6000);
-            p.put("heartbeat.interval.ms", 300);
-        }
+
         var consumer = new KafkaConsumer<>(p, new ByteArrayDeserializer(), new ByteArrayDeserializer());
-        if (join) {
+        if (!join) {
+            consumer.assign(List.of(new TopicPartition(topic, 0)));
+        } else if (regex.isEmpty()) {
             consumer.subscribe(List.of(topic));
         } else {
-            consumer.assign(List.of(new TopicPartition(topic, 0)));
+            consumer.subscribe(new SubscriptionPattern(regex));
         }
-        while (true) {
+
+        var input = new Thread(() -> new Scanner(System.in).forEachRemaining(word -> { }));
+        input.setDaemon(true);
+        input.start();
+        while (input.isAlive()) {
             try {
                 poll(consumer);
             } catch (AuthenticationException e) {
                 System.out.println(event("failed", e));
             }
         }
+        consumer.close();
     }
 
     static void poll(KafkaConsumer<byte[], byte[]> consumer) {

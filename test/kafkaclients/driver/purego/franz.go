@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -49,11 +50,32 @@ func franzProduce(job driver.Job) error {
 func franzConsume(job driver.Job) error { return franzRead(job) }
 
 func franzJoin(job driver.Job) error {
-	if job.NewProtocol {
+	if job.ShareGroup {
 		return franzRead(job, kgo.ShareGroup(job.Topic))
 	}
-	return franzRead(job, kgo.ConsumerGroup(job.Topic), kgo.SessionTimeout(driver.SessionTimeout),
-		kgo.HeartbeatInterval(driver.Interval), kgo.AutoCommitInterval(driver.Interval), kgo.FetchMaxWait(time.Second))
+	return franzRead(job, append(franzMember(job), kgo.AutoCommitInterval(driver.Interval))...)
+}
+
+// franzMember returns the options of a member of the job's group.
+func franzMember(job driver.Job) []kgo.Opt {
+	options := []kgo.Opt{kgo.ConsumerGroup(job.Topic), kgo.FetchMaxWait(time.Second),
+		kgo.SessionTimeout(time.Duration(job.SessionTimeoutMs) * time.Millisecond),
+		kgo.HeartbeatInterval(driver.Interval)}
+
+	if job.ConsumerProtocol {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	if job.GroupInstanceID != "" {
+		options = append(options, kgo.InstanceID(job.GroupInstanceID))
+	}
+	if job.Regex != "" {
+		options = append(options, kgo.ConsumeRegex())
+	}
+	if job.Range {
+		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
+	}
+
+	return options
 }
 
 func franzRead(job driver.Job, options ...kgo.Opt) error {
@@ -61,13 +83,19 @@ func franzRead(job driver.Job, options ...kgo.Opt) error {
 		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 
-	c, err := franzClient(job, append(options, kgo.ConsumeTopics(job.Topic))...)
+	c, err := franzClient(job, append(options, kgo.ConsumeTopics(cmp.Or(job.Regex, job.Topic)))...)
 	if err != nil {
 		return err
 	}
+	defer c.Close()
 
+	ctx := driver.UntilInputEnds()
 	for {
-		fetches := c.PollFetches(context.Background())
+		fetches := c.PollFetches(ctx)
+		if errors.Is(fetches.Err(), context.Canceled) && ctx.Err() != nil {
+			return nil
+		}
+
 		driver.PrintError(fetches.Err())
 		for r := range fetches.RecordsAll() {
 			driver.PrintRead(r.Partition, r.Offset, driver.Record{Key: r.Key, Value: r.Value,
@@ -128,17 +156,13 @@ func franzDialer(job driver.Job) func(context.Context, string, string) (net.Conn
 func franzTransform(job driver.Job) error {
 	options := []kgo.Opt{kgo.SeedBrokers(job.Brokers...), kgo.Dialer(franzDialer(job)),
 		kgo.RequestTimeoutOverhead(driver.RequestTimeout),
-		kgo.ProduceRequestTimeout(time.Second), kgo.FetchMaxWait(time.Second), kgo.MetadataMinAge(driver.Interval),
+		kgo.ProduceRequestTimeout(time.Second), kgo.MetadataMinAge(driver.Interval),
 		kgo.TransactionalID(job.TransactionalID), kgo.TransactionTimeout(driver.TransactionTimeout),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
-		kgo.ConsumeTopics(job.Topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumerGroup(job.Topic),
-		kgo.SessionTimeout(driver.SessionTimeout), kgo.RebalanceTimeout(driver.TransactionTimeout),
-		kgo.HeartbeatInterval(driver.Interval)}
-	if job.Static {
-		options = append(options, kgo.InstanceID(job.TransactionalID))
-	}
+		kgo.ConsumeTopics(job.Topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.RebalanceTimeout(driver.TransactionTimeout)}
 
-	s, err := kgo.NewGroupTransactSession(options...)
+	s, err := kgo.NewGroupTransactSession(append(options, franzMember(job)...)...)
 	if err != nil {
 		return err
 	}

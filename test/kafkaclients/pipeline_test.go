@@ -17,7 +17,7 @@ import (
 
 // The workers of a pipeline. Each has a transactional id, and both are in one group.
 const (
-	staticSlot = iota // a static member, whose next instance takes its partitions at once
+	staticSlot = iota // a static member; in a classic group its next instance takes its partitions at once
 	dynamicSlot
 	slots
 )
@@ -41,16 +41,20 @@ type pipeline struct {
 	instances []*process // Guarded by mu. Of all workers.
 }
 
-func startPipeline(c *cell) *pipeline {
+// startPipeline starts workers with the cell's client, and readers with one that has driver.Job.LastPartition.
+func startPipeline(c *cell, reader library) *pipeline {
 	p := &pipeline{cell: c, nativeRead: make(chan map[string][]history.Record, 1),
 		observer: c.kafkaClient(nativeName, kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.DialTimeout(driver.RequestTimeout), kgo.RequestTimeoutOverhead(driver.RequestTimeout),
 			kgo.ProduceRequestTimeout(time.Second), kgo.MetadataMinAge(driver.Interval), kgo.UnknownTopicRetries(-1))}
 
+	readerCell := *c
+	readerCell.library = reader
+
 	c.create(c.topic, driver.Partitions)
 	for _, topic := range driver.OutputTopics(c.topic) {
 		c.create(topic, driver.Partitions)
-		p.readers = append(p.readers, c.start("reader", driver.Job{Action: driver.Consume, Topic: topic,
+		p.readers = append(p.readers, readerCell.start("reader", driver.Job{Action: driver.Consume, Topic: topic,
 			ReadCommitted: true, LastPartition: driver.Partitions - 1}, driver.Record{}))
 	}
 
@@ -80,9 +84,14 @@ func partitionName(topic string, partition int32) string { return fmt.Sprint(top
 func (p *pipeline) startWorker(slot int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.workers[slot] = p.start("worker", driver.Job{Action: driver.Transform, Static: slot == staticSlot,
-		TransactionalID: fmt.Sprint(p.topic, "-", slot), Instance: fmt.Sprint("instance ", len(p.instances))},
-		driver.Record{})
+
+	job := driver.Job{Action: driver.Transform, TransactionalID: fmt.Sprint(p.topic, "-", slot),
+		Instance: fmt.Sprint("instance ", len(p.instances))}
+	if slot == staticSlot {
+		job.GroupInstanceID = job.TransactionalID
+	}
+
+	p.workers[slot] = p.start("worker", job, driver.Record{})
 	p.instances = append(p.instances, p.workers[slot])
 }
 
@@ -168,6 +177,8 @@ func (p *pipeline) reached() int64 {
 // finish kills the workers, ends their transactions, lets all readers reach the end, and returns the history.
 func (p *pipeline) finish() *history.Pipeline {
 	p.stop()
+	p.wantGroupType()
+
 	h := &history.Pipeline{Progress: p.progress, Final: map[string]int64{}}
 	for _, w := range p.allInstances() {
 		w.kill()
@@ -199,9 +210,22 @@ func (p *pipeline) finish() *history.Pipeline {
 		}
 	}
 
-	h.Reads = map[string]map[string][]history.Record{p.library.name: read, nativeName: <-p.nativeRead}
+	h.Reads = map[string]map[string][]history.Record{"the Kafka reader": read, nativeName: <-p.nativeRead}
 	p.summarise(h)
 	return h
+}
+
+// checkHistory ends the pipeline, and requires that it has processed each input exactly once.
+func (p *pipeline) checkHistory() {
+	violations := history.CheckPipeline(p.finish())
+
+	kinds := map[string]int{}
+	for _, v := range violations {
+		kinds[v.Kind]++
+		if kinds[v.Kind] <= 3 {
+			p.Errorf("%s: %v (one of %d violations)", p.library.column(), v, len(violations))
+		}
+	}
 }
 
 // summarise logs how much has happened, and which errors the workers met.
@@ -217,9 +241,10 @@ func (p *pipeline) summarise(h *history.Pipeline) {
 		}
 	}
 
-	p.Logf("%s: %d instances, transactions %v, offsets %v", p.library.name, len(p.allInstances()), outcomes, h.Final)
+	p.Logf("%s: %d instances, transactions %v, offsets %v",
+		p.library.column(), len(p.allInstances()), outcomes, h.Final)
 	for text, n := range errors {
-		p.Logf("%s: %d times: %s", p.library.name, n, text)
+		p.Logf("%s: %d times: %s", p.library.column(), n, text)
 	}
 }
 
