@@ -270,10 +270,11 @@ func TestAssignmentFollowsTopicsAndRights(t *testing.T) {
 		f.want(a.beat(), nil)
 		a.wantUsing(10)
 
-		// The client must drop a deleted topic before it gets a new one of that name, but need not report that.
+		// A client that has dropped a deleted topic by itself need not report that again to get a new one of that name.
 		f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
 		f.createTopic("t", 1)
-		f.want(a.beat(), nil)
+		a.Owned = a.using[6:8] // the partitions of u1 and u2
+		f.run(2*time.Second, a)
 		a.wantUsing(2)
 		a.Owned = nil
 		f.want(a.beat(), nil)

@@ -39,6 +39,9 @@ type ConsumerHeartbeat struct {
 	Rack     *string
 	Owned    []topic.PartitionID // the partitions that the member is using
 
+	// OwnsRemoved says that the member also uses partitions of a removed topic, which Owned cannot name.
+	OwnsRemoved bool
+
 	// Created is called if the heartbeat creates the group. It must not block.
 	Created func()
 }
@@ -145,6 +148,8 @@ func (g *consumerGroup) accept(h *heartbeat) (*member, error) {
 	if err := g.change(m, h.applyTo(m.KafkaMember)); err != nil {
 		return nil, err
 	}
+
+	g.noteReport(m, h)
 
 	// A member that is behind is not asked for partitions, so it must catch up before its session ends.
 	if h.behind {

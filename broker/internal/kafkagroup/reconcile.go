@@ -32,6 +32,7 @@ type progress struct {
 	sent      []topic.PartitionID // its assignment at the time of the last answer
 	sends     int                 // how many answers have carried that assignment
 	confirmed bool                // The member has reported that assignment as its own.
+	using     []topic.PartitionID // those of its partitions that were in its last report
 }
 
 // reconcile moves the member of a heartbeat one step towards its target. The member first gives partitions up, and
@@ -98,8 +99,26 @@ func (g *consumerGroup) release(m *member, match func(state.OwnedPartition) bool
 	m.unsaved = true
 }
 
-// hasRevoked reports whether a member has stopped using all partitions that it was told to give up. A deleted partition
-// needs no report, because the client may have dropped it by itself.
+// noteReport remembers which of its partitions a member uses, if its heartbeat says so.
+func (g *consumerGroup) noteReport(m *member, h *heartbeat) {
+	if h.Owned == nil {
+		return
+	}
+
+	view := g.coordinator.replica.View()
+	m.using = nil
+	for _, p := range m.Owned {
+		_, exists := view.Partition(p.ID)
+		if contains(h.Owned, p.ID) || h.OwnsRemoved && !exists {
+			m.using = append(m.using, p.ID)
+		}
+	}
+}
+
+// hasRevoked reports whether a member has stopped using all partitions that it was told to give up.
+//
+// That includes those of a removed topic, or the client would keep its position for a new topic of that name. But for
+// those an earlier report will do, because the client may have dropped the topic by itself, or never have found it.
 func (g *consumerGroup) hasRevoked(m *member, reported []topic.PartitionID) bool {
 	view := g.coordinator.replica.View()
 	for _, p := range m.Owned {
@@ -108,7 +127,7 @@ func (g *consumerGroup) hasRevoked(m *member, reported []topic.PartitionID) bool
 		}
 
 		_, exists := view.Partition(p.ID)
-		if exists && (reported == nil || contains(reported, p.ID)) {
+		if contains(m.using, p.ID) || exists && reported == nil {
 			return false
 		}
 	}

@@ -1,6 +1,11 @@
 package kafkasession
 
-import "github.com/waxwing-mq/waxwing/protocol/topic"
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
 
 // TopicPartitions are some partitions of one topic, as Kafka's messages list them.
 type TopicPartitions struct {
@@ -48,4 +53,25 @@ func (g *Group) ReportedPartitions(incarnation topic.Incarnation, indexes []int3
 	}
 
 	return ids
+}
+
+// MeansRemovedTopic returns the check whether a member's offset for a partition may be its position in a removed topic.
+// Clients commit by name when they give a topic up, and the group would skip that many records of a new topic with the
+// name. So while a member of the consumer protocol has a removed topic, it can commit only for its own partitions.
+func (g *Group) MeansRemovedTopic(memberID string) func(topic.PartitionID) bool {
+	member := g.storedConsumer(memberID)
+	if member == nil {
+		member = &state.KafkaMember{}
+	}
+
+	view := g.caller.Node.Replica.View()
+	hasRemoved := slices.ContainsFunc(member.Owned, func(p state.OwnedPartition) bool {
+		_, exists := view.Partition(p.ID)
+		return !exists
+	})
+
+	return func(id topic.PartitionID) bool {
+		_, owned := member.Owns(id)
+		return hasRemoved && !owned
+	}
 }

@@ -105,6 +105,36 @@ func (m *member) countOfType(groupType string) int {
 	return len(do[*kmsg.ListGroupsResponse](m, q).Groups)
 }
 
+func TestPositionInRemovedTopicSkipsNothingInItsSuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ops := start(t, 0, io.Discard)
+		m := newConsumer(t, c, "ops")
+		want(t, m.subscribe("", "orders", "secret"), 0)
+		m.settle(t)
+		before := m.owned
+
+		want(t, ops.Topics().Delete(t.Context(), "orders"), nil)
+		_, err := ops.Topics().Create(t.Context(), "orders", client.TopicSpec{})
+		want(t, err, nil)
+		want(t, m.commit("orders", 3, ""), api.UnknownTopicOrPartition)
+
+		// While its handler is busy, a client reports nothing, or the old partitions.
+		for _, report := range [][]kmsg.ConsumerGroupHeartbeatRequestTopic{nil, nil, before, nil} {
+			m.owned = report
+			want(t, m.beat(m.generation), 0)
+			want(t, m.topics(), "secret")
+		}
+
+		want(t, m.commit("orders", 3, ""), api.UnknownTopicOrPartition)
+		want(t, m.commit("secret", 3, ""), 0)
+		want(t, m.offsets(), "secret=3")
+
+		m.settle(t)
+		want(t, m.topics(), "secret orders")
+		want(t, m.commit("orders", 0, ""), 0)
+	})
+}
+
 func TestConsumerGroupIsDescribedAndManaged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var auditLog strings.Builder

@@ -114,7 +114,9 @@ func heartbeatOf(r *api.Request, g *kafkasession.Group,
 	}
 	for _, t := range q.Topics {
 		if incarnation, ok := api.IncarnationOf(t.TopicID); ok {
-			h.Owned = append(h.Owned, g.ReportedPartitions(incarnation, t.Partitions)...)
+			ids := g.ReportedPartitions(incarnation, t.Partitions)
+			h.Owned = append(h.Owned, ids...)
+			h.OwnsRemoved = h.OwnsRemoved || len(ids) < len(t.Partitions)
 		}
 	}
 

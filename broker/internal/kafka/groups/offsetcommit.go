@@ -19,6 +19,9 @@ var (
 	errMetadataSize = api.Errorf(api.OffsetMetadataTooLarge, "an offset can have %d bytes of metadata",
 		state.KafkaMetadataBytesMax)
 
+	errRemovedTopic = api.Errorf(api.UnknownTopicOrPartition,
+		"the offset may be from a removed topic of this name; commit once the new partition is assigned")
+
 	// Earlier versions cannot tell a member that its epoch is stale.
 	errCommitVersion = api.Errorf(api.UnsupportedVersion,
 		"a member of the consumer protocol must send version 9 of OffsetCommit; raise the client's Kafka version")
@@ -137,6 +140,8 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitRequest,
 	a *kmsg.OffsetCommitResponse) (offsets []state.CommittedOffset) {
 	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), state.DelayMsMax))
+	meansRemoved := g.MeansRemovedTopic(q.MemberID)
+
 	for i, t := range q.Topics {
 		ids, fail := g.CommitPartitions(t.Topic)
 		for j, p := range t.Partitions {
@@ -145,6 +150,8 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 				answer.ErrorCode = api.Code(fail)
 			case p.Partition < 0 || int(p.Partition) >= len(ids):
 				answer.ErrorCode = explain(r, errNoPartition)
+			case meansRemoved(ids[p.Partition]):
+				answer.ErrorCode = explain(r, errRemovedTopic)
 			case len(text(p.Metadata)) > state.KafkaMetadataBytesMax:
 				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
