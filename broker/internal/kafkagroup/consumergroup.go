@@ -9,6 +9,10 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
+// sessionsAfterFailover is how many session timeouts a member has to find a new leader. If the old one has fallen
+// silent, librdkafka waits for it for 60 s, which is longer than the default session.
+const sessionsAfterFailover = 2
+
 // consumerGroup is a group while it uses the consumer protocol. It changes its members in memory, stores the changes,
 // and only then answers. If the write fails, it goes back to the stored members. The group's loop owns it.
 type consumerGroup struct {
@@ -40,6 +44,12 @@ func (g *group) loadConsumers() {
 	g.protocolType = state.ConsumerProtocol
 	g.consumers = &consumerGroup{group: g}
 	g.consumers.reload()
+
+	for _, m := range g.members {
+		if !m.Away {
+			m.expires = time.Now().Add(sessionsAfterFailover * millis(m.SessionTimeoutMs))
+		}
+	}
 }
 
 // reload continues with the stored members. Those that it knows already keep their timeouts.

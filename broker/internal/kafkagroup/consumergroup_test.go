@@ -65,6 +65,19 @@ func TestStableGroupWritesNothingEvenAfterAFailover(t *testing.T) {
 	})
 }
 
+func TestMemberHasTwoSessionsToFindTheNewLeader(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		a, _ := f.pair("", "")
+		f.failOver()
+
+		f.run(2*sessionTimeout-time.Second, a)
+		a.wantUsing(3)
+
+		f.run(3*time.Second, a)
+		a.wantUsing(6)
+	})
+}
+
 func TestLostAnswersAreRepeated(t *testing.T) {
 	withTopic(t, func(f *fixture) {
 		a, b := f.pair("", "")
