@@ -23,7 +23,7 @@ func (s *scenario) agrees(roundEnded time.Time) bool {
 		quietAt = quietAt.Add(kafkaSessionTime)
 	}
 
-	differences := []error{s.compareKafka()}
+	differences := []error{s.compareKafka(), s.compareBinding()}
 	for _, g := range s.groups {
 		differences = append(differences, s.compareGroup(g))
 		s.locked(func() { quietAt = later(quietAt, g.quietAt()) })
@@ -143,6 +143,20 @@ func (s *scenario) compareQueue(topic client.TopicInfo) error {
 		}
 	}
 	return nil
+}
+
+// compareBinding expects a queue to keep its records for the Kafka group, whatever protocol that has used since.
+func (s *scenario) compareBinding() error {
+	if s.kafka == nil || !s.spec.Queue {
+		return nil
+	}
+
+	for _, attached := range s.showTopic().Attached {
+		if attached.Name == s.kafka.name {
+			return nil
+		}
+	}
+	return fmt.Errorf("a binding lasts: %s is not attached to the queue", s.kafka.name)
 }
 
 func (s *scenario) hasDeadJobs() bool {

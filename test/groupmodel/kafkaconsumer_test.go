@@ -62,6 +62,7 @@ type kafkaConsumer struct {
 	conn     *coordinatorConn
 	id       string
 	epoch    int32
+	misses   int          // heartbeats in a row that had no answer
 	assigned partitionSet // in the last answer that had an assignment
 	reported partitionSet // in the last request that was answered; nil = unknown
 }
@@ -76,7 +77,7 @@ func (s *scenario) drawKafkaConsumer() *kafkaConsumer {
 	c.halt = func() {}
 
 	// The topic "results" must stay out: an expression matches only whole names, and only within the member's rights.
-	if d.oneIn(2) {
+	if !d.oneIn(3) {
 		c.regex = `jobs\.` + s.name + `\..*|result`
 		if s.kafka.identity == "reader" {
 			c.regex += "s"
@@ -117,7 +118,9 @@ func (c *kafkaConsumer) heartbeat() time.Duration {
 
 	answer := c.conn.heartbeat(c.request(owned))
 	if answer == nil || answer.ErrorCode == 0 && c.dice.oneIn(5) { // Some answers are lost on their way.
-		if !maps.Equal(owned, c.reported) {
+		// After one miss, the member does not repeat an unchanged report, like librdkafka. After two, it does.
+		c.misses++
+		if c.misses > 1 || !maps.Equal(owned, c.reported) {
 			c.reported = nil
 		}
 		return kafkaRetryDelay
@@ -144,6 +147,7 @@ func (c *kafkaConsumer) heartbeat() time.Duration {
 	s.setOwned(c, next)
 	c.epoch = answer.MemberEpoch
 	c.reported = owned
+	c.misses = 0
 
 	if !maps.Equal(next, owned) {
 		return 0 // Clients report a change at once.

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // scenario is one topic with its groups. The goroutine of the test runs its actions, and each member has its own.
@@ -81,11 +82,14 @@ func startScenario(w *world, number int) *scenario {
 	s.noteSettings("topic: %d partitions, queue %v, local_age %v, max_records %d, max_age %v, erasure %v",
 		s.spec.Partitions, s.spec.Queue, s.spec.LocalAge, s.spec.MaxRecords, s.spec.MaxAge, w.erases)
 
-	if d.oneIn(6) { // This group is older than its topic.
+	if s.spec.Queue && d.oneIn(3) { // This group is older than its queue.
 		s.createKafkaGroup()
 	}
 	_, err := w.admin.Topics().Create(w.t.Context(), s.topic, s.spec)
 	clienttest.Check(w.t, err)
+
+	// The next join would bind the group anyway, and hide that the new queue has overlooked it.
+	poll.Until(w.t, "the review of "+s.topic, 100*time.Millisecond, cleanupTime, s.compareBinding)
 
 	if !d.oneIn(4) {
 		s.activateGroups()
