@@ -11,8 +11,9 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 )
 
-// kafkaSessionTime is how long a crashed member of the consumer protocol keeps its partitions.
-const kafkaSessionTime = 45 * time.Second
+// kafkaSessionTime is how long a crashed member of the consumer protocol can keep its partitions. A new leader gives
+// it two sessions.
+const kafkaSessionTime = 2 * 45 * time.Second
 
 // kafkaOwners says who reads which partition, as the members of the consumer protocol see it.
 type kafkaOwners struct {
