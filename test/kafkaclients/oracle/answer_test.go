@@ -49,7 +49,7 @@ var (
 	ownFields = regexp.MustCompile(`\.(ErrorMessage|ClusterID|Host|Port|ClientHost|Dir|Size|TotalBytes|UsableBytes|` +
 		`Documentation|RecordBatches|AbortedTransactions)$`) // fetch notes the records
 	// chosenFields can only be compared with the value that stands for none.
-	chosenFields = regexp.MustCompile(`\.(TopicID|LogAppendTime|StartTimestamp|LastTimestamp)$`)
+	chosenFields = regexp.MustCompile(`\.(TopicID|LogAppendTime|StartTimestamp|LastTimestamp|HeartbeatIntervalMillis)$`)
 	brokerFields = regexp.MustCompile(`\.(NodeID|ControllerID|Leader|Replicas|ISR)$`)
 	// foreignNames belong to other sequences, or to Kafka itself.
 	foreignNames = regexp.MustCompile(`^(` + namePrefix + `|__|clock$)`)
@@ -109,11 +109,15 @@ func (s *side) alias(value any) string {
 	if _, producer := value.(int64); producer {
 		return cmp.Or(s.aliases[text], text)
 	}
-	return strings.TrimPrefix(text, s.prefix)
+	return strings.ReplaceAll(text, s.prefix, "")
 }
 
 // keyIn names an element of a list, because Kafka promises no order.
 func (s *side) keyIn(v reflect.Value, position int) string {
+	if v.Kind() == reflect.String {
+		return s.alias(v.Interface())
+	}
+
 	for _, name := range []string{"Topic", "Partition", "Group", "ResourceName", "Name", "MemberID", "TransactionalID",
 		"ProducerID"} {
 		if v.Kind() == reflect.Struct && reflect.Indirect(v.FieldByName(name)).IsValid() {

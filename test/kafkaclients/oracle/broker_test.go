@@ -16,6 +16,7 @@ import (
 type broker struct {
 	address string
 	tls     *tls.Config
+	files   launch.Files // of a client
 	id      int32
 	// lags is true for Kafka, which answers some requests before they have their effect, and asks for others again.
 	lags bool
@@ -37,8 +38,8 @@ func startWaxwing(t *testing.T) *broker {
       - {verbs: [transact], transactional_ids: [">"]}
 `
 	c := processtest.Start(t, processtest.Options{Nodes: 1, Kafka: true, Binary: processtest.Build(t),
-		Policy: []byte(policy)})
-	return &broker{address: c.KafkaAddresses()[0], tls: c.TLS("a")}
+		Policy: []byte(policy), Settings: map[string]string{"kafka.consumer_session_timeout": "10m"}})
+	return &broker{address: c.KafkaAddresses()[0], tls: c.TLS("a"), files: c.ClientFiles("a")}
 }
 
 func startKafka(t *testing.T) *broker {
@@ -54,6 +55,12 @@ func startKafka(t *testing.T) *broker {
 			"auto.create.topics.enable":        "false",
 			"group.initial.rebalance.delay.ms": "0",
 			"transaction.max.timeout.ms":       "3600000",
+			// A heartbeat that changes the group computes the assignment, also as in Waxwing.
+			"group.consumer.assignment.interval.ms":  "0",
+			"group.consumer.assignor.offload.enable": "false",
+			// No session ends on a slow machine.
+			"group.consumer.session.timeout.ms":     "600000",
+			"group.consumer.max.session.timeout.ms": "600000",
 			// For speed. awaitCoordinator also needs all groups in one partition.
 			"offsets.topic.num.partitions":                                "1",
 			"transaction.state.log.num.partitions":                        "1",
@@ -65,7 +72,7 @@ func startKafka(t *testing.T) *broker {
 	}
 
 	must(t, err)
-	return &broker{address: node.Client, tls: c.TLS("a"), lags: true}
+	return &broker{address: node.Client, tls: c.TLS("a"), files: c.ClientFiles("a"), lags: true}
 }
 
 // commonVersions returns the versions that both brokers have, and prepares them for sequences.

@@ -49,6 +49,18 @@ var families = []family{
 	{"groups", []int16{1, 3, 5, versionLast}, "c create; a join; b join", "c group; c offsets", memberMoves("a|b")},
 	{"static members", []int16{versionStatic, versionLast}, "c create; a join; s join instance=i; z join instance=i",
 		"c group; c offsets", append(memberMoves("a|a|s|z"), "<s|z> join restart")},
+	// The second heartbeat of a move reports what the first one has got.
+	{"consumers", []int16{versionKIP848, versionLast}, "c create; c create u/0; a beat; a beat; b beat; b beat",
+		"a beat; c consumers; c offsets", []string{
+			"a beat; a beat",
+			"b beat; b beat",
+			"d beat; d beat",
+			"a beat <keep|topics=t|topics=u|topics=t,u|topics=missing|epoch=0>; a beat",
+			"b beat <keep|topics=t|topics=u|topics=t,u|topics=missing|epoch=0>; b beat",
+			"<a|b|d> beat epoch=-1",
+			"<a|b|c> store P offset=<1|2|3> <||previous|generation=1000>",
+			"<a|b|c> offsets",
+		}},
 }
 
 func memberMoves(actors string) []string {

@@ -14,6 +14,8 @@ import (
 
 // member is an actor in the group $g. Joins and syncs may wait, so it has a connection of its own.
 type member struct {
+	consumer
+
 	conn       net.Conn
 	clientID   string // new for each join without an id
 	id         string
@@ -52,8 +54,7 @@ func (m *member) fields(st step) string {
 	if m == nil {
 		m = &member{generation: -1}
 	}
-	text := fmt.Sprintf(`'Group':'$g', 'MemberID':%q, 'Generation':%d`, cmp.Or(st.options["as"], m.id),
-		int(m.generation)+st.number("generation", 0))
+	text := fmt.Sprintf(`'Group':'$g', 'MemberID':%q, 'Generation':%d`, cmp.Or(st.options["as"], m.id), m.epoch(st))
 	if m.instance != "" && !st.has("anonymous") {
 		text += fmt.Sprintf(`, 'InstanceID':%q`, m.instance)
 	}
@@ -156,6 +157,9 @@ func (s *side) sync(st step) {
 		cmp.Or(st.options["protocol"], "range")).(*kmsg.SyncGroupRequest)
 	for _, id := range m.assigns {
 		assigned := kmsg.ConsumerMemberAssignment{UserData: fmt.Append(nil, s.alias(id), "@", m.generation)}
+		if st.has("plain") { // Kafka converts a group to the consumer protocol only without user data.
+			assigned.UserData = nil
+		}
 		q.GroupAssignment = append(q.GroupAssignment,
 			kmsg.SyncGroupRequestGroupAssignment{MemberID: id, MemberAssignment: assigned.AppendTo(nil)})
 	}
@@ -204,7 +208,12 @@ func (s *side) offsets(st step) {
 	if !st.has("all") {
 		asked += fmt.Sprintf(`, 'Topics':[{'Topic':%q, 'Partitions':[0, 1, 9]}]`, st.topic)
 	}
-	s.ask(s.request(kmsg.OffsetFetch, `'RequireStable':%t, %s, 'Groups':[{%[2]s}]`, st.has("stable"), asked))
+
+	asker := `'MemberEpoch':-1`
+	if m := s.members[st.actor]; m != nil {
+		asker = fmt.Sprintf(`'MemberID':%q, 'MemberEpoch':%d`, cmp.Or(st.options["as"], m.id), m.epoch(st))
+	}
+	s.ask(s.request(kmsg.OffsetFetch, `'RequireStable':%t, %s, 'Groups':[{%[2]s, %s}]`, st.has("stable"), asked, asker))
 }
 
 func (s *side) describeGroup(step) { s.ask(s.request(kmsg.DescribeGroups, `'Groups':['$g']`)) }

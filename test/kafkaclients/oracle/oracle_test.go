@@ -19,6 +19,7 @@ import (
 // A sequence has a version, and each of its requests has the nearest one that both brokers know.
 const (
 	versionStatic = 7  // from it on, all requests of groups know static members
+	versionKIP848 = 9  // from it on, members of the consumer protocol can commit
 	versionKIP890 = 12 // from it on, a transaction adds its partitions by itself, and ends with a new epoch
 	versionLast   = 13
 )
@@ -47,7 +48,12 @@ func TestSameAnswersAsKafka(t *testing.T) {
 		}
 	})
 
-	t.Run("generated", func(t *testing.T) { c.runAll(t, generate(lane.Seed(t), lane.Pick(0, 100, 1000))) })
+	t.Run("generated", func(t *testing.T) { c.runAll(t, generate(lane.Seed(t), lane.Pick(0, 125, 1250))) })
+
+	t.Run("tools", func(t *testing.T) { c.runTools(t, c.waxwing) })
+	if lane.Current() >= 3 {
+		t.Run("tools with Kafka", func(t *testing.T) { c.runTools(t, c.kafka) })
+	}
 }
 
 // readScripts returns each script in several versions. It begins with "== NAME" or "== NAME, from FIRST-VERSION".

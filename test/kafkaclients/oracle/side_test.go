@@ -104,6 +104,8 @@ var verbs = map[string]func(*side, step){
 
 	"join": (*side).join, "sync": (*side).sync, "heartbeat": (*side).heartbeat, "leave": (*side).leave,
 	"store": (*side).store, "offsets": (*side).offsets, "group": (*side).describeGroup, "await": (*side).await,
+
+	"beat": (*side).beat, "settle": (*side).settle, "consumers": (*side).describeConsumers,
 }
 
 // take takes a step, waits for all its effects, and returns what was answered. "REQUEST NAME {FIELDS}" is any request.
