@@ -182,6 +182,10 @@ func (g *consumerGroup) save(ctx context.Context) error {
 		g.created()
 	}
 
+	for i := range cmd.Changed {
+		g.coordinator.rewrites.charge(&cmd.Changed[i])
+	}
+
 	g.revision++
 	g.savedEpoch = g.generation
 	g.savedMembers = slices.Clone(g.members)

@@ -106,6 +106,37 @@ func TestLostAnswersAreRepeated(t *testing.T) {
 	})
 }
 
+func TestPartitionMovesOnAfterItsGrantWasLostManyTimes(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		a, b, c := f.client("a", ""), f.client("b", ""), f.client("c", "")
+		f.want(errors.Join(a.beat(), b.beat(), a.beat(), a.beat()), nil)
+
+		// These answers grant partitions without a new epoch, so the next heartbeat does not show that they were lost.
+		f.want(errors.Join(b.loseAnswer(), b.loseAnswer()), nil)
+		b.Names = []topic.Name{}
+		f.want(errors.Join(b.loseAnswer(), b.loseAnswer()), nil)
+
+		for range 5 {
+			f.run(time.Second, a, b, c)
+			f.wantSingleOwners([]*client{a, b, c})
+		}
+		a.wantUsing(3)
+		c.wantUsing(3)
+	})
+}
+
+func TestFailingWritesAreAnsweredAfterAPause(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.replica.broken.Store(true)
+		began := time.Now()
+
+		f.want(f.client("a", "").beat(), kafkagroup.ErrNotCoordinator)
+		if time.Since(began) == 0 {
+			f.Error("got the answer at once, want a pause")
+		}
+	})
+}
+
 func TestMemberThatKeepsPartitionsIsRemoved(t *testing.T) {
 	withTopic(t, func(f *fixture) {
 		a, b := f.client("a", "static"), f.client("b", "")
@@ -225,7 +256,7 @@ func TestStaticConsumerKeepsItsPartitions(t *testing.T) {
 		// An absent member does not hold up a new one.
 		f.want(next.restartAt(kafkagroup.StaticLeaveEpoch), nil)
 		c := f.client("c", "")
-		f.run(3*time.Second, c, b)
+		f.run(4*time.Second, c, b)
 		c.wantUsing(2)
 
 		_, err := f.Leave("g", kafkagroup.MemberRef{Principal: "p", InstanceID: "one"})
@@ -459,7 +490,7 @@ func runWithFaults(f *fixture, random *rand.Rand) {
 		f.replica.broken.Store(random.IntN(12) == 0)
 		f.replica.losesResults.Store(random.IntN(12) == 0)
 
-		// No time passes, so no member may be removed or fenced.
+		// Less time than a session passes, so no member may be removed or fenced.
 		err := clients[random.IntN(len(clients))].actRandomly(random)
 		if !errors.Is(err, kafkagroup.ErrNotCoordinator) {
 			f.want(err, nil)

@@ -28,11 +28,12 @@ type Allowed func(principal string, chain []byte, group topic.Name, topics iter.
 
 // Coordinator coordinates all Kafka groups while this node leads. Its methods may be called by many goroutines.
 type Coordinator struct {
-	replica Replica
-	allowed Allowed
-	mayRead MayRead
-	logger  *slog.Logger
-	memory  memory
+	replica  Replica
+	allowed  Allowed
+	mayRead  MayRead
+	logger   *slog.Logger
+	memory   memory
+	rewrites rewrites
 
 	scanning sync.Map // The keys are the identities for which a group is matching topics against an expression now.
 
@@ -44,7 +45,8 @@ type Coordinator struct {
 // New makes the coordinator of a node. memberBytes limits the memory for all members together; 0 means no limit.
 func New(replica Replica, allowed Allowed, mayRead MayRead, memberBytes int, logger *slog.Logger) *Coordinator {
 	return &Coordinator{replica: replica, allowed: allowed, mayRead: mayRead, logger: logger,
-		groups: map[topic.Name]*group{}, memory: memory{size: memberBytes, byIdentity: map[string]int{}}}
+		groups: map[topic.Name]*group{}, memory: memory{size: memberBytes, byIdentity: map[string]int{}},
+		rewrites: rewrites{paidAt: map[string]time.Time{}}}
 }
 
 // Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.

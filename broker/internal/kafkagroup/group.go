@@ -34,6 +34,7 @@ type group struct {
 	protocol     string
 	members      []*member // the first one is the group leader
 	pending      []*member // members that were given an id, and have not joined with it yet
+	heldVersion  uint64    // the View.Generation at which the members' heldTopics were last checked
 
 	consumers  *consumerGroup // nil unless the group uses the consumer protocol; phase is then always Stable
 	turnedAway time.Time      // when a consumer of the other protocol last tried to join
@@ -74,6 +75,7 @@ func (g *group) loop(ctx context.Context) {
 // serve runs a call. If that queues a heartbeat, it also runs the calls that are waiting, so that many heartbeats share
 // one write.
 func (g *group) serve(ctx context.Context, c call) {
+	g.removeHoldersOfReplacedTopics(ctx)
 	c.done <- c.run(ctx, g)
 
 	for range state.KafkaMembersMax {
@@ -115,9 +117,11 @@ func (g *group) load() {
 	g.generation = stored.Generation
 	g.protocolType = stored.ProtocolType
 	g.protocol = stored.Protocol
-	for _, m := range stored.Members {
+	for _, info := range stored.Members {
+		m := g.newMember(info)
+		m.held = heldTopics{assignment: info.Assignment, newestMs: stored.ChangedMs}
 		g.phase = Stable
-		g.members = append(g.members, g.newMember(m))
+		g.members = append(g.members, m)
 	}
 }
 

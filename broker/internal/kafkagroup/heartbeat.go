@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,10 @@ const (
 
 // ConsumerSessionTimeout is the default for ConsumerHeartbeat.SessionTimeout, as in Kafka.
 const ConsumerSessionTimeout = 45 * time.Second
+
+// failedWritePause delays the answer after a failed write. A leader can refuse writes for a while, as when its disk
+// stalls, and Java's client would find the same coordinator and repeat its heartbeat without a pause.
+const failedWritePause = 100 * time.Millisecond
 
 // ConsumerHeartbeat is the request with which a member of the consumer protocol joins, stays and leaves.
 type ConsumerHeartbeat struct {
@@ -87,6 +92,10 @@ func (c *Coordinator) ConsumerHeartbeat(name topic.Name, request ConsumerHeartbe
 	}
 
 	<-h.done
+	if errors.Is(h.err, ErrNotCoordinator) {
+		time.Sleep(failedWritePause)
+	}
+
 	return h.answer, h.err
 }
 
@@ -128,8 +137,8 @@ func (g *consumerGroup) accept(h *heartbeat) (*member, error) {
 
 	switch {
 	case h.Generation == StaticLeaveEpoch && m.InstanceID != "":
+		m.unsaved = m.unsaved || !m.Away
 		m.Away = true
-		m.unsaved = true
 		m.renew()
 		return nil, nil
 	case h.Generation < 0:
@@ -179,6 +188,7 @@ func (g *consumerGroup) acceptJoin(h *heartbeat) (*member, error) {
 	}
 
 	m := g.newMember(info)
+	m.regexSince = time.Now()
 	m.unsaved = true
 	g.members = append(g.members, m)
 	if g.creator == "" {
@@ -190,6 +200,9 @@ func (g *consumerGroup) acceptJoin(h *heartbeat) (*member, error) {
 		m.Epoch = old.Epoch
 		m.Owned = old.Owned
 		m.target = old.target
+		if m.Regex == old.Regex {
+			m.regexSince = old.regexSince
+		}
 		g.remove(nil, func(other *member) bool { return other == old })
 	}
 	if old == nil || !sameInput(&old.KafkaMember, &info) {
@@ -248,7 +261,13 @@ func (g *consumerGroup) change(m *member, info state.KafkaMember) error {
 	if err := g.checkRoom(&info, m); err != nil {
 		return err
 	}
+	if !g.coordinator.rewrites.allows(&info) {
+		return limitReached(rewriteBytesPerSecond, "bytes per second for changes of an identity's large members")
+	}
 
+	if info.Regex != m.Regex {
+		m.regexSince = time.Now()
+	}
 	g.update(m, info)
 	m.unsaved = true
 	if !keepsTarget {

@@ -38,11 +38,13 @@ type member struct {
 	expires time.Time   // the end of its session; ignored while the member waits
 	waiting chan answer // for its open join (PreparingRebalance) or sync (CompletingRebalance), or nil
 	removed bool        // whether it is no longer in the group
+	held    heldTopics  // only for the classic protocol
 
 	// Only for the consumer protocol.
 	progress
-	matchedBytes int   // what the topics that its expression matches add to bytes
-	refusal      error // the limit that those topics exceed, if the member was removed for that
+	matchedBytes int       // what the topics that its expression matches add to bytes
+	refusal      error     // the limit that those topics exceed, if the member was removed for that
+	regexSince   time.Time // when it chose its expression; zero if that was loaded with the member
 }
 
 func (g *group) newMember(info state.KafkaMember) *member {

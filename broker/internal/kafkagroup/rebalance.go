@@ -197,6 +197,8 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	if next.Bytes() > generationBytesMax {
 		return limitReached(generationBytesMax, "bytes for the members and assignments of a group")
 	}
+
+	view := g.coordinator.replica.View() // A topic that is replaced during the write must count as replaced.
 	if err := g.store(ctx, next, s.Principal); err != nil {
 		return err
 	}
@@ -204,6 +206,7 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	g.phase = Stable
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(s.Assignments[m.ID])
+		m.held = m.held.after(m.Assignment, view)
 		m.reply(g.answerFor(m))
 	}
 	return nil

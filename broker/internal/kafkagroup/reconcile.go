@@ -31,6 +31,7 @@ type progress struct {
 
 	sent      []topic.PartitionID // its assignment at the time of the last answer
 	sends     int                 // how many answers have carried that assignment
+	sentAt    int                 // the epoch in the heartbeat that got the first of those answers
 	confirmed bool                // The member has reported that assignment as its own.
 	using     []topic.PartitionID // those of its partitions that were in its last report
 }
@@ -42,13 +43,10 @@ func (g *consumerGroup) reconcile(h *heartbeat) {
 	switch {
 	case h.Generation == JoinEpoch:
 		g.release(m, m.mustGiveUp) // A joining member uses no partition.
-	case h.behind || m.revoking():
+	case h.behind || m.revoking() || !g.coordinator.rewrites.allows(&m.KafkaMember):
 		return
 	case slices.ContainsFunc(m.Owned, m.mustGiveUp):
-		// Clients report only changes. One that has never heard of a partition would never report that it is gone.
-		if m.knowsAssignment(h.Owned) {
-			m.beginRevoking()
-		}
+		g.revokeOnceKnown(m, h.Owned)
 		return
 	}
 
@@ -59,6 +57,23 @@ func (g *consumerGroup) reconcile(h *heartbeat) {
 	}
 	if len(m.Owned) < len(m.target) {
 		g.grant(m)
+	}
+}
+
+// revokeOnceKnown begins to revoke partitions if the member is certain to have heard of them. Clients report only
+// changes, so one that has never heard of a partition would never report that it is gone.
+func (g *consumerGroup) revokeOnceKnown(m *member, reported []topic.PartitionID) {
+	assignment := m.assignment()
+	sent := slices.Equal(m.sent, assignment)
+
+	switch {
+	case slices.Equal(reported, assignment) || sent && m.confirmed:
+		m.beginRevoking()
+	case !sent || m.sends < sendsBeforeRevoking: // The member may still confirm.
+	case m.Epoch > m.sentAt: // It has its epoch from an answer that carried the assignment.
+		m.beginRevoking()
+	default: // All answers may have been lost. A new epoch will show that one has arrived.
+		g.raiseEpoch(m)
 	}
 }
 
@@ -92,10 +107,15 @@ func (g *consumerGroup) release(m *member, match func(state.OwnedPartition) bool
 		return
 	}
 
+	m.Owned = slices.DeleteFunc(slices.Clone(m.Owned), match)
+	g.raiseEpoch(m)
+}
+
+// raiseEpoch gives a member the group's epoch, which rises if the member has it already.
+func (g *consumerGroup) raiseEpoch(m *member) {
 	g.generation = max(g.generation, m.Epoch+1)
 	m.PreviousEpoch = m.Epoch
 	m.Epoch = g.generation
-	m.Owned = slices.DeleteFunc(slices.Clone(m.Owned), match)
 	m.unsaved = true
 }
 
@@ -152,6 +172,7 @@ func (g *consumerGroup) answerTo(h *heartbeat) ConsumerAnswer {
 	if !slices.Equal(assignment, m.sent) {
 		m.sent = assignment
 		m.sends = 0
+		m.sentAt = h.Generation
 		m.confirmed = false
 	}
 	if h.Owned != nil {
@@ -184,16 +205,6 @@ func (m *member) assignment() []topic.PartitionID {
 	}
 
 	return ids
-}
-
-// knowsAssignment reports whether the member has confirmed its assignment, or has had enough chances to.
-func (m *member) knowsAssignment(reported []topic.PartitionID) bool {
-	assignment := m.assignment()
-	if slices.Equal(reported, assignment) {
-		return true
-	}
-
-	return slices.Equal(m.sent, assignment) && (m.confirmed || m.sends >= sendsBeforeRevoking)
 }
 
 // beginRevoking marks the partitions outside the member's target, and starts its rebalance timeout.

@@ -27,7 +27,11 @@ func (g *consumerGroup) advanceSearches(view *state.View) {
 	needed := map[searchKey]*search{}
 	deadline := time.Now().Add(searchTimeMax)
 
-	for _, m := range slices.Clone(g.members) {
+	// The oldest expression comes first, so that a member cannot take all the time by changing its own.
+	members := slices.Clone(g.members)
+	slices.SortStableFunc(members, func(a, b *member) int { return a.regexSince.Compare(b.regexSince) })
+
+	for _, m := range members {
 		key := m.searchKey()
 		s := cmp.Or(needed[key], g.searches[key], &search{searchKey: key})
 		if m.Regex != "" {
@@ -71,12 +75,23 @@ func (g *consumerGroup) searching(view *state.View) bool {
 	return false
 }
 
+// unresolved reports whether the search for a member's expression has no first result yet.
+func (g *consumerGroup) unresolved(m *member) bool {
+	s := g.searches[m.searchKey()]
+	return s != nil && !s.done.begun
+}
+
 // subscribedTopics returns the topics of each member, without missing, hidden and forbidden ones. It returns false
-// until every search has a first result, because a part of the topics would move partitions after a failover.
+// while a loaded expression is unresolved, because a part of the topics would move partitions after a failover. A new
+// expression just matches nothing until then, so it holds up no other member.
 func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*state.Topic, complete bool) {
 	topics = make([][]*state.Topic, len(g.members))
 
 	for i, m := range g.members {
+		if m.regexSince.IsZero() && g.unresolved(m) {
+			return nil, false
+		}
+
 		// In most groups all members have the same subscription.
 		if i > 0 && m.searchKey() == g.members[i-1].searchKey() && slices.Equal(m.Subscribed, g.members[i-1].Subscribed) {
 			topics[i] = topics[i-1]
@@ -85,9 +100,6 @@ func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*state.To
 
 		names := m.Subscribed
 		if s := g.searches[m.searchKey()]; s != nil {
-			if !s.done.begun {
-				return nil, false
-			}
 			names = slices.Concat(names, s.done.matches)
 		}
 		topics[i] = readableTopics(view, names, g.coordinator.mayRead(m.Principal))

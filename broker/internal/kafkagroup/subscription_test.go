@@ -165,3 +165,39 @@ func TestMatchedTopicsCountAgainstTheMemory(t *testing.T) {
 		f.wantCode(err, protocol.CodeLimit)
 	})
 }
+
+func TestChangingExpressionHoldsUpNoOtherMember(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.slowDownSearches()
+		restless := f.regexClient("restless", "x")
+		byName, byRegex := f.client("a", ""), f.regexClient("b", "t")
+
+		for i := range 12 {
+			restless.Regex = new(fmt.Sprint("x", i))
+			f.run(time.Second, restless, byName, byRegex)
+		}
+
+		byName.wantUsing(3)
+		byRegex.wantUsing(3)
+	})
+}
+
+func TestHiddenTopicIsNeverAssigned(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.apply(state.Encode(&state.BeginImport{Name: "t2", Ranges: []state.OffsetRange{{}}}))
+
+		// The first scheduled record creates the topic of the schedule.
+		visible, _ := f.replica.View().Topic("t")
+		record := state.PublishBatch{Partition: visible.Partitions[0], Records: []byte("record")}
+		record.Info.Count = 1
+		f.apply(state.AppendSchedule(nil, &state.Schedule{DelayMs: 1,
+			Publish: state.Publish{Producer: [16]byte{1}, Principal: "p", Batches: []state.PublishBatch{record}}}))
+
+		a := f.regexClient("a", ".*")
+		for stored := range f.replica.View().StoredTopics {
+			a.Names = append(a.Names, stored.Name)
+		}
+		f.want(a.beat(), nil)
+		a.wantUsing(6)
+	})
+}

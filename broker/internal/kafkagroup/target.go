@@ -41,7 +41,7 @@ func (g *consumerGroup) updateTargets() {
 		g.generation++
 	}
 
-	g.assigning = !complete
+	g.assigning = slices.ContainsFunc(g.members, g.unresolved)
 	g.membersChanged = false
 	g.recheck = false
 	g.topicsVersion = view.Generation()

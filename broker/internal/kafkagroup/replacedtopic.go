@@ -1,0 +1,76 @@
+package kafkagroup
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// earlyTopicsMax limits heldTopics.early. A further topic counts as replaced when it appears, which costs a rebalance.
+const earlyTopicsMax = 4
+
+// heldTopics are the topics in which a classic member may have positions. Its assignment has only their names, so the
+// time of creation tells a topic from its successor. A restored topic keeps that time, and its offsets.
+type heldTopics struct {
+	assignment []byte       // the last one that was stored for the member
+	newestMs   int64        // None of the topics was created after this log time.
+	early      []topic.Name // These were assigned before they existed. A new leader does not know them.
+}
+
+func (h heldTopics) names() iter.Seq[topic.Name] {
+	return (&state.KafkaMember{Assignment: h.assignment}).Topics(state.ConsumerProtocol)
+}
+
+// after returns the topics that the member holds with its next assignment.
+func (h heldTopics) after(assignment []byte, view *state.View) heldTopics {
+	next := heldTopics{assignment: assignment, newestMs: h.newestMs}
+	for name := range next.names() {
+		if t, exists := view.Topic(name); exists {
+			next.newestMs = max(next.newestMs, t.CreatedMs)
+		} else if len(next.early) < earlyTopicsMax {
+			next.early = append(next.early, name)
+		}
+	}
+
+	// A group leader with old metadata assigns a removed topic again, and the member then keeps its position.
+	for name := range h.names() {
+		if !slices.Contains(h.early, name) {
+			next.early = slices.DeleteFunc(next.early, func(missing topic.Name) bool { return missing == name })
+		}
+	}
+
+	return next
+}
+
+// removeHoldersOfReplacedTopics removes the classic members that hold a topic whose name belongs to a new one now. They
+// would commit their old positions by name, and the group would skip that many new records. A rebalance is not enough:
+// clients commit before it, and drop their positions only when they are no longer members.
+func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
+	view := g.coordinator.replica.View()
+	if g.consumers != nil || g.protocolType != state.ConsumerProtocol || view.Generation() == g.heldVersion {
+		return
+	}
+	g.heldVersion = view.Generation()
+
+	removed := g.remove(ErrUnknownMember, func(m *member) bool {
+		for name := range m.held.names() {
+			t, exists := view.Topic(name)
+			replaced := exists && t.CreatedMs > m.held.newestMs && !slices.Contains(m.held.early, name)
+
+			// Without the check of the right, a member could watch for forbidden topics.
+			if replaced && g.coordinator.mayRead(m.Principal)(name) {
+				g.coordinator.logger.Info("a member of a Kafka group must join again, because its topic was replaced",
+					"group", g.name, "identity", m.Principal, "member", m.ID, "topic", name)
+				return true
+			}
+		}
+		return false
+	})
+	if removed {
+		g.rebalance("a topic was replaced")
+		g.advance(ctx)
+	}
+}

@@ -1,0 +1,91 @@
+package kafkagroup_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// take lets the only member of a classic group assign a partition of each topic to itself. Then a second passes.
+func (c *consumer) take(names ...string) {
+	c.f.Helper()
+
+	var assignment kmsg.ConsumerMemberAssignment
+	for _, name := range names {
+		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: []int32{0}})
+	}
+
+	c.f.want(c.join(), nil)
+	request := kafkagroup.Sync{MemberRef: c.ref(), Assignments: map[string][]byte{c.ID: assignment.AppendTo(nil)}}
+	_, err := c.f.Sync(c.f.Context(), "g", request)
+	c.f.want(err, nil)
+	c.f.pass(time.Second)
+}
+
+func TestClassicMemberOfAReplacedTopicStartsAnew(t *testing.T) {
+	nothing := func(*consumer) {}
+	cases := map[string]struct {
+		whileMissing func(*consumer)
+		request      func(*consumer) error
+	}{
+		"commit":                  {nothing, (*consumer).commit},
+		"heartbeat":               {nothing, (*consumer).heartbeat},
+		"join":                    {nothing, (*consumer).join},
+		"rebalance while missing": {func(c *consumer) { c.take("t") }, (*consumer).commit},
+		"failover while missing":  {func(c *consumer) { c.f.failOver() }, (*consumer).commit},
+		"failover afterwards": {nothing, func(c *consumer) error {
+			c.f.failOver()
+			return c.commit()
+		}},
+	}
+
+	for name, test := range cases {
+		t.Run(name, func(t *testing.T) {
+			withTopic(t, func(f *fixture) {
+				c := f.consumer("", "range")
+				c.take("t")
+
+				f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+				test.whileMissing(c)
+				f.createTopic("t", 1)
+				f.want(test.request(c), kafkagroup.ErrUnknownMember)
+
+				c.ID = ""
+				c.take("t")
+				f.failOver()
+				f.want(c.commit(), nil)
+			})
+		})
+	}
+}
+
+func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.createTopic("secret", 1)
+		c := f.consumer("", "range")
+		c.take("t", "late", "secret")
+		c.take("t", "late", "secret")
+
+		old, _ := f.replica.View().Topic("t")
+		f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+		f.want(c.heartbeat(), nil)
+
+		f.apply(state.Encode(&state.BeginImport{Name: "t", CreatedMs: old.CreatedMs, Ranges: []state.OffsetRange{{}}}))
+		f.apply(state.Encode(&state.EndImport{ID: f.replica.View().Import("t").ID,
+			Terms: state.PlacementTerms{AllowOthers: true}}))
+		f.want(c.commit(), nil)
+
+		f.createTopic("late", 1)
+		f.want(c.commit(), nil)
+
+		f.denied.Store(topic.Name("secret"), true)
+		f.apply(state.Encode(&state.DeleteTopic{Name: "secret"}))
+		f.createTopic("secret", 1)
+		f.want(c.commit(), nil)
+	})
+}

@@ -1,0 +1,54 @@
+package kafkagroup_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func TestWritesOfLargeMembersArePaced(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		large := f.client("large", "")
+		for i := range 9_000 {
+			large.Names = append(large.Names, topic.Name(fmt.Sprintf("%0240d", i)))
+		}
+		f.want(large.beat(), nil)
+		large.Names = nil
+
+		var err error
+		for i := 0; i < 70 && err == nil; i++ {
+			large.Rack = new(fmt.Sprint(i))
+			err = large.beat()
+		}
+		f.wantCode(err, protocol.CodeLimit)
+
+		// The member stays, but others cannot cause writes of it either. Small members are not held up.
+		large.Rack = nil
+		small := f.client("small", "")
+		f.want(small.beat(), nil)
+		small.Rack = new("other")
+		f.want(small.beat(), nil)
+		f.want(large.beat(), nil)
+		large.wantUsing(6)
+
+		f.run(8*time.Second, large, small)
+		small.wantUsing(3)
+	})
+}
+
+func TestRepeatedStaticLeaveWritesNothing(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		a, _ := f.pair("one", "")
+		f.want(a.restartAt(kafkagroup.StaticLeaveEpoch), nil)
+		before := f.replica.View().Applied()
+
+		f.want(a.restartAt(kafkagroup.StaticLeaveEpoch), nil)
+		if writes := f.replica.View().Applied() - before; writes != 0 {
+			f.Errorf("got %d writes, want none", writes)
+		}
+	})
+}
