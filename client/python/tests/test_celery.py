@@ -252,6 +252,31 @@ def test_a_worker_that_was_cut_off_leaves_its_prefetched_tasks_to_others(
     assert site.notes() == ["long", "new"]
 
 
+def test_a_worker_that_was_frozen_starts_no_task_that_others_have_done(
+    site: Site, waxwing: Client, proxy: Proxy
+) -> None:
+    site.configure(broker_url=f"waxwing://{proxy.address}/{site.name}", broker_transport_options={"discovery": False})
+    site.send("hold_late", "long")
+    site.send("note", "prefetched")
+    worker = site.worker("threads", "--concurrency", "1")
+    until(lambda: site.notes() and waxwing.describe_group(site.queue).in_flight == 2)
+
+    # The worker notices the cut only later, and is back at once. So it cannot tell how long it was away.
+    worker.send_signal(signal.SIGSTOP)
+    proxy.cut()
+    with waxwing.open_consumer(site.queue) as other:
+        for _ in range(2):
+            other.fetch(1, PATIENCE)[0].ack()
+
+    worker.send_signal(signal.SIGCONT)
+    new = site.send("note", "new")
+    until(lambda: waxwing.describe_group(site.queue).in_flight == 1)
+    (site.folder / "go").touch()
+
+    result_of(new)
+    assert site.notes() == ["long", "new"]
+
+
 @pytest.mark.parametrize("pool", POOLS)
 def test_prefetched_tasks_wait_for_the_end_of_an_outage(site: Site, waxwing: Client, proxy: Proxy, pool: str) -> None:
     site.configure(broker_url=f"waxwing://{proxy.address}/{site.name}", broker_transport_options={"discovery": False})

@@ -12,10 +12,9 @@ from typing import Literal, NamedTuple
 from .. import _wire as wire
 from .._consumer import Job
 from .._engine import Engine
-from .._member import _ACK, _EXTEND, _NACK, _REJECT, _RELEASE, ConsumeOptions, Member
+from .._member import _ACK, _NACK, _REJECT, _RELEASE, ConsumeOptions, Member
 from .._wire import Fields
 from .._worker import LEAVE_SECONDS, Slot
-from ..errors import Failure
 from ..records import Delivery, Message
 from ._envelope import Envelope
 
@@ -110,7 +109,7 @@ class SharedQueue(Member):
         self._prefetch = prefetch
         self._started: deque[tuple[Slot[Delivery], Delivery]] = deque()  # The records that wait for `take`.
         self._turn: asyncio.TimerHandle | None = None
-        self._in_doubt: set[Delivery] = set()  # The broker has not confirmed these leases since the last rejoin.
+        self._in_doubt: set[Delivery] = set()  # These were delivered before the last rejoin.
         self._demand = 0  # What the broker was told last.
 
     async def open(self) -> None:
@@ -135,18 +134,9 @@ class SharedQueue(Member):
         return not self.accepted or not job or job in self._in_doubt or job.lease_lost
 
     def detach(self) -> None:
+        # Only a new delivery ends the doubt. An extension also succeeds if another member has finished the record.
         self._in_doubt = {slot.job for slot in self.taken if slot.job}
         super().detach()
-
-    def on_final_answer(self, items: list[Fields], answer: Fields | Failure) -> None:
-        """Ends the doubt about the leases whose extension is answered. The refused ones are already marked as lost."""
-        if not self._in_doubt or isinstance(answer, Failure):
-            return
-
-        extended = {(partition, offset) for op, partition, offset, *_ in items if op == _EXTEND}
-        self._in_doubt = {
-            job for job in self._in_doubt if (job._run[wire.RUN_PARTITION_ID], job.offset) not in extended
-        }
 
     def cancel(self) -> None:
         """Takes no more records. Those that the program has keep their leases, as during a warm shutdown."""
