@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -86,14 +87,18 @@ func (c *Coordinator) ConsumerHeartbeat(name topic.Name, request ConsumerHeartbe
 		h.ID = rand.Text()
 	}
 
-	err := c.do(name, func(ctx context.Context, g *group) error { return g.enqueue(ctx, h) })
+	var term context.Context
+	err := c.do(name, func(ctx context.Context, g *group) error {
+		term = ctx
+		return g.enqueue(ctx, h)
+	})
 	if err != nil {
 		return ConsumerAnswer{}, err
 	}
 
 	<-h.done
 	if errors.Is(h.err, ErrNotCoordinator) {
-		time.Sleep(failedWritePause)
+		tick.Pause(term, failedWritePause)
 	}
 
 	return h.answer, h.err
