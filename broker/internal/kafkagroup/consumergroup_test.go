@@ -269,12 +269,10 @@ func TestConsumerBelongsToItsIdentity(t *testing.T) {
 	withTopic(t, func(f *fixture) {
 		a, b := f.pair("", "two")
 		f.want(b.restartAt(kafkagroup.StaticLeaveEpoch), nil)
-		f.want(f.CheckFetch("g", a.MemberRef), nil)
 
 		a.Principal = "stranger"
 		f.want(a.beat(), kafkagroup.ErrUnknownMember)
 		f.want(a.commit(2, a.using[0]), kafkagroup.ErrUnknownMember)
-		f.want(f.CheckFetch("g", a.MemberRef), kafkagroup.ErrUnknownMember)
 		f.want(a.restartAt(kafkagroup.LeaveEpoch), kafkagroup.ErrUnknownMember)
 		f.wantCode(a.restartAt(kafkagroup.JoinEpoch), protocol.CodeDenied)
 

@@ -287,26 +287,20 @@ func sameInput(a, b *state.KafkaMember) bool {
 	return a.Regex == b.Regex && a.Assignor == b.Assignor && slices.Equal(a.Subscribed, b.Subscribed)
 }
 
-// CheckFetch checks a member that asks for the group's offsets. It fails with ErrUnknownMember or ErrStaleEpoch.
-// Classic and missing groups let every member pass.
-func (c *Coordinator) CheckFetch(name topic.Name, ref MemberRef) error {
-	return c.do(name, func(_ context.Context, g *group) error {
-		if g.groupType() != state.KafkaConsumerGroup {
-			return nil
-		}
-
-		return g.checkEpoch(ref)
-	})
-}
-
-// checkEpoch checks that a request about offsets comes from a member of the consumer protocol. An older epoch passes,
-// because the request may have crossed a heartbeat. For a commit, the state machine then checks each partition.
+// checkEpoch checks that a commit comes from a member of the consumer protocol.
 func (g *group) checkEpoch(ref MemberRef) error {
 	m, err := find(g.members, MemberRef{Principal: ref.Principal, ID: ref.ID})
 	if err != nil {
 		return err
 	}
-	if m.Away || ref.Generation < 0 || ref.Generation > m.Epoch {
+
+	return CheckEpoch(&m.KafkaMember, ref.Generation)
+}
+
+// CheckEpoch fails with ErrStaleEpoch unless a member may fetch or commit offsets at an epoch. An older epoch passes,
+// because the request may have crossed a heartbeat. For a commit, the state machine then checks each partition.
+func CheckEpoch(m *state.KafkaMember, epoch int) error {
+	if m.Away || epoch < 0 || epoch > m.Epoch {
 		return ErrStaleEpoch
 	}
 

@@ -204,11 +204,17 @@ func (g *Group) isConsumerGroup() bool {
 func (g *Group) HasConsumer(id string) bool { return g.storedConsumer(id) != nil }
 
 // CheckFetch checks the member that asks for offsets, if the request names one and the group has the consumer protocol.
-// All other requests need no coordinator, so that any node can answer them.
+// It fails with kafkagroup.ErrUnknownMember or kafkagroup.ErrStaleEpoch. A member learns only epochs that are stored,
+// so any node can check it after a linearizable read.
 func (g *Group) CheckFetch(ref kafkagroup.MemberRef) error {
 	if ref.ID == "" || !g.isConsumerGroup() {
 		return nil
 	}
 
-	return g.caller.Node.KafkaGroups.CheckFetch(g.name, g.withIdentity(ref))
+	member := g.storedConsumer(ref.ID)
+	if member == nil {
+		return kafkagroup.ErrUnknownMember
+	}
+
+	return kafkagroup.CheckEpoch(member, ref.Generation)
 }

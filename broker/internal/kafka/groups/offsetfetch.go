@@ -61,7 +61,10 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 
 	topics, outcome := r.group(kmsg.OffsetFetchRequestGroup{Group: q.Group, Topics: asked})
 	a.ErrorCode = outcome
-	if outcome != 0 && q.Version < 2 { // These versions have error codes only for partitions.
+
+	// Versions 0 and 1 have error codes only for partitions. aiokafka reads no others in versions 2 and 3 either, and
+	// would conclude that nothing is committed.
+	if (outcome != 0 && q.Version < 2) || (outcome == api.CoordinatorLoadInProgress && q.Version < 4) {
 		for _, t := range asked {
 			topics = append(topics, withoutOffsets(t, outcome))
 		}
@@ -80,12 +83,15 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 // group returns offsets of a group, or an error code. If asked.Topics is nil, it returns all that the caller may see.
 func (r *offsetReader) group(asked kmsg.OffsetFetchRequestGroup) ([]fetchedTopic, int16) {
 	if r.unconfirmed != nil {
-		return nil, api.NotCoordinator // all clients try again after this code
+		return nil, r.askAgain(r.unconfirmed)
 	}
 
 	g, err := kafkasession.OpenGroup(r.caller, asked.Group)
 	if err == nil {
 		err = g.CheckFetch(memberRef(text(asked.MemberID), nil, asked.MemberEpoch))
+	}
+	if code(err) == api.CoordinatorNotAvailable {
+		return nil, r.askAgain(err)
 	}
 	if err != nil {
 		return nil, explain(r.size.request, err)
@@ -104,6 +110,13 @@ func (r *offsetReader) group(asked kmsg.OffsetFetchRequestGroup) ([]fetchedTopic
 		return nil, explain(r.size.request, errAnswerSize)
 	}
 	return topics, 0
+}
+
+// askAgain returns the code for a passing failure. After NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE, librdkafka does
+// not repeat the request, and never reads the partitions. This code keeps no client at a node without a leader, because
+// such a node closes its connections.
+func (r *offsetReader) askAgain(reason error) int16 {
+	return r.size.request.Explain(api.CoordinatorLoadInProgress, reason)
 }
 
 func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
