@@ -338,3 +338,31 @@ def test_reading_and_closing_take_a_timedelta(waxwing: Client, name: str) -> Non
     client.close(timeout=timedelta(seconds=PATIENCE))
     assert all(receipt.done() for receipt in receipts)
     assert waxwing.subscribe(name, start="earliest").next(timedelta(seconds=PATIENCE)).offset == 0
+
+
+def test_a_topic_in_use_stays_known_and_gets_its_new_partitions(
+    waxwing_broker: Broker, proxy: Proxy, waxwing: Client, name: str
+) -> None:
+    idle = f"{name}.idle"
+    waxwing.create_topic(idle)
+
+    with Client(servers=proxy.address, discovery=False) as client:
+        client.publish(name, "first")
+        client.publish(idle, "first")
+
+        # Both topics were resolved an hour ago, and only one was used since.
+        topics = client._core().producer._topics
+        topics[name].resolved -= 3600
+        topics[idle].used = 0
+        topics[idle].resolved -= 3600
+        until(lambda: idle not in topics)
+        assert name in topics
+
+        proxy.down = True
+        proxy.cut()
+        cli(waxwing_broker, "topic", "alter", name, "--partitions", "2", "--yes")
+        receipt = client.send(name, "waits in the buffer")
+
+        proxy.down = False
+        receipt.result()
+        until(lambda: topics[name].count == 2)

@@ -46,6 +46,7 @@ class Topic:
         self.partitions: dict[int, Partition] = {}
         self.keyless_counter = random.getrandbits(31)  # Picks the partition for records without a key.
         self.resolved = monotonic()
+        self.used = self.resolved  # When its latest batch began.
 
         # Set when the broker has not found the topic or a partition. New records wait until it is resolved again.
         self.stale = False
@@ -256,6 +257,12 @@ class Producer:
             batch = Batch(partition, self.engine.deadline())
             partition.batches.append(batch)
             self._busy[partition] = None
+
+            # Ask now, and not after the batch: a later question could create a topic again that was just removed.
+            topic.used = monotonic()
+            if topic.used - topic.resolved > _TOPIC_SECONDS:
+                topic.resolved = topic.used
+                self.engine.soon(self._refresh, topic.name)
 
             # A batch behind another one needs no wake-up: it is sent when the earlier batch is answered.
             if not self._send_scheduled and len(partition.batches) == 1:
@@ -569,7 +576,8 @@ class Producer:
                 if topic.first_batches() or topic.name in self.kept:
                     topic.resolved = now
                     self._refresh(topic.name)
-                else:
+                elif now - topic.used > _TOPIC_SECONDS and self.engine.connection:
+                    # Without the topic, `send` must wait for the broker, and cannot buffer its records in an outage.
                     del self._topics[topic.name]
 
     async def drain(self) -> None:
