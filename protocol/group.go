@@ -247,7 +247,12 @@ type GroupMember struct {
 	Node     string `json:"node" doc:"To which it is connected; empty if it is not."`
 	Held     uint64 `json:"held" doc:"Records that it holds."`
 
-	KafkaInfo *KafkaMemberInfo `json:"kafka,omitempty" doc:"Only in a Kafka group."`
+	// Only a member of a Kafka group has these fields. A struct for them would be at the deepest level of a frame.
+	InstanceID string `json:"instance_id,omitempty" doc:"The group.instance.id of a static Kafka member."`
+	ClientID   string `json:"client_id,omitempty" doc:"The client.id of a Kafka member."`
+	Host       string `json:"host,omitempty" doc:"From which a Kafka member has joined."`
+	Away       bool   `json:"away,omitempty" doc:"A static Kafka member has stopped. Its partitions wait for it."`
+	Revoking   bool   `json:"revoking,omitempty" doc:"A Kafka member must give up partitions, and still has them."`
 }
 
 // GroupAlter changes the settings that are not zero in Spec. A setting that is zero there and named in Reset gets its

@@ -30,15 +30,6 @@ func (g *KafkaGroupInfo) AssignedTo(memberID string) string {
 	return strings.Join(topics, " ")
 }
 
-// KafkaMemberInfo describes what only a member of a Kafka group has.
-type KafkaMemberInfo struct {
-	InstanceID string `json:"instance_id,omitempty" doc:"The group.instance.id of a static member."`
-	ClientID   string `json:"client_id"`
-	Host       string `json:"host" doc:"From which it has joined."`
-	Away       bool   `json:"away,omitempty" doc:"A static member has stopped. Its partitions wait for its return."`
-	Revoking   bool   `json:"revoking,omitempty" doc:"It has been told to give up partitions, and still has them."`
-}
-
 // KafkaAssignment is the partitions that a member of a Kafka group has in one topic.
 type KafkaAssignment struct {
 	Member     string   `json:"member" doc:"The id in the list of members."`

@@ -244,7 +244,7 @@ func TestLargestAnswersPass(t *testing.T) {
 	group.Positions = slices.Repeat([]protocol.GroupPosition{{Topic: "a"}}, 10_000)
 	assignment := protocol.KafkaAssignment{Member: "a", Topic: "a", Partitions: []uint32{0}}
 	group.KafkaInfo = &protocol.KafkaGroupInfo{Assignments: slices.Repeat([]protocol.KafkaAssignment{assignment}, 10_000)}
-	member := protocol.GroupMember{Identity: "a", KafkaInfo: &protocol.KafkaMemberInfo{}}
+	member := protocol.GroupMember{Identity: "a"}
 	group.Members.List = slices.Repeat([]protocol.GroupMember{member}, protocol.GroupMembersMax)
 	topic := protocol.TopicInfo{Name: "a", Offsets: []protocol.PartitionInfo{{ID: 1}}}
 	for _, m := range []protocol.Message{

@@ -17,8 +17,7 @@ func addKafkaMembers(c *session.Caller, view *state.View, g *state.KafkaGroup, i
 	for _, m := range members {
 		revoking := slices.ContainsFunc(m.Owned, func(p state.OwnedPartition) bool { return p.Revoking })
 		info.Members.List = append(info.Members.List, protocol.GroupMember{ID: m.ID, Identity: m.Principal,
-			KafkaInfo: &protocol.KafkaMemberInfo{InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host,
-				Away: m.Away, Revoking: revoking}})
+			InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host, Away: m.Away, Revoking: revoking})
 	}
 
 	kafka := info.KafkaInfo

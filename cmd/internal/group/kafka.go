@@ -54,15 +54,14 @@ func showKafkaMembers(a *cli.App, info *client.GroupInfo) {
 
 // describeKafkaMember lists what tells a member from the others of its identity.
 func describeKafkaMember(m client.GroupMember) string {
-	kafka := m.KafkaInfo
-	words := []string{"member " + m.ID, "client " + cmp.Or(kafka.ClientID, "-"), "host " + cmp.Or(kafka.Host, "-")}
-	if kafka.InstanceID != "" {
-		words = append(words, "instance "+kafka.InstanceID)
+	words := []string{"member " + m.ID, "client " + cmp.Or(m.ClientID, "-"), "host " + cmp.Or(m.Host, "-")}
+	if m.InstanceID != "" {
+		words = append(words, "instance "+m.InstanceID)
 	}
-	if kafka.Away {
+	if m.Away {
 		words = append(words, "away")
 	}
-	if kafka.Revoking {
+	if m.Revoking {
 		words = append(words, "giving up partitions")
 	}
 	return strings.Join(words, ", ")

@@ -31,8 +31,8 @@ func TestShowKafkaMembers(t *testing.T) {
 			{Member: "a", Topic: "orders", Partitions: []uint32{0, 1, 2, 7}},
 			{Member: "a", Topic: "refunds", Partitions: []uint32{1}}}}}
 	info.Members.List = []client.GroupMember{
-		{ID: "a", Identity: "shop", KafkaInfo: &protocol.KafkaMemberInfo{ClientID: "c", Host: "::1", Revoking: true}},
-		{ID: "b\x1b", Identity: "shop", KafkaInfo: &protocol.KafkaMemberInfo{InstanceID: "pod-1", Away: true}},
+		{ID: "a", Identity: "shop", ClientID: "c", Host: "::1", Revoking: true},
+		{ID: "b\x1b", Identity: "shop", InstanceID: "pod-1", Away: true},
 	}
 
 	var out strings.Builder
