@@ -115,7 +115,8 @@ const (
 
 	kindUnprotectTopic kind = 170
 
-	kindChangeConsumers kind = 181
+	kindChangeConsumers      kind = 181
+	kindSetCheckedGeneration kind = 182
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -197,7 +198,8 @@ var addedInVersion2 = map[kind]handler{
 	kindUnprotectTopic: change("unprotect a topic", onUnprotectTopic, tried,
 		func(c *UnprotectTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 
-	kindChangeConsumers: handle("change members of a Kafka group", onChangeConsumers, tried|aboutData),
+	kindChangeConsumers:      handle("change members of a Kafka group", onChangeConsumers, tried|aboutData),
+	kindSetCheckedGeneration: handle("store a checked generation", onSetCheckedGeneration, tried|aboutData),
 
 	kindStagePositions: handle("stage positions of groups", onStagePositions, 0),
 

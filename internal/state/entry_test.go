@@ -129,6 +129,7 @@ func commandsOfVersion2() [][]byte {
 		state.Encode(&state.StagePositions{Import: 1, Piece: []byte{1}, By: "admin"}),
 		state.Encode(&state.EndImport{ID: 1, Spec: state.Spec{Compact: true}, By: "admin"}),
 		state.Encode(&state.AbortImport{ID: 1, Name: "back", By: "admin"}),
+		checkedGeneration(1, state.KafkaMember{ID: "m"}),
 		changeConsumers(0, 2, []string{"n"}, consumer("m", 2, 1, 2), subscriber("o", "a.*", "b")),
 		state.Encode(&state.BeginWriter{ID: 1 << 31}),
 		state.Encode(&state.ResumeDeletions{StoredMs: 1 << 40, By: "admin"}),

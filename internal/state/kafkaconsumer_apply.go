@@ -60,7 +60,7 @@ func onChangeConsumers(m *Machine, c *ChangeConsumers, _ *Effects) Result {
 		return Result{Status: StatusLimit, Text: fmt.Sprintf("at most %d members in group %s", KafkaMembersMax, g.Name)}
 	}
 
-	return g.storeGeneration(m, next, c.Changed)
+	return g.storeGeneration(m, next, c.Changed, m.next.timeMs)
 }
 
 // applyTo returns the generation that the command makes of old, or an error if that would be inconsistent.

@@ -34,7 +34,7 @@ type KafkaGroup struct {
 	Name      topic.Name
 	CreatedMs int64 // log time, unix ms
 	CreatedBy string
-	ChangedMs int64 // when the generation was stored
+	ChangedMs int64 // when the generation was stored, or checked; see SetCheckedGeneration
 	KafkaGeneration
 
 	offsets  btree.Tree[topic.PartitionID, *CommittedOffset]

@@ -26,7 +26,23 @@ func (c *SetGeneration) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
+// SetCheckedGeneration is a SetGeneration that dates a generation with members from the time at which the coordinator
+// checked their topics. A later leader then notices a topic that was replaced while the command was on its way.
+type SetCheckedGeneration struct {
+	SetGeneration
+	CheckedMs int64 // log time, unix ms
+}
+
+func (c *SetCheckedGeneration) fields(f *codec.Fields) {
+	c.SetGeneration.fields(f)
+	codec.UintMax(f, &c.CheckedMs, timeMsMax)
+}
+
+func (m *Machine) onSetGeneration(c *SetGeneration, e *Effects) Result {
+	return onSetCheckedGeneration(m, &SetCheckedGeneration{SetGeneration: *c, CheckedMs: m.next.timeMs}, e)
+}
+
+func onSetCheckedGeneration(m *Machine, c *SetCheckedGeneration, _ *Effects) Result {
 	g, r := m.editKafkaGroup(c.Group, c.By)
 	if g == nil {
 		return r
@@ -38,7 +54,13 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s is at generation %d", g.Name, g.Generation)}
 	}
 
-	return g.storeGeneration(m, c.KafkaGeneration, c.Members)
+	// The offsets of an empty group expire some time after this, so an earlier time would shorten their life.
+	changedMs := m.next.timeMs
+	if len(c.Members) > 0 {
+		changedMs = min(changedMs, c.CheckedMs)
+	}
+
+	return g.storeGeneration(m, c.KafkaGeneration, c.Members, changedMs)
 }
 
 // admits checks that the group has no members of another protocol.
@@ -53,11 +75,11 @@ func (g *KafkaGroup) admits(t KafkaGroupType) (Result, bool) {
 
 // storeGeneration stores g, which must be a copy, with another generation, unless that exceeds a limit. joined must
 // include the members that are new.
-func (g *KafkaGroup) storeGeneration(m *Machine, next KafkaGeneration, joined []KafkaMember) Result {
+func (g *KafkaGroup) storeGeneration(m *Machine, next KafkaGeneration, joined []KafkaMember, changedMs int64) Result {
 	g.bytes += next.Bytes() - g.Bytes()
 	before := g.KafkaGeneration
 	g.KafkaGeneration = next
-	g.ChangedMs = m.next.timeMs
+	g.ChangedMs = changedMs
 
 	r := m.setKafkaGroup(g)
 	if r.Status.Done() {

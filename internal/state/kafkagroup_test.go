@@ -25,6 +25,13 @@ func setGeneration(group topic.Name, generation int, members ...string) []byte {
 	return state.Encode(&c)
 }
 
+func checkedGeneration(checkedMs int64, members ...state.KafkaMember) []byte {
+	set := state.SetGeneration{Group: "g", By: "p"}
+	set.Members = members
+
+	return state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: checkedMs})
+}
+
 func commitOffsets(by, member string, generation int, offsets ...state.CommittedOffset) []byte {
 	return state.Encode(
 		&state.CommitOffsets{Group: "g", Generation: generation, Member: member, Offsets: offsets, By: by})
@@ -140,5 +147,17 @@ func TestKafkaGroupCommandsAreReadStrictly(t *testing.T) {
 				t.Errorf("the first %d bytes of %x: %v", n, cmd, err)
 			}
 		}
+	}
+}
+
+func TestAnOldCheckDoesNotExpireAnEmptyGroup(t *testing.T) {
+	l := newConsumerLog(t, state.Limits{})
+	l.want(state.StatusOK, checkedGeneration(0))
+
+	view := l.m.View()
+	g, _ := view.KafkaGroup("g")
+	_, expired := view.Expired(g, view.TimeMs()+state.KafkaEmptyGroupTTL.Milliseconds())
+	if expired {
+		t.Error("the group has expired early")
 	}
 }

@@ -120,7 +120,7 @@ func (m *Machine) endMemberships() {
 			empty.Generation = min(old.Generation+1, math.MaxInt32)
 			empty.Protocol = ""
 			empty.Members = nil
-			old.clone().storeGeneration(m, empty, nil)
+			old.clone().storeGeneration(m, empty, nil, m.next.timeMs)
 		}
 	}
 }

@@ -29,6 +29,7 @@ type replica struct {
 
 	losesResults atomic.Bool            // Commands are applied, but their outcome is unknown.
 	lastFailed   atomic.Pointer[[]byte] // the last command that was proposed while the log was broken
+	overtake     atomic.Pointer[func()] // runs once, after the next command was proposed and before it is applied
 }
 
 func (*replica) LogTimeMs() int64 { return time.Now().UnixMilli() }
@@ -38,6 +39,11 @@ func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (state.Res
 	if r.broken.Load() {
 		r.lastFailed.Store(&cmd)
 		return state.Result{}, 0, errors.New("no quorum")
+	}
+
+	overtake := r.overtake.Swap(nil)
+	if overtake != nil {
+		(*overtake)()
 	}
 
 	result, index, err := r.apply(cmd)

@@ -35,6 +35,7 @@ type group struct {
 	members      []*member // the first one is the group leader
 	pending      []*member // members that were given an id, and have not joined with it yet
 	heldVersion  uint64    // the View.Generation at which the members' heldTopics were last checked
+	checkedMs    int64     // the log time of that check
 
 	consumers  *consumerGroup // nil unless the group uses the consumer protocol; phase is then always Stable
 	turnedAway time.Time      // when a consumer of the other protocol last tried to join
@@ -146,9 +147,14 @@ func (g *group) snapshot() state.KafkaGeneration {
 
 // store writes a generation to the log. Heartbeats wait meanwhile, so that time does not count against the members.
 func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) error {
+	set := state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}
+	cmd := state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: g.checkedMs})
+	if g.coordinator.replica.View().NeedsUpgrade(cmd) {
+		cmd = state.Encode(&set)
+	}
+
 	began := time.Now()
-	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx,
-		state.Encode(&state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}))
+	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx, cmd)
 	g.prolong(time.Since(began))
 
 	if err != nil {

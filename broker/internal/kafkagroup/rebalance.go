@@ -206,7 +206,7 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	g.phase = Stable
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(s.Assignments[m.ID])
-		m.held = m.held.after(m.Assignment, view)
+		m.held = m.held.after(m.Assignment, view, g.checkedMs)
 		m.reply(g.answerFor(m))
 	}
 	return nil

@@ -24,12 +24,13 @@ func (h heldTopics) names() iter.Seq[topic.Name] {
 	return (&state.KafkaMember{Assignment: h.assignment}).Topics(state.ConsumerProtocol)
 }
 
-// after returns the topics that the member holds with its next assignment.
-func (h heldTopics) after(assignment []byte, view *state.View) heldTopics {
+// after returns the topics that the member holds with its next assignment. h was last checked at the log time
+// checkedMs, so a topic that is newer counts as replaced.
+func (h heldTopics) after(assignment []byte, view *state.View, checkedMs int64) heldTopics {
 	next := heldTopics{assignment: assignment, newestMs: h.newestMs}
 	for name := range next.names() {
 		if t, exists := view.Topic(name); exists {
-			next.newestMs = max(next.newestMs, t.CreatedMs)
+			next.newestMs = max(next.newestMs, min(t.CreatedMs, checkedMs))
 		} else if len(next.early) < earlyTopicsMax {
 			next.early = append(next.early, name)
 		}
@@ -54,6 +55,7 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 		return
 	}
 	g.heldVersion = view.Generation()
+	g.checkedMs = view.TimeMs()
 
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		for name := range m.held.names() {

@@ -64,6 +64,23 @@ func TestClassicMemberOfAReplacedTopicStartsAnew(t *testing.T) {
 	}
 }
 
+func TestNewLeaderNoticesATopicThatWasReplacedDuringAWrite(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		c := f.consumer("", "range")
+		c.take("t")
+
+		replace := func() {
+			f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+			f.createTopic("t", 1)
+		}
+		f.replica.overtake.Store(&replace)
+		c.take("t")
+
+		f.failOver()
+		f.want(c.commit(), kafkagroup.ErrUnknownMember)
+	})
+}
+
 func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {
 	withTopic(t, func(f *fixture) {
 		f.createTopic("secret", 1)

@@ -146,6 +146,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.untraced(orders)
 		l.imports()
 		l.kafkaConsumers()
+		l.checkedGeneration()
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
@@ -409,6 +410,14 @@ func (l *commandLog) kafkaConsumers() {
 	l.do(state.Encode(&state.CommitOffsets{Group: "consumers", Generation: epoch - 1, Member: "m", By: someone,
 		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
 	l.do(state.Encode(&state.ChangeConsumers{Group: "consumers", Revision: 1, Epoch: epoch + 1, Removed: []string{"m"}}))
+}
+
+func (l *commandLog) checkedGeneration() {
+	set := state.SetGeneration{Group: "checked", By: someone}
+	set.Generation = 1
+	set.Members = []state.KafkaMember{{ID: "m", Principal: someone}}
+
+	l.do(state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: firstEntryMs}))
 }
 
 // imports removes the queue jobs, and restores it with its groups. It then begins a copy, and aborts that.
