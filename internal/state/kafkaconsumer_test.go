@@ -276,3 +276,17 @@ func TestACheckpointWithInconsistentConsumersIsRefused(t *testing.T) {
 		t.Errorf("got %v, want %v", err, state.ErrCheckpoint)
 	}
 }
+
+func TestRefusedRemovalSaysThatStaticMembersStay(t *testing.T) {
+	stopped := consumer("m", 1)
+	stopped.InstanceID = "i"
+	stopped.Away = true
+
+	l := newConsumerLog(t, state.Limits{})
+	l.want(state.StatusOK, changeConsumers(0, 1, nil, stopped))
+
+	refusal := l.apply(deleteKafkaGroup("g", false))[0]
+	if !strings.Contains(refusal.Text, "session timeout") {
+		t.Errorf("the refusal is %q", refusal.Text)
+	}
+}

@@ -231,7 +231,12 @@ func NotNative(name topic.Name) Result {
 }
 
 func (g *KafkaGroup) notEmpty() Result {
-	return Result{Status: StatusConflict, Text: fmt.Sprintf("Kafka group %s has members; stop them first", g.Name)}
+	text := fmt.Sprintf("Kafka group %s has members; stop them first", g.Name)
+	if slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return m.InstanceID != "" }) {
+		text += ", and wait for their session timeout, because a stopped static member stays until then"
+	}
+
+	return Result{Status: StatusConflict, Text: text}
 }
 
 // dropCommittedOffsets removes the offsets in a topic from all Kafka groups.
