@@ -472,9 +472,7 @@ def test_a_revocation_ends(connection: Connection, waxwing: Client, name: str, m
     assert worker.revoked == {"soon"}
 
 
-def test_after_a_rejoin_a_lease_is_in_doubt_until_the_broker_confirms_it(
-    proxy: Proxy, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_after_a_rejoin_even_an_extended_lease_is_in_doubt(proxy: Proxy, name: str) -> None:
     url = f"waxwing://{proxy.address}/{name}"
     with Connection(url, transport_options={"discovery": False}) as connection, connection.SimpleQueue("jobs") as queue:
         queue.put("one")
@@ -482,9 +480,8 @@ def test_after_a_rejoin_a_lease_is_in_doubt_until_the_broker_confirms_it(
         (member,) = message.channel._prefetch.members
         former = member.accepted
 
-        # Without an extension, no answer says whether the broker has kept the lease.
-        monkeypatch.setattr(member, "_extend", lambda: None)
         proxy.cut()
         until(lambda: member.accepted not in (None, former))
+        until(lambda: not (member._outbox or member._in_flight))
 
         assert message.channel.release_if_lost(message.delivery_tag)
