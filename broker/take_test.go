@@ -268,6 +268,35 @@ func TestTakeAcrossFailover(t *testing.T) {
 	})
 }
 
+// A new leader has no lease for a deleted record. Its worker may go on, unless a queue has deleted it as finished.
+func TestExtendDeletedRecord(t *testing.T) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
+		ids := leaderFirst(s)
+		log := taker{t, s.Nodes[ids[1]], "user", "orders"}
+		log.create(protocol.GroupSpec{})
+		log.publish(0, "a")
+		purged := log.expect(1, "a/1")[0]
+		log.must(&protocol.TopicPurge{Name: log.group})
+
+		queue := taker{t, log.node, "user", "jobs"}
+		queue.must(&protocol.TopicCreate{Name: queue.group, Spec: protocol.TopicSpec{Queue: true}})
+		queue.must(&protocol.GroupCreate{Name: queue.group,
+			Spec: protocol.GroupSpec{Topics: []string{queue.group}, AckWait: takeAckWait}})
+		queue.publish(0, "b")
+		lost := queue.expect(1, "b/1")[0]
+
+		s.Kill(ids[0])
+		time.Sleep(healTime / 4)
+		log.settle(protocol.SettleExtend, purged, 0)
+
+		other := queue.as("other")
+		again, _ := other.take(1, time.Minute)
+		other.settle(protocol.SettleAck, again[0], 0)
+		queue.must(&protocol.TopicPurge{Name: queue.group}) // The queue would soon do this by itself.
+		queue.settle(protocol.SettleExtend, lost, protocol.CodeConflict)
+	})
+}
+
 func TestDetachedLeasesAreLimited(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)

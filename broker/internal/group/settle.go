@@ -137,7 +137,7 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 		// The same holds for a postponement, unless it is a repeat.
 		return false
 	case s.Op == protocol.SettleExtend:
-		return c.table.Extend(c.now, c.holder, r, s.Attempt) || cursor.Settled(r.Offset)
+		return c.table.Extend(c.now, c.holder, r, s.Attempt) || c.isTrimmed(r)
 	}
 
 	switch c.table.Settle(c.now, c.holder, r, s.Attempt, cursor) {
@@ -164,6 +164,15 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 		}
 	}
 	return true
+}
+
+// isTrimmed reports whether retention or a purge has deleted a record. A new leader has no lease for such a record, but
+// its worker has the last copy and should finish. Queues are left out: they also delete what another worker has done.
+func (c *settleCheck) isTrimmed(r lease.Record) bool {
+	part, _ := c.view.Partition(r.Partition)
+	t, ok := c.view.Topic(part.Topic)
+
+	return ok && !t.Spec.Queue && r.Offset < part.Low
 }
 
 // extends reports whether a record directly follows the acknowledged range s, and has the same skip reason.

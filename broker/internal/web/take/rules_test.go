@@ -29,6 +29,7 @@ var leaseRules = map[string]string{
 	"too late":          "take 1 a/1; wait 11s; take 1 a/2; ack a/1 !; extend a/1 !; take 9 b/1; ack a/2",
 	"first one counts":  "take 1 a/1; ack a/1; ack a/1; nack a/1; reject a/1; shows pending 1, dead 0",
 	"extend":            "take 1 a/1; wait 9s; extend a/1; wait 9s; take 9 b/1",
+	"extend when done":  "take 1 a/1; wait 11s; take 1 a/2; ack a/2; extend a/1 !",
 	"release":           "take 1 a/1; release a/1; take 1 a/1; release a/1; take 9 a/1 b/1; shows members 1, pending 2",
 	"reason and delay":  "take 9 a/1 b/1; ack b/1; later a/1; shows retry a/1 why; wait 29s; take 1; wait 1s; take 1 a/2",
 	"only culprits die": "take 9 a/1 b/1; wait 11s; take 9 a/2; wait 11s; take 9 b/2; ack b/2; shows pending 0, dead 1",

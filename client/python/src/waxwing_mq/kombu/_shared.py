@@ -134,7 +134,7 @@ class SharedQueue(Member):
         return not self.accepted or not job or job in self._in_doubt or job.lease_lost
 
     def detach(self) -> None:
-        # Only a new delivery ends the doubt. An extension also succeeds if another member has finished the record.
+        # Only a new delivery ends the doubt. Release 0.1.0 also extends a record that another member has finished.
         self._in_doubt = {slot.job for slot in self.taken if slot.job}
         super().detach()
 
