@@ -108,6 +108,11 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.Placement, *
 		return nil, fail
 	}
 
+	if err := c.Account.Matching.Acquire(c.Context(), 1); err != nil {
+		return nil, apierror.ErrShutdown
+	}
+	defer c.Account.Matching.Release(1)
+
 	view, imp, fail := session.FindImport(c, name, id)
 	if fail != nil {
 		return nil, fail

@@ -3,6 +3,7 @@ package manage
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -26,6 +27,12 @@ const (
 
 // PreviewTopic says what a removal or a purge would delete. The command line and the page show its lines as they are.
 func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message, *apierror.Error) {
+	if err := c.Account.Matching.Acquire(c.Context(), 1); err != nil {
+		return nil, apierror.ErrShutdown
+	}
+	unlock := sync.OnceFunc(func() { c.Account.Matching.Release(1) })
+	defer unlock()
+
 	view := c.Node.Replica.View()
 	t, ok := view.Topic(topic.Name(m.Name))
 	if !ok {
@@ -41,7 +48,10 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	}
 
 	p := preview{caller: c, view: view, lag: c.Node.Groups.LagReader(view), topic: t, purge: m.Purge}
-	lines := slices.Concat(p.recordLines(), p.groupLines(), []string{p.archiveLine()})
+	lines := slices.Concat(p.recordLines(), p.groupLines())
+	unlock() // The identity's other requests need not wait for the leader.
+
+	lines = append(lines, p.archiveLine())
 
 	return &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Lines: lines}, nil
 }

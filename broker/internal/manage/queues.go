@@ -39,7 +39,7 @@ func DetachGroup(c *session.Caller, auth cluster.AuthVersion,
 
 // reviewNow attaches the groups of a topic that has just become a queue, so that the answer can name them.
 func reviewNow(c *session.Caller, name topic.Name) {
-	index := c.Node.ReviewQueue(c.Context(), name)
+	index := c.Node.ReviewQueue(c.Context(), c.Account, name)
 	_ = c.After(index) // The topic exists in any case, and its description says if the review is still open.
 }
 

@@ -41,7 +41,8 @@ type Account struct {
 	publishes Budget // unanswered publishes
 	creations Budget // topics that auto_create rules are creating; it counts topics, not bytes
 	Unpacking Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
-	Matching  Budget // a lock: one regular expression of a Kafka consumer is compiled and matched at a time
+	Matching  Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
+	Questions Budget // open questions to the leader about Kafka groups; it counts questions, not bytes
 	requests  Budget // open requests of a front end that reads several at once
 	streams   Budget // open streams, and their positions
 }
@@ -59,6 +60,13 @@ type Accounts struct {
 
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
 const accountsKept = 1024
+
+// Limits of Account.Questions. The leader takes only 64 questions of a node at once, and an identity can make its own
+// groups slow to answer.
+const (
+	questionsMax = 4
+	questionWait = 2 * time.Second
+)
 
 // NewAccounts makes the accounts of a node. r may be nil.
 func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
@@ -94,6 +102,13 @@ func (a *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
 	return account, nil
 }
 
+// account is accountLocked for work that belongs to no connection.
+func (a *Accounts) account(p identity.Principal) *Account {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.accountLocked(p, time.Now())
+}
+
 // accountLocked returns the account of an identity. It makes one if there is none.
 func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 	if account := a.byPrincipal[p]; account != nil {
@@ -117,6 +132,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		creations: Budget{max: creationsMax},
 		Unpacking: Budget{max: 1},
 		Matching:  Budget{max: 1},
+		Questions: Budget{max: questionsMax, wait: questionWait},
 		Unsent:    newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
 	}
 	account.rates.Store(&rates{})

@@ -19,6 +19,9 @@ func MayBeAssigned(subject *policy.Subject, name topic.Name) bool {
 //
 // The expressions of identities that may not read the topic are not even compiled. If a reader has too many, the rest
 // count as matches. That loses no record, and the reader could have named the topic anyway.
+//
+// It can still take seconds, so the caller must hold an Account.Matching. It should get the view only then, or each
+// waiting request would keep an old state in memory.
 func MatchingGroups(p *policy.Policy, view *state.View, name topic.Name) []topic.Name {
 	groups := view.MatchingGroups(name)
 	probes := map[string]*topicregex.Probe{} // by identity; nil if it may not read the topic

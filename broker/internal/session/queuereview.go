@@ -2,9 +2,11 @@ package session
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -16,23 +18,59 @@ const reviewEvery = 2 * time.Second
 
 // ReviewQueues calls ReviewQueue for new queues until ctx ends. It runs on the leader, and covers the queues that were
 // not reviewed by the request that made them.
+//
+// Each creator's queues have their own goroutine, because an identity can make the reviews of its queues slow.
 func (n *Node) ReviewQueues(ctx context.Context) {
+	var reviewing sync.Map // The keys are the creators whose goroutine is running.
+	var work sync.WaitGroup
+	defer work.Wait()
+
 	for range tick.Every(ctx, reviewEvery) {
-		for queue := range n.Replica.View().UnreviewedQueues() {
-			if ctx.Err() != nil {
-				return
+		for creator, queues := range unreviewedByCreator(n.Replica.View()) {
+			_, busy := reviewing.LoadOrStore(creator, nil)
+			if busy {
+				continue
 			}
-			n.ReviewQueue(ctx, queue)
+
+			work.Go(func() {
+				defer reviewing.Delete(creator)
+				for _, queue := range queues {
+					n.ReviewQueue(ctx, n.Accounts.account(creator), queue)
+				}
+			})
 		}
 	}
+}
+
+func unreviewedByCreator(view *state.View) map[identity.Principal][]topic.Name {
+	queues := map[identity.Principal][]topic.Name{}
+	for name := range view.UnreviewedQueues() {
+		var creator identity.Principal
+		if t, ok := view.Topic(name); ok {
+			creator = identity.Principal(t.CreatedBy)
+		}
+		queues[creator] = append(queues[creator], name)
+	}
+
+	return queues
 }
 
 // ReviewQueue attaches existing groups to a new queue. A group is attached if it matches the queue and one of its users
 // has a right on the queue. The state machine cannot decide that, because it does not evaluate the policy.
 //
 // ReviewQueue returns the index of the last command, or 0 if it has failed. The queue then keeps all its records, and
-// the leader tries again.
-func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64) {
+// the leader tries again. It waits for the account's lock Matching.
+func (n *Node) ReviewQueue(ctx context.Context, account *Account, queue topic.Name) (index uint64) {
+	if ctx.Err() != nil || !n.Replica.View().AwaitsReview(queue) {
+		return 0
+	}
+
+	if err := account.Matching.Acquire(ctx, 1); err != nil {
+		return 0
+	}
+	unlock := sync.OnceFunc(func() { account.Matching.Release(1) })
+	defer unlock()
+
 	n.Authority.CatchUp()
 	version := n.Authority.Version()
 	view := n.Replica.View()
@@ -42,8 +80,10 @@ func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64)
 		return 0
 	}
 
-	// The last command ends the review, so one is sent even if there are no groups.
 	groups := entitledGroups(n.Authority.Policy(), view, queue)
+	unlock() // The identity's other requests need not wait for the log.
+
+	// The last command ends the review, so one is sent even if there are no groups.
 	for {
 		count := min(len(groups), state.ReviewedGroupsMax)
 		cmd := &state.ReviewQueue{Queue: queue, Seen: view.Applied(), Groups: groups[:count], More: count < len(groups)}
