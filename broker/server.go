@@ -27,7 +27,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -105,9 +104,9 @@ func New(o Options) (*Server, error) {
 	// before New has returned.
 	n.Authority = authz.New(authz.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
 		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
-		Synced: func(view *state.View) {
+		Synced: func() {
 			n.WakeStreams()
-			n.Groups.Refresh(view)
+			n.Groups.Refresh()
 			s.calls.Recheck()
 		}})
 

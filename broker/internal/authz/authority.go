@@ -40,8 +40,8 @@ type Options struct {
 	// Compiled is called with a new policy just before it is put in force.
 	Compiled func(*policy.Policy)
 
-	// Synced is called at the end of each Sync, with the state that was read.
-	Synced func(*state.View)
+	// Synced is called at the end of each Sync.
+	Synced func()
 
 	// Restored is called when the node may serve clients again.
 	Restored func()

@@ -24,7 +24,7 @@ func (a *Authority) syncLocked() {
 	view := a.options.Replica.View()
 	a.syncPolicy(view.Policy())
 	a.syncRevocations(view)
-	a.options.Synced(view)
+	a.options.Synced()
 }
 
 // CatchUp puts in force the policy and the revocations that this node has applied, if they are not in force yet. It

@@ -176,9 +176,12 @@ func (c *Coordinators) Close() {
 }
 
 // Refresh ends the coordinators of deleted groups, and lets the others check rights and settings again.
-func (c *Coordinators) Refresh(view *state.View) {
+func (c *Coordinators) Refresh() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// The view is read under the lock. An older one could lack a new group, which would then count as deleted.
+	view := c.options.Replica.View()
 	for id, coord := range c.byGroup {
 		if _, fail := coord.group(view); fail != nil {
 			coord.close(fail)
