@@ -22,6 +22,8 @@ type consumer struct {
 func (s *side) beat(st step) {
 	m := s.member(st)
 	q := s.beatRequest(m, st)
+	unreported := without(s.partitionNames(m.assigned), s.partitionNames(m.reported))
+
 	a := s.send(q).(*kmsg.ConsumerGroupHeartbeatResponse)
 	if !st.has("lost") {
 		m.follow(a)
@@ -30,7 +32,15 @@ func (s *side) beat(st step) {
 	a.Assignment = nil
 	s.note("", a)
 	s.noteEpoch(".MemberEpoch", a.MemberEpoch, q.MemberEpoch)
-	s.answer["has"] = fmt.Sprint(s.partitionNames(m.assigned))
+
+	has := s.partitionNames(m.assigned)
+	s.answer["has"] = fmt.Sprint(has)
+	s.meets("loses an unreported partition", len(without(unreported, has)) > 0)
+}
+
+// without removes the unwanted names from a list, in place.
+func without(names, unwanted []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(unwanted, name) })
 }
 
 // beatRequest joins if the member has no epoch, and otherwise reports the assigned partitions. These options change it:
