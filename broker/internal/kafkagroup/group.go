@@ -37,6 +37,8 @@ type group struct {
 	heldVersion  uint64    // the View.Generation at which the members' heldTopics were last checked
 	checkedMs    int64     // the log time of that check
 
+	createdMs map[topic.Name]int64 // of the topics that classic members hold, as this leader last saw them
+
 	consumers  *consumerGroup // nil unless the group uses the consumer protocol; phase is then always Stable
 	turnedAway time.Time      // when a consumer of the other protocol last tried to join
 	warned     time.Time      // when the log last said so

@@ -209,5 +209,7 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 		m.held = m.held.after(m.Assignment, view, g.checkedMs)
 		m.reply(g.answerFor(m))
 	}
+	g.noteHeldTopics(view)
+
 	return nil
 }

@@ -60,7 +60,11 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		for name := range m.held.names() {
 			t, exists := view.Topic(name)
-			replaced := exists && t.CreatedMs > m.held.newestMs && !slices.Contains(m.held.early, name)
+			newer := exists && t.CreatedMs > m.held.newestMs && !slices.Contains(m.held.early, name)
+
+			// A restore can also put an older topic in the place of the one that the member has read.
+			seenMs, seen := g.createdMs[name]
+			replaced := newer || exists && seen && t.CreatedMs != seenMs
 
 			// Without the check of the right, a member could watch for forbidden topics.
 			if replaced && g.coordinator.mayRead(m.Principal)(name) {
@@ -71,8 +75,26 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 		}
 		return false
 	})
+	g.noteHeldTopics(view)
+
 	if removed {
 		g.rebalance("a topic was replaced")
 		g.advance(ctx)
 	}
+}
+
+// noteHeldTopics remembers when the members' topics were created. A removed topic keeps its entry while it is held.
+func (g *group) noteHeldTopics(view *state.View) {
+	createdMs := map[topic.Name]int64{}
+	for _, m := range g.members {
+		for name := range m.held.names() {
+			if t, exists := view.Topic(name); exists {
+				createdMs[t.Name] = t.CreatedMs
+			} else if seenMs, seen := g.createdMs[name]; seen {
+				createdMs[name] = seenMs
+			}
+		}
+	}
+
+	g.createdMs = createdMs
 }

@@ -81,6 +81,35 @@ func TestNewLeaderNoticesATopicThatWasReplacedDuringAWrite(t *testing.T) {
 	})
 }
 
+func TestClassicMemberStartsAnewIfAnOlderTopicIsRestored(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		older, _ := f.replica.View().Topic("t")
+		f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+		f.pass(time.Second)
+		f.createTopic("t", 1)
+
+		c := f.consumer("", "range")
+		c.take("t")
+		f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+		f.want(c.heartbeat(), nil)
+
+		f.restore(older)
+		f.want(c.commit(), kafkagroup.ErrUnknownMember)
+
+		c.ID = ""
+		c.take("t")
+		f.createTopic("other", 1)
+		f.want(c.commit(), nil)
+	})
+}
+
+// restore brings a removed topic back, with one empty partition.
+func (f *fixture) restore(t *state.Topic) {
+	f.apply(state.Encode(&state.BeginImport{Name: t.Name, CreatedMs: t.CreatedMs, Ranges: []state.OffsetRange{{}}}))
+	f.apply(state.Encode(&state.EndImport{ID: f.replica.View().Import(t.Name).ID,
+		Terms: state.PlacementTerms{AllowOthers: true}}))
+}
+
 func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {
 	withTopic(t, func(f *fixture) {
 		f.createTopic("secret", 1)
@@ -92,9 +121,7 @@ func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {
 		f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
 		f.want(c.heartbeat(), nil)
 
-		f.apply(state.Encode(&state.BeginImport{Name: "t", CreatedMs: old.CreatedMs, Ranges: []state.OffsetRange{{}}}))
-		f.apply(state.Encode(&state.EndImport{ID: f.replica.View().Import("t").ID,
-			Terms: state.PlacementTerms{AllowOthers: true}}))
+		f.restore(old)
 		f.want(c.commit(), nil)
 
 		f.createTopic("late", 1)
