@@ -72,9 +72,15 @@ func startWithArchive(t *testing.T) (_ *matrix, restore func(*cell)) {
 		Policy:   []byte(matrixPolicy + restorerBinding),
 		Settings: map[string]string{"archive.url": url, "archive.recipients": strings.TrimSpace(string(public))}})
 
+	const restoresPerIdentity = 8 // The broker refuses more at once.
+	slots := make(chan struct{}, restoresPerIdentity)
+
 	files := cluster.ClientFiles("restorer")
 	restore = func(c *cell) {
 		<-time.After(absence)
+
+		slots <- struct{}{}
+		defer func() { <-slots }()
 
 		out, err := exec.CommandContext(c.ctx, binary, "topic", "restore", c.topic, url, "--decrypt-key", key, "-y",
 			"-s", cluster.Address("n1").Client, "--cert", files.Cert, "--key", files.Key, "--ca", files.CA).CombinedOutput()
