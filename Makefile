@@ -13,7 +13,7 @@ FULL    += celery life soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += celery-long soak-long fuzz-long
 
-# The tests of lane 2 that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
+# The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
 SMOKE := TestScripts|TestC01KillNineOfThree|TestC02PowerCut|TestStandbyPage|TestArchivePage|TestDevKcat
 
@@ -108,7 +108,7 @@ test: report ## the README's second command; the tests must leave no file in the
 	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
 
 smoke: report
-	WAXWING_LANE=2 $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./cmd/waxwing
+	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./cmd/waxwing
 
 # The parts of `make full`.
 
@@ -132,17 +132,17 @@ vuln: ## known vulnerabilities in the program
 	@.ci/vuln $(BIN)/waxwing-symbols
 
 architecture: report ## the structure of the project, its comments and lines, and its types on other platforms
-	WAXWING_LANE=2 $(TEST) ./test/architecture
+	WAXWING_SUITE=full $(TEST) ./test/architecture
 
 static: ## the static binary for linux/amd64
 	GOOS=linux GOARCH=amd64 $(STATIC) -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
 	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
 
-race: report ## lanes 1 and 2, with the race detector; the longest packages start first
-	WAXWING_LANE=2 $(RACE_ENV) .ci/race './cmd/waxwing ./cluster ./...' $(RACE) -p 3 -timeout 120m
+race: report ## suites 1 and 2, with the race detector; the longest packages start first
+	WAXWING_SUITE=full $(RACE_ENV) .ci/race './cmd/waxwing ./cluster ./...' $(RACE) -p 3 -timeout 120m
 
 # test_module vets and tests a nested module, without the race detector.
-test_module = $(GO) vet -C $(1) ./... && WAXWING_LANE=2 $(TEST) -C $(1) -timeout 60m ./...
+test_module = $(GO) vet -C $(1) ./... && WAXWING_SUITE=full $(TEST) -C $(1) -timeout 60m ./...
 
 modules: report ## the nested modules that have no part of their own
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
@@ -181,8 +181,8 @@ fuzz: ## every fuzz target for FUZZTIME
 
 # The parts of `make nightly`.
 
-race-long: report ## lanes 1 to 3
-	WAXWING_LANE=3 $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
+race-long: report ## suites 1 to 3
+	WAXWING_SUITE=nightly $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
 
 cross: static ## one static binary for each platform we serve
 	GOOS=linux GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
@@ -198,13 +198,13 @@ test-release: ## builds the release twice, and installs the deb under systemd; n
 	$(GO) test -C deploy/release -count=1 -v -timeout 1h .
 
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
-	WAXWING_LANE=3 $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
+	WAXWING_SUITE=nightly $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
 
 kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
-	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./...
+	WAXWING_SUITE=nightly $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./...
 
 kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first
-	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs
+	WAXWING_SUITE=nightly $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs
 
 s3: ## the archive and the tier against versitygw, which is compiled first, and against SeaweedFS
 	$(GO) vet -C test/s3 .
@@ -223,7 +223,7 @@ fuzz-long:
 # No check runs these.
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
-	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
+	WAXWING_SUITE=nightly $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
 
 peers: ## the same jobs with other brokers in turn
 	cd bench/peers && $(GO) run .

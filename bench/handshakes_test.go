@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // handshakesOf reads the handshakes that a broker has counted.
@@ -44,7 +44,7 @@ func handshakesOf(registry *prometheus.Registry) func(context.Context) (full, re
 // TestHandshakeShares counts handshakes at both ends. Without reuse none is resumed, with tickets all are, and over one
 // connection there are none. The baseline server agrees.
 func TestHandshakeShares(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	limits := node.DefaultLimits()
 	limits.HandshakesPerSecond, limits.ConnectsPerSecond = 1_000_000, 1_000_000
 	n := brokertest.Start(t, brokertest.Options{Limits: limits})
@@ -74,7 +74,7 @@ func TestHandshakeShares(t *testing.T) {
 	o.Messages = 50
 	o.Warmup = 0
 	o.Conns = 2
-	o.Kex = lane.Pick([]tlsbench.Kex{tlsbench.PQ}, []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256},
+	o.Kex = suite.Pick([]tlsbench.Kex{tlsbench.PQ}, []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256},
 		[]tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256})
 	r, err := bench.Run(t.Context(), target, o)
 	if err != nil {

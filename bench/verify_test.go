@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/internal/tlsbench"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestVerification runs every scenario against a fake broker that is correct or makes one mistake with one record.
@@ -32,7 +32,7 @@ func TestVerification(t *testing.T) {
 		bench.Handshake} {
 		for name, verdict := range want {
 			if name != "nothing" && name != "out of order" && (s == bench.Sub || s == bench.Group || s == shared ||
-				s == bench.Latency || s == bench.Handshake) && lane.Current() < 2 {
+				s == bench.Latency || s == bench.Handshake) && suite.Current() < suite.Full {
 				continue // all share the same verifier
 			}
 			t.Run(string(s)+"/"+name, func(t *testing.T) {

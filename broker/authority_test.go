@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // dialStatusOnly connects a client that may ask for the cluster status even without a quorum.
@@ -35,7 +35,7 @@ func revoke(t *testing.T, admin *brokertest.Raw, id string) {
 // gets the entries that it missed. It serves nobody in between. While it is cut off, a connection that offered
 // no_quorum gets the status and no record, also when it had subscribed before.
 func TestStaleAuthorityAfterPartition(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		cut := s.Nodes[ids[2]]

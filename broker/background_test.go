@@ -15,13 +15,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // TestBacklogSlowsCompactedTopicsOnly: the leader's limit holds on a follower, for each identity, and ends by itself.
 func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		const rate = 10 << 10
 		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
@@ -145,7 +145,7 @@ func TestBacklogHoldsNoOtherProducer(t *testing.T) {
 // TestColdReadsYield: once readers have used their share, one of a sealed segment waits, and one of the active segment
 // does not.
 func TestColdReadsYield(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true})
 		c := clientAt(t, n, "reader")

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // boundary is a limit that one request can reach. The values are the defaults in docs/internals/limits.md.
@@ -102,7 +102,7 @@ func boundaries() []boundary {
 // TestRequestsBelowAtAndAboveTheirLimits sends them through a follower, so that what one node accepts must also pass
 // its link, the leader and every state machine. Limits on a number of things have tests that add them one by one.
 func TestRequestsBelowAtAndAboveTheirLimits(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		cluster := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
 		follower := cluster.Followers()[0]

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const coldRecords, coldRecordBytes = 256, 16 << 10
@@ -22,7 +22,7 @@ const coldRecords, coldRecordBytes = 256, 16 << 10
 // withColdTopic runs a test on a node whose topic "cold" has 1 MiB in a sealed segment, and four times as much when it
 // is unpacked. Publishers append 1 MiB/s, and other readers use up the share.
 func withColdTopic(t *testing.T, test func(*testing.T, *brokertest.Node)) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withAllPorts(t, brokertest.Options{}, func(t *testing.T, n *brokertest.Node) {
 		const count = 8
 		r, body := n.Connect(t, n.PKI.Client("c")), make([]byte, coldRecordBytes)

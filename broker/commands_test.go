@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // commandFrames are frames that become commands, at least one of each kind, in an order in which each takes effect. r
@@ -77,7 +77,7 @@ func longestClient() string {
 // TestCommandsAtTheirLimits: whatever frame is accepted, with each of its fields at its limits, becomes a command that
 // can be applied.
 func TestCommandsAtTheirLimits(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	n := brokertest.Start(t, brokertest.Options{})
 	r := n.Dial(t, longestClient())
 	sent, done := 0, 0

@@ -37,9 +37,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const (
@@ -391,7 +391,7 @@ func (s *siege) changesBy(who string) int {
 // and as a tenant. The node lives, keeps only what the row declares, and serves another tenant meanwhile. After the
 // tenant is revoked and its topics and groups are removed, nothing of it is left.
 func TestNoTenantExhaustsANode(t *testing.T) {
-	lane.Need(t, 2, "starts nodes in cgroups")
+	suite.Need(t, suite.Full, "starts nodes in cgroups")
 	t.Run("alone", func(t *testing.T) { startSiege(t, 0).run() })
 	t.Run("follower", func(t *testing.T) { startSiege(t, 3).run() })
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -137,7 +137,7 @@ func TestFailuresAreRateLimited(t *testing.T) {
 
 // TestChangesOfNonAdminsArePaced: only time shortens the log of changes, so nobody may fill the disk with it.
 func TestChangesOfNonAdminsArePaced(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		o := brokertest.Options{Memory: true, Policy: brokertest.PolicyFor("team", "manage", "t"),
 			Limits: session.DefaultLimits()}

@@ -12,13 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestO03UnreadAnswers floods the broker with requests and reads no answer: the broker stops reading at the outbox
 // limit, holds no more than that, and continues when the answers are read. A small request may have a large answer.
 func TestO03UnreadAnswers(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("reader", "subscribe", `">"`)})
 	admin := n.Dial(t, "admin")
 	for i := range 200 {
@@ -45,7 +45,7 @@ func TestO03UnreadAnswers(t *testing.T) {
 			sent := 0
 
 			// how long the flood lasts: when the broker stops reading, it is over
-			r.SetWriteDeadline(time.Now().Add(lane.Pick(time.Second, 4*time.Second, 4*time.Second)))
+			r.SetWriteDeadline(time.Now().Add(suite.Pick(time.Second, 4*time.Second, 4*time.Second)))
 			for sent < 256<<20 {
 				k, err := r.Write(block)
 				sent += k

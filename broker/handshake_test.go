@@ -19,8 +19,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestO01Handshakes stalls as many handshakes as may be under way: one more is rejected at once, clients that are
@@ -162,7 +162,7 @@ func TestO01HandshakesPerSecond(t *testing.T) {
 // TestO03StoppedReaderIsCut stops reading until the broker disconnects the client and reports it in the log and a
 // metric.
 func TestO03StoppedReaderIsCut(t *testing.T) {
-	lane.Need(t, 2, "O-03") // it waits for the broker's own 30 s
+	suite.Need(t, suite.Full, "O-03") // it waits for the broker's own 30 s
 	t.Parallel()
 	cut := make(chan string, 1)
 	n := brokertest.Start(t, brokertest.Options{

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestA10SameAnswers: a client with every right on its own names and none on others sends each kind of the table with a
@@ -24,7 +24,7 @@ import (
 // and at another node. Two worlds of equal names, "here" and "gone", differ in the foreign topics and groups alone. New
 // kinds and fields are covered automatically.
 func TestA10SameAnswers(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // the nodes tell the leader what they know
 		ids := leaderFirst(s)

@@ -10,13 +10,13 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestLargestRecord configures the largest record that can be configured, and sends one wherever a record can go: no
 // path has a smaller limit of its own.
 func TestLargestRecord(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	limits := session.DefaultLimits()
 	limits.RecordBytes = protocol.RecordBytesMax
 	limits.BatchBytes = protocol.RecordBytesMax

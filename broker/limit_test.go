@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // limited starts a node whose limits are changed.
@@ -396,7 +396,7 @@ func TestLimitsAreChecked(t *testing.T) {
 
 // TestListsComeInPages fills both lists beyond one answer.
 func TestListsComeInPages(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	n := brokertest.Start(t, brokertest.Options{})
 	c := dial(t, n, "admin")
 	r := n.Dial(t, "admin")

@@ -12,13 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestO06Topics fills a node to one topic below its default limit: all are listed, page by page, once each and in
 // order; one more can be made, altered, written to and deleted; and a restart from the checkpoint has them all.
 func TestO06Topics(t *testing.T) {
-	n := lane.Pick(3_000, 5_000, 99_999)
+	n := suite.Pick(3_000, 5_000, 99_999)
 	dir := t.TempDir()
 	node := brokertest.Start(t, brokertest.Options{Dir: dir})
 	before := heap()
@@ -32,7 +32,7 @@ func TestO06Topics(t *testing.T) {
 	if m := admin.Request(&protocol.TopicCreate{Name: "one.more"}); brokertest.Code(m) != 0 {
 		t.Fatalf("%#v", m)
 	}
-	if lane.Current() >= 3 {
+	if suite.Current() >= suite.Nightly {
 		if m := admin.Request(&protocol.TopicCreate{Name: "one.too.many"}); brokertest.Code(m) != protocol.CodeLimit {
 			t.Errorf("topic %d: %#v", n+2, m)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // grownBy returns how much more memory the process holds after f, once everything that f caused is idle. Call it in a
@@ -26,7 +26,7 @@ func grownBy(f func()) int64 {
 // TestO03ManySubscriptions has clients with 256 subscriptions each that read nothing when one large record comes: the
 // broker prepares a delivery or two for each, not 256.
 func TestO03ManySubscriptions(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		publisher := n.Dial(t, "publisher")
@@ -94,7 +94,7 @@ func TestP01BytesThatDoNotArrive(t *testing.T) {
 // TestO03MemberThatReadsNothing leases to a member of a group 100 MB of records that it does not read: the broker loads
 // them only as it sends them.
 func TestO03MemberThatReadsNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		publisher, r := n.Dial(t, "publisher"), n.Dial(t, "member")
@@ -130,7 +130,7 @@ func TestO03MemberThatReadsNothing(t *testing.T) {
 // TestO05UnsentOfIdentity has 60 connections of one identity that read nothing: together they hold no more than the
 // identity may, and another identity is served.
 func TestO05UnsentOfIdentity(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(l *session.Limits) { l.InFlightBytes = 8 << 20 })
 		publisher, other := n.Dial(t, "publisher"), n.Dial(t, "other")
@@ -171,7 +171,7 @@ func TestO05UnsentOfIdentity(t *testing.T) {
 // TestO05FramesOfIdentity begins a large frame on each of 60 connections and holds the last byte back: together they
 // hold no more than the identity may, and each is served once it goes on.
 func TestO05FramesOfIdentity(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(l *session.Limits) { l.InFlightBytes = 8 << 20 })
 		n.Dial(t, "publisher").Publish("t", 0, "the topic is there")

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // closesWithin is how long after the answer to a revocation every node has ended the connections.
@@ -75,7 +75,7 @@ func leaderFirst(s *brokertest.Cluster) (ids []string) {
 // publishing and consuming; what is published after it reaches none of them, also on a node that lags and learns of
 // both at once. Nobody comes back.
 func TestT06RevokedOnEachNode(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for through := range 3 {
 		t.Run(fmt.Sprint("through ", through), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, s *brokertest.Cluster) {

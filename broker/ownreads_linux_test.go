@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestFilteredGroupsStayWithinTheMemory(t *testing.T) {
-	lane.Need(t, 2, "starts a node that reads 4 GB")
+	suite.Need(t, suite.Full, "starts a node that reads 4 GB")
 	nodes := processtest.Start(t, processtest.Options{Binary: processtest.Build(t),
 		Settings: map[string]string{"node.memory_bytes": "1GiB"}})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

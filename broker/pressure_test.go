@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // halfOpen opens connections that never finish a handshake, a thousand a second, up to a given number at a time, until
@@ -82,7 +82,7 @@ func roundTrips(r *brokertest.Raw, many int) time.Duration {
 // TestO01HalfOpen keeps 5,000 connections half open, and new ones coming: connected clients are served as before, and
 // when the half-open ones are gone others get in. BenchmarkO01HalfOpen measures the cost to connected clients.
 func TestO01HalfOpen(t *testing.T) {
-	lane.Need(t, 2, "O-01")
+	suite.Need(t, suite.Full, "O-01")
 	n := brokertest.Start(t, brokertest.Options{})
 	r := n.Dial(t, "good")
 	before := heap()
@@ -234,7 +234,7 @@ func TestU03LaterClient(t *testing.T) {
 // TestT17BrokerRotation renews the broker's own certificate under load, with a bad file in between: nothing is dropped,
 // the bad one changes nothing and is counted, and the next connection sees the new one.
 func TestT17BrokerRotation(t *testing.T) {
-	lane.Need(t, 2, "T-17")
+	suite.Need(t, suite.Full, "T-17")
 	n := brokertest.Start(t, brokertest.Options{})
 	c := dial(t, n, "orders")
 	var ended atomic.Bool

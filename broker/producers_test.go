@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // numbered returns a record with a producer's id, epoch and sequence, alone or as an atomic publish.
@@ -77,7 +77,7 @@ func TestA09ForgedProducer(t *testing.T) {
 // TestG02WindowOutlives: a producer's batches are remembered, as far back as promised, under another leader and after a
 // restart from a sealed segment; older ones are refused and never stored again.
 func TestG02WindowOutlives(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		const sent = state.WindowBatches + 6

@@ -29,8 +29,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -265,7 +265,7 @@ func kafkaCodes(a kmsg.Response) (codes []string) {
 
 // TestProtocolsNeedTheSameRightAndWriteTheSameLine sends each operation with each verb, to one broker per protocol.
 func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	calls, kafkaRights := map[string]api.Call{}, map[int16]session.Right{}
 	for _, c := range web.Calls() {
 		calls[c.Name] = c

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -408,7 +408,7 @@ func TestTopicsShowBytesAndRates(t *testing.T) {
 
 // Each identity has published on two nodes and has left.
 func TestTrafficIsAddedUpOverPages(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true})
 		time.Sleep(3 * time.Second)

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestT05T06Revoked revokes by identity, key and serial: live connections of every sort end, get no delivery
@@ -23,7 +23,7 @@ func TestT05T06Revoked(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	admin := n.Dial(t, "admin")
 	sequence := uint64(0)
-	each := lane.Pick(3, 33, 33) // connections per sort and way: about 100 together in lane 2
+	each := suite.Pick(3, 33, 33) // connections per sort and way: about 100 together in the full suite
 	for name, entry := range map[string]func(c *ca.Issued) protocol.Revocation{
 		"identity": func(c *ca.Issued) protocol.Revocation {
 			return protocol.Revocation{Identity: c.ID}
@@ -179,7 +179,7 @@ func TestT05RevokedAtOnce(t *testing.T) {
 	}
 
 	victims := make(map[string]*ca.Issued)
-	for round := range lane.Pick(20, 40, 100) {
+	for round := range suite.Pick(20, 40, 100) {
 		var wg sync.WaitGroup
 		for i, admin := range conns {
 			victim := n.PKI.Client(fmt.Sprintf("victim-%d-%d", round, i))

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // sessionBytes is the bytes of a whole session: HELLO, and three publishes of one record.
@@ -31,7 +31,7 @@ func sessionBytes(topicName string, producer byte) (stream []byte, ends []int) {
 // TestP07Pieces sends one session whole, in single bytes, and cut at every byte: complete frames take effect, and
 // incomplete ones have none.
 func TestP07Pieces(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {}) // half a frame may wait for 5 s, a disk may be slower
 		cert := n.PKI.Client("c")
@@ -92,12 +92,12 @@ func TestA10DeniedIsDenied(t *testing.T) {
 	}
 
 	r := n.Dial(t, "stranger")
-	samples := lane.Pick(200, 4_000, 10_000)
+	samples := suite.Pick(200, 4_000, 10_000)
 	for _, k := range []protocol.Kind{protocol.KindPublish, protocol.KindSubscribe, protocol.KindTopicGet,
 		protocol.KindTopicAlter, protocol.KindTopicDelete} {
 		for try := 1; ; try++ { // a busy machine may cause a difference once; a real leak would every time
 			ratio := denials(t, r, k, samples)
-			if lane.Current() == 1 || ratio > 0.8 && ratio < 1.25 {
+			if suite.Current() < suite.Full || ratio > 0.8 && ratio < 1.25 {
 				break
 			}
 			if try == 3 {

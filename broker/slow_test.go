@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // dial connects a real client.
@@ -55,7 +55,7 @@ func heap() uint64 {
 // TestO03SlowReaders stops ten readers, with all the credit they want, on a topic that grows by 128 MiB: what they cost
 // stays within outbox and socket, others read everything meanwhile, and the slow ones miss nothing when they resume.
 func TestO03SlowReaders(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) { // fake time: a slow disk cannot use up the 30 s write timeout
 		n, _ := inBubble(t, func(*session.Limits) {})
 		publisher := dial(t, n, "publisher")
@@ -115,7 +115,7 @@ func TestO03SlowReaders(t *testing.T) {
 // TestIdleConnectionMemory opens idle connections and measures the added memory per connection. Client and broker are
 // both in this process, so the bound holds for the two ends together.
 func TestIdleConnectionMemory(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	n := brokertest.Start(t, brokertest.Options{})
 	cert := n.PKI.Client("idle")
 	open := func() {

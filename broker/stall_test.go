@@ -23,8 +23,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var bubbleAddress = brokertest.Address("n1")
@@ -92,8 +92,8 @@ func TestT13StallAtEachByte(t *testing.T) {
 		start := time.Now()
 		var wg sync.WaitGroup
 		stalled := 0
-		places := []int{all - 20}                             // inside HELLO
-		for at := 0; at < all-12; at += lane.Pick(61, 5, 1) { // signatures differ by a few bytes
+		places := []int{all - 20}                              // inside HELLO
+		for at := 0; at < all-12; at += suite.Pick(61, 5, 1) { // signatures differ by a few bytes
 			places = append(places, at)
 		}
 
@@ -123,7 +123,7 @@ func TestT13StallAtEachByte(t *testing.T) {
 // TestT13SlowDrip sends half a length, half a frame, and a frame a byte a second: each is cut 5 s after its first byte,
 // with the reason, while a client that is silent between frames for an hour is not.
 func TestT13SlowDrip(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
 		var conns []*rawTLS
@@ -326,7 +326,7 @@ func TestT13KeyUpdates(t *testing.T) {
 		} {
 			// crypto/tls (Go 1.26) answers a huge message without its lock for writing. The race detector reports that
 			// whenever the broker writes as well, so this case runs only without it.
-			if name == "a huge message" && lane.RaceDetector() {
+			if name == "a huge message" && suite.RaceDetector() {
 				continue
 			}
 

@@ -22,7 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -255,7 +255,7 @@ func restart(n *brokertest.Node) *brokertest.Node {
 
 // TestClaimsAndTakesShareTheMemory: both make leases that no member has waited for.
 func TestClaimsAndTakesShareTheMemory(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
@@ -295,7 +295,7 @@ func TestClaimsAndTakesShareTheMemory(t *testing.T) {
 
 // TestScatteredClaimsShareTheMemory: a record costs most if none beside it is held.
 func TestScatteredClaimsShareTheMemory(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {

@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // walker sends any kind in any state, and knows the expected result.
@@ -36,13 +36,13 @@ bindings:
 // TestP08RandomWalk sends frames of all kinds, right and wrong, before and after HELLO, and compares what comes back
 // and what is left behind with a model: an illegal frame is an error and never has a partial effect.
 func TestP08RandomWalk(t *testing.T) {
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	w := &walker{t: t, n: brokertest.Start(t, brokertest.Options{Policy: walkerPolicy}),
 		random: rand.New(rand.NewPCG(seed, 8)), topics: map[string]int{}, spec: map[string]bool{},
 		groups: map[string]bool{}}
 	kinds := w.kinds()
 
-	for range lane.Pick(800, 4_000, 100_000) {
+	for range suite.Pick(800, 4_000, 100_000) {
 		if w.r == nil {
 			w.r = w.n.Connect(t, w.n.PKI.Client("walker"))
 			w.hello = false

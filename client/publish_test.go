@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestPublish(t *testing.T) {
@@ -36,7 +36,7 @@ func TestPublishThroughCuts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
 		w.broker.create("orders", 1)
-		seed := lane.Seed(t)
+		seed := suite.Seed(t)
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		w.wrapConns(func(c net.Conn) net.Conn { return clienttest.Breaking(c, 8_000+rnd.IntN(60_000)) })
 		c := w.dial(smallBatches)

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestSubscribe(t *testing.T) {
@@ -72,7 +72,7 @@ func TestSubscribeThroughCuts(t *testing.T) {
 		c := w.dial(smallBatches)
 		const n = 20_000
 		publishMany(t, c, n)
-		seed := lane.Seed(t)
+		seed := suite.Seed(t)
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		w.wrapConns(func(c net.Conn) net.Conn { return clienttest.Breaking(c, 8_000+rnd.IntN(100_000)) })
 		reader := w.dial()

@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // T-18: the client refuses a server that is not a broker of its trust domain under the
@@ -106,7 +106,7 @@ func TestDialNotTLS(t *testing.T) {
 // T-17: certificate and key are replaced while records flow; nothing is dropped, the
 // next connection uses the new ones, and bad files change nothing and are reported.
 func TestT17RotationUnderLoad(t *testing.T) {
-	lane.Need(t, 2, "T-17")
+	suite.Need(t, suite.Full, "T-17")
 	w := newFixture(t)
 	w.broker.create("orders", 1)
 	cert, key, root := writeFiles(t, t.TempDir(), w.options.CertPEM, w.options.KeyPEM, w.options.CAPEM)

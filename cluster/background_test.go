@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func hasRewritten(n *clustertest.Node) bool {
@@ -27,7 +27,7 @@ func hasRewritten(n *clustertest.Node) bool {
 // TestExpiringSegmentsAreNotRewritten: retention eats through each segment in half a minute, so none is merged. When it
 // stops in the middle of one, that is merged.
 func TestExpiringSegmentsAreNotRewritten(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const body, kept = 8 << 10, 100 // a record each second, and 30 in a segment
 	for name, spec := range map[string]state.Spec{"records": {MaxRecords: kept}, "bytes": {MaxBytes: kept * body},
 		"age": {MaxAge: kept * time.Second}} {
@@ -60,7 +60,7 @@ func TestExpiringSegmentsAreNotRewritten(t *testing.T) {
 
 // TestSegmentsEndEarly: while little is retained, a segment of the default size ends at 64 MiB. A chosen size holds.
 func TestSegmentsEndEarly(t *testing.T) {
-	lane.Need(t, 3, "writes 270 MiB")
+	suite.Need(t, suite.Nightly, "writes 270 MiB")
 	for segmentBytes, want := range map[int64]uint64{0: 1, storage.SegmentBytesDefault: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			n := clustertest.StartWith(t, t.TempDir(), segmentBytes)
@@ -89,7 +89,7 @@ func TestSegmentsEndEarly(t *testing.T) {
 // TestBacklogLimitsPublishers: the leader compacts a large backlog before its interval is over, and limits publishers
 // until it is done. Only the topic with the backlog is limited.
 func TestBacklogLimitsPublishers(t *testing.T) {
-	lane.Need(t, 3, "writes 200 MiB")
+	suite.Need(t, suite.Nightly, "writes 200 MiB")
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.StartWith(t, t.TempDir(), 4<<20)
 		p := createLimited(t, n.Replica, "table", state.Spec{Compact: true})
@@ -134,7 +134,7 @@ func pauses(s *background.Scheduler) bool {
 
 // TestErasingHurries: a round that was asked for does not yield to the foreground, and later work does again.
 func TestErasingHurries(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
 		if _, err := n.Replica.Erase(t.Context(), cluster.AuthVersion{}, ""); err != nil {
@@ -155,7 +155,7 @@ func TestErasingHurries(t *testing.T) {
 
 // Background work leaves the disk to an election, unless it is behind. It goes on by itself, also without appends.
 func TestElectionSuspendsBackgroundWork(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		leader := f.ready(f.ids...)

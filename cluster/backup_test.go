@@ -28,7 +28,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // loaded is a partition that one producer fills; record i is crashBody(i) at offset i.
@@ -95,7 +95,7 @@ func restore(t testing.TB, file, dir string) (*recovery.RestoreReport, error) {
 // sealed, deleted and merged. Each restored snapshot has exactly what was acknowledged up to its index, and continues
 // from there.
 func TestB01BackupUnderLoad(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	n := clustertest.StartWith(t, t.TempDir(), smallSegment)
 	parts := []*loaded{
 		{name: "orders", producer: 1, id: createTopic(t, n.Replica, "orders")},
@@ -118,13 +118,13 @@ func TestB01BackupUnderLoad(t *testing.T) {
 	for _, p := range parts {
 		load.Go(func() { p.fill(ctx, t, n.Replica, acked) })
 	}
-	between := lane.Pick(100, 200, 300) // records of 64 KiB
+	between := suite.Pick(100, 200, 300) // records of 64 KiB
 	type saved struct {
 		file string
 		head snapshot.Head
 	}
 	var all []saved
-	for range lane.Pick(1, 1, 20) {
+	for range suite.Pick(1, 1, 20) {
 		for i := 0; i < between || !merged(n); i++ {
 			if i == 50*between {
 				t.Fatal("nothing is merged")
@@ -322,13 +322,13 @@ func listing(t testing.TB, dir string) (list []string) {
 // TestB02RefusesDamagedFiles: a restore refuses a file that has flipped bits or trailing bytes, is truncated, or is of
 // another kind or a newer version. It neither creates the folder nor writes to it.
 func TestB02RefusesDamagedFiles(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	good, err := os.ReadFile(goodSnapshot(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	root := t.TempDir()
 	empty, bad := filepath.Join(root, "empty"), filepath.Join(root, "bad")
@@ -356,14 +356,14 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 		}
 	}
 
-	for range lane.Pick(60, 200, 3000) {
+	for range suite.Pick(60, 200, 3000) {
 		at := random.IntN(len(good) * 8)
 		b := bytes.Clone(good)
 		b[at/8] ^= 1 << (at % 8)
 		refused(fmt.Sprintf("bit %d of byte %d turned", at%8, at/8), b)
 	}
 
-	for range lane.Pick(30, 80, 1000) {
+	for range suite.Pick(30, 80, 1000) {
 		n := random.IntN(len(good))
 		refused(fmt.Sprintf("cut at %d of %d", n, len(good)), good[:n])
 	}
@@ -382,7 +382,7 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 // TestB02RefusesFolders: a restore refuses a folder that is not empty, and leaves it unchanged. Files of the file
 // system or of the lock do not count.
 func TestB02RefusesFolders(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	file := goodSnapshot(t)
 	used, _, _ := sealedNode(t)
 	foreign := t.TempDir()
@@ -438,14 +438,14 @@ var restoreSteps = []string{"restore.mkdir@1", "restore.mark@1", "restore.segmen
 // TestRestoreFaults injects an error or a crash at each step of a restore. No node starts on an incomplete folder, and
 // another restore succeeds.
 func TestRestoreFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	file := goodSnapshot(t)
 	for i, point := range restoreSteps {
 		for j, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone, failpoint.CrashBefore,
 			failpoint.CrashAfter} {
 			t.Run(point+"="+string(action), func(t *testing.T) {
 				if point != "restore.log@1" && point != "seal.rename@2" && point != "restore.unmark@1" {
-					lane.Third(t, i+j, "B-01 C-05")
+					suite.Third(t, i+j, "B-01 C-05")
 				}
 
 				dir := filepath.Join(t.TempDir(), "data")

@@ -10,8 +10,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // slowLink carries 400 KB a second.
@@ -39,7 +39,7 @@ func (s *replicaSet) load(t *testing.T, p topic.PartitionID, next int) int {
 // TestInstallMovingTarget: nodes that are too far behind the log catch up while new segments come faster than raft
 // offers them. The amount to fetch keeps shrinking.
 func TestInstallMovingTarget(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	five := []raft.ServerID{"n1", "n2", "n3", "n4", "n5"}
 	for name, test := range map[string]struct {
 		ids       []raft.ServerID
@@ -57,7 +57,7 @@ func TestInstallMovingTarget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "two" { // repeats "one" with more nodes
-				lane.Need(t, 3, "R-05")
+				suite.Need(t, suite.Nightly, "R-05")
 			}
 			inReplicaSet(t, test.ids, func(t *testing.T, c *replicaSet) {
 				p := createTopic(t, c.leader().Replica, "orders")
@@ -109,7 +109,7 @@ func TestInstallMovingTarget(t *testing.T) {
 
 // TestInstallShortDisk: a leader whose disk is nearly full keeps no log for a node that fetches segments.
 func TestInstallShortDisk(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "below its guard")
 	for name, short := range map[string]bool{"enough": false, "short": true} {
 		t.Run(name, func(t *testing.T) {
@@ -159,7 +159,7 @@ func TestInstallShortDisk(t *testing.T) {
 // TestBehindFollowsLog: a node that was down for less than a minute catches up from the log, though its leader has
 // sealed all of that.
 func TestBehindFollowsLog(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		down := string(f.follower(leader).id)

@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var acceptClock = &protocol.MemberChange{Action: protocol.ActionClock}
@@ -49,7 +49,7 @@ func near(t *testing.T, what string, g *cluster.Replica, within time.Duration) {
 // TestClockOfOneNode: the clock of one of three nodes is wrong from the beginning, and it leads. Log time stays right,
 // and no record of a topic with an age limit is deleted.
 func TestClockOfOneNode(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "is not near log time")
 	for name, by := range map[string]time.Duration{"years ahead": 5 * year, "40 s ahead": 40 * time.Second,
 		"years behind": -5 * year} {
@@ -87,7 +87,7 @@ func TestClockOfOneNode(t *testing.T) {
 // TestClocksAfterAStop: after all nodes were stopped for a month, log time waits for an admin; after a weekend it does
 // not. Existing records do not age by the step, and new records get the wall-clock time.
 func TestClocksAfterAStop(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestCluster(t, "n1", "n2", "n3")
 		f.startAll()

@@ -28,9 +28,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var distance = flag.Duration("distance", 0, "the round trip between the nodes of a testCluster")
@@ -311,7 +311,7 @@ func inTestCluster(t *testing.T, test func(t *testing.T, f *testCluster)) {
 // TestSeveralBegin: three empty nodes become a cluster, in whatever order they start and however late one of them is;
 // not before all are there. It is the same cluster after all of them stopped, each by itself or all at once.
 func TestSeveralBegin(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, order := range [][]string{{"n1", "n2", "n3"}, {"n3", "n2", "n1"}, {"n2", "n1", "n3"}} {
 		t.Run(strings.Join(order, ""), func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -374,7 +374,7 @@ func checkMembers(t *testing.T, f *testCluster) {
 
 // TestSeveralFollower: a follower answers proposals as rejected, and reads.
 func TestSeveralFollower(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		n, p := f.startWithRecords()
 		for _, m := range f.nodes {
@@ -401,7 +401,7 @@ func TestSeveralFollower(t *testing.T) {
 // TestSeveralLeaderLost: if the leader goes silent, another node leads within seconds. No acknowledged record is lost,
 // and the old leader acknowledges nothing that it could not commit. It returns as a follower.
 func TestSeveralLeaderLost(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
@@ -473,7 +473,7 @@ func TestSeveralStopTogether(t *testing.T) {
 // TestR08NewDisk: a node whose disk was replaced, under its old id, gets no link and has no vote: with it and one other
 // node there is no majority. With its old disk it is let in again.
 func TestR08NewDisk(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, lost := range []string{"n1", "n3"} { // n1 would begin a cluster
 		t.Run(lost, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -573,7 +573,7 @@ func TestSeveralStrangers(t *testing.T) {
 
 // TestSeveralOtherList: nodes whose join lists differ begin no cluster.
 func TestSeveralOtherList(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.start("n1")
 		f.start("n2")

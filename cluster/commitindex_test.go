@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestCommitIndexAtOnce: when a record is acknowledged, the followers hear at once that it is committed. In a bubble
@@ -40,7 +40,7 @@ func TestCommitIndexAtOnce(t *testing.T) {
 // TestCommitIndexOfAnotherLog: a former leader does not send the new leader's commit index to its last follower. At
 // those indexes, that follower has entries that no other node has.
 func TestCommitIndexOfAnotherLog(t *testing.T) {
-	lane.Need(t, 3, "R-01")
+	suite.Need(t, suite.Nightly, "R-01")
 	for range 10 { // elections are random, and about three runs in four reach the critical state
 		synctest.Test(t, testCommitIndexOfAnotherLog)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // childEnv names the data folder of a child that lives until a fault ends it.
@@ -196,7 +196,7 @@ var laterHits = map[string]int{"node.write": 2, "node.rename": 2, "node.syncdir"
 	"segment.open": 3, "segment.turn": 2, "file.sync": 2, "manifest.rename": 3,
 	"seal.close": 2, "seal.verify": 2, "seal.syncdir": 2, "segment.delete": 2}
 
-// sampled are the failpoints that lane 1 tests.
+// sampled are the failpoints that the quick suite tests.
 var sampled = map[string]bool{"raft.append@60": true, "seal.rename@1": true}
 
 // elsewhere lists the failpoints that the child does not reach, and the tests that do.
@@ -225,7 +225,7 @@ const (
 // TestC05FaultAtEachStep: injects each fault into a real process at each persistent step. The next start succeeds and
 // has all acknowledged records, in order.
 func TestC05FaultAtEachStep(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for i, point := range failpoint.Points() {
 		if test := elsewhere[point]; test != "" {
 			t.Logf("%s is met by %s", point, test)
@@ -242,7 +242,7 @@ func TestC05FaultAtEachStep(t *testing.T) {
 				at := fmt.Sprintf("%s@%d", point, hit)
 				t.Run(at+"="+string(action), func(t *testing.T) {
 					if !sampled[at] {
-						lane.Third(t, i+j+k, "C-05")
+						suite.Third(t, i+j+k, "C-05")
 					}
 					dir := t.TempDir()
 					checkAcknowledged(t, dir, runToFault(t, dir, fmt.Sprintf("%s=%s@%d", point, action, hit), action))

@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // logFile is the size of a file of the raft log in these tests: there must be several.
@@ -65,7 +65,7 @@ func newDirImage(t *testing.T) *dirImage {
 
 	r := rand.New(rand.NewPCG(7, 7))
 	for segment := range 5 {
-		for range lane.Pick(60, 60, 300) {
+		for range suite.Pick(60, 60, 300) {
 			p := parts[r.IntN(len(parts))]
 			body := make([]byte, r.IntN(1<<r.IntN(14)+1))
 			for i := range body {
@@ -319,20 +319,20 @@ func (t tally) print(tb testing.TB) {
 }
 
 // seeded is a source of randomness whose seed is printed.
-func seeded(t *testing.T) *rand.Rand { return rand.New(rand.NewPCG(lane.Seed(t), 3)) }
+func seeded(t *testing.T) *rand.Rand { return rand.New(rand.NewPCG(suite.Seed(t), 3)) }
 
 // TestD03BitFlips flips a random bit in each kind of file of a stopped node. The node refuses to start and gives
 // advice, or reports the damaged records as CORRUPT, or is unaffected. It never returns wrong bytes, skips a record, or
 // silently loses an acknowledged one.
 func TestD03BitFlips(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newDirImage(t)
 	r := seeded(t)
 	kinds := s.kinds(t)
 	seen := tally{}
 	names := slices.Sorted(maps.Keys(kinds))
 
-	for i := range lane.Pick(22, 33, 550) {
+	for i := range suite.Pick(22, 33, 550) {
 		kind := names[i%len(names)]
 		name := kinds[kind][r.IntN(len(kinds[kind]))]
 		at, bit := r.IntN(len(s.files[name].data)), r.IntN(8)
@@ -374,7 +374,7 @@ func flipFile(t *testing.T, name string, at int64, bit int) {
 
 // TestD04Files truncates files, zeroes a page of them, deletes them and exchanges two of a kind, with the same rules.
 func TestD04Files(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newDirImage(t)
 	r := seeded(t)
 	kinds := s.kinds(t)
@@ -382,7 +382,7 @@ func TestD04Files(t *testing.T) {
 	names := slices.Sorted(maps.Keys(kinds))
 	ways := []string{"cut short", "empty page", "deleted", "exchanged"}
 
-	for i := range lane.Pick(22, 22, 264) {
+	for i := range suite.Pick(22, 22, 264) {
 		kind := names[i%len(names)]
 		name, way := kinds[kind][r.IntN(len(kinds[kind]))], ways[(i/len(names)+i%len(names))%len(ways)]
 		dir := t.TempDir()
@@ -445,14 +445,14 @@ func (i *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same
 // TestD05RunTimeFlips flips bits under the open files of a running node: what is read is right or CORRUPT, and a check
 // of the segment finds what a read does not.
 func TestD05RunTimeFlips(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newDirImage(t)
 	r := seeded(t)
 	kinds := s.kinds(t)
 	seen := tally{}
 	names := []string{".vlog", ".sst", "MANIFEST", "KEYREGISTRY", "SEALED"}
 
-	for i := range lane.Pick(10, 15, 200) {
+	for i := range suite.Pick(10, 15, 200) {
 		kind := names[i%len(names)]
 		name := kinds[kind][r.IntN(len(kinds[kind]))]
 		at, bit := r.IntN(len(s.files[name].data)), r.IntN(8)

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestLockRefuses(t *testing.T) {
@@ -101,7 +101,7 @@ func TestMetaFaults(t *testing.T) {
 // TestDamagedEntryAtStart flips a bit of an old entry: the node refuses to start, with a reason, and raft's panic is
 // recovered.
 func TestDamagedEntryAtStart(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir := t.TempDir()
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {

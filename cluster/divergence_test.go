@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/divergence"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // forkedLog stores another name in place of the topic "fork.00", under the same index and term.
@@ -109,7 +109,7 @@ func (f *forkingCluster) conflicts(id string) float64 {
 }
 
 func TestOutvotedNodeEnds(t *testing.T) {
-	for _, id := range []string{"n3", "n4"}[:lane.Pick(1, 2, 2)] {
+	for _, id := range []string{"n3", "n4"}[:suite.Pick(1, 2, 2)] {
 		inForkingCluster(t, []string{id}, func(t *testing.T, f *forkingCluster) {
 			createTopic(t, f.nodes["n1"].Replica, "fork.00")
 			time.Sleep(5 * time.Second)
@@ -123,7 +123,7 @@ func TestOutvotedNodeEnds(t *testing.T) {
 }
 
 func TestNoMajorityRefusesWrites(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inForkingCluster(t, []string{"n2", "n3"}, func(t *testing.T, f *forkingCluster) {
 		leader := f.nodes["n1"].Replica
 		createTopic(t, leader, "fork.00")
@@ -155,7 +155,7 @@ func TestNoMajorityRefusesWrites(t *testing.T) {
 // TestInstallKeepsAnotherHistory: a node has diverged unnoticed, and returns when the others have restarted and no
 // longer have the entries that it lacks. An install would delete what only it has.
 func TestInstallKeepsAnotherHistory(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inForkingCluster(t, []string{"n3"}, func(t *testing.T, f *forkingCluster) {
 		leader, away := f.nodes["n1"], f.nodes["n3"]
 		rotate := func() {

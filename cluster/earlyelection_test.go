@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // faultyNet holds the connections that the nodes of a testCluster have dialed.
@@ -122,7 +122,7 @@ func (c *testCluster) checkTimeouts() {
 // TestHintLeaderGone: if the leader's links close, another node is elected before the election timeout, at the first
 // attempt and in the next term. The timeouts are then restored.
 func TestHintLeaderGone(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
@@ -152,7 +152,7 @@ func TestHintLeaderGone(t *testing.T) {
 // TestHintLivingLeader: a live leader keeps its term if its links to one follower break briefly, repeatedly or
 // permanently. That follower asks for votes at a bounded rate and gets none. Its timeouts are then restored.
 func TestHintLivingLeader(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {
 		n := f.ready(f.ids...)
 		f.settle()

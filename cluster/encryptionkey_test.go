@@ -5,13 +5,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestSealKeyFaults: the key of a new folder cannot be written, or its writing seems to fail; the node does not start,
 // and does the next time.
 func TestSealKeyFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		t.Run(string(action), func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {

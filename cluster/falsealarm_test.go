@@ -9,13 +9,13 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestHealthyClusterRaisesNoAlarm: an operator who sees errors at every restart learns to ignore them.
 func TestHealthyClusterRaisesNoAlarm(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	catchUp := func(rounds int, pause time.Duration) func(*testing.T, *testCluster) {
 		return func(t *testing.T, f *testCluster) {
 			leader, p := f.startWithRecords()
@@ -90,7 +90,7 @@ func TestWrongClockIsReported(t *testing.T) {
 
 // TestFetchedMergeIsNoRepair: a node that has missed many merges fetches their output. Nothing was damaged.
 func TestFetchedMergeIsNoRepair(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		if err := leader.Replica.Rotate(t.Context()); err != nil {

@@ -23,9 +23,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // forwardNet is a set of nodes that forward to each other: mutual TLS links on a network in memory, real replicas
@@ -426,7 +426,7 @@ func TestForwardSilentLeader(t *testing.T) {
 
 // TestForwardNoLeader: without a leader a command waits 10 s, and is then rejected; one that appears in time gets it.
 func TestForwardNoLeader(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	tests := map[string]struct {
 		before, after func(p *forwardNet, leader, follower *forwarder) // at once, and after 9 s
 		want          string
@@ -574,7 +574,7 @@ func TestForwardBadCommands(t *testing.T) {
 // TestForwardPressure: a slow leader stops reading, the follower's queue fills, and Submit waits; nothing is lost or
 // reordered, and neither side holds more than its bounds.
 func TestForwardPressure(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const queueBytes, size, count = 24 << 20, 900 << 10, 40
 	inForwardNet(t, []raft.ServerID{"n1"}, func(t *testing.T, p *forwardNet) {
 		leader := p.queues[p.leader().id]
@@ -842,7 +842,7 @@ func TestForwardCodes(t *testing.T) {
 // TestForwardLeaderMoves: the previous leader has half a second to answer its commands. Until then the new leader gets
 // none, so answers keep their order. Unanswered commands are unknown; unsent ones go to the new leader.
 func TestForwardLeaderMoves(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for after, want := range map[time.Duration]string{400 * time.Millisecond: "ok",
 		600 * time.Millisecond: "unknown: link lost"} {
 		t.Run(after.String(), func(t *testing.T) {

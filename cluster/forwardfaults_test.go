@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // testProducer publishes numbered records through one node, several at a time, as a client does. After a rejected or
@@ -88,8 +88,8 @@ func (n *forwardNet) followLeaders(ctx context.Context) (wait func()) {
 // TestR01Forwarding: clients on all nodes publish while leadership moves, links break and leaders are cut off. Every
 // acknowledged record is in the log once, in the order of its producer, and answers came in the order of the commands.
 func TestR01Forwarding(t *testing.T) {
-	lane.Slow(t)
-	for seed := range lane.Pick(2, 4, 200) {
+	suite.Need(t, suite.Full)
+	for seed := range suite.Pick(2, 4, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inForwardNet(t, three, func(t *testing.T, p *forwardNet) { forwardUnderFaults(t, p, uint64(seed)) })
 		})

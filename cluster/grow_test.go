@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestSingleNodeGrows: a single node becomes one of three with the folder that it has, and so does a restored backup.
 // The others get its records, continue without it, and reach it again when it is back.
 func TestSingleNodeGrows(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, origin := range []string{"single node", "restored backup"} {
 		t.Run(origin, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {

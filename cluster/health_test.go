@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // full makes the disk of a node look full from its next start on, or not.
@@ -47,7 +47,7 @@ func (c *testCluster) makeLead(id string) *member {
 // not get it back. As long as two of three disks are full, publishes are refused; they continue once a majority has
 // room.
 func TestFullLeaderYields(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "below its guard")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startWithRecords()
@@ -82,7 +82,7 @@ func TestFullLeaderYields(t *testing.T) {
 
 // TestStuckLeaderYields: a leader that applies nothing, since its storage does not write, transfers leadership.
 func TestStuckLeaderYields(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.queue = 1000
 		leader, p := f.startWithRecords()

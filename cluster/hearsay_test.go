@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // impostor stops a node, and puts links with its certificate in its place. o says how they behave.
@@ -73,7 +73,7 @@ func TestRemovedNodeIsNeverBelieved(t *testing.T) {
 
 // TestStandbyStopsNoVoter: a standby refuses every link with a reason that would end a node.
 func TestStandbyStopsNoVoter(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, code := range []protocol.Code{protocol.CodeOutdated, protocol.CodeOldProgram, protocol.CodeRemoved} {
 		inTestCluster(t, func(t *testing.T, f *testCluster) {
 			leader, p := f.startWithRecords()
@@ -210,7 +210,7 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 // TestMissedPromotion: a voter was away while another node got its vote and became leader. It follows that node once a
 // voter confirms the promotion.
 func TestMissedPromotion(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		away := string(f.follower(leader).id)
@@ -232,7 +232,7 @@ func TestMissedPromotion(t *testing.T) {
 
 // TestFormerStandbyLeads: a voter was away while a standby was removed, joined as a voter, and became leader.
 func TestFormerStandbyLeads(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		f.addStandby(leader)

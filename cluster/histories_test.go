@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var historySeed = flag.Int("history.seed", -1, "only the history of this seed")
@@ -39,23 +39,23 @@ var distances = []time.Duration{roundTrip, 0, 2 * time.Millisecond, 0, 50 * time
 // leadership moves. Their answers are linearizable, nothing that was acknowledged is lost, and after each fault the
 // cluster serves again in time.
 func TestR01Histories(t *testing.T) {
-	from, to := 0, lane.Pick(2, len(scenarios), 25*len(scenarios))
+	from, to := 0, suite.Pick(2, len(scenarios), 25*len(scenarios))
 	if *historySeed >= 0 {
 		from, to = *historySeed, *historySeed+1
 	}
 	for seed := from; seed < to; seed++ {
 		what := &scenarios[seed%len(scenarios)]
 		t.Run(fmt.Sprint(what.name, " ", seed),
-			func(t *testing.T) { runHistory(t, what, seed, lane.Pick(2, 2, 4), 3*time.Second) })
+			func(t *testing.T) { runHistory(t, what, seed, suite.Pick(2, 2, 4), 3*time.Second) })
 	}
 }
 
 // TestR03TransferUnderLoad transfers leadership repeatedly under load. With clients that wait every record is
 // acknowledged, once, even if an attempt was unknown.
 func TestR03TransferUnderLoad(t *testing.T) {
-	lane.Need(t, 2, "R-03")
-	each := lane.Pick(0, 20, 50)
-	for seed := range lane.Pick(0, 1, 10) {
+	suite.Need(t, suite.Full, "R-03")
+	each := suite.Pick(0, 20, 50)
+	for seed := range suite.Pick(0, 1, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			transfers := 0
 			what := scenario{"", func(s *historyRun) {

@@ -20,8 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // installEnv names the folder of a child that installs until a fault ends it.
@@ -80,7 +80,7 @@ func TestInstallChild(t *testing.T) {
 // TestC03InstallFaults (C-03) injects each fault into a real process at each persistent step of an install. The next
 // start succeeds, and the node gets exactly the data of the others.
 func TestC03InstallFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	for i, point := range slices.Sorted(maps.Keys(installPoints)) {
 		for j, hit := range slices.Compact([]int{1, installPoints[point]}) {
@@ -93,7 +93,7 @@ func TestC03InstallFaults(t *testing.T) {
 				t.Run(at, func(t *testing.T) {
 					if at != "manifest.rename=crash-after" && at != "segment.move=crash-before" &&
 						at != "raft.wipe=crash-before" {
-						lane.Third(t, i+j+k, "C-03")
+						suite.Third(t, i+j+k, "C-03")
 					}
 					dir := t.TempDir()
 					fetch := strings.HasPrefix(point, "install.")

@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // deadLinks makes every fetch fail.
@@ -30,7 +30,7 @@ func (s *replicaSet) deadLinks() {
 // TestRule4OpenSnapshot: from the first attempt of an install, the leader pins all segments and the log after X, even
 // if more is sealed. It releases them when the requests stop.
 func TestRule4OpenSnapshot(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
@@ -82,7 +82,7 @@ func (s *replicaSet) failures() (failed chan error) {
 // TestRule5Wipe: emptying the log after an install fails, or the node crashes just before or after that step, and the
 // old log remains. That is a fail-stop, and the next start repairs it (docs/internals/design.md section 8, rule 8).
 func TestRule5Wipe(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		t.Run(string(action), func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
@@ -127,7 +127,7 @@ func TestRule5Wipe(t *testing.T) {
 // TestRule5TailBeyond: the install removes uncommitted entries after X. raft would still assume that it has them, so
 // the node stops. It is correct after a restart.
 func TestRule5TailBeyond(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Replica, "orders")
@@ -177,7 +177,7 @@ func TestRule5TailBeyond(t *testing.T) {
 // TestRule6Stream: raft's stream must be complete, match the position and members of the request, and be ahead of the
 // node. Any other stream changes nothing.
 func TestRule6Stream(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
@@ -247,7 +247,7 @@ func TestRule6Stream(t *testing.T) {
 // TestRule8Installed checks a start after an install. The log may begin right after X. A log with a missing range or
 // lost acknowledged entries is refused.
 func TestRule8Installed(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	cut := func(from, to func(first, last uint64) uint64) func(*wal.WAL) error {
 		return func(w *wal.WAL) error {
 			first, err := w.FirstIndex()
@@ -306,7 +306,7 @@ func TestRule8Installed(t *testing.T) {
 // TestRule9Conflict: a node that was just installed has not got entry X. It gets X+1 from a leader that is cut off with
 // it, never committed, and recovers by truncating it, without another install.
 func TestRule9Conflict(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	five := []raft.ServerID{"n1", "n2", "n3", "n4", "n5"}
 	inReplicaSet(t, five, func(t *testing.T, c *replicaSet) {
 		old := c.leader()

@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // leaveBehind has the leader drop the log that a node needs: two segments, each with more entries than the window. It
@@ -35,7 +35,7 @@ func (s *replicaSet) leaveBehind(t *testing.T, p topic.PartitionID, from int, no
 
 // TestInstallEmpty: a node without anything gets the segments, then the log.
 func TestInstallEmpty(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		empty := c.followers()[0].id
 		c.stop(empty)
@@ -102,7 +102,7 @@ func (s *replicaSet) away(t *testing.T, p topic.PartitionID, id raft.ServerID, f
 
 // TestInstallSome: a node that has some of the segments fetches the others only. What raft streams is small.
 func TestInstallSome(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")
@@ -150,7 +150,7 @@ func (c *limitedConn) Read(b []byte) (int, error) {
 // TestInstallInterrupted: links end repeatedly, and the node restarts in the middle; what was fetched is not fetched
 // again.
 func TestInstallInterrupted(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
@@ -198,7 +198,7 @@ func TestInstallInterrupted(t *testing.T) {
 
 // If the node spins, virtual time stands still, and the test hangs.
 func TestANodeDoesNotSpinWhenAComparisonIsDueDuringAnInstall(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		id := c.followers()[0].id
@@ -235,7 +235,7 @@ func (c *corruptingConn) Read(b []byte) (int, error) {
 
 // TestInstallDamagedOnTheWay: pieces arrive damaged; each is refused and asked for again.
 func TestInstallDamagedOnTheWay(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
@@ -256,7 +256,7 @@ func TestInstallDamagedOnTheWay(t *testing.T) {
 
 // TestInstallDamagedSource: the leader's own segment is damaged; the read-back finds it, and another member gives it.
 func TestInstallDamagedSource(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -288,7 +288,7 @@ func TestInstallDamagedSource(t *testing.T) {
 // TestInstallUnderLoad: records are published, segments rotated and leaders changed all the time while a node gets
 // repeated installs.
 func TestInstallUnderLoad(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next, installed := 0, 0
@@ -337,7 +337,7 @@ func TestInstallUnderLoad(t *testing.T) {
 // TestInstallMerged: the node keeps the segment that it has merged itself. The leader deletes another one after its
 // last checkpoint, which does not prevent the install.
 func TestInstallMerged(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p, brief := createTopic(t, c.leader().Replica, "orders"), createTopic(t, c.leader().Replica, "brief")
 		to := c.followers()[0]

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // setKeys gives nodes one key for each letter.
@@ -37,7 +37,7 @@ func (c *testCluster) setKeys(letters string, ids ...string) {
 // TestNodeWithoutTheKey: a node that cannot read the segments gets no vote, and does not keep the others from erasing
 // or from rewriting them with a key that it has.
 func TestNodeWithoutTheKey(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.setKeys("a", f.ids...)

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // tenAppends makes a raft log of ten appends of one entry each.
@@ -44,7 +44,7 @@ func tail(t *testing.T, dir string) (name string, data []byte) {
 // TestD03TailIsMissed: raft-wal takes damage in its newest file for a torn write and drops the entries after it,
 // whether the newest entry or all but the first. The log must say so, and must leave the file as it is.
 func TestD03TailIsMissed(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, damage := range map[string]func(t *testing.T, dir string){
 		"newest entry": func(t *testing.T, dir string) { flip(t, dir, entryAt(10).Data) },
 		"head of an early frame": func(t *testing.T, dir string) {
@@ -127,7 +127,7 @@ func TestMarkDamaged(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for i := 0; i < 8*len(good); i += lane.Pick(5, 1, 1) {
+		for i := 0; i < 8*len(good); i += suite.Pick(5, 1, 1) {
 			bad := bytes.Clone(good)
 			bad[i/8] ^= 1 << (i % 8)
 			if err := os.WriteFile(name, bad, 0o600); err != nil {
@@ -152,7 +152,7 @@ func TestMarkDamaged(t *testing.T) {
 
 // TestD03Meta: each bit of META, its loss, and its exchange for another file are noticed before anything is deleted.
 func TestD03Meta(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir := tenAppends(t)
 	name := filepath.Join(dir, "META")
 	good, err := os.ReadFile(name)
@@ -171,7 +171,7 @@ func TestD03Meta(t *testing.T) {
 		}
 	}
 
-	for i := 0; i < 8*len(good); i += lane.Pick(17, 11, 1) {
+	for i := 0; i < 8*len(good); i += suite.Pick(17, 11, 1) {
 		bad := bytes.Clone(good)
 		bad[i/8] ^= 1 << (i % 8)
 		if err := os.WriteFile(name, bad, 0o600); err != nil {
@@ -180,7 +180,7 @@ func TestD03Meta(t *testing.T) {
 		refused("a flipped bit")
 	}
 
-	for n := 0; n < len(good); n += lane.Pick(17, 11, 1) {
+	for n := 0; n < len(good); n += suite.Pick(17, 11, 1) {
 		if err := os.WriteFile(name, good[:n], 0o600); err != nil {
 			t.Fatal(err)
 		}

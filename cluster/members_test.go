@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // joiner returns the options of a node that joins a cluster: it knows one member.
@@ -121,7 +121,7 @@ func TestMembersJoin(t *testing.T) {
 // TestMembersJoinLate: a node may be added before it runs. As long as it is away it has no vote, so that no majority
 // needs it.
 func TestMembersJoinLate(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		f.join(leader, "n4")
@@ -142,7 +142,7 @@ func TestMembersJoinLate(t *testing.T) {
 
 // TestMembersJoinByInstall: records that are no longer in the raft log arrive as segments.
 func TestMembersJoinByInstall(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		for number := range uint64(2) {
@@ -278,7 +278,7 @@ func TestMembersTransfer(t *testing.T) {
 // TestMembersMoved: a member that runs at another address, with its disk, is found there once the new address is
 // announced.
 func TestMembersMoved(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		moved := string(f.follower(leader).id)
@@ -309,7 +309,7 @@ func (m *member) gone(t *testing.T) {
 // TestR07Removed: a removed follower or leader notices it and stops, and no node starts on its folder. The others
 // continue in the same term, or in the next one if the leader was removed.
 func TestR07Removed(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, who := range []string{"follower", "leader"} {
 		t.Run(who, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -347,7 +347,7 @@ func TestR07Removed(t *testing.T) {
 // TestR07RemovedWhileDown: a node that was away when it was removed, and comes back with its old disk, is refused,
 // learns why, and disturbs nobody, not even when it asks for votes.
 func TestR07RemovedWhileDown(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		gone := string(f.follower(leader).id)
@@ -411,7 +411,7 @@ func TestR07RemovedUnheard(t *testing.T) {
 // TestMembersRemoveStops: a removal that would stop the cluster is refused. If it is forced, the cluster stops until
 // the absent node returns, and loses nothing.
 func TestMembersRemoveStops(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		away := string(f.follower(leader).id)
@@ -483,7 +483,7 @@ func TestRemovedHearsItFromOne(t *testing.T) {
 // TestMembersRemoveHalf: the leader dies after the tombstone was written and before raft's configuration has changed.
 // The next one continues where it ended.
 func TestMembersRemoveHalf(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.ids = []string{"n1", "n2", "n3", "n4", "n5"}
 		leader, p := f.startWithRecords()
@@ -511,7 +511,7 @@ func TestMembersRemoveHalf(t *testing.T) {
 
 // TestMembersLostDisk: a node that lost its disk is removed, and comes back under a new id.
 func TestMembersLostDisk(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		lost := string(f.follower(leader).id)
@@ -536,7 +536,7 @@ func TestMembersLostDisk(t *testing.T) {
 // TestMembersReplaced: a node that was away while all the others were replaced finds its way back by a join list that
 // names one of the new ones.
 func TestMembersReplaced(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		away := f.follower(leader)

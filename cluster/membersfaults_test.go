@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // memberChurn is a testCluster whose members change while nodes die, come back and are cut off.
@@ -33,8 +33,8 @@ type memberChurn struct {
 // a change, and clients publish through any of them. Every acknowledged record is on every member, once, in order; all
 // agree who the members are.
 func TestR04Members(t *testing.T) {
-	lane.Need(t, 2, "R-04")
-	for seed := range lane.Pick(0, 2, 60) {
+	suite.Need(t, suite.Full, "R-04")
+	for seed := range suite.Pick(0, 2, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &memberChurn{testCluster: newTestCluster(t, threeIDs...), random: rand.New(rand.NewPCG(uint64(seed), 4)),

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // merged waits until the nodes have exactly the segments of their layouts.
@@ -73,7 +73,7 @@ func TestMergePendingAtRestart(t *testing.T) {
 
 // TestSortYields: a mixed segment is not sorted while publishers are busy, but soon after.
 func TestSortYields(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
 		var topics []*tenant

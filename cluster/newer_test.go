@@ -22,13 +22,13 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestU02NewerFormats: a folder in which one thing is of a newer format is refused with a text that says so, and
 // nothing in it is changed.
 func TestU02NewerFormats(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct {
 		change  func(t *testing.T, dir string)
 		why     string

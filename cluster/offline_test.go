@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // verifyStopped verifies a stopped node's folder as the command line does, and returns everything that is wrong with
@@ -83,7 +83,7 @@ func contents(t *testing.T, dir string) string {
 // TestLookChangesNothing: verifying an intact folder reads the whole log, finds no fault, and changes no byte or
 // timestamp. No node can start meanwhile, and the folder of a running broker is refused.
 func TestLookChangesNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir, _, h := sealedNode(t)
 	before := contents(t, dir)
 	faults, r := verifyStopped(t, dir)
@@ -124,7 +124,7 @@ func TestLookChangesNothing(t *testing.T) {
 
 // TestLookFinds damages one thing at a time.
 func TestLookFinds(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir, _, _ := sealedNode(t)
 	for name, c := range map[string]struct {
 		file string

@@ -23,10 +23,10 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-var overtakeSeeds = flag.Int("overtake.seeds", 0, "how many seeds TestMessagesOvertake plays; 0 = as the lane says")
+var overtakeSeeds = flag.Int("overtake.seeds", 0, "how many seeds TestMessagesOvertake plays; 0 = as the suite says")
 
 var (
 	fiveVoters = []string{"n1", "n2", "n3", "n5", "n6"} // n4 is the standby
@@ -37,8 +37,8 @@ var (
 // leadership moves, nodes crash and disks are slow. Raft's invariants hold throughout, and
 // nothing acknowledged is lost.
 func TestMessagesOvertake(t *testing.T) {
-	first, seeds := lane.Seed(t), lane.Pick(1, 25, 2000)
-	if lane.RaceDetector() {
+	first, seeds := suite.Seed(t), suite.Pick(1, 25, 2000)
+	if suite.RaceDetector() {
 		seeds = max(seeds/5, 1)
 	}
 	if *overtakeSeeds > 0 {

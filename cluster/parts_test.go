@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // away takes a part out of a data folder, as if its volume were not mounted: an empty folder is in its place. back
@@ -74,7 +74,7 @@ func TestPartMissing(t *testing.T) {
 
 // TestPartOlder puts an older copy of one part back: the others show that it is outdated.
 func TestPartOlder(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, part := range []string{"raft", "storage"} {
 		dir, old := t.TempDir(), filepath.Join(t.TempDir(), part)
 		start := func() error {
@@ -109,7 +109,7 @@ func TestPartOlder(t *testing.T) {
 // TestFirstStartInterrupted is the fault table of creating a data folder: whichever step fails or only seems to, in the
 // first start or in a later one, the next start continues by itself.
 func TestFirstStartInterrupted(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, point := range []string{"node.write", "node.rename", "node.syncdir", "part.write"} {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 			for hit := 1; hit <= 6; hit++ {

@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // keep copies the data folder of a stopped node; back puts the copy in its place.
@@ -75,7 +75,7 @@ type rollBack struct {
 // TestRolledBack puts an older copy of a node's folder in its place. The node stops by itself; without it everything
 // acknowledged is there, and it is replaced under a new id.
 func TestRolledBack(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "less than it had promised")
 	for name, c := range map[string]rollBack{
 		"of before the last start":      {},
@@ -156,7 +156,7 @@ func (c *testCluster) replace(id string, p topic.PartitionID, at int) {
 // copy, and no running node knows what it had. The two are a majority, and do not lead: one of them knows that there is
 // more. With the old leader nothing is lost.
 func TestLackingCannotLead(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "less than it had promised")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
@@ -200,7 +200,7 @@ func TestLackingCannotLead(t *testing.T) {
 // as outdated and no longer start; a recovery makes a new cluster of one of them, which takes new nodes and elects
 // them.
 func TestRolledBackMajority(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "less than it had promised")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()

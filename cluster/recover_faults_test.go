@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // recoverEnv names the folder of a child that recovers it until a fault ends it.
@@ -109,14 +109,15 @@ func runRecover(t *testing.T, dir, armed string) (met, killed bool) {
 	return true, killed
 }
 
-// faultsOfRecovery are tested in lane 2. Lane 1 tests the first with a crash, and lane 3 tests all failpoints.
+// faultsOfRecovery are tested in the full suite. The quick suite tests the first with a crash, and the nightly suite
+// tests all failpoints.
 var faultsOfRecovery = []string{"raft.append@1", "raft.compact@1", "seal.rename@1", "raft.set@1", "segment.rotate@1",
 	"seal.syncdir@1"}
 
 // TestB04RecoverFaults: injects each fault at each step of a recovery. The folder then belongs to the old cluster, or
 // no node starts on it. Another recovery completes it, with the cluster that was decided and all records.
 func TestB04RecoverFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	from := survivorDir(t)
 	before := survivor(t, from)
 	if err := before.Close(); err != nil {
@@ -137,7 +138,7 @@ func TestB04RecoverFaults(t *testing.T) {
 			t.Errorf("%s is never reached", at)
 		}
 	}
-	if lane.Current() < 2 {
+	if suite.Current() < suite.Full {
 		must(faultsOfRecovery[0], failpoint.CrashAfter)
 		must(faultsOfRecovery[1], failpoint.CrashBefore)
 		return
@@ -147,7 +148,7 @@ func TestB04RecoverFaults(t *testing.T) {
 		must(at, table...)
 	}
 
-	if lane.Current() < 3 {
+	if suite.Current() < suite.Nightly {
 		must("raft.set@3", failpoint.Error) // raft itself stores its term
 		return
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func ignore(storage.SegmentStatus) {}
@@ -140,7 +140,7 @@ func TestB04Recover(t *testing.T) {
 // TestRecoverShortened: a single node has lost the end of its raft log, and the mark that would tell. It does not start
 // until somebody accepts the loss, and then continues with what is left, as a new cluster: offsets are used again.
 func TestRecoverShortened(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, withMark := range []bool{true, false} {
 		dir := t.TempDir()
 		n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })

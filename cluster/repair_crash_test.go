@@ -11,8 +11,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // repairEnv names the folder of a child that repairs until a fault ends it.
@@ -54,7 +54,7 @@ func TestRepairChild(t *testing.T) {
 // TestC03RepairFaults (C-03) injects each fault into a real process at each persistent step of a repair. The next start
 // continues the repair, and the node gets exactly the data of the other node.
 func TestC03RepairFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	for _, point := range repairPoints {
 		for _, hit := range []string{"1", "2"} {
@@ -64,9 +64,9 @@ func TestC03RepairFaults(t *testing.T) {
 					switch {
 					case at == "segment.move=crash-after@1":
 					case hit == "1" && (action == failpoint.CrashBefore || action == failpoint.Error):
-						lane.Need(t, 2, "C-03")
+						suite.Need(t, suite.Full, "C-03")
 					default:
-						lane.Need(t, 3, "C-03")
+						suite.Need(t, suite.Nightly, "C-03")
 					}
 
 					dir := t.TempDir()

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // logBuffer collects what nodes log. A line can still come when a node has stopped: nobody waits for the last of raft's
@@ -52,7 +52,7 @@ func (b *logBuffer) lines(words ...string) (n int) {
 // TestReplicasDiffer: one node has sealed different batches for the same entries, and all segments are intact. Every
 // node reports it once. None replaces its segment, since none can tell which is wrong.
 func TestReplicasDiffer(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
 		var words logBuffer

@@ -17,8 +17,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // repairedByPeer is the outcome of damage that another node has repaired.
@@ -198,19 +198,19 @@ func (m *minority) checkRecovers(t *testing.T, node *member, what string) outcom
 // and CORRUPT until it is repaired. Damage to one sealed segment never prevents the start. A swap between the two
 // newest destroys both checkpoints from which the raft log can continue.
 func TestD03MinorityRepaired(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	r, seen := seeded(t), tally{}
 	inMinority(t, r, func(t *testing.T, c *minority) {
 		ways := []string{"flip", "flip", "cut short", "empty page", "deleted", "exchanged"}
-		for i := range lane.Pick(6, 10, 600) {
+		for i := range suite.Pick(6, 10, 600) {
 			m := c.followers()[i%2]
 			c.settle(m)
 			c.stop(m.id)
 			kinds := c.files(t, m.id)
 			names := slices.Sorted(maps.Keys(kinds))
 			kind := names[i%len(names)]
-			if lane.Current() < 2 {
+			if suite.Current() < suite.Full {
 				kind = []string{".vlog", ".sst", storage.SealedFile}[i%3]
 			}
 
@@ -293,11 +293,11 @@ func (m *minority) damageFile(t *testing.T, name string, same []string, way stri
 // TestD05MinorityRepaired flips bits under the open files of a running follower: what is read is right or CORRUPT, and
 // then repaired.
 func TestD05MinorityRepaired(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	r, seen := seeded(t), tally{}
 	inMinority(t, r, func(t *testing.T, c *minority) {
-		for i := range lane.Pick(5, 8, 300) {
+		for i := range suite.Pick(5, 8, 300) {
 			m := c.followers()[i%2]
 			if o := c.checkRecovers(t, m, "before"); o != harmless {
 				t.Fatalf("%s before anything was damaged", o)

@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // sealSome fills the given number of segments with ten records each, and adds five that stay in memory. It returns the
@@ -104,18 +104,18 @@ func (s *replicaSet) scrubbed(m *member) {
 // TestRepairAtStart: whatever is damaged in a sealed segment of a stopped follower, it starts, and another node gives
 // it the records. The newest segment comes from the raft log where its checkpoint cannot be read.
 func TestRepairAtStart(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 4)
 		for way, damageFile := range damages {
-			if lane.Current() < 2 && way != "SEALED" && way != "value log" && way != "no folder" {
+			if suite.Current() < suite.Full && way != "SEALED" && way != "value log" && way != "no folder" {
 				continue
 			}
 			for i, fetched := range []bool{true, true, true, way == "value log"} {
 				to := c.followers()[i%2]
-				if lane.Current() < 2 && i%2 == 0 {
+				if suite.Current() < suite.Full && i%2 == 0 {
 					continue
 				}
 
@@ -157,7 +157,7 @@ func segmentOf(t *testing.T, m *member, cut uint64) string {
 // TestRepairLeader: the leader's segment is damaged under its open files; a reader gets an error, and later finds it
 // repaired from a follower.
 func TestRepairLeader(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -187,7 +187,7 @@ func TestRepairLeader(t *testing.T) {
 // TestRepairLate: no node can provide the segment: one node's is damaged, too, and the other one is away. It is tried
 // again until that one is back, and both are repaired.
 func TestRepairLate(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -228,7 +228,7 @@ func TestRepairLate(t *testing.T) {
 // TestRepairMergedElsewhere: the others have merged away a segment that is damaged on a follower. Then the merged
 // segment is damaged on the leader, and the only node in reach has not merged yet.
 func TestRepairMergedElsewhere(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -279,7 +279,7 @@ func mustRemove(t *testing.T, name string) {
 
 // TestRepairOverTLS: nodes as a program runs them, over links of mutual TLS.
 func TestRepairOverTLS(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
@@ -317,13 +317,13 @@ func TestRepairOverTLS(t *testing.T) {
 // TestRepairUnderLoad: records are published and segments rotated, merged and trimmed all the time while one node's are
 // damaged repeatedly. It ends with what the others have.
 func TestRepairUnderLoad(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next, low := c.sealSome(t, p, 0, 3), 0
 		r := seeded(t)
-		for round := range lane.Pick(2, 3, 100) {
+		for round := range suite.Pick(2, 3, 100) {
 			m := c.allNodes()[r.IntN(3)]
 			c.same(c.allNodes()...)
 			var sealed []storage.SegmentStatus

@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var fiveIDs = []string{"n1", "n2", "n3", "n4", "n5"}
@@ -189,7 +189,7 @@ func TestLostMajorityWaits(t *testing.T) {
 // TestLostDisksOfFive: two are replaced one after the other, by a leader that their join list does not name. The first
 // three do not begin a second cluster, not even after the other two have gone.
 func TestLostDisksOfFive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inPods(t, fiveIDs, func(t *testing.T, s *pods) {
 		if err := s.voting().change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: "n5"}); err != nil {
 			t.Fatal(err)
@@ -220,7 +220,7 @@ func TestLostDisksOfFive(t *testing.T) {
 // TestRemovedNamesReturn shrinks and grows: old disks stay out, and empty ones join under the same names. A member that
 // has missed all of it follows a leader whose disk it has never seen.
 func TestRemovedNamesReturn(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inPods(t, fiveIDs, func(t *testing.T, s *pods) {
 		s.stop("n3")
 		for _, id := range []string{"n5", "n4"} {
@@ -270,7 +270,7 @@ func TestRemovedNameNeedsACommand(t *testing.T) {
 // TestNewDiskDoesNotLeadThePast: a cluster has grown from n1 alone. The new disk of n1 gets only the part of the log in
 // which n1 is the only voter. It must not elect itself, not even after a restart.
 func TestNewDiskDoesNotLeadThePast(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "lacks entries that are known to be committed")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		if err := openWith(t, f.dir("n1"), nil); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // createTopic makes a topic and returns its first partition.
@@ -140,8 +140,8 @@ func BenchmarkPropose(b *testing.B) {
 // TestShutdownAnswersEverything stops a replica under load, many times: Run ends, and every command gets exactly one
 // answer.
 func TestShutdownAnswersEverything(t *testing.T) {
-	lane.Slow(t)
-	for range lane.Pick(5, 15, 200) {
+	suite.Need(t, suite.Full)
+	for range suite.Pick(5, 15, 200) {
 		n, err := clustertest.Open(t.Context(), t.TempDir(), func(err error) { t.Errorf("fail-stop: %v", err) })
 		if err != nil {
 			t.Fatal(err)

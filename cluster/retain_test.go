@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // createLimited makes a topic with limits and returns its partition.
@@ -126,7 +126,7 @@ func (t *tenant) round(test *testing.T, n *clustertest.Node) {
 // two stay as they are, and neighbours are merged once there are enough of them. A small topic that keeps all is in
 // every segment, and pins none.
 func TestDiskStaysBounded(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		n := clustertest.StartWith(t, dir, smallSegment)
@@ -160,7 +160,7 @@ func TestDiskStaysBounded(t *testing.T) {
 			}
 		}
 
-		rounds := lane.Pick(10, 10, 1000)
+		rounds := suite.Pick(10, 10, 1000)
 		for i := range rounds {
 			for _, w := range tenants {
 				w.round(t, n)
@@ -170,7 +170,7 @@ func TestDiskStaysBounded(t *testing.T) {
 			measure(fmt.Sprintf("round %d", i))
 		}
 
-		for i := range lane.Pick(4, 4, 300) { // an idle broker rotates one small segment per hour
+		for i := range suite.Pick(4, 4, 300) { // an idle broker rotates one small segment per hour
 			tenants[0].round(t, n)
 			time.Sleep(61 * time.Minute)
 			measure(fmt.Sprintf("quiet hour %d", i))

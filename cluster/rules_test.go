@@ -21,8 +21,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // The rules that make a sealed segment raft's snapshot, with the nodes that each is about. DESIGN.md has the table:
@@ -387,7 +387,7 @@ func TestRule4Window(t *testing.T) {
 // install is refused before anything is touched, tried again at a bounded rate, by a new leader as well; the others
 // continue, and the follower keeps what it has, over a restart too. Once the links work, the install succeeds.
 func TestRule4BehindWindow(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")
@@ -555,7 +555,7 @@ func listFiles(t *testing.T, dir string) string {
 // TestRule8Start is the table of what a start refuses beside TestLogDoesNotFit: an entry X of another term, and damage
 // in what must be replayed.
 func TestRule8Start(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Run("entry X has another term", func(t *testing.T) {
 		dir, _, h := sealedNode(t)
 		editLog(t, dir, func(w *wal.WAL) error {

@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDamagedSegmentIsFilledAgain: when the newest segment is found damaged the raft log keeps its entries, however
 // much is sealed after it, and the advice that is given repairs the node.
 func TestDamagedSegmentIsFilledAgain(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir, p, _ := sealedNode(t)
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
@@ -42,7 +42,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 		t.Errorf("damage: %v", err)
 	}
 	at := 25
-	for range lane.Pick(2, 2, 3) { // far more entries than the log keeps behind a sealed segment
+	for range suite.Pick(2, 2, 3) { // far more entries than the log keeps behind a sealed segment
 		fillTopic(t, n, p, at, at+10)
 		at += 10
 		(&member{Replica: n.Replica}).pad(t, 1200)

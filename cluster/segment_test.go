@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const smallSegment = storage.SegmentBytesMin
@@ -66,7 +66,7 @@ func checkTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, low, nex
 // TestSegments publishes ten segments' worth: they are rotated and sealed, the raft log is trimmed, and a restart takes
 // the state from the newest one and replays only the entries after it.
 func TestSegments(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir := t.TempDir()
 	n, err := clustertest.OpenWith(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) }, smallSegment)
 	if err != nil {
@@ -104,7 +104,7 @@ func TestSegments(t *testing.T) {
 
 // TestAge: a segment with data is rotated after an hour, one without is not.
 func TestAge(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
 		p := createTopic(t, n.Replica, "orders")
@@ -132,7 +132,7 @@ func TestAge(t *testing.T) {
 
 // TestIdleNodeRests: deleting an empty segment does not lead to a rotation, which would make another one.
 func TestIdleNodeRests(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
 		for range 3 {
@@ -206,7 +206,7 @@ func editLog(t *testing.T, dir string, edit func(*wal.WAL) error) {
 // TestLogDoesNotFit is docs/internals/design.md section 8, rule 8: a raft log that lost entries which the segments
 // have, or that lacks what follows them, refuses to start and says what is missing.
 func TestLogDoesNotFit(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct {
 		edit func(w *wal.WAL, sealed, last uint64) error
 		why  string
@@ -232,7 +232,7 @@ func TestLogDoesNotFit(t *testing.T) {
 // TestSegmentLost: without its newest segment a node starts from the one before and the raft log, which still has
 // its entries; without an older one it says which records are missing.
 func TestSegmentLost(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir, p, _ := sealedNode(t)
 	segment := func(n int) string {
 		return filepath.Join(dir, "storage", "segments", fmt.Sprintf("%010d-%010d", n, n))

@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func (c *testCluster) makeStandby(through *member, id string) error {
@@ -86,7 +86,7 @@ func TestStandbyNeverVotes(t *testing.T) {
 
 // TestVoterBecomesStandby: the leader gives up its vote and keeps its data, but not while the cluster needs that vote.
 func TestVoterBecomesStandby(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		id, other := string(leader.id), string(f.follower(leader).id)
@@ -108,7 +108,7 @@ func TestVoterBecomesStandby(t *testing.T) {
 // TestSlowStandbyHoldsNothingBack: the standby makes progress, and needs minutes to catch up. No write waits for it,
 // the status shows how far behind it is, and the leader erases meanwhile.
 func TestSlowStandbyHoldsNothingBack(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, from := range []string{"log", "segments"} {
 		t.Run(from, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -169,7 +169,7 @@ func TestSlowStandbyHoldsNothingBack(t *testing.T) {
 // TestBrokenStandbyHoldsNothingBack: its full disk does not make the leader hurry, and an upgrade waits for it only
 // while it answers with an old program.
 func TestBrokenStandbyHoldsNothingBack(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
@@ -207,7 +207,7 @@ func (l farLink) Write(b []byte) (int, error) {
 // TestFarSegmentsNeedFewRoundTrips: a segment costs a round trip for each file, not for each part, and after the first
 // one several come at once.
 func TestFarSegmentsNeedFewRoundTrips(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		const segments = 3
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -244,7 +244,7 @@ func TestFarSegmentsNeedFewRoundTrips(t *testing.T) {
 // TestStandbyRecoversWithoutReading: damage that stops the recovery of a voter does not stop that of a standby, which
 // does not read it. A missing segment stops both.
 func TestStandbyRecoversWithoutReading(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		leader := f.ready(f.ids...)

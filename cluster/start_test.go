@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestStartSaysHowMuch: the log says how much a start replayed, from where, and how long that took.
@@ -146,7 +146,7 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 // TestRefusalsSayWhatToDo: the error for an entry with a wrong CRC names the location and the remedy. TestSegmentLost
 // covers missing ranges.
 func TestRefusalsSayWhatToDo(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	dir, _, _ := sealedNode(t)
 	flip(t, filepath.Join(dir, "raft"), crashBody(22))
 	refusedStart(t, dir, "CRC-32C of entry")

@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // secrets are the ticket secrets that all running nodes can decrypt, which must be the same ones.
@@ -43,7 +43,7 @@ func (c *testCluster) secrets() []identity.TicketSecret {
 // TestTicketKeys: three nodes share a ticket key, and still do after all of them were stopped. After
 // half a day there is another one, and after a day the first is gone.
 func TestTicketKeys(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
@@ -120,7 +120,7 @@ func TestTicketKeysRemoved(t *testing.T) {
 // TestTicketKeysLostKey: a node whose encryption key is damaged decrypts nothing until the leader has made a ticket key
 // for its new one. A file of a newer program is left as it is, and the node does not start.
 func TestTicketKeysLostKey(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "encryption key cannot be read")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
@@ -168,7 +168,7 @@ func TestTicketKeysLostKey(t *testing.T) {
 
 // TestTicketKeysOneDown: a node that is down when a key is made has its copy when it is back.
 func TestTicketKeysOneDown(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
@@ -242,7 +242,7 @@ func TestTicketKeysBadKey(t *testing.T) {
 // their folders, logs, and a backup. Only the encryption keys decrypt them. What is restored from the backup is another
 // cluster, without ticket keys.
 func TestA11TicketKeys(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		var out logBuffer
 		f.log = slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // tornLog is a raft log of a node that crashed during its last append.
@@ -102,7 +102,7 @@ func (l *tornLog) tear(t *testing.T, written, mark []byte) {
 // had been acknowledged, the log is refused.
 func TestD06TornAppend(t *testing.T) {
 	l := newTornLog(t)
-	step := lane.Pick(41, 17, 1)
+	step := suite.Pick(41, 17, 1)
 	for at := 0; at < len(l.whole); at += step {
 		l.checkAppendable(t, l.whole[:at], fmt.Sprintf("cut at byte %d of %d", at, len(l.whole)))
 		hole := bytes.Clone(l.whole)

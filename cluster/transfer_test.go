@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // keepPublishing publishes until it is stopped, and returns the longest time that passed between two acknowledgements.
@@ -35,7 +35,7 @@ func (m *member) keepPublishing(t *testing.T, p topic.PartitionID, from int) (st
 // TestTransferRefused: a transfer to a node that is dead, or has just come back and gets no entries yet, is refused or
 // works, and writes continue meanwhile.
 func TestTransferRefused(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, back := range map[string]bool{"dead": false, "back": true} {
 		t.Run(name, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -66,7 +66,7 @@ func TestTransferRefused(t *testing.T) {
 
 // TestStepDownDeadVoter: a leader that stops transfers leadership to the node that answers, at once.
 func TestStepDownDeadVoter(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		for range 3 { // raft itself would take either of the two

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // openssl runs the program in a folder.
@@ -106,7 +106,7 @@ func talkative(b []byte) []byte {
 // TestOpensslCertificates uses certificates that openssl made, on both ends: intermediate chains, keys as PKCS#1, SEC1
 // and PKCS#8, ECDSA, RSA and Ed25519, CRLF line ends and text around the PEM.
 func TestOpensslCertificates(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	p := newOpensslPKI(t)
 	for name, c := range map[string]struct {
 		key  [][]string
@@ -171,7 +171,7 @@ func (p *opensslPKI) runHandshake() {
 
 // TestOpensslRevocationList uses a list that openssl signed.
 func TestOpensslRevocationList(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	p := newOpensslPKI(t)
 	for _, role := range []string{"broker", "client"} {
 		openssl(t, p.dir, "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", role+".key")

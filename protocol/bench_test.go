@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // records64 are 64 records of 256 bytes.
@@ -76,7 +76,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 	if got := testing.AllocsPerRun(100, func() { p.encode(); p.decode(t) }); got >= 1 {
 		t.Errorf("%v allocations for a batch", got)
 	}
-	if lane.RaceDetector() {
+	if suite.RaceDetector() {
 		return
 	}
 

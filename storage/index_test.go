@@ -10,16 +10,16 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestTotalsFollowEveryChange compares the running totals with a walk, after random seals, trims, drops and merges.
 func TestTotalsFollowEveryChange(t *testing.T) {
 	const partitions = 6
-	random := rand.New(rand.NewPCG(lane.Seed(t), 46))
+	random := rand.New(rand.NewPCG(suite.Seed(t), 46))
 	l := open(t, storage.Options{TailBytes: 1, SegmentBytes: storage.SegmentBytesMin})
 	ids, number := []topic.PartitionID{1, 2, 3, 4, 5, 6}, uint64(0)
-	for step := range lane.Pick(60, 300, 3000) {
+	for step := range suite.Pick(60, 300, 3000) {
 		i := random.IntN(partitions)
 		switch random.IntN(10) {
 		case 0, 1, 2, 3:

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // open opens a log without a writer; tests write with Flush.
@@ -154,7 +154,7 @@ func TestValues(t *testing.T) {
 // TestValueMemory writes more than the writer keeps memory for, with other bytes each time: what Badger has must not
 // change when that memory is used again.
 func TestValueMemory(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	l := open(t, storage.Options{TailBytes: 1})
 	var want []byte
 	for range 3 {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestReadsAcrossTheLog spreads one partition over a sealed, a sealing and the active segment and the tail in memory,
@@ -83,7 +83,7 @@ func TestReadsAcrossTheLog(t *testing.T) {
 // TestOpenSegmentsAreBounded reads more segments than may stay open, in turn and at once: the bytes are right, and no
 // more are open than that.
 func TestOpenSegmentsAreBounded(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const most, n = 3, 10
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})

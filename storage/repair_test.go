@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // replicas are two logs with the same six segments, rotated at the same entries.
@@ -231,7 +231,7 @@ func (r *replicas) right(segments string) {
 
 // TestRepairSame: a damaged segment is exchanged for the same one of the other log, also the newest.
 func TestRepairSame(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	r := newReplicas(t)
 	r.damage("0000000002-0000000002", "0000000006-0000000006")
 	reader := readersOf(t, r.own)
@@ -314,7 +314,7 @@ var mergedCases = map[string]struct {
 
 // TestRepairMerged: a repair fetches the output of a merge or, if the other log has not merged yet, its inputs.
 func TestRepairMerged(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range mergedCases {
 		t.Run(name, func(t *testing.T) {
 			r := newReplicas(t)
@@ -329,7 +329,7 @@ func TestRepairMerged(t *testing.T) {
 
 // TestRepairMissing: folders are gone, or unreadable at the start. The gaps are found, and filled.
 func TestRepairMissing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, harm := range map[string]func(dir string) error{
 		"no folder": os.RemoveAll,
 		"no SEALED": func(dir string) error { return os.Remove(filepath.Join(dir, "SEALED")) },
@@ -340,7 +340,7 @@ func TestRepairMissing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "SEALED" {
-				lane.Need(t, 2, "D-03")
+				suite.Need(t, suite.Full, "D-03")
 			}
 
 			r := newReplicas(t)
@@ -378,7 +378,7 @@ func TestRepairMissing(t *testing.T) {
 
 // TestRepairRefused: segments of another log, and incomplete ones, are refused.
 func TestRepairRefused(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct {
 		other func(t *testing.T, l *storage.Log)
 		want  error
@@ -437,7 +437,7 @@ func TestRepairRefused(t *testing.T) {
 
 // TestRepairHeld: an open export does not lose whole segments to a repair. It takes the repaired ones.
 func TestRepairHeld(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	r := newReplicas(t)
 	r.merge(1, 2, r.other)
 	r.damage(second, "0000000005-0000000005")
@@ -471,7 +471,7 @@ func TestRepairHeld(t *testing.T) {
 // TestC03RepairSteps: an error or a crash at each persistent step of a repair. The next start has everything that was
 // not damaged or missing, and the next repair works normally.
 func TestC03RepairSteps(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "manifest.write",
 		"manifest.rename", "manifest.syncdir", "segment.move", "segment.unseal", "segment.delete"}
 	for i, merged := range []string{"no merge", "own is merged", "the other merged"} {
@@ -479,7 +479,7 @@ func TestC03RepairSteps(t *testing.T) {
 			for k, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 				t.Run(fmt.Sprintf("%s/%s=%s", merged, step, action), func(t *testing.T) {
 					if merged != "own is merged" || step != "manifest.rename" || action != failpoint.ErrorDone {
-						lane.Third(t, i+j+k, "C-03")
+						suite.Third(t, i+j+k, "C-03")
 					}
 
 					r := newReplicas(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // segmentsOf fills n segments with batches of two records of each partition, and seals them. want has what partition p
@@ -162,7 +162,7 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 			t.Run(fmt.Sprintf("%s/%s", step, action), func(t *testing.T) {
 				if step != "seal.rename" && step != "segment.delete" {
-					lane.Need(t, 2, "C-05")
+					suite.Need(t, suite.Full, "C-05")
 				}
 
 				dir := t.TempDir()
@@ -206,8 +206,8 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 
 // TestLows compares the low offsets of retention with a search through all batches.
 func TestLows(t *testing.T) {
-	first := lane.Seed(t)
-	for round := range lane.Pick[uint64](4, 20, 2000) {
+	first := suite.Seed(t)
+	for round := range suite.Pick[uint64](4, 20, 2000) {
 		seed := first + round
 		r := rand.New(rand.NewPCG(seed, 3))
 		l := open(t, storage.Options{TailBytes: int64(1 + r.IntN(20_000))})
@@ -284,7 +284,7 @@ func TestLows(t *testing.T) {
 // TestReadersDuringRetention reads at random while segments are rotated, trimmed, merged and deleted: every read is
 // right, or says that the offset was trimmed.
 func TestReadersDuringRetention(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	l := open(t, storage.Options{TailBytes: 100_000})
 	ctx, stop := context.WithCancel(t.Context())
 	var work sync.WaitGroup
@@ -295,7 +295,7 @@ func TestReadersDuringRetention(t *testing.T) {
 	})
 
 	const partitions = 4
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	for reader := range uint64(3) {
 		work.Go(func() {
 			r := rand.New(rand.NewPCG(seed, reader))
@@ -313,7 +313,7 @@ func TestReadersDuringRetention(t *testing.T) {
 		})
 	}
 
-	for i := range uint64(lane.Pick(15, 30, 600)) {
+	for i := range uint64(suite.Pick(15, 30, 600)) {
 		for p := range topic.PartitionID(partitions) {
 			fill(t, l, p+1, 10, 2000)
 			if p > 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // model is what a log should hold.
@@ -20,8 +20,8 @@ type model map[topic.PartitionID][]storage.Batch
 
 // TestRandomAgainstModel appends, writes, and reads at random, and compares with slices in memory.
 func TestRandomAgainstModel(t *testing.T) {
-	first := lane.Seed(t)
-	for round := range lane.Pick[uint64](5, 12, 300) {
+	first := suite.Seed(t)
+	for round := range suite.Pick[uint64](5, 12, 300) {
 		seed := first + round
 		t.Logf("seed %d", seed)
 		r := rand.New(rand.NewPCG(seed, 1))

@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // flipIn changes the bits of mask in one byte of a file of a segment, in place: whoever has it open or mapped sees it.
@@ -76,7 +76,7 @@ func running(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 // TestScrubSchedule: each sealed segment is read again once an interval, damage is found and reported once, and a
 // restart keeps the schedule and the findings.
 func TestScrubSchedule(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		sealedDir(t, dir)
@@ -139,7 +139,7 @@ func TestScrubSchedule(t *testing.T) {
 
 // TestPassingReadError: a segment that the disk gives correctly again soon counts as whole, also after a restart.
 func TestPassingReadError(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		sealedDir(t, dir)

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // chunks is a checkpoint for tests.
@@ -154,7 +154,7 @@ func TestSealFaults(t *testing.T) {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 			t.Run(fmt.Sprintf("%s/%s", step, action), func(t *testing.T) {
 				if step != "seal.verify" && step != "seal.rename" {
-					lane.Need(t, 2, "C-05")
+					suite.Need(t, suite.Full, "C-05")
 				}
 				dir := t.TempDir()
 				var failed []error
@@ -199,7 +199,7 @@ func TestSealFaults(t *testing.T) {
 
 // TestDamagedFiles (D-03, D-04, small form) damages a sealed segment: whatever is read is right, or is an error.
 func TestDamagedFiles(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	base := t.TempDir()
 	want := sealedDir(t, base)
 	var names []string
@@ -211,10 +211,10 @@ func TestDamagedFiles(t *testing.T) {
 		names = append(names, found...)
 	}
 
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	detected := 0
-	for i := range lane.Pick(40, 150, 3000) {
+	for i := range suite.Pick(40, 150, 3000) {
 		name := names[i%len(names)]
 		original, err := os.ReadFile(name)
 		if err != nil {

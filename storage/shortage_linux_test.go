@@ -6,13 +6,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestMergeWaitsForDescriptors: whichever file a merge cannot open, the error is one after which Run tries again.
 func TestMergeWaitsForDescriptors(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	l := open(t, storage.Options{TailBytes: 1})
 	segmentsOf(t, l, 5, 10, 100, 1)
 	check(t, l.ApplyMerge(l.PlanRun(1, 3)))

@@ -13,7 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -48,7 +48,7 @@ func askStatus(t *testing.T, n *brokertest.Node, name string, features ...string
 // TestStatusOfANodeThatStartsWithoutAMajority: it answers by the policy and the revocations at the end of its log,
 // which it cannot apply, and by the cluster's once it has caught up.
 func TestStatusOfANodeThatStartsWithoutAMajority(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	policy := func(observer string) []byte {
 		return []byte(`bindings:
   - {identity: spiffe://test.example/client/root, allow: [{verbs: [admin, observe]}]}
@@ -127,7 +127,7 @@ func TestStatusOfANodeThatStartsWithoutAMajority(t *testing.T) {
 
 // TestEmptyNodeTellsNoStatus: without a policy on its disk, nobody has the right observe.
 func TestEmptyNodeTellsNoStatus(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3, Memory: true})
 		defer startLater(t, c, "n1")()
@@ -142,7 +142,7 @@ func TestEmptyNodeTellsNoStatus(t *testing.T) {
 
 // TestUnknownValuesAreAbsent: no metric shows 0, or an old value, for what a node cannot know.
 func TestUnknownValuesAreAbsent(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true})
 		absent := func(when string, n *brokertest.Node, names ...string) {
@@ -187,7 +187,7 @@ func TestUnknownValuesAreAbsent(t *testing.T) {
 // TestHealthyStartWarnsOfNothing: nodes do not start at the same moment, and an election takes seconds. A node that
 // stays alone does warn.
 func TestHealthyStartWarnsOfNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		var said lockedBuffer
 		c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3, Memory: true,
@@ -235,7 +235,7 @@ func (b *lockedBuffer) take() string {
 
 // TestStopBeforeClientsAreAccepted: the harness fails a test whose nodes log an error.
 func TestStopBeforeClientsAreAccepted(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()

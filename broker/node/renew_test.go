@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestThiefCannotRenewAway: a thief renews a stolen certificate twice before the admin revokes it.
@@ -156,7 +156,7 @@ func TestClusterOutlivesItsCertificates(t *testing.T) {
 // TestClientRenewsItself uses real time, because a client watches its files. It publishes until it has
 // reconnected with a renewed certificate.
 func TestClientRenewsItself(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	pki := identitytest.New(t)
 	n := brokertest.Start(t, brokertest.Options{PKI: pki, Change: func(o *node.Options) {
 		o.Source, o.Identity, o.Issuer = nil, identityOf(pki.Save("n1", pki.Broker("n1"))), pki.Authority

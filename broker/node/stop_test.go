@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func isLocked(dir string) bool {
@@ -50,7 +50,7 @@ func TestCancelledOpen(t *testing.T) {
 
 // TestStopWithHungDisk: Shutdown gives up, and keeps the data folder locked.
 func TestStopWithHungDisk(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	c := brokertest.NewCluster(t, brokertest.Options{})
 	o := c.NodeOptions("n1")
 	o.Replica.StallReject = 0 // the default

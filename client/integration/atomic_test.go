@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // to is a record for an atomic publish.
@@ -143,7 +143,7 @@ func TestAtomicDenied(t *testing.T) {
 // both topics, and each answer is true.
 func TestAtomicThroughCuts(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 12_000, most: 30_000}
 	const clients, batches = 3, 12
 	var work sync.WaitGroup

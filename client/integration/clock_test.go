@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestLogTimeAhead: all nodes began with clocks that were 40 s or years ahead, which were set right later. Log time
 // never goes back, and all delays still last as long as they should, even across a leader change.
 func TestLogTimeAhead(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "is not near log time")
 	for name, by := range map[string]time.Duration{"40 s": 40 * time.Second, "years": 5 * 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {

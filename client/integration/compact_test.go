@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func createCompacted(t *testing.T, c *client.Client) {
@@ -93,7 +93,7 @@ func openTable(t *testing.T, c *client.Client, onChange func(*client.Message)) *
 
 // TestCompactedCluster: three nodes, one of them late, end with the same segments, also after a change of the leader.
 func TestCompactedCluster(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		createCompacted(t, c)

@@ -23,7 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // derivesContext takes a context, but does not wait and returns no error.
@@ -184,7 +184,7 @@ func declaredCalls(t *testing.T) (names []string) {
 // TestContextOfEveryCall: while the broker is silent, every call returns when its context ends, with the same error.
 // The end of a context ends nothing that its call has opened.
 func TestContextOfEveryCall(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	declared, cause := declaredCalls(t), errors.New("the cause")
 	for name, end := range map[string]struct {
 		after time.Duration

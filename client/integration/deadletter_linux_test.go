@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDeadLetterWaitsForDescriptors: a record is not parked for good because its segment cannot be opened just now.
 func TestDeadLetterWaitsForDescriptors(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t, "too many open files")
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		s.createClusterGroup(1, client.GroupSpec{DeadLetter: "orders.dead"})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // deadOf lists the dead records of the group billing.
@@ -130,7 +130,7 @@ func TestDeadLetter(t *testing.T) {
 // TestDeadLetterDenied: a client that may not read a dead letter's original topic never gets it: not as a
 // subscriber to everything, not as a member of a group, and not by listing dead records.
 func TestDeadLetterDenied(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	node, admin := groupFixture(t, 2, client.GroupSpec{DeadLetter: "dead"})
 	settleAll(t, openConsumer(t, admin, 1), 2, 0)
 	if _, err := admin.Groups().Create(t.Context(), "undertaker", client.GroupSpec{Topics: []string{"dead"}},

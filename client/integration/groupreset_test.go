@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestGroupReset: a plan says what a reset would do and changes nothing; the reset does it once, and the group goes on
@@ -114,7 +114,7 @@ func TestGroupAlter(t *testing.T) {
 }
 
 func TestTooManyOwnPositions(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	c := dialNode(t, nodeOptions(brokertest.Start(t, brokertest.Options{}), "orders"))
 	total := uint32(0)
 	for _, partitions := range []uint32{3_333, 3_333, 3_333, 1, 1} {

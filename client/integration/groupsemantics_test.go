@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestGroupEnsured: creating a group again succeeds with the same settings and fails with different ones. A missing
@@ -102,7 +102,7 @@ func TestGroupOneByOne(t *testing.T) {
 // TestGroupManyMembers: 50 members and 50 publishers, each on a connection of its own; headers and bodies come as they
 // were sent.
 func TestGroupManyMembers(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const clientCount, records = 50, 20
 	node, _ := groupFixture(t, 0, client.GroupSpec{})
 	sent := client.Headers{{Name: "a\x00b\nc", Value: []byte("\x00\n")}, {Name: "", Value: []byte("")}}

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // storm is members of a group that come and go on changing nodes, and what they saw.
@@ -27,8 +27,8 @@ type storm struct {
 // other nodes lead or are killed. Every record is acknowledged in the end, none is skipped, and settling a superseded
 // delivery never counts.
 func TestG01Storm(t *testing.T) {
-	lane.Slow(t)
-	for seed := range uint64(lane.Pick(1, 2, 50)) {
+	suite.Need(t, suite.Full)
+	for seed := range uint64(suite.Pick(1, 2, 50)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, s *testCluster) { runStorm(s, rand.New(rand.NewPCG(seed, 0))) })
 		})

@@ -7,15 +7,15 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestR03Group transfers leadership repeatedly while members on every node work on what is published. Nobody fails and
 // no lease expires, so every record is delivered once, and every acknowledgement counts, even those in flight when the
 // coordinator moves.
 func TestR03Group(t *testing.T) {
-	lane.Slow(t)
-	transfers := lane.Pick(2, 4, 100)
+	suite.Need(t, suite.Full)
+	transfers := suite.Pick(2, 4, 100)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		admin := s.createClusterGroup(0, client.GroupSpec{AckWait: time.Minute})
 		var mu sync.Mutex

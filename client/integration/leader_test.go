@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // These tests run against three whole nodes, in a bubble.
@@ -221,7 +221,7 @@ func (c *testCluster) holds(cl *client.Client, n int) {
 // TestMoveToLeader: a client that publishes through a follower moves publishing to the leader, and follows each leader
 // change once, even to its own node. Its first connection stays. Nothing is lost, duplicated or out of order.
 func TestMoveToLeader(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		c := s.dial(home)
@@ -290,7 +290,7 @@ func TestMoveUnreachable(t *testing.T) {
 // TestMoveCut: connections to the leader end again and again. Publishing goes on through the client's own node; it
 // comes back to the leader at a bounded rate, and nothing is lost, duplicated or out of order.
 func TestMoveCut(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		leader := s.Leader().Addr
 		c := s.dial(s.follower())

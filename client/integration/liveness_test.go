@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // vanish takes a node's machine off all networks: nothing that was sent arrives, and no connection ends.
@@ -43,7 +43,7 @@ func (c *testCluster) reappear(n *brokertest.Node) {
 // TestMachineVanishes: the machine of a node is gone, and no connection to it ended. Clients that publish there go on
 // at another node within 8 s, and those that only wait for records within 12 s. Each record is there once, in order.
 func TestMachineVanishes(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, pick := range map[string]func(*testCluster) *brokertest.Node{
 		"leader": func(s *testCluster) *brokertest.Node { return s.Leader() }, "follower": (*testCluster).follower} {
 		t.Run(name, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // These tests run against a whole node: real TLS, real raft, real storage.
@@ -71,9 +71,9 @@ func TestNodeRoundTrip(t *testing.T) {
 // Connections of publisher and reader break at random points: nothing is lost, duplicated or reordered, and the reader
 // sees it all as one stream.
 func TestNodeThroughCuts(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	n := brokertest.Start(t, brokertest.Options{})
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 40_000, most: 250_000}
 	opts := nodeOptions(n, "orders")
 	opts.Dialer = dialer.dial
@@ -501,7 +501,7 @@ func TestNodeStarts(t *testing.T) {
 // T-17 against a whole node: certificate and key are renewed under load; every record
 // is acknowledged, and the node sees the new certificate from the next connection on.
 func TestT17NodeRotation(t *testing.T) {
-	lane.Need(t, 2, "T-17")
+	suite.Need(t, suite.Full, "T-17")
 	n := brokertest.Start(t, brokertest.Options{})
 	opts := nodeOptions(n, "orders")
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(1, 2)), least: 20_000, most: 60_000}

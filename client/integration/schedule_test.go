@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // waiting lists the scheduled records.
@@ -34,7 +34,7 @@ func (c *testCluster) as(name string) func(*client.Options) {
 // TestSchedule: records wait until they are due, over a change of the leader and restarts, and each is delivered once,
 // with its publisher. What was cancelled is not, and no subscription or group sees the ones that wait.
 func TestSchedule(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.follower())
 		everything := subscribe(t, c, client.SubscribeOptions{Topics: []string{">"}, From: client.Earliest()})
@@ -111,7 +111,7 @@ func TestSchedule(t *testing.T) {
 // TestScheduleAsksAgain: a record is delivered by the right that its publisher has when it is due. Without one
 // it is held, where publisher and admins see it, and tried again.
 func TestScheduleAsksAgain(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		policy := func(who, topics string) {
 			s.Leader().SetPolicy(t, brokertest.PolicyFor(who, "publish", topics))

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestPatientRecord: the leader moves a long-waiting record forward, so that those delivered since do not stay on the
 // disk. It is delivered as it was published.
 func TestPatientRecord(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
 		patient, err := c.Schedule(t.Context(), "later", client.Record{Key: []byte("k"), Body: body(0)},

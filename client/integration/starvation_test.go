@@ -8,13 +8,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestO08SmallBesideLarge: while others publish records of nearly 1 MiB and never rest, one that publishes 1 KiB at a
 // time gets every answer, and so do they.
 func TestO08SmallBesideLarge(t *testing.T) {
-	lane.Need(t, 2, "O-08")
+	suite.Need(t, suite.Full, "O-08")
 	const small = 10
 	n := brokertest.Start(t, brokertest.Options{})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -53,7 +53,7 @@ func TestO08SmallBesideLarge(t *testing.T) {
 // TestO08HotKey: a subscriber of a topic in which one key has nearly all records gets those of the others between them,
 // not behind them.
 func TestO08HotKey(t *testing.T) {
-	lane.Need(t, 2, "O-08")
+	suite.Need(t, suite.Full, "O-08")
 	const hot, cold = 20_000, 30
 	n := brokertest.Start(t, brokertest.Options{})
 	c := dialNode(t, nodeOptions(n, "orders"))

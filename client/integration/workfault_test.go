@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // isolate holds or releases all links of a node.
@@ -96,7 +96,7 @@ func TestSuspectIdlesOtherHandlersOnlyBriefly(t *testing.T) {
 }
 
 func TestWorkerLeavesAnIsolatedNodeInTime(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, role := range []string{"follower", "leader", "silent follower", "silent leader"} {
 		t.Run(role, func(t *testing.T) {
 			withWorkQueue(t, 3, client.GroupSpec{}, func(t *testing.T, q *workQueue) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // workQueue is the topic "orders" with the group "billing", in a bubble. A record says how long its job takes.
@@ -271,7 +271,7 @@ func TestOnlyTheCulpritDies(t *testing.T) {
 }
 
 func TestNewJobsGetAShareBesideRetries(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		q.add(10, 0)
 		q.work(q.connect("a", nil), client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {

@@ -31,7 +31,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func must[T any](v T, err error) T {
@@ -230,7 +230,7 @@ func (d damaged) Get(ctx context.Context, name string, offset, length int64) (io
 }
 
 func TestRestoreFromTheArchive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	h := newHistory(t)
 
 	t.Run("the entry before a topic was deleted", func(t *testing.T) {

@@ -25,7 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -146,7 +146,7 @@ func (w *watchedBucket) List(ctx context.Context, prefix, after string) iter.Seq
 }
 
 func TestVerifyNamesAllDamageInTheTier(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := newTieredSite(t)
 		first := s.offload("orders", 8)
@@ -205,7 +205,7 @@ func TestVerifyNamesAllDamageInTheTier(t *testing.T) {
 }
 
 func TestVerifyIgnoresObjectsOfDeletedRecords(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := newTieredSite(t)
 		first, second := s.offload("orders", 2), s.offload("orders", 3)
@@ -223,7 +223,7 @@ func TestVerifyIgnoresObjectsOfDeletedRecords(t *testing.T) {
 
 // TestSnapshotLacksTieredRecordsOnlyWithConsent: a request without consent is also that of an older client.
 func TestSnapshotLacksTieredRecordsOnlyWithConsent(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := newTieredSite(t)
 		save := func(consent bool) (*recovery.SnapshotReport, error) {

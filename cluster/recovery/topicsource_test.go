@@ -24,7 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // readTopic returns the body at each offset of a topic with one partition, and "-" for an offset without a record.
@@ -90,7 +90,7 @@ func (h *history) appendEntry(t *testing.T, w archive.Writer, commands ...[]byte
 }
 
 func TestTopicIsReadFromTheArchive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	h := newHistory(t)
 	removePayments := state.Encode(&state.DeleteTopic{Name: "payments", By: "operator"})
 
@@ -264,7 +264,7 @@ func (s *tieredSite) removeRecords(segment uint64, id topic.PartitionID, offsets
 }
 
 func TestRecordsThatMergesRemovedDoNotReturn(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := newTieredSite(t)
 		s.settle()
@@ -315,7 +315,7 @@ func TestRecordsThatMergesRemovedDoNotReturn(t *testing.T) {
 }
 
 func TestRemovedTopicIsReadFromTheTier(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := newTieredSite(t)
 		s.offload("orders", 3)

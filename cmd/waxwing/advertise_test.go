@@ -9,13 +9,13 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDefaultAdvertisedAddress: without advertise.client, a node names a host that clients can reach and will accept.
 func TestDefaultAdvertisedAddress(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct{ listen, names, join, want string }{
 		"only localhost":      {":0", "", "", "localhost"},
 		"an IPv6 address":     {":0", "--dns *.example.org --ip 2001:db8::1", "", "2001:db8::1"},

@@ -12,14 +12,14 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestInterruptedRestoreIsEncrypted turns the archive on, loses the node, and undoes a topic rm.
 // The restore is killed twice, and gets the key for its folder only the second time, from a configuration.
 func TestInterruptedRestoreIsEncrypted(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s, w := newBrokerProcess(t), newPageCommands(t)
 	url := "file://" + s.path("bucket")

@@ -10,14 +10,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestPausedNodeServesNobodyRevoked pauses a follower for longer than its policy and revocations stay valid. Clients
 // that were revoked meanwhile are already waiting at its port when it resumes. It must not serve them, whatever it has
 // received by then.
 func TestPausedNodeServesNobodyRevoked(t *testing.T) {
-	lane.Need(t, 3, "T-06")
+	suite.Need(t, suite.Nightly, "T-06")
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // result runs a bench, which must succeed, and returns its result.
@@ -64,26 +64,26 @@ var benchScenarios = []struct {
 }
 
 // TestBench runs each scenario briefly on brokers that the bench starts, and checks that all figures are there, not
-// their values. In lane 2, scenarios that kill no broker share three nodes. TestBenchReport covers the others, and all
-// of them on one node.
+// their values. In the full suite, scenarios that kill no broker share three nodes. TestBenchReport covers the others,
+// and all of them on one node.
 func TestBench(t *testing.T) {
 	all := t
 	var three *commandLine
-	for _, target := range lane.Pick([]string{"self"}, []string{"self", "dev3"}, []string{"self", "dev1", "dev3"}) {
+	for _, target := range suite.Pick([]string{"self"}, []string{"self", "dev3"}, []string{"self", "dev1", "dev3"}) {
 		for _, s := range benchScenarios {
 			t.Run(target+"/"+s.name, func(t *testing.T) {
 				if s.rows[target] == 0 {
 					t.Skip("it needs several nodes")
 				}
 				if s.name != "pub" {
-					lane.Need(t, 2, "bench")
+					suite.Need(t, suite.Full, "bench")
 				}
 				if !s.shared || target == "self" && s.name != "pub" {
-					lane.Need(t, 3, "bench")
+					suite.Need(t, suite.Nightly, "bench")
 				}
 
 				d, against := newCommandLine(t), target
-				if target == "dev3" && lane.Current() == 2 {
+				if target == "dev3" && suite.Current() == suite.Full {
 					if three == nil {
 						three = newCommandLine(all)
 						three.dev("--nodes", "3")
@@ -92,7 +92,7 @@ func TestBench(t *testing.T) {
 				}
 
 				d.t = t
-				list := append([]string{s.name, "--against", against, "--duration", lane.Pick("100ms", "100ms", "1s"),
+				list := append([]string{s.name, "--against", against, "--duration", suite.Pick("100ms", "100ms", "1s"),
 					"--warmup", "50ms"}, s.list...)
 				checkBench(t, d.result(list...), target, against, s.rows[target])
 				if d != three {
@@ -105,7 +105,7 @@ func TestBench(t *testing.T) {
 
 // TestBenchHandshakeIsBrief: three rows and a sentence that fit a terminal. The rest comes with -v.
 func TestBenchHandshakeIsBrief(t *testing.T) {
-	lane.Need(t, 2, "bench")
+	suite.Need(t, suite.Full, "bench")
 	d := newCommandLine(t)
 	list := []string{"bench", "handshake", "--against", "self", "--conns", "2", "--msgs", "20", "--warmup", "0s"}
 	lead := regexp.MustCompile(`(?m)^full handshake for each record +\d.*\nresumed handshake for each record +\d.*\n` +
@@ -181,7 +181,7 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 
 // TestBenchDelay: no acknowledgement is faster than the round trips that were added.
 func TestBenchDelay(t *testing.T) {
-	lane.Need(t, 2, "bench")
+	suite.Need(t, suite.Full, "bench")
 	r := newCommandLine(t).result("pub", "--against", "dev3", "--delay", "40ms", "--delay-on", "nodes,clients",
 		"--window", "1", "--msgs", "5", "--warmup", "0s")
 	if f, _ := r.Runs[0].Rows[0].Get("publish p50"); f.Value < 79 {
@@ -191,7 +191,7 @@ func TestBenchDelay(t *testing.T) {
 
 // TestBenchContext measures an existing broker through its metrics, and checks that impossible requests are refused.
 func TestBenchContext(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	p, _ := d.dev()
 	r := d.result("pub", "--against", "dev", "--msgs", "100", "--warmup", "0s", "--metrics", p.Ready.HTTPS, "--runs",
@@ -229,7 +229,7 @@ func TestBenchContext(t *testing.T) {
 
 // TestBenchInterrupt interrupts a bench and checks that it prints the results so far.
 func TestBenchInterrupt(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	d.dev()
 	cmd := d.command(d.program, "bench", "pub", "--against", "dev", "--duration", "1h", "--warmup", "0s", "--window",
@@ -265,7 +265,7 @@ func TestBenchInterrupt(t *testing.T) {
 // TestBenchFailoverContext measures brokers that the bench did not start: it asks the user to kill one, and continues
 // with the others.
 func TestBenchFailoverContext(t *testing.T) {
-	lane.Need(t, 2, "bench")
+	suite.Need(t, suite.Full, "bench")
 	d := newCommandLine(t)
 	p, _ := d.dev("--nodes", "3")
 	nodes := devProcesses(t, p)
@@ -312,7 +312,7 @@ func TestBenchFailoverContext(t *testing.T) {
 
 // TestBenchFiles writes a result in every format and compares two results.
 func TestBenchFiles(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	d.dev()
 	list := []string{"bench", "latency", "--against", "dev", "--msgs", "200", "--rate", "2000", "--warmup", "0s",
@@ -398,7 +398,7 @@ func (l *commandLine) report(target string, list ...string) []*bench.Result {
 
 // TestBenchReport writes a report of all scenarios on one node and checks the page.
 func TestBenchReport(t *testing.T) {
-	lane.Need(t, 2, "bench")
+	suite.Need(t, suite.Full, "bench")
 	t.Parallel()
 	d := newCommandLine(t)
 	if results := d.report("dev1", "--profile", "profiles"); len(results) != 18 {
@@ -453,7 +453,7 @@ func (l *commandLine) hasProfiles(dir string, processes ...string) {
 
 // TestBenchKills runs the scenarios on three nodes that kill brokers or move between them.
 func TestBenchKills(t *testing.T) {
-	lane.Need(t, 2, "bench")
+	suite.Need(t, suite.Full, "bench")
 	t.Parallel()
 	d := newCommandLine(t)
 	if results := d.report("dev3", "--only", "handshake,connections,failover"); len(results) != 3 {

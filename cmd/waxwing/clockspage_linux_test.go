@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/wallclock"
 )
 
@@ -23,7 +23,7 @@ type clockSite struct {
 
 // TestClocksPage sets clocks wrong in several ways. The certificates of the nodes last 30 days, and are due after 20.
 func TestClocksPage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 
 	s := &clockSite{machines: newMachines(t, 3), clocks: map[*machine]*wallclock.Clock{}}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // threeNodes is a cluster of three broker processes.
@@ -67,9 +67,9 @@ func (n *threeNodes) dialOnly(name string, node int) *client.Client {
 // TestC01KillNineOfThree kills the leader of three nodes repeatedly while a client publishes. Another node takes over,
 // the client finds it, and every acknowledged record exists once and in order.
 func TestC01KillNineOfThree(t *testing.T) {
-	lane.Need(t, 2, "C-01")
+	suite.Need(t, suite.Full, "C-01")
 	t.Parallel()
-	kills := lane.Pick(0, 2, 50)
+	kills := suite.Pick(0, 2, 50)
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
@@ -94,7 +94,7 @@ func TestC01KillNineOfThree(t *testing.T) {
 // the old leader acknowledges nothing, its client moves to the new one, and a linearizable read that waited in its
 // socket shows the records of the new leader.
 func TestR02StoppedLeader(t *testing.T) {
-	lane.Need(t, 2, "R-02")
+	suite.Need(t, suite.Full, "R-02")
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
@@ -189,8 +189,8 @@ func (l *load) end() {
 // TestR03PlannedStop stops the leader with SIGTERM repeatedly while clients of all three nodes publish. No publish
 // fails, and no record is lost, duplicated or reordered.
 func TestR03PlannedStop(t *testing.T) {
-	lane.Need(t, 2, "R-03")
-	stops := lane.Pick(0, 1, 40)
+	suite.Need(t, suite.Full, "R-03")
+	stops := suite.Pick(0, 1, 40)
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	for stop := range stops {
@@ -246,7 +246,7 @@ func TestR03PlannedStop(t *testing.T) {
 
 // TestC04BeginningCutShort kills the node that creates the cluster at each step. After a restart it completes the step.
 func TestC04BeginningCutShort(t *testing.T) {
-	lane.Need(t, 2, "C-04")
+	suite.Need(t, suite.Full, "C-04")
 	t.Parallel()
 	for _, at := range []string{"node.write=crash-before", "node.rename=crash-after", "raft.set=crash-before",
 		"raft.set=crash-after", "raft.append=crash-before", "raft.append=crash-after",

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const (
@@ -50,7 +50,7 @@ func (m *machines) startByPage(edit func(string) string) {
 // TestClusterPage follows the page on five machines. It only shortens the lifetimes of the certificates, and then
 // outlives all of them.
 func TestClusterPage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newMachines(t, 4)
 	s.startByPage(strings.NewReplacer("cluster init", "cluster init --ttl 45s --admin-ttl 45s").Replace)
@@ -119,7 +119,7 @@ func (m *machine) expiry(file string) time.Time {
 // TestElectionWithoutDNS kills the leader while the DNS server is silent. The followers have been restarted, so that
 // one has only accepted links from the other.
 func TestElectionWithoutDNS(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newMachines(t, 3)
 	s.startByPage(func(line string) string { return line })
@@ -146,7 +146,7 @@ func TestElectionWithoutDNS(t *testing.T) {
 // TestAllNodesMove gives a cluster of IPv4 and IPv6 hosts new addresses. One node gets the old address of another, and
 // nothing answers at the other old ones.
 func TestAllNodesMove(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newMachines(t, 3)
 	s.startByPage(strings.NewReplacer("n1.example.org", "10.7.0.1", "n2.example.org", "fd07::2", "n3.example.org",

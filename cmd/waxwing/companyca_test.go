@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // withCompanyCA runs the openssl commands of docs/operations/certificates.md for a node, and then more in the same
@@ -23,7 +23,7 @@ func withCompanyCA(t *testing.T, node, more string) *pageCommands {
 
 // TestReadmeCompanyCA follows docs/guides/getting-started.md with a company's root and intermediate.
 func TestReadmeCompanyCA(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct{ file, identity string }{
 		"DNS names only":   {"orders", "dns:orders.services.example.com"},
 		"common name only": {"billing", "cn:billing"},
@@ -50,7 +50,7 @@ func TestReadmeCompanyCA(t *testing.T) {
 
 // TestCommonNameBroker: neither the broker's certificate nor the client's has anything but a common name.
 func TestCommonNameBroker(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const page = "docs/operations/certificates.md"
 	w := withCompanyCA(t, "n1", `openssl req $issue -subj /CN=n1.brokers.example.com \
 		-addext extendedKeyUsage=serverAuth,clientAuth -keyout n1.key -out n1.crt; cat issuing.crt >> n1.crt`)
@@ -105,7 +105,7 @@ var certificateSources = []struct{ name, identity, script string }{
 
 // TestCertificateSources publishes with a certificate of each source to a broker with the configuration of the page.
 func TestCertificateSources(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	var script, policy strings.Builder
 	script.WriteString(`sign() {
 		openssl req -config /dev/null -x509 -days 1 -key tls.key -CA ../issuing.crt -CAkey ../issuing.key "$@" > tls.crt
@@ -130,7 +130,7 @@ func TestCertificateSources(t *testing.T) {
 
 // Strimzi's certificates of clients have no extended key usage.
 func TestClientWithoutUsage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	w := withCompanyCA(t, "n1", `openssl req $issue -subj /CN=billing -keyout billing.key -out billing.crt
 		cat issuing.crt >> billing.crt`)
 	config := w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text)
@@ -143,7 +143,7 @@ func TestClientWithoutUsage(t *testing.T) {
 }
 
 func TestServerCertificateOfAnotherCA(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	w := withCompanyCA(t, "n1", `
 		openssl req $issue -subj /CN=n1 -addext subjectAltName=DNS:n1.brokers.example.com \
 			-addext extendedKeyUsage=clientAuth -keyout n1.key -out n1.crt
@@ -163,7 +163,7 @@ func TestServerCertificateOfAnotherCA(t *testing.T) {
 
 // The command in each error must give a file that works.
 func TestOtherFormatsNameTheirConversion(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	w := withCompanyCA(t, "n1", `
 		openssl x509 -in orders.crt -outform DER -out DER
 		openssl crl2pkcs7 -nocrl -certfile orders.crt -out P7B

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // runDemo runs the demo with injected faults in a temporary folder, which must be empty afterwards.
@@ -42,7 +42,7 @@ func TestDemo(t *testing.T) {
 
 // TestDemoSeesFaults injects a fault into each step. The demo must fail in exactly that step.
 func TestDemoSeesFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	replace := func(d *dev.Demo, request ca.Request) {
 		if err := d.Issue(request); err != nil {
 			t.Error(err)

@@ -20,8 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // commandLine runs the program as a user would, with its own folders for contexts and temporary files.
@@ -128,7 +128,7 @@ func (l *commandLine) contexts() (names []string, dev string) {
 
 // TestDev runs the example commands and checks what is left after dev has stopped.
 func TestDev(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	d.must("pki", "init", "prod", "--trust-domain", "prod.example")
 	d.must("cert", "issue", "me", "--pki", "prod", "-o", "prod")
@@ -186,7 +186,7 @@ func TestDev(t *testing.T) {
 
 // TestDevKeepsItsFolder kills dev --dir, starts it again, and starts a second one at the same time.
 func TestDevKeepsItsFolder(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	p, _ := d.dev("--dir", "kept")
 	d.must("pub", "greetings.en", "hello")
@@ -235,7 +235,7 @@ func TestDevKeepsItsFolder(t *testing.T) {
 
 // TestDevForPrograms: the fixtures of the libraries read one line of JSON, and the user's contexts stay as they are.
 func TestDevForPrograms(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, nodes := range []int{1, 3} {
 		d := newCommandLine(t)
 		p, lines := d.dev("-o", "json", "--no-context", "--dir", "kept", "--nodes", strconv.Itoa(nodes))
@@ -274,7 +274,7 @@ func TestDevForPrograms(t *testing.T) {
 // TestDevNodes runs three brokers, kills the leader and continues without it. A second start on the same folder has all
 // records.
 func TestDevNodes(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	p, lines := d.dev("--dir", "kept", "--nodes", "3")
 	if len(lines) != 5 {
@@ -299,7 +299,7 @@ func TestDevNodes(t *testing.T) {
 	}
 
 	d.must("pub", "greetings.en", "again")
-	if lane.Current() > 1 { // it takes 10 s
+	if suite.Current() >= suite.Full { // it takes 10 s
 		minority(d, nodes, leader[1])
 	}
 	if err := p.Stop(t.Context()); err != nil {
@@ -329,7 +329,7 @@ func TestDevNodes(t *testing.T) {
 // TestDevArchive runs the commands of docs/operations/tiering.md, and reads a tiered record after a start without the
 // flag.
 func TestDevArchive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	page, err := os.ReadFile("../../docs/operations/tiering.md")
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // eioCall is a system call to fail, with the number of times that a short run makes it in one thread.
@@ -212,7 +212,7 @@ func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j
 
 // TestD01DiskFails makes each kind of system call fail with EIO in the real program.
 func TestD01DiskFails(t *testing.T) {
-	lane.Need(t, 2, "D-01")
+	suite.Need(t, suite.Full, "D-01")
 	t.Parallel()
 	type failure struct {
 		call string
@@ -221,7 +221,7 @@ func TestD01DiskFails(t *testing.T) {
 
 	var failures []failure
 	switch {
-	case lane.Current() == 2:
+	case suite.Current() == suite.Full:
 		for _, c := range eioCalls {
 			for _, n := range []int{1, c.hits} {
 				failures = append(failures, failure{c.name, n})
@@ -253,7 +253,7 @@ func TestD01DiskFails(t *testing.T) {
 // TestD01Unreadable: if the disk cannot return the raft log, the broker does not start and ends with the right exit
 // code. The attempt loses nothing.
 func TestD01Unreadable(t *testing.T) {
-	lane.Need(t, 2, "D-01")
+	suite.Need(t, suite.Full, "D-01")
 	s := newBrokerProcess(t)
 	s.start()
 	j := &ackJournal{c: s.dial("orders")}
@@ -277,7 +277,7 @@ func TestD01Unreadable(t *testing.T) {
 // TestD01Stall makes the disk hang for longer than 5 s. Publishes are refused and resume by themselves when the disk
 // answers. With the default settings the broker ends itself after 10 s.
 func TestD01Stall(t *testing.T) {
-	lane.Need(t, 2, "D-01")
+	suite.Need(t, suite.Full, "D-01")
 	t.Parallel()
 	strace := needStrace(t, "D-01")
 	book := &logBuffer{wrote: make(chan struct{}, 1)}

@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // smallDisk mounts a small file system as the data folder, or skips the test.
@@ -217,14 +217,14 @@ func (d *fullDisk) check(topic string) {
 // numbers before the disk is full; reading, trimming and deleting still work, and the broker survives. When space
 // returns, it continues without a restart. It also starts after a crash on a disk without a free byte.
 func TestD07DiskFull(t *testing.T) {
-	lane.Need(t, 2, "D-07")
+	suite.Need(t, suite.Full, "D-07")
 	for _, c := range []struct {
 		kind string
 		mib  int64
 	}{{"tmpfs", 192}, {"tmpfs", 256}, {"ext4", 256}} {
 		t.Run(fmt.Sprintf("%s-%d", c.kind, c.mib), func(t *testing.T) {
 			if c.kind == "tmpfs" && c.mib > 192 {
-				lane.Need(t, 3, "D-07")
+				suite.Need(t, suite.Nightly, "D-07")
 			}
 
 			d := newFullDisk(t, c.kind, c.mib<<20)
@@ -333,7 +333,7 @@ func (d *fullDisk) crash() {
 // TestD07TooSmall: a broker does not start on a disk that could not take a record, and names the setting to change.
 // With that setting it takes records.
 func TestD07TooSmall(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 64<<20)
 	code, words := s.startFails()
@@ -364,7 +364,7 @@ func TestD07TooSmall(t *testing.T) {
 
 // TestD07FullBefore: a disk that is full before the first start leads to a clear message.
 func TestD07FullBefore(t *testing.T) {
-	lane.Need(t, 2, "D-07")
+	suite.Need(t, suite.Full, "D-07")
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 192<<20)
 	give := s.fill(0)

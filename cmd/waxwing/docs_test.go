@@ -12,8 +12,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // testedCommands says which test runs which commands of the documentation. A block that no test can run has a comment
@@ -96,7 +96,7 @@ func isTested(page, line string) bool {
 
 // TestDevPages runs the commands of pages that expect a broker started by `waxwing dev`.
 func TestDevPages(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	w := newPageCommands(t)
 	w.broker, _ = w.dev()
 	for _, page := range []string{"compacted-topics", "work-queues", "tls", "policy"} {
@@ -122,7 +122,7 @@ func TestDevPages(t *testing.T) {
 // TestDocumentedCommands runs all commands of docs/reference/cli.md in order, with real values for the placeholders.
 // Each exit code must match the page.
 func TestDocumentedCommands(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
@@ -148,7 +148,7 @@ func TestDocumentedCommands(t *testing.T) {
 // TestCertificatePage follows docs/operations/certificates.md: a company CA with an intermediate, certificates with DNS
 // names only and with a common name only, and a message from one to the other.
 func TestCertificatePage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const page = "docs/operations/certificates.md"
 	w := withCompanyCA(t, "n1", "")
 	w.write("waxwing.yaml", w.filled(blockWith(t, page, "trust_domain:").text))
@@ -172,7 +172,7 @@ func TestCertificatePage(t *testing.T) {
 
 // TestApplyPage follows docs/guides/apply.md.
 func TestApplyPage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	const page = "docs/guides/apply.md"
 	w := newPageCommands(t)
@@ -301,7 +301,7 @@ const gettingStarted = "docs/guides/getting-started.md"
 
 // TestReadmeCommands runs the quick start of the README, and the pages that continue it with own certificates.
 func TestReadmeCommands(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	w := newPageCommands(t)
 	w.write("waxwing.yaml", blockWith(t, gettingStarted, "trust_domain:").text)
 	w.write("policy.yaml", blockWith(t, gettingStarted, "bindings:").text)
@@ -327,7 +327,7 @@ func TestReadmeCommands(t *testing.T) {
 
 // TestReadmeWorker compiles the Go worker of the README, and runs it. The libraries test the other two.
 func TestReadmeWorker(t *testing.T) {
-	lane.Need(t, 2, "the Go compiler")
+	suite.Need(t, suite.Full, "the Go compiler")
 	w := newPageCommands(t)
 	w.write("main.go", `package main
 		import ("context"; "fmt"; "github.com/waxwing-mq/waxwing/client")

@@ -18,8 +18,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func newDataKey() string {
@@ -121,7 +121,7 @@ func (e *encrypted) fingerprint(dir string) [sha256.Size]byte {
 // TestEncryption follows docs/operations/encryption.md: it turns encryption on in a running cluster, changes the key,
 // and turns it off on one node.
 func TestEncryption(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := &encrypted{smallDisks: &smallDisks{brokerProcess: newThreeNodes(t).brokerProcess}, secrets: secrets{}}
 	settings := map[string]string{"storage.segment_bytes": "1048576"}

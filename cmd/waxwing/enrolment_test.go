@@ -11,12 +11,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestEnrolmentPage sets up an issuing node by hand, follows docs/operations/enrolment.md, and then makes mistakes.
 func TestEnrolmentPage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const page = "docs/operations/enrolment.md"
 	w := newPageCommands(t)
 	w.write("waxwing.yaml", `node: {id: n1, data_dir: data}

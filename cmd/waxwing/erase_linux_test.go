@@ -14,8 +14,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // secrets are the bodies of records that get deleted, by the way in which that happens.
@@ -57,7 +57,7 @@ func (s secrets) in(t *testing.T, root string) []string {
 // TestErase deletes records in every way, between others that stay. A backup has none of them at once, and the disks
 // have none after storage erase, or after they have caught up. All other records can still be read.
 func TestErase(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := &smallDisks{brokerProcess: newThreeNodes(t).brokerProcess}
 	s.Set(map[string]string{"storage.retention_interval": "1s"})
@@ -161,7 +161,7 @@ func TestErase(t *testing.T) {
 
 // TestEraseOnFullDisks: a round does not take the last space of a node. One that had no room erases once it has.
 func TestEraseOnFullDisks(t *testing.T) {
-	lane.Need(t, 3, "small disk")
+	suite.Need(t, suite.Nightly, "small disk")
 	logtest.Expect(t)
 	s, gone := startOnDisks(t, "tmpfs", 256, 256, 256), secrets{}
 	full := slices.IndexFunc(s.IDs, func(id string) bool { return id != s.Leader() })

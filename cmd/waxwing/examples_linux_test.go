@@ -15,14 +15,14 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestShellService runs the example against three broker processes. The libraries test those in Python and Node.
 func TestShellService(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, program := range []string{"curl", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%s is missing; install the packages curl and jq", program)

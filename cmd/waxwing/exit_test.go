@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestExitCodes checks the exit code of each error, plain and wrapped. The scripts get most of the codes from real
@@ -94,7 +94,7 @@ func TestExitCodesAreDocumented(t *testing.T) {
 // TestInterrupted interrupts pub while it waits for input, and sub while it waits for records. The results so far are
 // printed, and the exit code is that of an interrupt.
 func TestInterrupted(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	d.dev()
 	for name, list := range map[string][]string{

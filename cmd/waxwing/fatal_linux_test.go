@@ -9,13 +9,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestHangsUpFirst: a broker that ends itself first closes all connections and stops accepting, because its process may
 // stay as long as the disk hangs.
 func TestHangsUpFirst(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.start(failpoint.EnvVar+"=fsm.apply=error@12", staysAlive+"=1")
 	lost := make(chan struct{})

@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const fipsOnly = "GODEBUG=fips140=only"
 
 // TestClusterWithFIPSOnly runs three nodes and the commands with only approved algorithms. What needs others says so.
 func TestClusterWithFIPSOnly(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true})}
 	if err := os.WriteFile(s.path("data.keys"), []byte(newDataKey()), 0o600); err != nil {

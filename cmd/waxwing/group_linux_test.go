@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // members are the member processes of a consumer group.
@@ -83,7 +83,7 @@ func (m *members) printed(seen *history.GroupRecorder) {
 // TestG01KillNine kills the leader and members, and pauses one for longer than the ack wait, while records are
 // published. Every record is handled by some member, and the ack floor only rises.
 func TestG01KillNine(t *testing.T) {
-	lane.Need(t, 2, "G-01")
+	suite.Need(t, suite.Full, "G-01")
 	m := &members{threeNodes: newThreeNodes(t)}
 	m.Start(threeNames...)
 	m.issue(ca.Request{Name: "member"})
@@ -137,7 +137,7 @@ func TestG01KillNine(t *testing.T) {
 
 	publish(200)
 	settled(100)
-	for round := range lane.Pick(0, 1, 20) {
+	for round := range suite.Pick(0, 1, 20) {
 		publish(1000)
 		leader := m.Leader()
 		m.Kill(leader)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // guidesProgram is one program for all Go examples of the guides. Its argument is the text of the example to run.
@@ -51,7 +51,7 @@ func guidesWithGo(t *testing.T) (pages []string) {
 // TestGuides follows each guide on a new broker: its commands, and its Go examples. CONTRIBUTING.md has the rules for
 // such pages. The libraries for Python and TypeScript have the same test.
 func TestGuides(t *testing.T) {
-	lane.Need(t, 2, "the Go compiler")
+	suite.Need(t, suite.Full, "the Go compiler")
 	pages := guidesWithGo(t)
 	program := buildExamples(t, pages)
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // pods runs processes as a StatefulSet does: all have the same settings, and cluster.join names the first three.
@@ -75,7 +75,7 @@ func (n *threeNodes) endsRemoved(name string) {
 // TestPodsHealGrowAndShrink deletes each disk in turn, and goes from 3 to 5 nodes and back twice, while a client
 // publishes. Only shrinking needs a command.
 func TestPodsHealGrowAndShrink(t *testing.T) {
-	lane.Need(t, 3, "R-08")
+	suite.Need(t, suite.Nightly, "R-08")
 	t.Parallel()
 	s := pods{&threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}}
 	s.spawn(threeNames...)
@@ -122,7 +122,7 @@ func TestPodsHealGrowAndShrink(t *testing.T) {
 // TestReplaceCommand: join fails for a node that has lost its disk, and replace heals it. The old disk exits. If two
 // disks are lost, the third node says what to do, even after a restart.
 func TestReplaceCommand(t *testing.T) {
-	lane.Need(t, 3, "R-08")
+	suite.Need(t, suite.Nightly, "R-08")
 	t.Parallel()
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}
 	s.Start(threeNames...)

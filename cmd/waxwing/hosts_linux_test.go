@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // machines are hosts on one network. Each has its own namespaces for the network, for processes, and for /etc, /usr,
@@ -407,7 +407,7 @@ func (m *machine) awaitLog(text string) {
 }
 
 func TestEnteringANetworkEndsNoThread(t *testing.T) {
-	lane.Need(t, 2, "needs network namespaces")
+	suite.Need(t, suite.Full, "needs network namespaces")
 	m := newMachines(t, 1)
 
 	var threads []int

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDevKcat runs the two kcat commands exactly as dev prints them.
@@ -19,7 +19,7 @@ func TestDevKcat(t *testing.T) {
 		t.Skip("install kcat to run this test")
 	}
 
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	_, lines := d.dev("--dir", "with space")
 	for i, line := range lines[3:] {
@@ -31,7 +31,7 @@ func TestDevKcat(t *testing.T) {
 }
 
 func TestDoctorKafka(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const rules = `
 roles:
   app: {allow: [{verbs: [publish], topics: [orders]}, {verbs: [admin]}]}

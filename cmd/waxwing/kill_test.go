@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // brokerProcess is a broker process that is alone, with what the tests of this package do to it.
@@ -97,8 +97,8 @@ func (p *brokerProcess) tryDial(name string) (*client.Client, error) {
 // TestC01KillNine kills the broker at random moments while a client publishes. The test keeps the acknowledgements
 // outside the data folder: record i must be at offset i, exactly once, in order, with its bytes and its publisher.
 func TestC01KillNine(t *testing.T) {
-	kills := lane.Pick(2, 10, 1000)
-	random := rand.New(rand.NewPCG(lane.Seed(t), 0))
+	kills := suite.Pick(2, 10, 1000)
+	random := rand.New(rand.NewPCG(suite.Seed(t), 0))
 	s := newBrokerProcess(t)
 	s.start()
 	c := s.dial("orders")

@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // verifyEach checks each node separately for all acknowledged records.
@@ -21,12 +21,12 @@ func (n *threeNodes) verifyEach(j *journal, published int64, nodes ...int) {
 // TestC01KillAllOfThree kills and restarts all nodes at once, repeatedly and under load. Every acknowledged record is
 // on each of them, once and in order.
 func TestC01KillAllOfThree(t *testing.T) {
-	lane.Need(t, 2, "C-01")
+	suite.Need(t, suite.Full, "C-01")
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
-	kills := lane.Pick(0, 3, 30)
+	kills := suite.Pick(0, 3, 30)
 
 	for range kills {
 		j.some(500)
@@ -46,12 +46,12 @@ func TestC01KillAllOfThree(t *testing.T) {
 // TestR04MembersAndKills adds and removes nodes under load while others are killed: the new node, the leader, or an
 // uninvolved one. In the end all acknowledged records are on each member.
 func TestR04MembersAndKills(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
-	rounds := lane.Pick(0, 1, 8)
+	rounds := suite.Pick(0, 1, 8)
 
 	for round := range rounds {
 		name := fmt.Sprint("n", 4+round)

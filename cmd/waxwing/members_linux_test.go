@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // waxwing runs a command as an admin who knows all nodes.
@@ -91,7 +91,7 @@ func role(c *client.ClusterInfo, node string) string {
 // TestR04Processes lets a fourth node join, kills the leader and removes a node, while a client publishes.
 // No acknowledged record is lost, duplicated or reordered.
 func TestR04Processes(t *testing.T) {
-	lane.Need(t, 2, "R-04")
+	suite.Need(t, suite.Full, "R-04")
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
@@ -168,7 +168,7 @@ func exitCodeOf(err error) int {
 // TestStatusWithoutQuorum: the last node shows what it knows and reports the missing quorum with exit code 7. It
 // refuses linearizable reads, which a node with a majority answers.
 func TestStatusWithoutQuorum(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)

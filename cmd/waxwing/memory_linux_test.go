@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Figures of O-07.
@@ -21,10 +21,10 @@ const (
 // TestO07Memory: a broker with 512 MiB survives constant publishing, subscribers that never read, and readers of old
 // records.
 func TestO07Memory(t *testing.T) {
-	lane.Need(t, 2, "O-07")
+	suite.Need(t, suite.Full, "O-07")
 	t.Parallel()
 	most := loadMemory
-	if lane.RaceDetector() {
+	if suite.RaceDetector() {
 		most *= 4 // the race detector's own data is memory of the broker, too
 	}
 

@@ -26,9 +26,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -66,7 +66,7 @@ func newNodesWith(t *testing.T, memory int, o processtest.Options) *smallNodes {
 		s.groups[fmt.Sprint("n", i+1)] = processtest.NewCgroup(t, memory)
 	}
 
-	if lane.RaceDetector() || os.Getenv("WAXWING_BINARY") != "" { // the detector needs several times the memory
+	if suite.RaceDetector() || os.Getenv("WAXWING_BINARY") != "" { // the detector needs several times the memory
 		o.Binary = processtest.Build(t)
 	}
 
@@ -365,20 +365,20 @@ func (s *smallNodes) wantAllReleased() {
 // TestSmallestMemory: three nodes with the memory of the sizing table take small and large records as fast as clients
 // send them, serve 150 slow readers, catch up and restart. None is killed, and no record is lost.
 func TestSmallestMemory(t *testing.T) {
-	lane.Need(t, 2, "O-07")
+	suite.Need(t, suite.Full, "O-07")
 	s := newSmallNodes(t, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true})
 	s.start(s.IDs...)
 	s.createTopic("small", smallPartitions)
 	s.createTopic("large", smallPartitions)
 	s.createTopic("others", 1)
 	s.passed("start")
-	bytes := lane.Pick(0, 64<<20, 384<<20)
+	bytes := suite.Pick(0, 64<<20, 384<<20)
 	large := s.burst("large", 3, largestBody, bytes)
 	s.passed("large records")
 	stop := s.read("large")
-	small := s.burst("small", 3, 256, bytes/lane.Pick(0, 8, 2))
+	small := s.burst("small", 3, 256, bytes/suite.Pick(0, 8, 2))
 	s.passed("small records and readers")
-	s.burstOthers("others", largestBody, lane.Pick(0, 1, 3))
+	s.burstOthers("others", largestBody, suite.Pick(0, 1, 3))
 	s.passed("HTTPS, Kafka and readers")
 	s.kill("n3")
 	large += s.burst("large", 2, largestBody, bytes*3/2)
@@ -400,7 +400,7 @@ func TestSmallestMemory(t *testing.T) {
 // TestLargestRecordsFitMemory: three nodes with 1 GiB take records of 8 MiB in all protocols, serve slow readers, catch
 // up and restart.
 func TestLargestRecordsFitMemory(t *testing.T) {
-	lane.Need(t, 3, "O-07")
+	suite.Need(t, suite.Nightly, "O-07")
 	const body = 8<<20 - 64
 	s := newNodesWith(t, 1<<30, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true})
 	s.start(s.IDs...)
@@ -425,7 +425,7 @@ func TestLargestRecordsFitMemory(t *testing.T) {
 
 // TestSmallNodeFollowsLargeOnes: a node with the smallest memory catches up with nodes that have no limit.
 func TestSmallNodeFollowsLargeOnes(t *testing.T) {
-	lane.Need(t, 3, "O-07")
+	suite.Need(t, suite.Nightly, "O-07")
 	s := newSmallNodes(t, processtest.Options{Nodes: 3})
 	s.Start(s.IDs...)
 	s.createTopic("large", smallPartitions)
@@ -438,7 +438,7 @@ func TestSmallNodeFollowsLargeOnes(t *testing.T) {
 
 // TestReplayFitsMemory: a node replays a log that is larger than its memory.
 func TestReplayFitsMemory(t *testing.T) {
-	lane.Need(t, 2, "O-07")
+	suite.Need(t, suite.Full, "O-07")
 	s := newSmallNodes(t, processtest.Options{Settings: map[string]string{"storage.segment_bytes": "384MiB"}})
 	s.Start("n1") // without a limit
 	s.createTopic("large", smallPartitions)
@@ -451,7 +451,7 @@ func TestReplayFitsMemory(t *testing.T) {
 
 // TestDeadLettersFitMemory: a member refuses more records than the node has memory, and all die at once.
 func TestDeadLettersFitMemory(t *testing.T) {
-	lane.Need(t, 2, "O-07")
+	suite.Need(t, suite.Full, "O-07")
 	s := newSmallNodes(t, processtest.Options{})
 	s.start("n1")
 	s.createTopic("large", smallPartitions)
@@ -490,7 +490,7 @@ func TestDeadLettersFitMemory(t *testing.T) {
 // body, and take no answer. The node survives, and serves another identity.
 func TestStalledRequestsFitMemory(t *testing.T) {
 	webtest.NeedHTTP2(t)
-	lane.Need(t, 2, "O-07")
+	suite.Need(t, suite.Full, "O-07")
 	const policy = `bindings:
   - {identity: spiffe://test.example/client/admin, allow: [{verbs: [observe]}, {verbs: [manage], topics: [">"]}]}
   - {identity: spiffe://test.example/client/manager, allow: [{verbs: [manage], topics: [">"]}]}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const nodesPage = "docs/runbooks/nodes.md"
@@ -30,7 +30,7 @@ func (m *machines) awaitRenewal(id string) {
 // TestNodesPage grows a single host, and then removes it. The standby joins first, so it is renewed by a node whose CA
 // lacks its name, and later by nodes that its configuration does not list.
 func TestNodesPage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newMachines(t, 6)
 	for _, host := range s.hosts {

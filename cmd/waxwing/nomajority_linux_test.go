@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestNoMajorityYet starts one node of three. Commands fail with "no quorum" (exit code 7) instead of a timeout. Once
 // the others run, the node serves on the same port.
 func TestNoMajorityYet(t *testing.T) {
-	lane.Need(t, 2, "R-05")
+	suite.Need(t, suite.Full, "R-05")
 	s := newThreeNodes(t)
 	s.Spawn("n1")
 	c, err := net.Dial("tcp", s.client(0))

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Figures of the overload.
@@ -34,14 +34,14 @@ const (
 )
 
 // overloadInFlight is the limit of bytes in flight for one identity at a node. One connection fills it.
-func overloadInFlight() int { return lane.Pick(0, 1<<20, 3<<20) }
+func overloadInFlight() int { return suite.Pick(0, 1<<20, 3<<20) }
 
 // TestO04Overload: on each of three nodes, publishers constantly send three times what their identity may have in
 // flight. They take turns. Then two nodes are paused, and waiting publishes are refused as overloaded and never appear.
-// Acknowledged records exist once and in order, and the brokers' memory stays within its limit. In the nightly lane,
+// Acknowledged records exist once and in order, and the brokers' memory stays within its limit. In the nightly suite,
 // over ten minutes, throughput stays at 80 % of that without overload or more.
 func TestO04Overload(t *testing.T) {
-	lane.Need(t, 2, "O-04")
+	suite.Need(t, suite.Full, "O-04")
 	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
@@ -53,7 +53,7 @@ func TestO04Overload(t *testing.T) {
 	c := s.dial("load")
 	var spent [2]time.Duration
 	var acked [2]int64
-	for round := range lane.Pick(0, 1, 5) {
+	for round := range suite.Pick(0, 1, 5) {
 		for i, connections := range []int{1, 3} {
 			o := newOverload(s, c, fmt.Sprintf("%s.%d.%d", overloadTopic, round, i), overloadPhase)
 			start := time.Now()
@@ -87,7 +87,7 @@ func TestO04Overload(t *testing.T) {
 	}
 
 	o.verify(c)
-	if lane.Current() >= 3 {
+	if suite.Current() >= suite.Nightly {
 		ratio := float64(acked[1]) / spent[1].Seconds() / (float64(acked[0]) / spent[0].Seconds())
 		t.Logf("under overload %.2f of what is published without", ratio)
 		if ratio < 0.8 {
@@ -116,9 +116,9 @@ func newOverload(s *threeNodes, c *client.Client, topic string, last time.Durati
 	if _, err := c.Topics().Create(s.t.Context(), topic, client.TopicSpec{}); err != nil {
 		s.t.Fatal(err)
 	}
-	o := &overload{s: s, topic: topic, goal: int64(lane.Pick(0, 700, 1<<40)), recorder: history.NewRecorder(),
+	o := &overload{s: s, topic: topic, goal: int64(suite.Pick(0, 700, 1<<40)), recorder: history.NewRecorder(),
 		overloaded: make(chan struct{})}
-	if lane.Current() >= 3 {
+	if suite.Current() >= suite.Nightly {
 		o.until = time.Now().Add(last)
 	}
 	return o
@@ -150,7 +150,7 @@ func (o *overload) run(connections int) {
 	o.s.t.Logf("%d connections to each node: %d acknowledged, %d overloaded, %d unknown at first, %d MiB of "+
 		"memory at most", connections, o.acked.Load(), o.refused.Load(), o.unknown.Load(), o.peak.Load()>>20)
 	most := int64(overloadMemory)
-	if lane.RaceDetector() {
+	if suite.RaceDetector() {
 		most *= 4 // the race detector's own data is memory of the broker, too
 	}
 	if o.peak.Load() > most {
@@ -160,19 +160,19 @@ func (o *overload) run(connections int) {
 
 // connection keeps one publish of each producer in flight. It reconnects when its node closes it for lack of a leader.
 func (o *overload) connection(name, address string, conf *tls.Config) error {
-	lanes := make([]overloadProducer, overloadInFlight()/(overloadBody+1<<10))
-	for i := range lanes {
-		rand.Read(lanes[i].producer[:])
-		lanes[i].name = fmt.Sprint(name, "-", i)
-		lanes[i].begin(o)
+	producers := make([]overloadProducer, overloadInFlight()/(overloadBody+1<<10))
+	for i := range producers {
+		rand.Read(producers[i].producer[:])
+		producers[i].name = fmt.Sprint(name, "-", i)
+		producers[i].begin(o)
 	}
 
 	for {
-		if err := o.carry(lanes, address, conf); !errors.Is(err, errNoQuorum) {
+		if err := o.carry(producers, address, conf); !errors.Is(err, errNoQuorum) {
 			return err
 		}
-		for i := range lanes {
-			lanes[i].unsure = true
+		for i := range producers {
+			producers[i].unsure = true
 		}
 	}
 }
@@ -181,7 +181,7 @@ func (o *overload) connection(name, address string, conf *tls.Config) error {
 var errNoQuorum = errors.New("no quorum")
 
 // carry sends the current record of each producer, and the following ones, over one connection.
-func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Config) error {
+func (o *overload) carry(producers []overloadProducer, address string, conf *tls.Config) error {
 	conn, err := tls.Dial("tcp", address, conf)
 	if err != nil {
 		return err
@@ -202,11 +202,11 @@ func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Con
 	}
 
 	waiting := 0
-	for i := range lanes {
-		if lanes[i].message == nil {
+	for i := range producers {
+		if producers[i].message == nil {
 			continue
 		}
-		if _, err := conn.Write(protocol.AppendFrame(nil, lanes[i].message, uint64(i))); err != nil {
+		if _, err := conn.Write(protocol.AppendFrame(nil, producers[i].message, uint64(i))); err != nil {
 			return err
 		}
 		waiting++
@@ -217,18 +217,18 @@ func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Con
 		if err != nil {
 			return err
 		}
-		if id >= uint64(len(lanes)) || m.Kind() == protocol.KindEvent {
+		if id >= uint64(len(producers)) || m.Kind() == protocol.KindEvent {
 			continue
 		}
-		if err := lanes[id].answered(o, m); err != nil {
+		if err := producers[id].answered(o, m); err != nil {
 			return err
 		}
 
-		if lanes[id].message == nil {
+		if producers[id].message == nil {
 			waiting--
 			continue
 		}
-		if _, err := conn.Write(protocol.AppendFrame(nil, lanes[id].message, id)); err != nil {
+		if _, err := conn.Write(protocol.AppendFrame(nil, producers[id].message, id)); err != nil {
 			return err
 		}
 		if answers%256 == 0 {

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestRootActsAsTheFoldersOwner runs commands as root on the folders of user 4711. Only root can read their input.
 func TestRootActsAsTheFoldersOwner(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	if os.Geteuid() != 0 {
 		t.Skip("only root can act as another user")
 	}

@@ -18,14 +18,14 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestT03EveryPort sends each port everything but TLS 1.3 with a valid certificate. The connection ends within the
 // handshake's deadline, the only answer is a TLS alert, and the log has the reason on one escaped line.
 func TestT03EveryPort(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel() // it waits for the broker's deadlines
 	s := newProcesses(t, processtest.Options{HTTPS: true, Kafka: true})
 	book := &logBuffer{wrote: make(chan struct{}, 1)}

@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // cutPoint is a failpoint at which the power is cut, before and after one of its first hits.
@@ -67,11 +67,11 @@ func newHarness(t *testing.T, start launch.Options, under ...string) (*powercut.
 		t.Skip(err)
 	}
 
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	h, err := powercut.Open(powercut.Options{
 		Dir: t.TempDir(), Start: start, Seed: seed, Under: under, Keep: t.ArtifactDir(),
-		BodyMax: lane.Pick(1<<10, 1<<10, 24<<10), // nightly, the raft log goes through several files of 64 MiB
-		CutsMax: lane.Pick(5, 5, 10),             // each cut reads all records of its disk again
+		BodyMax: suite.Pick(1<<10, 1<<10, 24<<10), // nightly, the raft log goes through several files of 64 MiB
+		CutsMax: suite.Pick(5, 5, 10),             // each cut reads all records of its disk again
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -84,12 +84,12 @@ func newHarness(t *testing.T, start launch.Options, under ...string) (*powercut.
 	return h, rand.New(rand.NewPCG(seed, 1))
 }
 
-// atPoints returns cuts before and after a random hit of each failpoint. Lane 2 draws one of the two.
+// atPoints returns cuts before and after a random hit of each failpoint. The full suite draws one of the two.
 func atPoints(random *rand.Rand, points []cutPoint, firstStart bool) []powercut.Moment {
 	var moments []powercut.Moment
 	for _, p := range points {
 		actions := []failpoint.Action{failpoint.StopBefore, failpoint.StopAfter}
-		if lane.Current() < 3 {
+		if suite.Current() < suite.Nightly {
 			actions = actions[random.IntN(2):][:1]
 		}
 
@@ -133,8 +133,8 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment, afterEa
 
 // TestC02PowerCut cuts the power of a node with records, at random moments and at each failpoint (C-04).
 func TestC02PowerCut(t *testing.T) {
-	lane.Need(t, 2, "C-02, C-04")
-	cuts := lane.Pick(0, 1+len(cutPoints), 300)
+	suite.Need(t, suite.Full, "C-02, C-04")
+	cuts := suite.Pick(0, 1+len(cutPoints), 300)
 	h, random := newHarness(t, programUnderCut)
 	var moments []powercut.Moment
 	for len(moments) < cuts {
@@ -146,20 +146,20 @@ func TestC02PowerCut(t *testing.T) {
 
 // TestPowerCutEncrypted gives the node a new key after each cut, so that the next also hits the rewriting of its data.
 func TestPowerCutEncrypted(t *testing.T) {
-	lane.Need(t, 2, "C-02, C-04")
+	suite.Need(t, suite.Full, "C-02, C-04")
 	start, rotate := encrypting(t)
 	h, random := newHarness(t, start)
 	moments := atPoints(random, append([]cutPoint{{"meta.rename", 2}}, cutPoints...), false)
 	random.Shuffle(len(moments), func(i, j int) { moments[i], moments[j] = moments[j], moments[i] })
-	cutAt(t, h, moments[:lane.Pick(0, 3, len(moments))], rotate)
+	cutAt(t, h, moments[:suite.Pick(0, 3, len(moments))], rotate)
 }
 
 // TestC04FirstStartCut cuts the power during the first start of a node.
 func TestC04FirstStartCut(t *testing.T) {
-	lane.Need(t, 2, "C-04")
+	suite.Need(t, suite.Full, "C-04")
 	h, random := newHarness(t, programUnderCut)
 	var moments []powercut.Moment
-	for range lane.Pick(0, 1, 5) {
+	for range suite.Pick(0, 1, 5) {
 		moments = append(moments, atPoints(random, firstStartPoints, true)...)
 	}
 	cutAt(t, h, moments)
@@ -172,7 +172,7 @@ func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cl
 		t.Skip(err)
 	}
 
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	c, err := powercut.OpenCluster(t.Context(), powercut.Options{Dir: t.TempDir(), Start: programUnderCut, Seed: seed,
 		Under: under, Keep: t.ArtifactDir(), Delay: delay})
 	if err != nil {
@@ -189,11 +189,11 @@ func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cl
 // TestC03PowerCutOfThree repeatedly cuts the power of three nodes within 50 ms. Afterwards every record that a majority
 // acknowledged is on each node, and the nodes continue.
 func TestC03PowerCutOfThree(t *testing.T) {
-	lane.Need(t, 2, "C-03")
+	suite.Need(t, suite.Full, "C-03")
 	for _, delay := range []time.Duration{0, 10 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
 			c := newCluster(t, delay)
-			for i := range lane.Pick(0, 2, 50) {
+			for i := range suite.Pick(0, 2, 50) {
 				cut, err := c.Cut(t.Context())
 				t.Logf("%d: %v", i+1, cut)
 				if err != nil {
@@ -226,7 +226,7 @@ func lostSomething(t *testing.T, cut *powercut.Cut, err error) {
 
 // TestC03Control shows that the test notices records that were on no disk.
 func TestC03Control(t *testing.T) {
-	lane.Need(t, 2, "C-03")
+	suite.Need(t, suite.Full, "C-03")
 	c := newCluster(t, 0, noFsync(t, "C-03")...)
 	cut, err := c.Cut(t.Context())
 	lostSomething(t, cut, err)
@@ -235,7 +235,7 @@ func TestC03Control(t *testing.T) {
 // TestC02Control shows that the test notices missing records: without a working fsync, acknowledged records must be
 // lost.
 func TestC02Control(t *testing.T) {
-	lane.Need(t, 2, "C-02")
+	suite.Need(t, suite.Full, "C-02")
 	h, _ := newHarness(t, programUnderCut, noFsync(t, "C-02")...)
 	cut, err := h.Cut(t.Context(), powercut.Moment{Point: "raft.append", Action: failpoint.StopBefore, Hit: 20})
 	lostSomething(t, cut, err)

@@ -23,9 +23,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func needPrometheus(t *testing.T, program string) {
@@ -65,7 +65,7 @@ func alertRules(t *testing.T) []alertRule {
 
 // TestAlertRules runs the unit tests of the rules. Each rule needs one in which it fires, and must say what to do.
 func TestAlertRules(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	tests := deployFile(t, "prometheus/alerts_test.yml")
 	for _, r := range alertRules(t) {
@@ -185,7 +185,7 @@ func unknownHere(t *testing.T, name string) bool {
 // TestPrometheus scrapes a healthy cluster with certificates of an hour. No alert's condition holds, and every query of
 // the dashboard has an answer, except those of the archive. Then the cluster loses its majority, which shows in red.
 func TestPrometheus(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	m := startMonitored(t, time.Hour)
 	c, ctx := m.dial("orders"), t.Context()
@@ -267,7 +267,7 @@ func TestPrometheus(t *testing.T) {
 	m.Kill("n3")
 	m.await(coloured["Leader red"])
 	m.await("count(" + rules["WaxwingNodeDown"] + ") == 2")
-	if lane.Current() >= 3 { // these take 15 s
+	if suite.Current() >= suite.Nightly { // these take 15 s
 		m.await(rules["WaxwingNoLeader"])
 		m.await(rules["WaxwingNodeNotReady"])
 	}
@@ -275,7 +275,7 @@ func TestPrometheus(t *testing.T) {
 
 // TestPrometheusWithRenewals lets certificates of a minute be renewed twice, without an alert. Then renewal stops.
 func TestPrometheusWithRenewals(t *testing.T) {
-	lane.Need(t, 3, "takes over two minutes")
+	suite.Need(t, suite.Nightly, "takes over two minutes")
 	t.Parallel()
 	m := startMonitored(t, time.Minute)
 	stop := tick.Start(t.Context(), func(ctx context.Context) {

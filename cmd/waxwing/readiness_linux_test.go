@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestHealthBeforeReady: a node that waits for its cluster reports that it is alive, not ready, and why. Once the other
 // nodes run, it is ready.
 func TestHealthBeforeReady(t *testing.T) {
-	lane.Need(t, 2, "R-02")
+	suite.Need(t, suite.Full, "R-02")
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}
 	ask := func(name, page string) (string, error) {
 		return s.program(name, nil, "healthcheck", "-c", s.path(name+".yaml"), "--page", page)

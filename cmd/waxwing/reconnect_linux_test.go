@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const (
@@ -23,10 +23,11 @@ const (
 
 // TestO02ReconnectStorm connects thousands of clients to the leader and kills it. All reconnect to the other two nodes
 // at once, resume their TLS sessions and miss no record, although only a few handshakes may be in progress. Memory
-// stays within its limit, and clients of the other nodes keep publishing. In the nightly lane all are back within 30 s.
+// stays within its limit, and clients of the other nodes keep publishing. In the nightly suite all are back within 30
+// s.
 func TestO02ReconnectStorm(t *testing.T) {
-	lane.Need(t, 2, "O-02")
-	count := lane.Pick(0, 200, 2000)
+	suite.Need(t, suite.Full, "O-02")
+	count := suite.Pick(0, 200, 2000)
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.Spawn(name, fmt.Sprint("WAXWING_LIMITS_HANDSHAKES_AT_ONCE=", stormHandshakes))
@@ -62,7 +63,7 @@ func TestO02ReconnectStorm(t *testing.T) {
 	if resumed < count*9/10 { // a client that gives up during a handshake starts again without a session
 		t.Errorf("only %d of %d sessions were resumed", resumed, count)
 	}
-	if lane.Current() >= 3 && took > 30*time.Second {
+	if suite.Current() >= suite.Nightly && took > 30*time.Second {
 		t.Errorf("all are back after %v", took)
 	}
 	h.checkDelivery(t, publisher, "after")

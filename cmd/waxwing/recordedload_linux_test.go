@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const recordedTopic = "recorded"
@@ -40,7 +40,7 @@ func startRecordedLoad(s *threeNodes) *recordedLoad {
 // run publishes and reads in turn until ctx ends. Nothing may fail.
 func (l *recordedLoad) run(ctx context.Context, c *client.Client, name string, rounds chan<- struct{}) {
 	defer close(rounds)
-	pace := time.Duration(lane.Pick(0, 100, 1)) * time.Millisecond
+	pace := time.Duration(suite.Pick(0, 100, 1)) * time.Millisecond
 	for round, next := 0, int64(0); tick.Pause(ctx, pace); round++ {
 		var records []history.Record
 		err := l.publish(c, name, round)

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cluster"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // recoverySteps returns the commands that look at n1, recover it, and add two nodes.
@@ -122,9 +122,9 @@ func (s *sender) finish(t *testing.T, number int64, since time.Time) (told map[i
 // Clients that live through it are told about every loss. The cluster then grows with new nodes, survives the loss of
 // one, and refuses an old node that starts again.
 func TestB04Processes(t *testing.T) {
-	lane.Need(t, 2, "B-04")
-	for round := range lane.Pick(0, 1, 5) {
-		t.Run(fmt.Sprint(round), func(t *testing.T) { loseTheMajority(t, lane.Pick(0, 1_500, 20_000)) })
+	suite.Need(t, suite.Full, "B-04")
+	for round := range suite.Pick(0, 1, 5) {
+		t.Run(fmt.Sprint(round), func(t *testing.T) { loseTheMajority(t, suite.Pick(0, 1_500, 20_000)) })
 	}
 }
 

@@ -16,14 +16,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestD03DamagedNodeOfThree stops one of three nodes, damages its sealed segments and starts it again. It repairs them
 // from the other nodes and logs that, `storage status` shows them as sealed, and it returns every record.
 func TestD03DamagedNodeOfThree(t *testing.T) {
-	lane.Need(t, 2, "D-03")
+	suite.Need(t, suite.Full, "D-03")
 	logtest.Expect(t)
 	s := newThreeNodes(t)
 	s.Start(threeNames...)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // openTerminal returns the two ends of a new terminal.
@@ -69,7 +69,7 @@ func TestInterruptEndsAQuestion(t *testing.T) {
 }
 
 func TestOlderPolicyFileAsksAtATerminal(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const current = "bindings:\n- {identity: 'spiffe://site.example/client/ops', allow: [{verbs: [admin]}]}\n"
 	const older = current + "- {identity: 'cn:intern', allow: [{verbs: [backup]}]}\n"
 	const concurrent = current + "# by another admin\n"

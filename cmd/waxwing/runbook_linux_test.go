@@ -16,15 +16,15 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // startForRunbook is startCluster for a parallel test. Segments are small, every client may do everything, and the
 // topic orders exists. An error in a node's log fails the test, unless logtest.Expect names it.
 func startForRunbook(t *testing.T, hosts int, edits ...string) *machines {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 
 	m := newMachines(t, hosts)
@@ -69,7 +69,7 @@ var runbooks = map[string]func(*runbookSite){
 // TestRunbooks runs the commands of each runbook on three voters and a standby. Meanwhile a publisher and a group lose
 // nothing, and are never refused.
 func TestRunbooks(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, scene := range runbooks {
 		t.Run(name, func(t *testing.T) {
 			s := startRunbookSite(t, "docs/runbooks/"+name+".md")

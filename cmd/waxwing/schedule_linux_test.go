@@ -7,19 +7,19 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestScheduleKillNine kills the leader of three nodes repeatedly while records become due and others are scheduled.
 // Each is delivered once.
 func TestScheduleKillNine(t *testing.T) {
-	lane.Need(t, 2, "R-03")
+	suite.Need(t, suite.Full, "R-03")
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	c := s.dial("orders")
 	const records, writers = 900, 3
-	kills := lane.Pick(0, 3, 8)
+	kills := suite.Pick(0, 3, 8)
 	var work sync.WaitGroup
 
 	for w := range writers {

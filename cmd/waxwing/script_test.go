@@ -15,14 +15,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestScripts runs the scripts in testdata/script. They have these additional commands: "broker [POLICY]" starts a
 // broker process and sets the environment for it; "broker-on DIR" starts it on another data folder; "certificate NAME"
 // issues a certificate; "as NAME" uses it; "kill-broker"; "code" checks an exit code; "mode" checks permissions.
 func TestScripts(t *testing.T) {
-	files, err := filepath.Glob(filepath.Join("testdata", "script", lane.Pick("pub_sub", "*", "*")+".txtar"))
+	files, err := filepath.Glob(filepath.Join("testdata", "script", suite.Pick("pub_sub", "*", "*")+".txtar"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts: %v", err)
 	}

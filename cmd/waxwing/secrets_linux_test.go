@@ -21,7 +21,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const secretsPolicy = `auto_create:
@@ -36,7 +36,7 @@ bindings:
 // TestA11Secrets makes a broker log as much as possible, and searches for keys and records wherever others could read
 // them.
 func TestA11Secrets(t *testing.T) {
-	lane.Need(t, 2, "A-11")
+	suite.Need(t, suite.Full, "A-11")
 	s := newBrokerProcess(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
 	s.Log = book

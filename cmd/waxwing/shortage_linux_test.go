@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // shortRecords fill some segments of 1 MiB.
@@ -43,7 +43,7 @@ func (p *brokerProcess) publishUntilEnd(j *ackJournal) {
 // TestD08Descriptors: a broker that cannot open more files continues or ends itself. No record is lost or reported as
 // damaged.
 func TestD08Descriptors(t *testing.T) {
-	lane.Need(t, 2, "D-08")
+	suite.Need(t, suite.Full, "D-08")
 	s := newBrokerProcess(t)
 	s.start()
 	j := &ackJournal{c: s.dial("orders")}
@@ -74,7 +74,7 @@ func TestD08Descriptors(t *testing.T) {
 // TestD08ReadOnly: the file system of the data folder becomes read-only, as ext4 does after an error. The broker ends
 // itself. Once the folder is writable again, all acknowledged records are there.
 func TestD08ReadOnly(t *testing.T) {
-	lane.Need(t, 2, "D-08")
+	suite.Need(t, suite.Full, "D-08")
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skipf("D-08: %v", err)
 	}
@@ -155,7 +155,7 @@ func startInCgroup(t *testing.T, most int) *brokerProcess {
 
 // TestD08Memory: a broker that reaches its memory limit may be killed, but loses nothing.
 func TestD08Memory(t *testing.T) {
-	lane.Need(t, 2, "D-08")
+	suite.Need(t, suite.Full, "D-08")
 	s := startInCgroup(t, memoryMost)
 	j := &ackJournal{c: s.dial("orders")}
 	s.publishUntilEnd(j)

@@ -3,14 +3,14 @@ package main
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const changeRootPage = "docs/runbooks/change-root.md"
 
 // newSingleHost returns the machines of a parallel test with one host, which has the package.
 func newSingleHost(t *testing.T) (*machines, *machine) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 
 	s := newMachines(t, 1)

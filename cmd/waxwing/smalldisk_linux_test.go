@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // smallDisks is a cluster with the default settings for storage.
@@ -135,7 +135,7 @@ func TestSmallDiskServesForEver(t *testing.T) {
 	least := smallestDisk(t)
 	for i, mib := range [][]int64{{least}, {512}, {1024}, {least, least, least}, {512, 512, 512}, {0, 0, 512}} {
 		t.Run(fmt.Sprint(mib), func(t *testing.T) {
-			lane.Need(t, min(2+i, 3), "small disk")
+			suite.Need(t, min(suite.Full+suite.Suite(i), suite.Nightly), "small disk")
 			s := startOnDisks(t, "ext4", mib...)
 			s.create("short", 10)
 			for range 2 {
@@ -154,7 +154,7 @@ func TestSmallDiskServesForEver(t *testing.T) {
 
 // TestHalfOfTheDiskIsRetained: also if each segment has records that are deleted soon.
 func TestHalfOfTheDiskIsRetained(t *testing.T) {
-	lane.Need(t, 3, "small disk")
+	suite.Need(t, suite.Nightly, "small disk")
 	for _, mib := range []int64{512, 4096} {
 		t.Run(fmt.Sprint(mib), func(t *testing.T) {
 			s := startOnDisks(t, "ext4", mib)
@@ -170,7 +170,7 @@ func TestHalfOfTheDiskIsRetained(t *testing.T) {
 // TestReturningNodeMakesRoom: a node that was away comes back on a disk that cannot hold its old segments beside the
 // current ones. While the disk cannot even hold those, the status says so.
 func TestReturningNodeMakesRoom(t *testing.T) {
-	lane.Need(t, 2, "small disk")
+	suite.Need(t, suite.Full, "small disk")
 	logtest.Expect(t, "below its guard", "no space left on device")
 	// Besides its old segments, the node may free 50 MiB of raft log and reserved space. That must not be enough.
 	const oldMiB, keptMiB = 90, 160
@@ -197,7 +197,7 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 // TestFullNodeSkipsEntries: a node has no room for the entries that it lacks, although the last of them frees its disk.
 // It gets segments instead, also from a cluster that is idle.
 func TestFullNodeSkipsEntries(t *testing.T) {
-	lane.Need(t, 2, "small disk")
+	suite.Need(t, suite.Full, "small disk")
 	logtest.Expect(t, "below its guard", "no space left on device")
 	s := startOnDisks(t, "tmpfs", 400, 400, 400)
 	s.create("old", 0)
@@ -219,7 +219,7 @@ func TestFullNodeSkipsEntries(t *testing.T) {
 
 // TestEmptyDevIsSmall: waxwing dev reserves at most 64 MB.
 func TestEmptyDevIsSmall(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	d.dev("--dir", "empty")
 	used := int64(0)

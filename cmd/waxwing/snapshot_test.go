@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // program runs waxwing in its own process, with an issued identity and more environment variables.
@@ -61,7 +61,7 @@ func verifySnapshot(t *testing.T, name string) (index, records uint64) {
 // TestSaveFaults makes every step of snapshot save fail or kill the program. The file then has its old content or the
 // whole new snapshot, and the next save works.
 func TestSaveFaults(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.start()
 	c := s.dial("ops")
@@ -84,7 +84,7 @@ func TestSaveFaults(t *testing.T) {
 			failpoint.CrashAfter} {
 			t.Run(point+"="+string(action), func(t *testing.T) {
 				if point != "snapshot.prove" && point != "snapshot.rename" {
-					lane.Need(t, 2, "B-01 C-05")
+					suite.Need(t, suite.Full, "B-01 C-05")
 				}
 
 				old, before := verifySnapshot(t, name)
@@ -133,7 +133,7 @@ const besideBackup = 20_000
 // starts another broker on it. The records of the journal are there from the first one on, with their bytes and
 // publisher, as many as the file says, and at least those acknowledged before the backup. Publishing continues.
 func TestB01Programs(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.start()
 	c := s.dial("orders")
@@ -142,7 +142,7 @@ func TestB01Programs(t *testing.T) {
 	before := c.Welcome().Cluster
 	var acked int64
 
-	for range lane.Pick(1, 1, 20) {
+	for range suite.Pick(1, 1, 20) {
 		for until := acked + 3000; acked < until; { // three segments later
 			select {
 			case acked = <-j.acked:

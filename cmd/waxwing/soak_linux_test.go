@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var soakTime = flag.Duration("soak.time", 3*time.Minute, "how long S-02 lasts")
@@ -19,7 +19,7 @@ const soakRound = 20 * time.Second
 // TestS02Soak: high load on three nodes from clients of each, without faults. Every record is acknowledged and read
 // back from its offset, once, in order and unchanged. -soak.time sets another duration.
 func TestS02Soak(t *testing.T) {
-	lane.Need(t, 3, "S-02")
+	suite.Need(t, suite.Nightly, "S-02")
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	total, start := int64(0), time.Now()

@@ -12,13 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestFailoverAmongStrangers keeps every port of two nodes full of silent connections, and kills the third.
 func TestFailoverAmongStrangers(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	const atOnce = 128
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true})}

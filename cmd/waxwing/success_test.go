@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/root"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const operatorPolicy = `bindings:
@@ -194,11 +194,11 @@ func TestZeroMeansDone(t *testing.T) {
 	for _, c := range commandCases {
 		t.Run(c.line, func(t *testing.T) {
 			if !strings.HasPrefix(c.line, "revoke add") {
-				lane.Slow(t)
+				suite.Need(t, suite.Full)
 			}
 
 			steps := r.try(t.Context(), t, c, &cutRelay{})
-			if strings.HasPrefix(c.line, "bench") && lane.Current() < 3 {
+			if strings.HasPrefix(c.line, "bench") && suite.Current() < suite.Nightly {
 				// A benchmark has hundreds of steps. These are the ones of its first handshake.
 				steps = 4
 			}
@@ -206,8 +206,8 @@ func TestZeroMeansDone(t *testing.T) {
 			for step := 1; step <= steps; step++ {
 				r.try(t.Context(), t, c, &cutRelay{cutAfter: step})
 
-				// This waits for a timeout, so before lane 3 only the commands that change something get it.
-				if c.check != "" || lane.Current() == 3 {
+				// This waits for a timeout, so before the nightly suite only the commands that change something get it.
+				if c.check != "" || suite.Current() == suite.Nightly {
 					r.try(t.Context(), t, c, &cutRelay{cutAfter: step, staysDown: true})
 				}
 
@@ -354,7 +354,7 @@ func TestNothingIsIgnoredSilently(t *testing.T) {
 
 // TestWaitNeedsABroker checks that sub --wait does not take a dead broker for the end of the records.
 func TestWaitNeedsABroker(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	r := newCommandRunner(t)
 	r.must(t, "topic create t")
 	r.must(t, "pub t x")
@@ -371,7 +371,7 @@ func TestWaitNeedsABroker(t *testing.T) {
 
 // TestBenchNamesTargetAndLimits measures a broker whose limits are low.
 func TestBenchNamesTargetAndLimits(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 
 	for _, c := range []struct{ setting, line, limit string }{
 		{"CONNECTS_PER_SECOND=5", "bench handshake --conns 2 --msgs 10 --warmup 0s", "connects_per_second"},
@@ -419,7 +419,7 @@ func TestBrokerNamesIgnoredSettings(t *testing.T) {
 
 // TestBenchNamesQuota publishes more than the policy allows in a second.
 func TestBenchNamesQuota(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	r := newCommandRunner(t)
 
 	const quota = "quotas: [{identity: spiffe://site.example/client/me, publish: 64KiB/s}]"
@@ -436,7 +436,7 @@ func TestBenchNamesQuota(t *testing.T) {
 
 // TestBenchNamesUnusedContext checks that a benchmark of its own brokers says how to choose the configured ones.
 func TestBenchNamesUnusedContext(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	d := newCommandLine(t)
 	d.dev()
 

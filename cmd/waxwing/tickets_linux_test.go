@@ -25,7 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // keepsSession returns a TLS config that keeps sessions and uses the host name that all nodes share.
@@ -104,7 +104,7 @@ func (n *threeNodes) share(conf *tls.Config) {
 // all three were killed and restarted. Then the test searches the data folders, the logs and a backup for the ticket
 // keys, which it decrypts from the backup with a node's key.
 func TestT07ThreeProcesses(t *testing.T) {
-	lane.Need(t, 2, "T-07")
+	suite.Need(t, suite.Full, "T-07")
 	t.Parallel()
 	s := newThreeNodes(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}

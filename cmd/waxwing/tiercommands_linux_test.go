@@ -9,13 +9,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestCommandsTellOfTheTier moves a cluster with tiered records to another bucket, as docs/operations/backup.md says,
 // but first forgets the copy. Then it restores and fences it, and cleans up as docs/runbooks/archive.md says.
 func TestCommandsTellOfTheTier(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s, w := newBrokerProcess(t), newPageCommands(t)
 	says := func(line string, patterns ...string) {

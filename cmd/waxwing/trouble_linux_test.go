@@ -19,14 +19,14 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestPauseDoesNotCountAsHanging stops the process while a write hangs. The write still gets the 10 s of
 // storage.stall_end in which the process runs, so one that is merely interrupted by a pause ends nothing.
 func TestPauseDoesNotCountAsHanging(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newBrokerProcess(t)
 	s.Spawn("n1", failpoint.EnvVar+"=raft.append=hang@30",
@@ -51,7 +51,7 @@ func TestPauseDoesNotCountAsHanging(t *testing.T) {
 
 // TestTooManyOpenFilesIsNoDamage lets the opening of an old segment fail at each of its files in turn.
 func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.start()
 	c := s.dial("orders")
@@ -138,7 +138,7 @@ func TestServiceRestartsAfterACrash(t *testing.T) {
 
 // TestPortProbesAreNotLogged: load balancers connect and close, every few seconds.
 func TestPortProbesAreNotLogged(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	s := newProcesses(t, processtest.Options{Nodes: 1, HTTPS: true, Kafka: true})
 	s.start()
 	at := s.Address("n1")
@@ -166,7 +166,7 @@ func TestPortProbesAreNotLogged(t *testing.T) {
 
 // TestPauseWhileStopping: the time for clients to leave does not run out during a pause, so the stop is clean.
 func TestPauseWhileStopping(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	s := newBrokerProcess(t)
 	s.start()

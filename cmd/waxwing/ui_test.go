@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestUI(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	t.Parallel()
 	d := newCommandLine(t)
 	broker, _ := d.dev()

@@ -22,16 +22,16 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestU01RollingUpgrade follows docs/operations/operations.md while clients of the old version publish and read: to the
 // new program, back, to the new one again, and then the upgrade is finalized. The new program is this source with the
 // tag nextformats. Segments are rotated at every step.
 func TestU01RollingUpgrade(t *testing.T) {
-	lane.Need(t, 2, "U-01")
+	suite.Need(t, suite.Full, "U-01")
 	t.Parallel()
 	u := newUpgrade(t, newCommandLine(t).program, build(t, ".", "-tags=nextformats"), nil)
 	before, after := format.Latest, format.Latest+1
@@ -299,5 +299,5 @@ func readStart(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, int64(lane.Pick(0, 8<<20, 1<<30))))
+	return io.ReadAll(io.LimitReader(f, int64(suite.Pick(0, 8<<20, 1<<30))))
 }

@@ -21,15 +21,15 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestU01UpgradeFromRelease moves three nodes and a standby from the previous release to this source, one of them back
 // and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time. Then the
 // records of the old program move to the bucket.
 func TestU01UpgradeFromRelease(t *testing.T) {
-	lane.Need(t, 2, "U-01")
+	suite.Need(t, suite.Full, "U-01")
 	t.Parallel()
 	bucket := t.TempDir()
 	key, public, err := archive.GenerateKey()

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/identity/workload"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/workloadtest"
 )
 
@@ -105,7 +105,7 @@ func TestRotation(t *testing.T) {
 
 // TestAgentRestarts: the loss of the agent is reported, and rotation continues when it is back.
 func TestAgentRestarts(t *testing.T) {
-	lane.Slow(t) // go-spiffe waits for a second
+	suite.Need(t, suite.Full) // go-spiffe waits for a second
 	pki, agent := identitytest.New(t), workloadtest.Start(t)
 	before, after := pki.Client("orders"), pki.Client("orders")
 	agent.Set(before.TLS(), pki.RootsPEM())

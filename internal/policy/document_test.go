@@ -14,7 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDenyAll: no policy, an empty one and an empty principal deny everything, A-01's
@@ -304,7 +304,7 @@ func TestDocumentLimits(t *testing.T) {
 
 // TestSubjectsConcurrently: the cache of subjects is safe and stays bounded.
 func TestSubjectsConcurrently(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	p := compile(t, manyRules(100))
 	var was, is runtime.MemStats
 	runtime.GC()

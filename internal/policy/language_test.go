@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // The brute-force model of A-02: a finite world of names, in which the language of a
@@ -241,7 +241,7 @@ func TestLanguageModel(t *testing.T) {
 	}
 
 	cases, allowed := 0, 0
-	for range lane.Pick(8, 8, 80) {
+	for range suite.Pick(8, 8, 80) {
 		rapid.Check(t, func(rt *rapid.T) {
 			m := drawPolicy(rt, w)
 			p, err := policy.Compile([]byte(m.document()), 1)
@@ -286,7 +286,7 @@ func TestLanguageModel(t *testing.T) {
 		})
 	}
 
-	if least := lane.Pick(1_000_000, 1_000_000, 10_000_000); cases < least || allowed == 0 {
+	if least := suite.Pick(1_000_000, 1_000_000, 10_000_000); cases < least || allowed == 0 {
 		t.Errorf("%d cases, %d patterns allowed; wanted %d cases", cases, allowed, least)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden file")
@@ -230,7 +230,7 @@ func TestLyingLength(t *testing.T) {
 func FuzzReader(f *testing.F) {
 	good := sample()
 	seeds := [][]byte{good, good[:20], append(bytes.Clone(good), 1), nil}
-	random := rand.New(rand.NewPCG(lane.Seed(f), 0))
+	random := rand.New(rand.NewPCG(suite.Seed(f), 0))
 	for range 8 {
 		b := bytes.Clone(good)
 		b[random.IntN(len(b))] ^= 0x10

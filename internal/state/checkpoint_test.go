@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // encoded copies the chunks of a checkpoint.
@@ -37,7 +37,7 @@ func from(list [][]byte) iter.Seq2[[]byte, error] {
 // TestCheckpoint: a machine that was restored gives the same answers as the original. A checkpoint that is encoded
 // late, while entries are applied, is the same as one encoded at once.
 func TestCheckpoint(t *testing.T) {
-	for seed := range uint64(lane.Pick(4, 12, 400)) {
+	for seed := range uint64(suite.Pick(4, 12, 400)) {
 		r := newRandomLog(seed)
 		m := state.New(crowded)
 		apply := func(i uint64, e *state.Effects, on ...*state.Machine) {

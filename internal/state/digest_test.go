@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // crowded are limits that a random log reaches.
@@ -324,7 +324,7 @@ func trace(e *state.Effects) string {
 // end in the same state.
 func TestDeterminism(t *testing.T) {
 	statuses := map[state.Status]int{}
-	for seed := range uint64(lane.Pick(3, 10, 300)) {
+	for seed := range uint64(suite.Pick(3, 10, 300)) {
 		r := newRandomLog(seed)
 		a, b := state.New(crowded), state.New(crowded)
 		for i := range uint64(2_000) {
@@ -397,7 +397,7 @@ func TestDigestGolden(t *testing.T) {
 // TestDigestBuilds replays the fixed logs in other builds: 32 bits, other instructions, without optimisation,
 // and another processor where this machine can emulate one.
 func TestDigestBuilds(t *testing.T) {
-	lane.Need(t, 2, "R-06")
+	suite.Need(t, suite.Full, "R-06")
 	if runtime.GOARCH != "amd64" {
 		t.Skipf("R-06: the other builds run on amd64, this is %s", runtime.GOARCH)
 	}
@@ -406,7 +406,7 @@ func TestDigestBuilds(t *testing.T) {
 		"CGO_ENABLED=0 GOARCH=386": nil,
 		"CGO_ENABLED=0":            {"-gcflags=-N -l"},
 	}
-	if lane.Current() >= 3 { // each processor needs its own build of the standard library
+	if suite.Current() >= suite.Nightly { // each processor needs its own build of the standard library
 		builds["CGO_ENABLED=0 GOAMD64=v3"] = nil
 	}
 
@@ -435,7 +435,7 @@ func TestDigestBuilds(t *testing.T) {
 // TestDigestProcesses replays one log in many processes: each has another seed for its maps, and another order
 // of its goroutines.
 func TestDigestProcesses(t *testing.T) {
-	for range lane.Pick(3, 8, 100) {
+	for range suite.Pick(3, 8, 100) {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestDigestGolden$", "-test.v")
 		out, err := cmd.CombinedOutput()
 		if err != nil || bytes.Count(out, []byte("\n--- PASS: ")) != 1 {

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // every is one command of each kind, with every field set.
@@ -171,7 +171,7 @@ func TestRecode(t *testing.T) {
 // TestMalformed: a truncated frame and an unknown version each give their own error, and change nothing visible. An
 // unreadable command is refused, so every node can apply its entry, any number of times.
 func TestMalformed(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	apply := func(b []byte) error {
 		m := state.New(state.Limits{})
 		var e state.Effects

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func groupSpec(topics ...string) state.GroupSpec {
@@ -203,7 +203,7 @@ func TestDeadLetter(t *testing.T) {
 func TestGroupsWhileApplying(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	part := l.create("t", 1)[0]
-	rounds := uint64(lane.Pick(300, 1_000, 30_000))
+	rounds := uint64(suite.Pick(300, 1_000, 30_000))
 	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	l.apply(publish(part, "p", 1, 0, 0, 1))
 	done := make(chan error, 1)
@@ -286,7 +286,7 @@ func manyGroups(t testing.TB, n int) *log {
 // than docs/internals/limits.md says.
 func TestManyGroups(t *testing.T) {
 	const few = 10
-	many := lane.Pick(2_000, 10_000, 10_000)
+	many := suite.Pick(2_000, 10_000, 10_000)
 	cost := func(l *log) float64 {
 		seq, at := uint64(10), topic.Offset(0)
 		return testing.AllocsPerRun(20, func() {

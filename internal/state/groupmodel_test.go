@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // naiveGroup keeps the state of every record of one partition.
@@ -51,7 +51,7 @@ func (g *naiveGroup) record(at topic.Offset) *naiveRecord {
 // record. The ack floor falls only when the group is reset.
 func TestGroupModel(t *testing.T) {
 	acks, replays := 0, 0
-	for range lane.Pick(1, 3, 100) {
+	for range suite.Pick(1, 3, 100) {
 		rapid.Check(t, func(rt *rapid.T) {
 			g := &naiveGroup{log: newLog(t, state.Limits{GroupParked: 3}), now: 1_000, id: 1,
 				records: map[topic.Offset]*naiveRecord{}}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // What docs/internals/limits.md promises: the maximum bytes in memory and in a checkpoint.
@@ -43,8 +43,8 @@ func heapOf[T any](build func() T) (kept T, bytes int) {
 // TestO06Memory checks the memory bounds of docs/internals/limits.md with the maximum number of topics, partitions,
 // producers and windows.
 func TestO06Memory(t *testing.T) {
-	lane.Slow(t)
-	n := lane.Pick(10_000, 10_000, 100_000)
+	suite.Need(t, suite.Full)
+	n := suite.Pick(10_000, 10_000, 100_000)
 	per := func(bytes int) int { return bytes / n }
 	m, topics := heapOf(func() *state.Machine { return crowdedMachine(t, n, 0) })
 	_, grown := heapOf(func() bool { growAll(t, m, n); return true })
@@ -123,7 +123,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 // TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/internals/limits.md names,
 // which restores to the same state; after it, topics can still be made, altered and deleted.
 func TestO06Checkpoint(t *testing.T) {
-	n := lane.Pick(5_000, 5_000, 100_000)
+	n := suite.Pick(5_000, 5_000, 100_000)
 	m := crowdedMachine(t, n, 0)
 	publishAll(t, m, n, 0, 1)
 	start := time.Now()

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // model is the rules of docs/internals/design.md section 4 in the plainest form: it keeps every batch ever
@@ -182,7 +182,7 @@ func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count
 // TestModel (G-02): random operations against the model, and views that never change.
 func TestModel(t *testing.T) {
 	published, atomic := 0, map[state.Status]int{}
-	for range lane.Pick(4, 10, 100) {
+	for range suite.Pick(4, 10, 100) {
 		checkModel(t, &published, atomic)
 	}
 
@@ -445,7 +445,7 @@ func describeView(v *state.View) (s string) {
 func TestViewsWhileApplying(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	parts := l.create("t", 2)
-	rounds := uint64(lane.Pick(500, 2_000, 50_000))
+	rounds := uint64(suite.Pick(500, 2_000, 50_000))
 	done := make(chan error, 1)
 	go func() {
 		var last uint64

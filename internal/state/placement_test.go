@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // busyQueue is the log of a cluster with the queue q, which has offsets 1 to 19, and these groups:
@@ -377,7 +377,7 @@ func TestDamagedPositionsLeaveAValidState(t *testing.T) {
 
 	outcomes := map[state.Status]int{}
 	for i := range intact {
-		for _, flip := range lane.Pick([]byte{0x10}, []byte{0x01, 0x10}, []byte{0x01, 0x02, 0x04, 0x10, 0x80}) {
+		for _, flip := range suite.Pick([]byte{0x10}, []byte{0x01, 0x10}, []byte{0x01, 0x02, 0x04, 0x10, 0x80}) {
 			machine, err := state.Restore(state.Limits{}, from(checkpoint))
 			if err != nil {
 				t.Fatal(err)

@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestPauseDoesNotCount stops a process that waits. Only the step of a second that the pause hits may be lost.
 func TestPauseDoesNotCount(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const limit, pause = 2 * time.Second, 2 * time.Second
 	if os.Getenv("TICK_CHILD") == "" {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")

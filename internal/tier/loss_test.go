@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // newSmallTier has more objects than links, so that most of them are found only through others.
@@ -82,7 +82,7 @@ func (m *writerModel) wantUnreadable(what string, want ...state.TierLink) {
 }
 
 func TestEverySingleObjectCostsOnlyItsOwnRecords(t *testing.T) {
-	m := newSmallTier(t, lane.Seed(t))
+	m := newSmallTier(t, suite.Seed(t))
 	if len(m.bucket.objects) != len(m.written) {
 		t.Fatalf("the bucket has %d objects, and the test knows %d", len(m.bucket.objects), len(m.written))
 	}
@@ -116,10 +116,10 @@ func TestEverySingleObjectCostsOnlyItsOwnRecords(t *testing.T) {
 }
 
 func TestRunsOfMissingObjectsCostOnlyTheirOwnRecords(t *testing.T) {
-	m := newSmallTier(t, lane.Seed(t))
+	m := newSmallTier(t, suite.Seed(t))
 	all := m.bucket.objects
 
-	for range lane.Pick(30, 100, 3000) {
+	for range suite.Pick(30, 100, 3000) {
 		var lost []state.TierLink
 		for i := 0; i < len(m.written); i += 1 + m.IntN(3) {
 			end := min(i+m.IntN(denseLinks), len(m.written))
@@ -134,7 +134,7 @@ func TestRunsOfMissingObjectsCostOnlyTheirOwnRecords(t *testing.T) {
 }
 
 func TestALateReplicaCostsOnlyTheNewestRecordsAlsoMuchLater(t *testing.T) {
-	m := newWriterModel(t, lane.Seed(t))
+	m := newWriterModel(t, suite.Seed(t))
 	for range 300 {
 		m.offload(0)
 	}
@@ -151,7 +151,7 @@ func TestALateReplicaCostsOnlyTheNewestRecordsAlsoMuchLater(t *testing.T) {
 
 // Uploads that were never committed have the same key, and the offsets of the lost objects.
 func TestALongerRunHidesFewObjectsAndNothingStandsInForThem(t *testing.T) {
-	m := newWriterModel(t, lane.Seed(t))
+	m := newWriterModel(t, suite.Seed(t))
 	m.links = state.TierLinksMin
 	for range 200 {
 		m.publish(0)
@@ -264,7 +264,7 @@ func TestTheOriginalStandsInForALateCopyWithoutDeletedRecords(t *testing.T) {
 }
 
 func TestRecordsThatWereGivenUpCountTowardsNoLimit(t *testing.T) {
-	m := newSmallTier(t, lane.Seed(t))
+	m := newSmallTier(t, suite.Seed(t))
 	for _, run := range [][]state.TierLink{m.written[:1], m.written[10:13], m.written[38:]} {
 		m.lose(run)
 		m.p.Tier.Lost = append(m.p.Tier.Lost, state.OffsetRange{From: run[0].Base, End: run[len(run)-1].Next})

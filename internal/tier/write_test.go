@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // objectMap is as much of a bucket as one writer needs.
@@ -293,8 +293,8 @@ func (m *writerModel) erase() (erased bool) {
 
 // After each step the bucket loses all objects that no link leads to.
 func TestTheWriterAgainstAModel(t *testing.T) {
-	seed := lane.Seed(t)
-	for round := range uint64(lane.Pick(3, 10, 300)) {
+	seed := suite.Seed(t)
+	for round := range uint64(suite.Pick(3, 10, 300)) {
 		m := newWriterModel(t, seed+round)
 		m.Shrink(1 + m.IntN(2)*400_000)
 		m.links = 4 + m.IntN(4)
@@ -377,9 +377,9 @@ func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 	}
 }
 
-// In lane 3 the partition has as many objects as ten terabytes need.
+// In the nightly suite the partition has as many objects as ten terabytes need.
 func TestManyObjectsTakeFewRequestsAndSmallTables(t *testing.T) {
-	objects := lane.Pick(1_000, 1_000, 37_000)
+	objects := suite.Pick(1_000, 1_000, 37_000)
 
 	for links, requestsMax := range map[int]int{state.TierLinksMax: 6, state.TierLinksMin: 16} {
 		m := newWriterModel(t, 1)

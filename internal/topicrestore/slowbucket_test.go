@@ -11,11 +11,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/topicrestore"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestRestoreDoesNotOutrunTheArchive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	onSite(t, func(t *testing.T, s *site) {
 		body := make([]byte, 512<<10)
 		rand.Read(body)

@@ -47,12 +47,12 @@ func TestPartsGoOnAfterAFailure(t *testing.T) {
 	}
 }
 
-// TestReportShowsFailuresAndSkips: test/harness/report hides only what has passed, or belongs to a later lane.
+// TestReportShowsFailuresAndSkips: test/harness/report hides only what has passed, or belongs to a later suite.
 func TestReportShowsFailuresAndSkips(t *testing.T) {
 	dir := write(t, map[string]string{"go.mod": "module p", "p_test.go": `package p
 		import "testing"
 		func TestPasses(t *testing.T) { t.Log("hidden") }
-		func TestLater(t *testing.T) { t.Skip("hidden: WAXWING_LANE=2 runs it") }
+		func TestLater(t *testing.T) { t.Skip("hidden: WAXWING_SUITE=full runs it") }
 		func TestSkips(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }
 		func TestFails(t *testing.T) { t.Run("row", func(t *testing.T) { t.Error("got 1") }) }
 		func TestCrashes(t *testing.T) { go panic("crash"); select {} }`})

@@ -13,14 +13,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestOtherPlatforms type-checks our code for the platforms of `make cross`, and the module bench/peers. That takes
 // seconds, where compiling all dependencies takes minutes.
 func TestOtherPlatforms(t *testing.T) {
-	lane.Slow(t)
-	if lane.RaceDetector() {
+	suite.Need(t, suite.Full)
+	if suite.RaceDetector() {
 		t.Skip("make architecture runs it, without the race detector")
 	}
 

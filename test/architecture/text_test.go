@@ -13,7 +13,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // reference is a Go file in a document, from the root of the project or beside the document, and names that it
@@ -45,7 +45,7 @@ func files(t *testing.T, pattern string) iter.Seq2[string, string] {
 
 // TestLinesAreShort: no line of Go is longer than 120 columns, where a tab counts as one.
 func TestLinesAreShort(t *testing.T) {
-	lane.Need(t, 2, "style")
+	suite.Need(t, suite.Full, "style")
 	seen := 0
 	for path, text := range files(t, "*.go") {
 		for line := range strings.SplitSeq(text, "\n") {
@@ -66,7 +66,7 @@ var mentioned = regexp.MustCompile(`(?:^|[^\w/.])([a-z]+[A-Z]\w*|Err[A-Z]\w*)`)
 
 // TestCommentsNameWhatExists: every name in a comment exists in the code. This finds outdated and misspelt names.
 func TestCommentsNameWhatExists(t *testing.T) {
-	lane.Need(t, 2, "style")
+	suite.Need(t, suite.Full, "style")
 	names, comments := map[string]bool{}, map[string]string{} // by position
 	fset := token.NewFileSet()
 	for path, text := range files(t, "*.go") {

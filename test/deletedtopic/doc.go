@@ -1,3 +1,3 @@
 // Package deletedtopic tests `waxwing topic restore` with real processes: while the command and the leader are killed,
-// with a damaged archive, and with full disks. It has only tests. They run from lane 2 on, and only on Linux.
+// with a damaged archive, and with full disks. It has only tests. They run from the full suite on, and only on Linux.
 package deletedtopic

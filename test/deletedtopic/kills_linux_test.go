@@ -11,11 +11,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // kills is how often a restore is interrupted.
-func kills() int { return lane.Pick(0, 4, 20) }
+func kills() int { return suite.Pick(0, 4, 20) }
 
 // enoughRecords is so many that a restore sends several frames between two kills.
 func enoughRecords() int { return kills() * (4 << 20) / bodyBytes }

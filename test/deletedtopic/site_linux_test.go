@@ -18,9 +18,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const (
@@ -39,7 +39,7 @@ type site struct {
 
 // newSite writes the files of a cluster, and starts no node.
 func newSite(t *testing.T, nodes int) *site {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	cluster := processtest.New(t, processtest.Options{Nodes: nodes, Kafka: true, Binary: processtest.Build(t),
 		Env: []string{"WAXWING_TIMEOUT=2m"}, Settings: map[string]string{
 			"storage.segment_bytes":      "4MiB",

@@ -20,13 +20,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var (
 	firstSeed  = flag.Uint64("first-seed", 1, "the first seed")
-	seeds      = flag.Uint64("seeds", lane.Pick[uint64](4, 10, 400), "how many seeds to run")
+	seeds      = flag.Uint64("seeds", suite.Pick[uint64](4, 10, 400), "how many seeds to run")
 	traceLines = flag.Int("trace-lines", 40, "how many lines of its trace a failure prints")
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -33,7 +33,7 @@ type round struct {
 	length         time.Duration // the test holds for any; 0 = until the pipelines have made progress in spite of them
 }
 
-// rounds returns each fault once. In lane 3 all pairs of faults follow, in a random order.
+// rounds returns each fault once. In the nightly suite all pairs of faults follow, in a random order.
 func rounds() []round {
 	const election = 3 * time.Second // usually enough for one
 	var pairs []round
@@ -47,13 +47,13 @@ func rounds() []round {
 	rand.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
 	each := []round{{spared, zombie, staticSlot, 0}, {killed, killed, staticSlot, time.Second},
 		{paused, paused, dynamicSlot, election}, {cutOff, fenced, staticSlot, election}}
-	return append(each, lane.Pick(nil, nil, pairs)...)
+	return append(each, suite.Pick(nil, nil, pairs)...)
 }
 
 // TestPipelinesProcessExactlyOnce runs pipelines with KIP-890 and without it, in both protocols of groups, through
 // faults of leaders and workers, and then checks their histories.
 func TestPipelinesProcessExactlyOnce(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	all := withBothProtocols(libraries(t))
 	for _, l := range all {
 		l.need(t, "pipeline")
@@ -77,9 +77,9 @@ func TestPipelinesProcessExactlyOnce(t *testing.T) {
 }
 
 // TestClientsPassANodeWithoutQuorum starts producers while one of their seeds serves nobody. If that looks like a
-// mistake with TLS or SASL, franz-go gives up. A node serves for 15 s after it was cut off, hence the lane.
+// mistake with TLS or SASL, franz-go gives up. A node serves for 15 s after it was cut off, hence the suite.
 func TestClientsPassANodeWithoutQuorum(t *testing.T) {
-	lane.Need(t, 3, "X-02")
+	suite.Need(t, suite.Nightly, "X-02")
 	n, m := startNemesis(t)
 	c, alone := m.newCell(t, library{name: "franz-go"}, "quorum"), n.cluster.IDs[0]
 	defer n.Cut(alone)()

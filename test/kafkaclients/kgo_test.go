@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // kgoExcluded are the tests of franz-go that cannot pass, and why. Those for SASL and share groups skip
@@ -27,7 +27,7 @@ var kgoExcluded = map[string]string{
 	"TestIssueFetchLargerThanBrokerMaxReadBytes": "it raises max.message.bytes beyond the limit of the brokers",
 }
 
-// kgoShort are the tests for lane 2. They use a broker, take little time, and have no short time limit.
+// kgoShort are the tests for the full suite. They use a broker, take little time, and have no short time limit.
 var kgoShort = []string{"TestPing", "TestClient_ProduceLargeMessages", "TestAddRemovePartitions", "TestGroupSimple",
 	"TestIssue865"}
 
@@ -35,9 +35,10 @@ var kgoShort = []string{"TestPing", "TestClient_ProduceLargeMessages", "TestAddR
 // use the consumer protocol. All subtests must run: one that is left out keeps a slot for which the others wait.
 const kgoChains = "^Test(GroupETL|TxnEtl)$"
 
-// TestKgo runs the tests of franz-go's package kgo against three nodes: a selection in lane 2, all in lane 3.
+// TestKgo runs the tests of franz-go's package kgo against three nodes: a selection in the full suite, all in the
+// nightly suite.
 func TestKgo(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	const kgo = "github.com/twmb/franz-go/pkg/kgo"
 	binary := filepath.Join(t.TempDir(), "kgo.test")
 	processtest.Go(t, nil, "test", "-c", "-ldflags=-s -w", "-o", binary, kgo)
@@ -45,7 +46,7 @@ func TestKgo(t *testing.T) {
 	files := cluster.ClientFiles("kgo")
 	dir := processtest.Go(t, nil, "list", "-f", "{{.Dir}}", kgo)
 
-	suite := func(t *testing.T, args ...string) *exec.Cmd {
+	runTests := func(t *testing.T, args ...string) *exec.Cmd {
 		c := exec.CommandContext(beforeTimeout(t), binary, append(args, "-test.v", "-test.parallel=4")...)
 		c.Dir = dir
 		c.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.KafkaAddresses(), ","), "KGO_LOG_LEVEL=none",
@@ -55,13 +56,13 @@ func TestKgo(t *testing.T) {
 
 	t.Run("general", func(t *testing.T) {
 		skipped := anyOf(slices.Collect(maps.Keys(kgoExcluded))) + "|" + kgoChains
-		wantPassed(t, suite(t, "-test.skip="+skipped, "-test.run="+lane.Pick("", anyOf(kgoShort), "")), kgoShort...)
+		wantPassed(t, runTests(t, "-test.skip="+skipped, "-test.run="+suite.Pick("", anyOf(kgoShort), "")), kgoShort...)
 	})
 
 	t.Run("chains", func(t *testing.T) {
-		chains := suite(t, "-test.run="+kgoChains)
+		chains := runTests(t, "-test.run="+kgoChains)
 		chains.Env = append(chains.Env, "KGO_LOG_LEVEL=info")
-		if lane.Current() < 3 {
+		if suite.Current() < suite.Nightly {
 			chains.Env = append(chains.Env, "KGO_TEST_RECORDS=2000")
 		}
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -67,7 +67,7 @@ var groupRows = []row{
 // TestMatrix runs every row with every client on one cluster. -run Matrix/sarama/zstd chooses cells. The cells mostly
 // wait, so more run at once than t.Parallel would allow.
 func TestMatrix(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	all := append(libraries(t), fetchedLibraries(t)...)
 	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
 		Policy: []byte(matrixPolicy), Settings: map[string]string{sessionSetting: driver.SessionTimeout.String()}})}

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -25,7 +25,7 @@ const longSession = 30 * time.Minute
 
 // TestMatrixOfMembers runs the clients that have both protocols of groups.
 func TestMatrixOfMembers(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	all := withBothProtocols(append(libraries(t), java(t)))
 	franz := all[slices.IndexFunc(all, func(l library) bool { return l.name == "franz-go" })]
 

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const ownersTopic, ownersGroup = "orders", "workers"
@@ -24,9 +24,9 @@ const ownersTopic, ownersGroup = "orders", "workers"
 // TestPartitionsHaveOneOwnerThroughKilledLeaders runs members of Kafka's consumer protocol. They share this process, so
 // their callbacks show exactly who reads which partition at any moment.
 func TestPartitionsHaveOneOwnerThroughKilledLeaders(t *testing.T) {
-	lane.Need(t, 2, "G-03")
-	members := lane.Pick(0, 10, 100)
-	kills := lane.Pick(0, 3, 20)
+	suite.Need(t, suite.Full, "G-03")
+	members := suite.Pick(0, 10, 100)
+	kills := suite.Pick(0, 3, 20)
 
 	g := startWatchedGroup(t, 10*members)
 	g.join(members)
@@ -70,7 +70,7 @@ type watchedMember struct {
 }
 
 func startWatchedGroup(t *testing.T, partitions int) *watchedGroup {
-	g := &watchedGroup{t: t, random: rand.New(rand.NewPCG(lane.Seed(t), 0)), owners: make([]string, partitions),
+	g := &watchedGroup{t: t, random: rand.New(rand.NewPCG(suite.Seed(t), 0)), owners: make([]string, partitions),
 		release: make(chan struct{})}
 	close(g.release)
 	g.cluster = processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t)})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -77,14 +77,14 @@ func (c *cell) groupType() string {
 }
 
 // protocolChange restarts a dynamic and a static member with the other protocol, one after the other. The first one
-// waits until the second has left. In lane 3 that takes longer than the default of max.poll.interval.ms.
+// waits until the second has left. In the nightly suite that takes longer than the default of max.poll.interval.ms.
 func protocolChange(c *cell) {
 	oldDynamic, oldStatic, last := c.startPair(joining, driver.Job{Action: driver.Join, GroupInstanceID: "static"})
 	c.library.consumerProtocol = !c.library.consumerProtocol
 
 	newDynamic := c.restart("first", oldDynamic, last+1)
 	last++
-	waitUntil := time.Now().Add(lane.Pick(0, 0, 6*time.Minute))
+	waitUntil := time.Now().Add(suite.Pick(0, 0, 6*time.Minute))
 	for next := time.Tick(driver.Interval); !c.waitingIsLogged() || time.Now().Before(waitUntil); <-next {
 		c.wantRunning(newDynamic)
 		last = c.round(last+1, newDynamic, oldStatic)

@@ -15,14 +15,14 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
 // TestJavaReloadsItsFiles tests the jar of contrib/kafka-java.
 func TestJavaReloadsItsFiles(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	project := copyOf(t, "../../contrib/kafka-java")
 	l := java(t, filepath.Join(project, "target", "waxwing-kafka.jar"))
 	l.need(t, "renewal")

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -34,7 +34,7 @@ var restoreRows = []struct {
 
 // TestMatrixAfterARestore restores a backup under running clients.
 func TestMatrixAfterARestore(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	all, binary := append(libraries(t), fetchedLibraries(t)...), processtest.Build(t)
 	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 1, Kafka: true, Binary: binary,
 		Policy: []byte(matrixPolicy)})}

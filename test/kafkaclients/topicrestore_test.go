@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -27,7 +27,7 @@ const absence = 40 * time.Second
 // TestMatrixAfterATopicRestore removes and restores a topic under running clients. It restarts only the clients that
 // docs/runbooks/deleted-topic.md names.
 func TestMatrixAfterATopicRestore(t *testing.T) {
-	lane.Need(t, 3, "Kafka clients after a topic restore")
+	suite.Need(t, suite.Nightly, "Kafka clients after a topic restore")
 	m, restore := startWithArchive(t)
 
 	var cells sync.WaitGroup

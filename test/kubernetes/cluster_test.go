@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // dirVariable tells the test that it runs in its namespaces, and names its folder.
@@ -24,7 +24,7 @@ type cluster struct {
 
 // startCluster returns nil after it has run the calling test again in new namespaces. There it returns the cluster.
 func startCluster(t *testing.T) *cluster {
-	lane.Need(t, 3, "Kubernetes")
+	suite.Need(t, suite.Nightly, "Kubernetes")
 	here, _ := os.Getwd()
 	if dir := os.Getenv(dirVariable); dir != "" {
 		c := &cluster{t, dir}
@@ -50,7 +50,8 @@ func startCluster(t *testing.T) *cluster {
 
 	again := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--uts", "--pid", "--mount-proc",
 		"--kill-child", "catatonit", "--", os.Args[0], "-test.v", "-test.timeout=1h", "-test.run=^"+t.Name()+"$")
-	again.Env = []string{dirVariable + "=" + dir, "WAXWING_LANE=3", "HOME=" + dir, "KUBECONFIG=" + dir + "/kubeconfig",
+	again.Env = []string{dirVariable + "=" + dir, "WAXWING_SUITE=nightly", "HOME=" + dir,
+		"KUBECONFIG=" + dir + "/kubeconfig",
 		"PATH=" + dir + "/bin:" + os.Getenv("PATH")}
 	again.Stdout, again.Stderr = os.Stdout, os.Stderr
 	if err := again.Run(); err != nil {

@@ -15,7 +15,7 @@ type Mutant struct {
 	Rows    string // IDs in docs/internals/tests.md, or "none"
 	Package string // ./cluster
 	Test    string // TestX, or TestX/sub
-	Lane    string // that the test needs; "" = 1
+	Suite   string // that the test needs; "" = check
 	Signal  string // the fault is that this signal ends the process; "" = an assertion must fail
 	patch   []byte
 }
@@ -64,12 +64,12 @@ func parse(text []byte) (m Mutant, err error) {
 			m.Rows = value
 		case "Test":
 			m.Package, m.Test, _ = strings.Cut(value, " ")
-		case "Lane":
-			m.Lane = value
+		case "Suite":
+			m.Suite = value
 		case "Signal":
 			m.Signal = value
 		default:
-			return m, fmt.Errorf("line %q: want Fault, Rows, Test, Lane or Signal", line)
+			return m, fmt.Errorf("line %q: want Fault, Rows, Test, Suite or Signal", line)
 		}
 	}
 

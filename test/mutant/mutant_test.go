@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/mutant"
 )
 
@@ -26,7 +26,7 @@ func load(t *testing.T) []mutant.Mutant {
 	return list
 }
 
-// TestS03PatchesApply: every planted fault still fits the code, and names a test that exists and runs in its lane.
+// TestS03PatchesApply: every planted fault still fits the code, and names a test that exists and runs in its suite.
 func TestS03PatchesApply(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(root, ".git")); err != nil {
 		t.Skipf("S-03: this is not a working copy of git: %v", err)
@@ -41,13 +41,13 @@ func TestS03PatchesApply(t *testing.T) {
 		if source == "" {
 			t.Errorf("%s: %s has no %s", m.File, m.Package, m.Test)
 		}
-		if m.Lane == "" && laterLane.MatchString(source) {
-			t.Errorf("%s: %s is skipped in lane 1; add the line \"Lane: 2\"", m.File, name)
+		if m.Suite == "" && laterSuite.MatchString(source) {
+			t.Errorf("%s: %s is skipped in the check suite; add the line \"Suite: full\"", m.File, name)
 		}
 	}
 }
 
-var laterLane = regexp.MustCompile(`\n\tlane\.(Slow|Need)\(`)
+var laterSuite = regexp.MustCompile(`\n\tsuite\.Need\(t, suite\.(Full|Nightly)`)
 
 // testSource returns the body of a test function, or "".
 func testSource(t *testing.T, dir, test string) string {
@@ -73,7 +73,7 @@ func testSource(t *testing.T, dir, test string) string {
 
 // TestS03Mutants plants each fault and demands that its test fails. `make mutants` runs it and shows the table.
 func TestS03Mutants(t *testing.T) {
-	lane.Need(t, 3, "S-03")
+	suite.Need(t, suite.Nightly, "S-03")
 	list := load(t)
 	runner := mutant.Runner{Root: root, Dir: t.TempDir()}
 	var table strings.Builder

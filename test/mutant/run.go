@@ -75,7 +75,7 @@ func (r *Runner) build(ctx context.Context, m *Mutant, binary string, flags ...s
 func (r *Runner) expect(ctx context.Context, m *Mutant, binary string, want Verdict) error {
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.failfast", "-test.timeout=5m", "-test.run", m.pattern())
 	cmd.Dir = filepath.Join(r.Root, m.Package)
-	cmd.Env = append(cmd.Environ(), "WAXWING_LANE="+cmp.Or(m.Lane, "1"))
+	cmd.Env = append(cmd.Environ(), "WAXWING_SUITE="+cmp.Or(m.Suite, "check"))
 	out, err := cmd.CombinedOutput()
 	if got := m.judge(string(out), err); got != want {
 		return fmt.Errorf("%s %s is %s:\n%s", m.Package, m.Test, got, out)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/sim"
 )
 
@@ -27,7 +27,7 @@ func TestSim(t *testing.T) {
 	}
 
 	sum := sim.Stats{}
-	n := uint64(lane.Pick(8, 30, 5_000))
+	n := uint64(suite.Pick(8, 30, 5_000))
 	for seed := uint64(1); seed <= n && !t.Failed(); seed++ {
 		for what, n := range play(t, seed) {
 			sum[what] += n
@@ -37,7 +37,7 @@ func TestSim(t *testing.T) {
 	t.Logf("%d schedules: %+v", n, sum)
 	for _, what := range []string{"seals", "merges", "merges of several", "sorted heads", "deletes", "lost heads",
 		"lost manifests", "restores", "repeats", "installs", "fetched outputs"} {
-		if n := sum[what]; n < lane.Pick(2, 15, 20) && !t.Failed() {
+		if n := sum[what]; n < suite.Pick(2, 15, 20) && !t.Failed() {
 			t.Errorf("%d %s: the schedules prove too little", n, what)
 		}
 	}
@@ -64,7 +64,7 @@ func play(t *testing.T, seed uint64) sim.Stats {
 
 // TestSimRepeats: a seed plays the same schedule every time.
 func TestSimRepeats(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for seed := range uint64(5) {
 		a, first, err := sim.Run(seed, 400)
 		b, second, again := sim.Run(seed, 400)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/test/harness/history"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var (
@@ -25,7 +25,7 @@ func TestSoak(t *testing.T) {
 		t.Skip("`make soak` runs it")
 	}
 
-	seed := lane.Seed(t)
+	seed := suite.Seed(t)
 	e := endings[rand.New(rand.NewPCG(seed, 0)).IntN(len(endings))]
 	if *soakEnding != "" {
 		i := slices.IndexFunc(endings, func(e ending) bool { return e.name == *soakEnding })

@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -54,7 +54,7 @@ func (s *site) wantLosses(want ...string) {
 
 // This includes the marker, the marks and the probes.
 func TestReadersMissOnlyTheRecordsOfALateObject(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withSite(t, brokertest.Options{}, 1, func(s *site) { // Nothing stays cached.
 		withRecords := s.offloadInTens("events", 4)
 		inFolders, _ := filepath.Glob(s.bucket.dir + "/tier/*/*/*")

@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -248,7 +248,7 @@ func TestFetchesOutlastASlowBucket(t *testing.T) {
 }
 
 func TestADamagedObjectIsCorruptAndAnotherBucketIsNot(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, damage := range map[string]func(path string, b []byte) error{
 		"missing":   func(path string, _ []byte) error { return os.Remove(path) },
 		"truncated": func(path string, b []byte) error { return os.WriteFile(path, b[:len(b)/2], 0o600) },
@@ -289,7 +289,7 @@ func TestADamagedObjectIsCorruptAndAnotherBucketIsNot(t *testing.T) {
 // Ten random readers have exhausted the memory of Redpanda (redpanda#6111). Here each reader advances, although the
 // cache is much smaller than what they want, and nothing is downloaded again and again.
 func TestManyReadersShareASmallCache(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withSite(t, brokertest.Options{}, 2<<20, func(s *site) {
 		const topics, records, size = 40, 100, 10_000
 		var names []string
@@ -331,7 +331,7 @@ func TestManyReadersShareASmallCache(t *testing.T) {
 
 // Without reading ahead, each block or object would cost a round trip or two.
 func TestASequentialReaderIsReadAhead(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct{ objects, records, size, roundTrips int }{
 		"large objects": {2, 240, 100_000, 20}, "small objects": {60, 1, 100, 45}, "large batches": {1, 12, 900_000, 14},
 	} {
@@ -355,7 +355,7 @@ func TestASequentialReaderIsReadAhead(t *testing.T) {
 
 // Lists change under the readers (redpanda#12043), and records leave the disk between a look and a read.
 func TestReadersKeepUpWhileRecordsMove(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	withSite(t, brokertest.Options{Nodes: 3}, 1<<20, func(s *site) {
 		const rounds, each = 40, 25
 		s.create("events", client.TopicSpec{LocalAge: 100 * time.Millisecond})

@@ -23,7 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // inBubble runs a test with virtual time.
@@ -272,7 +272,7 @@ func TestLargeRequestsWaitForTheBudget(t *testing.T) {
 }
 
 func TestClientThatDoesNotReadIsClosed(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	var log brokerLog
 	inBubble(t, brokertest.Options{Change: log.attach}, func(t *testing.T, c *brokertest.Cluster) {
 		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
@@ -293,7 +293,7 @@ func TestClientThatDoesNotReadIsClosed(t *testing.T) {
 }
 
 func TestBrokersOfACluster(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
 		numbers := map[string]int32{}
 		check := func(n *brokertest.Node, brokers int) {
@@ -331,7 +331,7 @@ func TestBrokersOfACluster(t *testing.T) {
 
 // TestStandbyIsNoBroker: no node names a standby to Kafka clients, not even the standby itself.
 func TestStandbyIsNoBroker(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
 		standby := c.Followers()[0]
 		mark := state.Encode(&state.SetStandby{Node: standby.ID, Peer: standby.ID})

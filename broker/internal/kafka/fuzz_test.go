@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestLayoutsMatchKmsg(t *testing.T) {
@@ -82,7 +82,7 @@ func (m *meter) check(t *testing.T, frame []byte, most int, patience time.Durati
 
 // TestRepeatedNamesCostLittle names a topic with 64 partitions again and again.
 func TestRepeatedNamesCostLittle(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	m := newMeter(t)
 	for _, call := range kafka.Calls() {
 		for _, q := range []kmsg.Request{sample(call.Key, call.Max, 1000, 0), sample(call.Key, call.Max, 1000, 1),

@@ -18,14 +18,14 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // TestHTTPPage runs all commands of docs/guides/http.md in one shell, against three nodes. The first block reaches a
 // node directly. The others pass a proxy, which checks the responses and notes the calls.
 func TestHTTPPage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for _, tool := range []string{"bash", "curl", "jq"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("install %s to run this test", tool)

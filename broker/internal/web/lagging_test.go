@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -29,7 +29,7 @@ func (c lossyConn) Write(p []byte) (int, error) {
 
 // A change that the leader has made must not look like one to repeat, even if the answering node has not applied it.
 func TestChangeOnALaggingNode(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	var lagging atomic.Value // a peer address
 	change := func(o *node.Options) {
 		dial := o.Peers.Dial

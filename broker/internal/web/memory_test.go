@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -125,7 +125,7 @@ func TestSubscriptionsShareTheMemory(t *testing.T) {
 }
 
 func TestConnectionsFitTheMemory(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	o := brokertest.Options{Change: func(o *node.Options) {
 		o.Limits = node.DefaultLimits()
 		o.Limits.MemoryBytes = 256 << 20

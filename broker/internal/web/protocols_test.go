@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -43,7 +43,7 @@ func TestProtocols(t *testing.T) {
 // TestStreamsOfAConnection: the client needs a second HTTP/2 connection for the 33rd open request.
 func TestStreamsOfAConnection(t *testing.T) {
 	webtest.NeedHTTP2(t)
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
 		h := webtest.Dial(t, c.Nodes["n1"], "a")
 		for range 31 {
@@ -98,7 +98,7 @@ func appendHTTP2Frame(dst []byte, kind, flags byte, stream uint32, payload strin
 // ends with a fatal error or a data race.
 func TestChangesOfTheHeaderTableEndNoNode(t *testing.T) {
 	webtest.NeedHTTP2(t)
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 
 	const (
 		headersFrame, settingsFrame, goAwayFrame = 1, 4, 7

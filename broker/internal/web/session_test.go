@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -69,7 +69,7 @@ func TestSessionsEnd(t *testing.T) {
 }
 
 func TestWithoutQuorum(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
 		h := webtest.Dial(t, c.Nodes["n1"], "root")
 		wantEnd := openStream(t, h)
@@ -89,7 +89,7 @@ func TestWithoutQuorum(t *testing.T) {
 
 // TestConnectionsCountAgainstTheirIdentity also opens more than 256 connections.
 func TestConnectionsCountAgainstTheirIdentity(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	limits := session.DefaultLimits()
 	limits.ConnectionsPerIdentity = 260
 	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
@@ -147,7 +147,7 @@ func wantClosedAfter(t *testing.T, conn net.Conn, want time.Duration) {
 
 // TestStalledClients stops sending a body, and stops reading a response.
 func TestStalledClients(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
 		for _, call := range []string{"PUT /v1/topics/a", "GET /v1/whoami", "GET /v1/openapi.json"} {
 			conn := dialTLS(t, c, c.PKI.Client("slow"))

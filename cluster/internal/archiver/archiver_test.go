@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestAnOldClusterIsArchivedAndThenUploadsOnlyChanges(t *testing.T) {
@@ -94,7 +94,7 @@ func TestAFullLogObjectDoesNotWait(t *testing.T) {
 
 // The trap: an archive looks healthy, and cannot be restored.
 func TestObjectsThatVanishAreNoticedAndReplaced(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	for kind, gap := range map[string]bool{"log": false, "segment": true, "base": true} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestObjectsThatVanishAreNoticedAndReplaced(t *testing.T) {
 }
 
 func TestFollowersKeepTheLogWhileTheBucketIsDown(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)
 		s.Bucket.SetFault(archivetest.Down)
@@ -214,7 +214,7 @@ func TestAGapIsReportedAndTheNextBaseEndsIt(t *testing.T) {
 
 // The trap: an upload hangs for ever. These ignore even their context, as on a mount that hangs.
 func TestAHangingBucketDelaysNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		var hanging atomic.Int32
@@ -270,7 +270,7 @@ func TestAHangingBucketDelaysNothing(t *testing.T) {
 
 // The trap: failed uploads cause early deletion.
 func TestAFullBucketKeepsWhatItHas(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		s.Work(archivetest.Keep / 2)
@@ -297,7 +297,7 @@ func TestAFullBucketKeepsWhatItHas(t *testing.T) {
 
 // The trap: objects leak after leader changes. Answers get lost, too, and at first everything is locked.
 func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)
 		first, unlocked := s.Status().Restorable, time.Now().Add(3*archivetest.Keep/2)
@@ -386,7 +386,7 @@ func wantOnlyOneBase(s *archivetest.Site) {
 
 // The trap: LIST is nearly the whole bill.
 func TestRequestsDoNotGrowWithTheArchive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		measure := func() map[string]int {
@@ -415,7 +415,7 @@ func TestRequestsDoNotGrowWithTheArchive(t *testing.T) {
 }
 
 func TestALeaderWithoutTheArchiveIsReported(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)
 		id := s.Followers()[0].ID

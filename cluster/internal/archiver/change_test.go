@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestANewRecipientAloneCanRestore(t *testing.T) {
@@ -43,7 +43,7 @@ func TestANewRecipientAloneCanRestore(t *testing.T) {
 
 // As with SPIRE, whose roots last a day.
 func TestRootsMayChangeFasterThanKeep(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		first := s.Status().Restorable
@@ -74,7 +74,7 @@ func TestRootsMayChangeFasterThanKeep(t *testing.T) {
 }
 
 func TestNodesWithOtherSettingsAreReported(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)
 		id := s.Followers()[0].ID
@@ -131,7 +131,7 @@ func TestAForgedNameKeepsNothingFromBeingDeleted(t *testing.T) {
 }
 
 func TestAnIdleClusterForgetsWhatItsNodesHaveDeleted(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		s.Check(s.Client.Topics().Delete(t.Context(), "orders"))
@@ -155,7 +155,7 @@ func TestAnIdleClusterForgetsWhatItsNodesHaveDeleted(t *testing.T) {
 
 // Each upload that hangs in the kernel is left behind, and another one begins.
 func TestHangingUploadsHoldNoEntries(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		s.Bucket.SetFault(func(_ context.Context, r archivetest.Request) error {
@@ -188,7 +188,7 @@ func TestHangingUploadsHoldNoEntries(t *testing.T) {
 
 // Retention rewrites a segment during each upload.
 func TestABaseEndsOnAShortDisk(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		guard := s.Leader().Log.Space().Free / 5 * 4

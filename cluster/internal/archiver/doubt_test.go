@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // forbidDeletions fails the test if this cluster deletes anything, until another fault is set.
@@ -33,7 +33,7 @@ func TestACloneStopsOnlyDeletionsUntilTheOriginalResumes(t *testing.T) {
 	for name, otherCA := range map[string]bool{"same CA": false, "other CA": true} {
 		t.Run(name, func(t *testing.T) {
 			if !otherCA {
-				lane.Slow(t)
+				suite.Need(t, suite.Full)
 			}
 			synctest.Test(t, func(t *testing.T) { runBesideClone(t, otherCA) })
 		})
@@ -128,7 +128,7 @@ func TestAnOldCopyOfTheDataFolderKeepsTheNewerHistory(t *testing.T) {
 }
 
 func TestAnyUnexplainedObjectStopsDeletions(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		id := s.View().ClusterID()
@@ -183,7 +183,7 @@ func TestAQuietOriginalStopsAHastyClone(t *testing.T) {
 }
 
 func TestAStrayClaimStopsNoLocks(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.Forge(tier.SuccessorPrefix(s.ClusterID()) + "README")

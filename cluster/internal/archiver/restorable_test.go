@@ -22,8 +22,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // The node and its copy do not see each other's objects, as if both were running.
@@ -275,7 +275,7 @@ func TestDestructiveCommandsAreListedWithTheirAuthor(t *testing.T) {
 }
 
 func TestAStandbyWithoutTheArchiveIsReported(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const hourMs = 3_600_000
@@ -265,7 +265,7 @@ func TestOverdueRecordsIgnoreThePace(t *testing.T) {
 
 // TestLongLists: offsets that do not fit into one command are removed by several.
 func TestLongLists(t *testing.T) {
-	lane.Need(t, 3, "large")
+	suite.Need(t, suite.Nightly, "large")
 	w := newWorld(t, 0)
 	for i := range 10 {
 		var records []batch.Record

@@ -15,12 +15,12 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // withSmallDisk runs a node on a disk of 512 MiB. leave lets another file take all but so much of it.
 func withSmallDisk(t *testing.T, test func(s archivetest.TieredSite, leave func(mib int64))) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "mode=0700,size=512m"); err != nil {
 		t.Skipf("a small file system cannot be mounted here: %v", err)

@@ -23,8 +23,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // childEnv has the data folder, the bucket and the CA of a child process, as a list of paths.
@@ -86,7 +86,7 @@ func TestTierChild(t *testing.T) {
 
 // The trap: cleaning up after an unknown outcome deletes a committed object.
 func TestTierFaultAtEachStep(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	type hit struct {
 		point string
 		n     int
@@ -100,7 +100,7 @@ func TestTierFaultAtEachStep(t *testing.T) {
 	}
 
 	hits = append(hits, hit{"tier.propose", 2}) // the first is that of the marker
-	if lane.Current() >= 3 {
+	if suite.Current() >= suite.Nightly {
 		hits = append(hits, hit{"tier.data", 3}, hit{"tier.delete", 3}, hit{"tier.propose", 3},
 			hit{"tier.propose", 4}, hit{"tier.propose", 5})
 	}
@@ -174,7 +174,7 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 
 // At each kind of step the leader is cut off, and goes on when another node has done the same work.
 func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 3)

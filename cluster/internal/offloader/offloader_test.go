@@ -22,8 +22,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // The trap: objects of removed topics stay.
@@ -76,7 +76,7 @@ func TestEveryRestorableMomentKeepsItsObjects(t *testing.T) {
 }
 
 func TestRetentionRunsForLongWithoutLossOrGarbage(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.GuardRestores(nil)
@@ -217,7 +217,7 @@ func transact(s archivetest.TieredSite, name string) (abort func()) {
 
 // A round takes 64 MiB here.
 func TestTieringIsTurnedOnForManyRecordsAndOffAgain(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
 		s.Create("a", client.TopicSpec{})
@@ -248,7 +248,7 @@ func TestTieringIsTurnedOnForManyRecordsAndOffAgain(t *testing.T) {
 }
 
 func TestDamageOnTheDiskHoldsUpNoOtherPartition(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
 		s.Create("a", client.TopicSpec{})
@@ -292,7 +292,7 @@ func sealedBytes(n *brokertest.Node) (bytes uint64) {
 }
 
 func TestNodesCopyOnlyLocalRecordsAndReadAll(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 3)

@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // no single mistake deletes the only copy.
@@ -52,7 +52,7 @@ func TestAnotherBucketGetsNoRecords(t *testing.T) {
 
 // The marker was copied, too, and the settings look the same.
 func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s, dir := archivetest.StartTiered(t, 3), t.TempDir()
 		s.Check(os.CopyFS(filepath.Join(dir, "tier"), os.DirFS(s.Path("tier"))))
@@ -85,7 +85,7 @@ func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
 
 // The leader has proved before that it shares the bucket. Then its objects go to the folder below a mount point.
 func TestEveryOffloadNeedsAMajorityThatFindsIt(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.NewSite(t, 3)}
 		mounts := map[string]*archivetest.FaultyBucket{}
@@ -119,7 +119,7 @@ func TestEveryOffloadNeedsAMajorityThatFindsIt(t *testing.T) {
 }
 
 func TestWithoutOldRecordsTheTierFollowsTheArchive(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.Purge("a", 20)
@@ -141,7 +141,7 @@ func TestWithoutOldRecordsTheTierFollowsTheArchive(t *testing.T) {
 }
 
 func TestDeletedRecordsAreSweptWhenTheirBucketComesBack(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		time.Sleep(archivetest.Keep / 2)
@@ -156,7 +156,7 @@ func TestDeletedRecordsAreSweptWhenTheirBucketComesBack(t *testing.T) {
 }
 
 func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.NewSite(t, 3)}
 		s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = newFolder(s) }
@@ -222,7 +222,7 @@ func TestARehearsalChangesNothingOfTheOldCluster(t *testing.T) {
 
 // The old cluster is a single node, so no fence reaches it.
 func TestOneOfTwoRestoresTakesOverTheObjects(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		old := archivetest.StartTiered(t, 0)
 		id, objects := old.View().ClusterID(), old.Needed(old.View())
@@ -266,7 +266,7 @@ func unfence(s archivetest.TieredSite, by archivetest.TieredSite) {
 }
 
 func TestUndoingAFenceTakesTheObjectsBack(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		old := archivetest.StartTiered(t, 0)
 		id, heir := old.View().ClusterID(), old.Restore(false)
@@ -292,7 +292,7 @@ func TestUndoingAFenceTakesTheObjectsBack(t *testing.T) {
 }
 
 func TestUndoingAFenceNamesWhatIsMissing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		old := archivetest.StartTiered(t, 0)
 		id, heir := old.View().ClusterID(), old.Restore(false)
@@ -316,7 +316,7 @@ func TestUndoingAFenceNamesWhatIsMissing(t *testing.T) {
 
 // Somebody with the bucket's secret, such as a revoked node, writes what it likes, and deletes the old bases.
 func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.GuardRestores(nil)
@@ -345,7 +345,7 @@ func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
 }
 
 func TestADeletedArchiveShortensNothing(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.GuardRestores(nil)
@@ -359,7 +359,7 @@ func TestADeletedArchiveShortensNothing(t *testing.T) {
 }
 
 func TestNeededObjectsStayLockedAndLockedGarbageWaits(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		objects, l := s.Needed(s.View()), &archivetest.LockingBucket{FaultyBucket: s.Bucket}
@@ -385,7 +385,7 @@ func TestNeededObjectsStayLockedAndLockedGarbageWaits(t *testing.T) {
 }
 
 func TestRecordsStayLocalWhileTheBucketReturnsOtherBytes(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		objects := filepath.Dir(s.Needed(s.View())[0])
@@ -447,7 +447,7 @@ func TestAnOpenLossKeepsAllObjectsOfItsPartition(t *testing.T) {
 
 // A sweep reads each of these objects with a chance of 44%.
 func TestDamageThatASweepHasFoundStaysReported(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.Write("a", 1, 800_000)

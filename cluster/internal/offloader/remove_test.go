@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // rehearse restores a cluster, which then offloads records of its own.
@@ -43,7 +43,7 @@ func removeObjectsOf(s archivetest.TieredSite, cluster string) {
 }
 
 func TestOnlyWhatNobodyNeedsCanBeRemoved(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		child, sibling, stranger := rehearse(s), rehearse(s), s.Sibling()
@@ -88,7 +88,7 @@ func TestOnlyWhatNobodyNeedsCanBeRemoved(t *testing.T) {
 }
 
 func TestTwoRestoresWithoutAFenceLeaveNothingBehind(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		first := archivetest.StartTiered(t, 0)
 		second, abandoned := rehearse(first), rehearse(first)
@@ -118,7 +118,7 @@ func TestTwoRestoresWithoutAFenceLeaveNothingBehind(t *testing.T) {
 }
 
 func TestAClusterWithoutATierRemovesItsRehearsal(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
 		rehearsal := s.Restore(false)

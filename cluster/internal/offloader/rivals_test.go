@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // rivals are two clusters on one bucket. The owner is the original, or its successor after a fence. The rival is a
@@ -29,10 +29,10 @@ type rivals struct {
 }
 
 func TestTheOwnerOfTheTierNeverLosesAnObject(t *testing.T) {
-	lane.Slow(t)
-	first := lane.Seed(t)
+	suite.Need(t, suite.Full)
+	first := suite.Seed(t)
 
-	for seed := first; seed < first+uint64(lane.Pick(0, 1, 30)); seed++ {
+	for seed := first; seed < first+uint64(suite.Pick(0, 1, 30)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &rivals{Rand: rand.New(rand.NewPCG(seed, 0))}

@@ -12,13 +12,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDeleteBeforeDuringClose: storage trims the log after each seal, also while the replica closes it. raft-wal alone
 // would panic or hang.
 func TestDeleteBeforeDuringClose(t *testing.T) {
-	for round := range lane.Pick(20, 200, 2000) {
+	for round := range suite.Pick(20, 200, 2000) {
 		l := openNew(t)
 
 		// raft-wal begins its next file in the background
@@ -41,7 +41,7 @@ func TestDeleteBeforeDuringClose(t *testing.T) {
 
 // TestReadsDuringClose: some goroutines of raft outlive its shutdown, and read the log while it is closed.
 func TestReadsDuringClose(t *testing.T) {
-	for range lane.Pick(15, 50, 500) {
+	for range suite.Pick(15, 50, 500) {
 		l := openNew(t)
 		err := l.StoreLog(&raft.Log{Index: 1, Term: 1})
 		var started, ended sync.WaitGroup

@@ -13,7 +13,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const walFileBytes = 64 << 10
@@ -138,7 +138,7 @@ func TestHalfRotated(t *testing.T) {
 // TestHalfRotatedAndTorn tears the last write of the full file, which carries the index as well: unacknowledged entries
 // are dropped, and the file stays in use.
 func TestHalfRotatedAndTorn(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	base := t.TempDir()
 	last := halfRotated(t, base)
 	name := filepath.Base(walFiles(t, base)[0])
@@ -149,7 +149,7 @@ func TestHalfRotatedAndTorn(t *testing.T) {
 
 	end := len(bytes.TrimRight(whole, "\x00"))
 	write := bytes.LastIndex(whole[:end], walEntry(last).Data) - 13 // where its frame begins
-	for at := write; at < end; at += lane.Pick(97, 23, 1) {
+	for at := write; at < end; at += suite.Pick(97, 23, 1) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			torn := bytes.Clone(whole)
 			clear(torn[at:])

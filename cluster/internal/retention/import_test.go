@@ -7,11 +7,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestIdleLeaderDropsAnAbandonedImport(t *testing.T) {
-	lane.Need(t, 3, "a day of virtual time")
+	suite.Need(t, suite.Nightly, "a day of virtual time")
 
 	synctest.Test(t, func(t *testing.T) {
 		replica := brokertest.Start(t, brokertest.Options{Memory: true}).Replica

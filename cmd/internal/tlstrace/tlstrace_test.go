@@ -19,8 +19,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // serve accepts TLS connections until the test ends, and returns the address.
@@ -219,7 +219,7 @@ func TestTLS12(t *testing.T) {
 
 // TestPcap: tshark decrypts a saved capture and sees the same handshake messages.
 func TestPcap(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	tshark, err := exec.LookPath("tshark")
 	if err != nil {
 		t.Skip("tshark is not installed")

@@ -3,7 +3,7 @@
 //
 //	report go test ./...
 //
-// Each skipped test gets a line "SKIP PACKAGE TEST: REASON", unless it belongs to a later lane.
+// Each skipped test gets a line "SKIP PACKAGE TEST: REASON", unless it belongs to a later suite.
 package main
 
 import (
@@ -87,7 +87,7 @@ func end(w io.Writer, e event, held []event) []event {
 	case e.Action == "pass" && e.Test == "" && len(own) > 0:
 		fmt.Fprint(w, own[len(own)-1])
 	case e.Action == "skip" && e.Test != "":
-		if reason := own[max(len(own)-2, 0)]; !strings.Contains(reason, "WAXWING_LANE=") {
+		if reason := own[max(len(own)-2, 0)]; !strings.Contains(reason, "WAXWING_SUITE=") {
 			fmt.Fprintf(w, "SKIP %s %s: %s\n", path.Base(e.Package), e.Test, strings.TrimSpace(reason))
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // A sequence has a version, and each of its requests has the nearest one that both brokers know.
@@ -33,7 +33,7 @@ type sequence struct {
 }
 
 func TestSameAnswersAsKafka(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	c := &comparison{kafka: startKafka(t), waxwing: startWaxwing(t), occurred: map[string]bool{}}
 	c.versions = commonVersions(t, c.kafka, c.waxwing)
 	t.Run("scripted", func(t *testing.T) {
@@ -48,10 +48,10 @@ func TestSameAnswersAsKafka(t *testing.T) {
 		}
 	})
 
-	t.Run("generated", func(t *testing.T) { c.runAll(t, generate(lane.Seed(t), lane.Pick(0, 125, 1250))) })
+	t.Run("generated", func(t *testing.T) { c.runAll(t, generate(suite.Seed(t), suite.Pick(0, 125, 1250))) })
 
 	t.Run("tools", func(t *testing.T) { c.runTools(t, c.waxwing) })
-	if lane.Current() >= 3 {
+	if suite.Current() >= suite.Nightly {
 		t.Run("tools with Kafka", func(t *testing.T) { c.runTools(t, c.kafka) })
 	}
 }
@@ -68,7 +68,7 @@ func readScripts(t *testing.T) (all []sequence) {
 			name, from, _ := strings.Cut(lines[0], ", from ")
 			first, _ := strconv.Atoi(from)
 			for v := first; v <= versionLast; v++ {
-				if v == first || v == versionKIP890-1 || v == versionLast || lane.Current() >= 3 {
+				if v == first || v == versionKIP890-1 || v == versionLast || suite.Current() >= suite.Nightly {
 					all = append(all, sequence{name: name, version: int16(v), steps: lines[1:]})
 				}
 			}

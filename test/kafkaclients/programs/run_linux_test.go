@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const (
@@ -55,7 +55,7 @@ type run struct {
 // newRun builds a folder of testdata. It starts three nodes with the policy in a section of the documentation, and
 // writes NAME.pem for the identity in that policy.
 func newRun(t *testing.T, folder, section string, settings map[string]string) *run {
-	lane.Need(t, 3, "X-03")
+	suite.Need(t, suite.Nightly, "X-03")
 	need(t, apachekafka.Need())
 	r := &run{T: t, ctx: t.Context(), outputs: map[int][]*client.Message{}}
 	if deadline, ok := t.Deadline(); ok { // so that a program that hangs shows its log

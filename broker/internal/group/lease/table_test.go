@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // fixture is a table over a real state machine, and what the members know.
@@ -110,7 +110,7 @@ func TestTotalOrder(t *testing.T) { checkLeases(t, rules{total: true}) }
 
 func checkLeases(t *testing.T, rules rules) {
 	taken, replayed := 0, 0
-	for range lane.Pick(3, 10, 200) {
+	for range suite.Pick(3, 10, 200) {
 		rapid.Check(t, func(rt *rapid.T) {
 			w := newFixture(rt, rules)
 			w.publish(rt)

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // links can isolate one node from the others.
@@ -57,7 +57,7 @@ func (l *links) isolate(address string) {
 // TestLeaderIsLost isolates the leader while batches are on their way. The producer repeats all of them at another
 // node. The old leader must not tell a consumer that its offset is out of range.
 func TestLeaderIsLost(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})

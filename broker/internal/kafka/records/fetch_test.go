@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // scene is one node in a bubble, with a client of each protocol.
@@ -233,7 +233,7 @@ func TestFetchPassesExpiredRecords(t *testing.T) {
 }
 
 func TestFetchOfACompactedTopic(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	o := brokertest.Options{Change: func(o *node.Options) {
 		o.Replica.SegmentAge, o.Replica.RetainEvery = time.Second, time.Second
 	}}
@@ -304,7 +304,7 @@ func TestRightsEndWhileAFetchWaits(t *testing.T) {
 }
 
 func TestSlowReadersStayWithinTheirBudget(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.InFlightBytes, o.Limits.WindowBytes = 8<<20, 4<<20
 	inBubble(t, o, func(t *testing.T, s *scene) {

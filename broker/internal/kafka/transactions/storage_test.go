@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -137,7 +137,7 @@ func TestNoDeadLetterOfAnUncommittedRecord(t *testing.T) {
 // TestAbortsDoNotEndTransactionsForEver: without retention, only the removal of aborted records frees the state. A node
 // that has not removed them yet must still hide them.
 func TestAbortsDoNotEndTransactionsForEver(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	o := brokertest.Options{Nodes: 3, Change: func(o *node.Options) { o.Replica.Limits.TransactionBytes = 4 << 10 }}
 	inWorld(t, o, func(t *testing.T, w *world) {
 		w.alter("a", client.TopicSpec{Compact: true})

@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -205,7 +205,7 @@ func revoked(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 }
 
 func TestOverviewShowsLostNodes(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		s := pagetest.New(t, brokertest.Options{Memory: true, Nodes: 3})
 		s.Publish("orders.eu", pagetest.Orders(1)...)

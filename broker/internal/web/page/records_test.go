@@ -11,8 +11,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -103,7 +103,7 @@ func TestRecordPageLimitsHeaders(t *testing.T) {
 }
 
 func TestSearchContinuesAfterItsLimit(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) { // so that a slow machine does not reach the time limit of a page
 		s := pagetest.New(t, brokertest.Options{Memory: true})
 		s.Publish("large", client.Record{Key: []byte("first")})

@@ -14,7 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -67,7 +67,7 @@ func startNginx(t *testing.T, program string, n *brokertest.Node) string {
 // TestEventStreamPassesNginx gets each record while the stream is open. A proxy that buffers would show nothing before
 // the stream ends, after a minute without a record.
 func TestEventStreamPassesNginx(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	program, err := exec.LookPath("/usr/sbin/nginx")
 	if err != nil {
 		t.Skip("this test needs the Debian package nginx")

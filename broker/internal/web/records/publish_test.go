@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -294,7 +294,7 @@ func failedChunk(f *fixture) {
 // TestOtherNodesContinue: keys and cursors of a node that has stopped work on the others. Without a majority the
 // outcome is unknown.
 func TestOtherNodesContinue(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{Nodes: 3}, func(f *fixture) {
 		f.create("t", 3)
 		leader := f.cluster.AwaitLeader()

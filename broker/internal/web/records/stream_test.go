@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -117,7 +117,7 @@ func TestWaitingRequestBlocksNoRead(t *testing.T) {
 
 // A pattern can grow beyond the partitions that a read can resume. It must not return a cursor that is useless.
 func TestCursorOfTooManyPartitions(t *testing.T) {
-	lane.Slow(t)
+	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{}, func(f *fixture) {
 		for i := range 10 {
 			f.create(fmt.Sprint("w.", i), 1_000)
