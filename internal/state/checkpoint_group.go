@@ -137,7 +137,7 @@ func (c *Cursor) writeItems(w *chunkWriter, key cursorKey) {
 		w.add(recordItem(holderTag, &at, h.fields))
 	}
 
-	for at, l := range c.deadLetters.from(0) {
+	for at, l := range sparseFrom(c.deadLetters, 0) {
 		w.add(recordItem(deadLetterTag, &at, l.fields))
 	}
 }

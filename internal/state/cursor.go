@@ -109,22 +109,22 @@ func (c *Cursor) SettledCount() uint64 {
 
 // Attempt looks up how often a record failed or was postponed.
 func (c *Cursor) Attempt(at topic.Offset) Attempt {
-	a, _ := c.attempts.get(at)
+	a, _ := sparseGet(c.attempts, at)
 	return a
 }
 
 // Attempts yields the unsettled records whose delivery failed or was postponed, in order.
-func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return c.attempts.from(0) }
+func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return sparseFrom(c.attempts, 0) }
 
 // MayHaveRetries is false if no delivery has ever failed, and no record is postponed.
 func (c *Cursor) MayHaveRetries() bool { return c.Retries > 0 || c.attempts.len() > 0 }
 
 // Parked yields the parked records, in order.
-func (c *Cursor) Parked() iter.Seq2[topic.Offset, ParkedRecord] { return c.parked.from(0) }
+func (c *Cursor) Parked() iter.Seq2[topic.Offset, ParkedRecord] { return sparseFrom(c.parked, 0) }
 
 // ParkedFrom yields the parked records from an offset on, in order.
 func (c *Cursor) ParkedFrom(at topic.Offset) iter.Seq2[topic.Offset, ParkedRecord] {
-	return c.parked.from(at)
+	return sparseFrom(c.parked, at)
 }
 
 // ParkedCount is the number of parked records.
@@ -133,7 +133,7 @@ func (c *Cursor) ParkedCount() int { return c.parked.len() }
 // PendingReplays yields the settled records that will be delivered again, in order.
 func (c *Cursor) PendingReplays() iter.Seq[topic.Offset] {
 	return func(yield func(topic.Offset) bool) {
-		for at := range c.replays.from(0) {
+		for at := range sparseFrom(c.replays, 0) {
 			if !yield(at) {
 				return
 			}
@@ -149,7 +149,7 @@ func (c *Cursor) PendingReplayCount() int { return c.replays.len() }
 func (c *Cursor) Redelivered(at topic.Offset) bool { return c.isReplay(at) || c.Attempt(at).Count > 0 }
 
 func (c *Cursor) isReplay(at topic.Offset) bool {
-	_, ok := c.replays.get(at)
+	_, ok := sparseGet(c.replays, at)
 	return ok
 }
 
@@ -189,14 +189,14 @@ func (c *Cursor) trimmed(low topic.Offset) *Cursor {
 		trimmed.ranges = trimmed.rangesIn(trimmed.AckFloor, math.MaxInt64-1)
 	}
 
-	trimmed.holders = trimmed.holders.without(trimmed.edit, 0, low)
-	trimmed.deadLetters = trimmed.deadLetters.without(trimmed.edit, 0, low)
-	trimmed.attempts = trimmed.attempts.without(trimmed.edit, 0, low)
+	trimmed.holders = sparseWithout(trimmed.holders, trimmed.edit, 0, low)
+	trimmed.deadLetters = sparseWithout(trimmed.deadLetters, trimmed.edit, 0, low)
+	trimmed.attempts = sparseWithout(trimmed.attempts, trimmed.edit, 0, low)
 
 	// Parked records and pending replays were settled once, so the count above has not included them.
 	before := trimmed.parked.len() + trimmed.replays.len()
-	trimmed.parked = trimmed.parked.without(trimmed.edit, 0, low)
-	trimmed.replays = trimmed.replays.without(trimmed.edit, 0, low)
+	trimmed.parked = sparseWithout(trimmed.parked, trimmed.edit, 0, low)
+	trimmed.replays = sparseWithout(trimmed.replays, trimmed.edit, 0, low)
 	trimmed.Lost += uint64(before - trimmed.parked.len() - trimmed.replays.len())
 	return trimmed
 }
@@ -219,7 +219,7 @@ func (c *Cursor) copy() *Cursor {
 
 // settle marks the records [from, end) as settled and raises the ack floor if possible. c must be a copy.
 func (c *Cursor) settle(from, end topic.Offset) {
-	c.holders = c.holders.without(c.edit, from, end)
+	c.holders = sparseWithout(c.holders, c.edit, from, end)
 
 	from = max(from, c.AckFloor)
 	switch {
@@ -325,14 +325,14 @@ func (c *Cursor) noteRetry(at topic.Offset, a Attempt) {
 		c.Retries++
 	}
 
-	c.holders = c.holders.without(c.edit, at, at+1)
-	c.attempts = c.attempts.with(c.edit, at, a)
+	c.holders = sparseWithout(c.holders, c.edit, at, at+1)
+	c.attempts = sparseWith(c.attempts, c.edit, at, a)
 }
 
 // forget drops the attempts and pending replays of the settled records [from, end). c must be a copy.
 func (c *Cursor) forget(from, end topic.Offset) {
-	c.attempts = c.attempts.without(c.edit, from, end)
-	c.replays = c.replays.without(c.edit, from, end)
+	c.attempts = sparseWithout(c.attempts, c.edit, from, end)
+	c.replays = sparseWithout(c.replays, c.edit, from, end)
 }
 
 // replayParked schedules a parked record for delivery. It returns false if the record is not parked. c must be a copy.
@@ -347,7 +347,7 @@ func (c *Cursor) replayParked(at topic.Offset) bool {
 // replaySettled schedules a settled record for delivery, with its attempts counted from 0. c must be a copy.
 func (c *Cursor) replaySettled(at topic.Offset) {
 	if c.Settled(at) {
-		c.replays = c.replays.with(c.edit, at, pendingReplay{})
+		c.replays = sparseWith(c.replays, c.edit, at, pendingReplay{})
 		c.Replays++
 	}
 }
@@ -355,7 +355,7 @@ func (c *Cursor) replaySettled(at topic.Offset) {
 // dropParked forgets the parked records of [from, end) and returns their number. c must be a copy.
 func (c *Cursor) dropParked(from, end topic.Offset) uint64 {
 	before := c.parked.len()
-	c.parked = c.parked.without(c.edit, from, end)
+	c.parked = sparseWithout(c.parked, c.edit, from, end)
 	return uint64(before - c.parked.len())
 }
 

@@ -80,13 +80,13 @@ type Sparse struct {
 }
 
 // With and Without change it. Copy returns an independent copy.
-func (s *Sparse) With(at topic.Offset, a Attempt) { s.s = s.s.with(s.e, at, a) }
-func (s *Sparse) Without(from, end topic.Offset)  { s.s = s.s.without(s.e, from, end) }
+func (s *Sparse) With(at topic.Offset, a Attempt) { s.s = sparseWith(s.s, s.e, at, a) }
+func (s *Sparse) Without(from, end topic.Offset)  { s.s = sparseWithout(s.s, s.e, from, end) }
 func (s *Sparse) Copy() Sparse                    { return Sparse{s.s, new(edit)} }
 
 // All, Get, Len and Bytes read it.
-func (s *Sparse) All() iter.Seq2[topic.Offset, Attempt] { return s.s.from(0) }
-func (s *Sparse) Get(at topic.Offset) (Attempt, bool)   { return s.s.get(at) }
+func (s *Sparse) All() iter.Seq2[topic.Offset, Attempt] { return sparseFrom(s.s, 0) }
+func (s *Sparse) Get(at topic.Offset) (Attempt, bool)   { return sparseGet(s.s, at) }
 func (s *Sparse) Len() int                              { return s.s.len() }
 func (s *Sparse) Bytes() int                            { return s.s.size() }
 

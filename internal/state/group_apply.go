@@ -414,9 +414,9 @@ func (m *Machine) setPositions(g *Group, starts []Position, fresh bool) {
 			Replays:     c.Replays,
 			Skipped:     c.Skipped,
 			start:       min(c.start, floor),
-			parked:      c.parked.without(c.edit, floor, part.next),
-			replays:     c.replays.without(c.edit, floor, part.next),
-			deadLetters: c.deadLetters.without(c.edit, floor, part.next),
+			parked:      sparseWithout(c.parked, c.edit, floor, part.next),
+			replays:     sparseWithout(c.replays, c.edit, floor, part.next),
+			deadLetters: sparseWithout(c.deadLetters, c.edit, floor, part.next),
 			edit:        c.edit,
 		}
 	}

@@ -26,8 +26,8 @@ func (t *idTable[K, V]) get(id K) (value V) {
 	return value
 }
 
-// set sets the value of an id; the zero value removes it.
-func (t *idTable[K, V]) set(id K, value V) {
+// setByID sets the value of an id; the zero value removes it. As a method it would slow the build; see package btree.
+func setByID[K ~uint64, V comparable](t *idTable[K, V], id K, value V) {
 	// A page of an older generation is shared with a view, and must be copied first.
 	page, ok := btree.Get(&t.pages, id/idsPerPage)
 	if !ok || page.generation != btree.Generation(&t.pages) {

@@ -95,7 +95,7 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	}
 
 	cur = m.editCursor(g, part)
-	cur.holders = cur.holders.with(cur.edit, l.Offset, h)
+	cur.holders = sparseWith(cur.holders, cur.edit, l.Offset, h)
 	return Result{}, true
 }
 
@@ -103,13 +103,13 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 func (m *Machine) releaseLease(g *Group, part *partition, at topic.Offset) {
 	if cur, _ := m.peekCursor(g, part); cur.IsDetached(at) {
 		cur = m.editCursor(g, part)
-		cur.holders = cur.holders.without(cur.edit, at, at+1)
+		cur.holders = sparseWithout(cur.holders, cur.edit, at, at+1)
 	}
 }
 
 // IsDetached reports whether a record has a detached lease.
 func (c *Cursor) IsDetached(at topic.Offset) bool {
-	_, ok := c.holders.get(at)
+	_, ok := sparseGet(c.holders, at)
 	return ok
 }
 
@@ -123,4 +123,4 @@ func (m *Machine) dropDetachedLeases(g *Group, t *Topic) {
 }
 
 // DetachedLeases yields the records whose current delivery is leased to an identity, in order.
-func (c *Cursor) DetachedLeases() iter.Seq2[topic.Offset, Holder] { return c.holders.from(0) }
+func (c *Cursor) DetachedLeases() iter.Seq2[topic.Offset, Holder] { return sparseFrom(c.holders, 0) }

@@ -193,13 +193,13 @@ func (pl placer) findDeadLetters(former *formerGroup, c *Cursor) {
 
 	exported := c.deadLetters
 	c.deadLetters = nil
-	for at, ref := range exported.from(0) {
-		_, isParked := c.parked.get(at)
+	for at, ref := range sparseFrom(exported, 0) {
+		_, isParked := sparseGet(c.parked, at)
 		switch {
 		case ref.Partition > 0 && uint64(ref.Partition) <= uint64(len(partitions)):
-			c.deadLetters = c.deadLetters.with(c.edit, at, deadLetterRef{partitions[ref.Partition-1], ref.Offset})
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{partitions[ref.Partition-1], ref.Offset})
 		case c.Settled(at) && !isParked:
-			c.parked = c.parked.with(c.edit, at, ParkedRecord{AtMs: view.timeMs, Reason: "its dead letter is gone"})
+			c.parked = sparseWith(c.parked, c.edit, at, ParkedRecord{AtMs: view.timeMs, Reason: "its dead letter is gone"})
 		}
 	}
 }
@@ -266,10 +266,10 @@ func (pl placer) relinkDeadLetters(p *preparedPlacement, g *Group) {
 			old, _ := m.peekCursor(g, m.parts[id])
 
 			// Replacing a value moves no other, so the walk may go on even if the cursor is changed in place.
-			for at, ref := range old.deadLetters.from(0) {
+			for at, ref := range sparseFrom(old.deadLetters, 0) {
 				if part := p.parts[ref.Partition]; part != nil {
 					c := m.editCursor(g, m.parts[id])
-					c.deadLetters = c.deadLetters.with(c.edit, at, deadLetterRef{part.id, ref.Offset})
+					c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
 				}
 			}
 		}

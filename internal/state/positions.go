@@ -197,13 +197,13 @@ func (v *View) exportedCursor(g *Group, id topic.PartitionID) *Cursor {
 	c.holders = nil
 	c.deadLetters = nil
 
-	for at, ref := range stored.deadLetters.from(0) {
+	for at, ref := range sparseFrom(stored.deadLetters, 0) {
 		part, exists := v.Partition(ref.Partition)
 		switch {
 		case !exists:
-			c.deadLetters = c.deadLetters.with(c.edit, at, deadLetterRef{})
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{})
 		case v.canReplay(g, ref):
-			c.deadLetters = c.deadLetters.with(c.edit, at, deadLetterRef{topic.PartitionID(part.Index + 1), ref.Offset})
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{topic.PartitionID(part.Index + 1), ref.Offset})
 		}
 	}
 

@@ -216,7 +216,7 @@ func (m *Machine) storeWithTime(part *partition, meta *batch.Meta, records []byt
 
 	m.next.largestBatch = max(m.next.largestBatch, batch.UnpackedLen(records))
 	part.next += topic.Offset(meta.Count)
-	m.next.nextOffsets.set(part.id, part.next)
+	setByID(&m.next.nextOffsets, part.id, part.next)
 }
 
 // Small stored batches share their allocations. Storage frees batches in the order of the log, so none keeps a slab

@@ -269,7 +269,7 @@ func (v *View) KeepsOriginals(queue *Topic, g *Group) bool {
 
 // replayableCount counts the records of a cursor whose dead letters the group can still replay.
 func (v *View) replayableCount(g *Group, c *Cursor) (count uint64) {
-	for _, ref := range c.deadLetters.from(0) {
+	for _, ref := range sparseFrom(c.deadLetters, 0) {
 		if v.canReplay(g, ref) {
 			count++
 		}
@@ -294,7 +294,7 @@ func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRan
 		list = append(list, OffsetRange{at, at + 1})
 	}
 
-	for at, ref := range c.deadLetters.from(0) {
+	for at, ref := range sparseFrom(c.deadLetters, 0) {
 		if v.canReplay(g, ref) {
 			list = append(list, OffsetRange{at, at + 1})
 		}
@@ -398,15 +398,15 @@ func (m *Machine) keepOriginal(g *Group, cur *Cursor, at topic.Offset, deadLette
 	interval := uint64(1) << bits.Len(uint(cur.deadLetters.len()/4))
 	if cur.Dead%interval == 0 {
 		var settled []topic.Offset
-		for at, ref := range cur.deadLetters.from(0) {
+		for at, ref := range sparseFrom(cur.deadLetters, 0) {
 			if !m.next.canReplay(g, ref) {
 				settled = append(settled, at)
 			}
 		}
 		for _, at := range settled {
-			cur.deadLetters = cur.deadLetters.without(cur.edit, at, at+1)
+			cur.deadLetters = sparseWithout(cur.deadLetters, cur.edit, at, at+1)
 		}
 	}
 
-	cur.deadLetters = cur.deadLetters.with(cur.edit, at, deadLetter)
+	cur.deadLetters = sparseWith(cur.deadLetters, cur.edit, at, deadLetter)
 }

@@ -373,7 +373,7 @@ func (r *restorer) finish() error {
 	v := &r.m.next
 	for id, part := range r.m.parts {
 		btree.Set(&v.parts, id, part.snapshot())
-		v.nextOffsets.set(id, part.next)
+		setByID(&v.nextOffsets, id, part.next)
 	}
 
 	if err := r.checkQueues(); err != nil {

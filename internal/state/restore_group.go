@@ -175,6 +175,6 @@ func readRecord[T sized](c *codec.Cursor, tag uint64, fields func(*T, *codec.Fie
 		return checkpointError("record %d cannot have an item with tag %d, or it is out of order", at, tag)
 	}
 
-	*list = (*list).with(e, at, value)
+	*list = sparseWith(*list, e, at, value)
 	return nil
 }

@@ -182,7 +182,7 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 
 	target := m.deadLetterPartition(g, s.DeadLetter)
 	if target == nil {
-		cur.parked = cur.parked.with(cur.edit, s.Offset,
+		cur.parked = sparseWith(cur.parked, cur.edit, s.Offset,
 			ParkedRecord{Count: attempts, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
 		return
 	}

@@ -66,7 +66,7 @@ func (c *Cursor) undelivered(r OffsetRange) (count uint64) {
 		count = c.Unsettled(max(r.From, c.AckFloor), r.End)
 	}
 
-	for at := range c.replays.from(r.From) {
+	for at := range sparseFrom(c.replays, r.From) {
 		if at >= r.End {
 			break
 		}

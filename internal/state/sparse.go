@@ -12,6 +12,8 @@ import (
 // sparse is a copy-on-write map from offsets to values. It keeps them in sorted chunks, so that a record costs little
 // more than its value. A nil map is empty. Only a caller with the map's edit token changes it in place; any other
 // caller gets a copy.
+//
+// Its larger operations are functions, because methods would slow the build. Package btree explains why.
 type sparse[T sized] struct {
 	chunks [][]item[T] // No chunk is empty. Copies of the map share chunks, so a chunk never changes.
 	count  int
@@ -48,8 +50,8 @@ func (s *sparse[T]) size() int {
 	return s.bytes
 }
 
-// chunk returns the index of the first chunk whose last offset is at or after at, or the number of chunks.
-func (s *sparse[T]) chunk(at topic.Offset) int {
+// sparseChunk returns the index of the first chunk whose last offset is at or after at, or the number of chunks.
+func sparseChunk[T sized](s *sparse[T], at topic.Offset) int {
 	return sort.Search(len(s.chunks), func(i int) bool { c := s.chunks[i]; return c[len(c)-1].at >= at })
 }
 
@@ -58,12 +60,12 @@ func searchChunk[T any](chunk []item[T], at topic.Offset) (int, bool) {
 	return slices.BinarySearchFunc(chunk, at, func(i item[T], at topic.Offset) int { return cmp.Compare(i.at, at) })
 }
 
-func (s *sparse[T]) get(at topic.Offset) (v T, ok bool) {
+func sparseGet[T sized](s *sparse[T], at topic.Offset) (v T, ok bool) {
 	if s == nil {
 		return v, false
 	}
 
-	i := s.chunk(at)
+	i := sparseChunk(s, at)
 	if i == len(s.chunks) {
 		return v, false
 	}
@@ -83,13 +85,13 @@ func (s *sparse[T]) last() topic.Offset {
 	return c[len(c)-1].at
 }
 
-// from yields the values from an offset on, in order.
-func (s *sparse[T]) from(at topic.Offset) iter.Seq2[topic.Offset, T] {
+// sparseFrom yields the values from an offset on, in order.
+func sparseFrom[T sized](s *sparse[T], at topic.Offset) iter.Seq2[topic.Offset, T] {
 	return func(yield func(topic.Offset, T) bool) {
 		if s == nil {
 			return
 		}
-		for _, c := range s.chunks[s.chunk(at):] {
+		for _, c := range s.chunks[sparseChunk(s, at):] {
 			for _, i := range c {
 				if i.at >= at && !yield(i.at, i.v) {
 					return
@@ -99,8 +101,8 @@ func (s *sparse[T]) from(at topic.Offset) iter.Seq2[topic.Offset, T] {
 	}
 }
 
-// editable returns s, or a copy that e may change.
-func (s *sparse[T]) editable(e *edit) *sparse[T] {
+// sparseEditable returns s, or a copy that e may change.
+func sparseEditable[T sized](s *sparse[T], e *edit) *sparse[T] {
 	switch {
 	case s == nil:
 		return &sparse[T]{edit: e}
@@ -110,15 +112,15 @@ func (s *sparse[T]) editable(e *edit) *sparse[T] {
 	return &sparse[T]{chunks: slices.Clone(s.chunks), count: s.count, bytes: s.bytes, edit: e}
 }
 
-// with sets the value of a record, and returns the changed map. It replaces the affected chunk instead of changing it,
-// because older views may share the chunk.
-func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
-	s = s.editable(e)
+// sparseWith sets the value of a record, and returns the changed map. It replaces the affected chunk instead of
+// changing it, because older views may share the chunk.
+func sparseWith[T sized](s *sparse[T], e *edit, at topic.Offset, v T) *sparse[T] {
+	s = sparseEditable(s, e)
 	s.bytes += v.size()
 
 	// An offset after all others goes into the last chunk. If that is full, a new chunk begins instead of a split, so
 	// rising offsets leave full chunks behind.
-	i := s.chunk(at)
+	i := sparseChunk(s, at)
 	if i == len(s.chunks) {
 		i--
 		if i < 0 || len(s.chunks[i]) == chunkItems {
@@ -150,15 +152,15 @@ func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
 	return s
 }
 
-// without removes the records [from, end), and returns the changed map, or nil if it is empty. It copies the map only
-// if there is something to remove.
-func (s *sparse[T]) without(e *edit, from, end topic.Offset) *sparse[T] {
+// sparseWithout removes the records [from, end), and returns the changed map, or nil if it is empty. It copies the map
+// only if there is something to remove.
+func sparseWithout[T sized](s *sparse[T], e *edit, from, end topic.Offset) *sparse[T] {
 	if s == nil {
 		return nil
 	}
 
 	// The chunks from first to next-1 overlap the range. kept collects what remains of them.
-	first := s.chunk(from)
+	first := sparseChunk(s, from)
 	next := first
 	var kept [][]item[T]
 	for ; next < len(s.chunks) && s.chunks[next][0].at < end; next++ {
@@ -170,7 +172,7 @@ func (s *sparse[T]) without(e *edit, from, end topic.Offset) *sparse[T] {
 			continue
 		}
 
-		s = s.editable(e)
+		s = sparseEditable(s, e)
 		for _, gone := range chunk[lo:hi] {
 			s.bytes -= gone.v.size()
 		}

@@ -160,7 +160,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 	attacher{m}.followTopic(t.Name, false)
 	btree.Delete(&m.next.topics, t.Name)
 	btree.Delete(&m.next.imports.done, t.Name)
-	m.next.incarnations.set(t.Incarnation, nil)
+	setByID(&m.next.incarnations, t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
 
@@ -174,7 +174,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 		m.producers.dropPartition(m.parts[id])
 		delete(m.parts, id)
 		btree.Delete(&m.next.parts, id)
-		m.next.nextOffsets.set(id, 0)
+		setByID(&m.next.nextOffsets, id, 0)
 
 		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
 		for key, c := range btree.Entries(&cursors, cursorKey{partition: id}.treeKey()) {

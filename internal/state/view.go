@@ -146,7 +146,7 @@ func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarn
 // putTopic adds a topic, or replaces it.
 func (v *View) putTopic(t *Topic) {
 	btree.Set(&v.topics, t.Name, t)
-	v.incarnations.set(t.Incarnation, t)
+	setByID(&v.incarnations, t.Incarnation, t)
 }
 
 // TopicCount is the number of topics.

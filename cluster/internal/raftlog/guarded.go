@@ -1,10 +1,10 @@
 package raftlog
 
 import (
+	"io"
 	"sync"
 
 	"github.com/hashicorp/raft"
-	wal "github.com/hashicorp/raft-wal"
 )
 
 // guardedWAL keeps calls of raft-wal from running at the same time as its Close. raft-wal checks that it is open and
@@ -12,7 +12,13 @@ import (
 // use the log at any time.
 type guardedWAL struct {
 	closing sync.RWMutex
-	wal     *wal.WAL
+
+	// With the type of raft-wal here, each package that can reach a log would compile its generic maps again.
+	wal interface {
+		raft.LogStore
+		raft.StableStore
+		io.Closer
+	}
 }
 
 func (g *guardedWAL) FirstIndex() (uint64, error) {
