@@ -108,7 +108,7 @@ test: report ## the README's second command; the tests must leave no file in the
 	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
 
 smoke: report
-	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./cmd/waxwing
+	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./test/e2e
 
 # The parts of `make full`.
 
@@ -139,7 +139,7 @@ static: ## the static binary for linux/amd64
 	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
 
 race: report ## suites 1 and 2, with the race detector; the longest packages start first
-	WAXWING_SUITE=full $(RACE_ENV) .ci/race './cmd/waxwing ./cluster ./...' $(RACE) -p 3 -timeout 120m
+	WAXWING_SUITE=full $(RACE_ENV) .ci/race './test/e2e ./cluster ./...' $(RACE) -p 3 -timeout 120m
 
 # test_module vets and tests a nested module, without the race detector.
 test_module = $(GO) vet -C $(1) ./... && WAXWING_SUITE=full $(TEST) -C $(1) -timeout 60m ./...
@@ -167,7 +167,7 @@ browser: report ## the web page in Chromium
 	$(call test_module,test/browsertest)
 
 life: report ## one cluster from `cluster init` to a restore, by the pages; STAGES=regex selects stages; needs root
-	$(TEST) -timeout 1h -run '^TestClusterLife$$' ./cmd/waxwing -life='$(or $(STAGES),.)'
+	$(TEST) -timeout 1h -run '^TestClusterLife$$' ./test/e2e -life='$(or $(STAGES),.)'
 
 soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=failover or restore chooses how it ends
 	$(GO) vet -C test/soak .

@@ -46,6 +46,21 @@ type inlineHandler func(c *Session, id uint64, m protocol.Message) error
 type handler func(s *Session, id uint64, auth cluster.AuthVersion,
 	m protocol.Message) (protocol.Message, *apierror.Error)
 
+// Request is what the table of requests declares about a kind.
+type Request struct {
+	Right session.Right  // the right that its sender needs
+	Keeps apierror.Keeps // what it can make a node keep
+}
+
+// Requests returns every kind that a client may send. The tests of rights and limits are generated from it.
+func Requests() map[protocol.Kind]Request {
+	all := map[protocol.Kind]Request{}
+	for kind, r := range requests {
+		all[kind] = Request{Right: r.right, Keeps: r.keeps}
+	}
+	return all
+}
+
 // requests is the one table of what clients may send: kind -> right -> handler. A handler runs only if
 // the caller has the right, so the names in its request are valid.
 var requests = map[protocol.Kind]operation{

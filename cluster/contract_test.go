@@ -186,17 +186,17 @@ func stableContract(t *testing.T, s raftStore) {
 // TestR09Refused: a write that would leave a missing range, a fork or a wrong order is refused and reported. Nothing is
 // written after it.
 func TestR09Refused(t *testing.T) {
-	for name, step := range map[string]func(s cluster.Store) error{
-		"a missing range":      func(s cluster.Store) error { return s.StoreLog(entryAt(12)) },
-		"the last entry again": func(s cluster.Store) error { return s.StoreLog(entryAt(10)) },
-		"an old entry again":   func(s cluster.Store) error { return s.StoreLog(entryAt(4)) },
-		"a missing range in the batch": func(s cluster.Store) error {
+	for name, step := range map[string]func(s cluster.RaftStore) error{
+		"a missing range":      func(s cluster.RaftStore) error { return s.StoreLog(entryAt(12)) },
+		"the last entry again": func(s cluster.RaftStore) error { return s.StoreLog(entryAt(10)) },
+		"an old entry again":   func(s cluster.RaftStore) error { return s.StoreLog(entryAt(4)) },
+		"a missing range in the batch": func(s cluster.RaftStore) error {
 			return s.StoreLogs([]*raft.Log{entryAt(11), entryAt(13)})
 		},
-		"backwards in the batch": func(s cluster.Store) error {
+		"backwards in the batch": func(s cluster.RaftStore) error {
 			return s.StoreLogs([]*raft.Log{entryAt(11), entryAt(10)})
 		},
-		"a cut out of the middle": func(s cluster.Store) error { return s.DeleteRange(4, 6) },
+		"a cut out of the middle": func(s cluster.RaftStore) error { return s.DeleteRange(4, 6) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

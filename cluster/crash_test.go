@@ -165,7 +165,7 @@ func (c *child) cutTail() (err error) {
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 
-	s, err := cluster.OpenStoreOf(filepath.Join(c.dir, "raft"), log, fail)
+	s, err := cluster.OpenRaftStoreOf(filepath.Join(c.dir, "raft"), log, fail)
 	if err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ var elsewhere = map[string]string{
 
 const (
 	anInstall = "TestC03InstallFaults"
-	aSnapshot = "TestSaveFaults of cmd/waxwing"
+	aSnapshot = "TestSaveFaults of test/e2e"
 	aRestore  = "TestRestoreFaults"
 	aTier     = "TestTierFaultAtEachStep of cluster/internal/offloader"
 )

@@ -2,8 +2,6 @@ package cluster_test
 
 import (
 	"errors"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,11 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
-	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 )
 
 const roundTrip = 10 * time.Millisecond
@@ -25,57 +21,6 @@ func inFarCluster(t *testing.T, test func(t *testing.T, f *testCluster)) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.network.RoundTrip = roundTrip
 		test(t, f)
-	})
-}
-
-// slowest starts writes one after the other, evenly within a round trip, and returns the time of the slowest.
-func slowest(count int, write func(i int)) time.Duration {
-	took := make([]time.Duration, count)
-	var work sync.WaitGroup
-	for i := range took {
-		work.Go(func() {
-			start := time.Now()
-			write(i)
-			took[i] = time.Since(start)
-		})
-		time.Sleep(roundTrip / time.Duration(count))
-	}
-
-	work.Wait()
-	return slices.Max(took)
-}
-
-// TestOneRoundTrip: no write waits for the answer to an earlier one: not in the client, the queue of a follower or that
-// of the leader, nor on the link to a follower. In a bubble only the network takes time.
-func TestOneRoundTrip(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: roundTrip})
-		time.Sleep(2 * time.Second) // heartbeats measure the distance
-		leader, followers := leaderOf(s)
-		c := (&historyRun{Cluster: s, t: t}).dial("admin", leader)
-		write := func(int) {
-			if _, err := c.Publish(t.Context(), "orders", client.Record{Body: []byte("x")}); err != nil {
-				t.Error(err)
-			}
-		}
-		write(0)
-		write(0)
-		if took := slowest(20, write); took != roundTrip {
-			t.Errorf("a publish at the leader took %v, with a round trip of %v", took, roundTrip)
-		}
-
-		p := createTopic(t, s.Nodes[leader].Replica, "forwarded")
-		follower := s.Nodes[followers[0]].Replica
-		write = func(i int) {
-			cmd := publish(p, byte(i+1), 0, smallBody(i))
-			if _, _, err := follower.SubmitAndWait(t.Context(), cluster.AuthVersion{Policy: 99}, cmd); err != nil {
-				t.Error(err)
-			}
-		}
-		write(20)
-		if took := slowest(20, write); took != 2*roundTrip {
-			t.Errorf("a forwarded command took %v, with a round trip of %v", took, roundTrip)
-		}
 	})
 }
 
@@ -107,36 +52,13 @@ func TestSlowFollowersSyncTogether(t *testing.T) {
 		p := createTopic(t, leader.Replica, "orders")
 		time.Sleep(2 * time.Second)
 		leader.fill(t, p, 0, 20) // shows how long the disks take
-		took := slowest(25, func(i int) {
+		took := clustertest.Slowest(roundTrip, 25, func(i int) {
 			if _, _, err := leader.Replica.ProposeAndWait(t.Context(), publish(p, byte(i+2), 0, smallBody(i))); err != nil {
 				t.Error(err)
 			}
 		})
 		if took > 2*roundTrip+3*fsync {
 			t.Errorf("a write took %v, with a round trip of %v and an fsync of %v", took, roundTrip, fsync)
-		}
-	})
-}
-
-// TestBacklogLeavesAtOnce: a follower has missed many entries, and no further write wakes raft.
-func TestBacklogLeavesAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const entries, inARequest = 240, 4
-		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: roundTrip,
-			Change: func(o *node.Options) { o.Replica.AppendEntries = inARequest }})
-		time.Sleep(2 * time.Second)
-		id, followers := leaderOf(s)
-		leader := &member{Replica: s.Nodes[id].Replica}
-		s.Peers.Hold(followers[0], id)
-		for range entries / inARequest {
-			leader.pad(t, inARequest)
-		}
-
-		s.Peers.Release(followers[0], id)
-		last := leader.Replica.Raft().LastIndex()
-		time.Sleep(entries / inARequest * roundTrip)
-		if got := s.Nodes[followers[0]].Replica.Raft().LastIndex(); got < last {
-			t.Errorf("the follower has %d of %d entries; one request at a time would have brought all", got, last)
 		}
 	})
 }

@@ -26,20 +26,20 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// Store is raft's log and stable store as a replica uses it.
-type Store interface {
+// RaftStore is raft's log and stable store as a replica uses it.
+type RaftStore interface {
 	raft.LogStore
 	raft.StableStore
 	IsMonotonic() bool
 	Close() error
 }
 
-// OpenStore opens the store of a folder.
-func OpenStore(dir string, fail func(error)) (Store, error) {
+// OpenRaftStore opens the store of a folder.
+func OpenRaftStore(dir string, fail func(error)) (RaftStore, error) {
 	return openTestStore(dir, func() (storage.Head, bool) { return storage.Head{}, false }, fail)
 }
 
-func openTestStore(dir string, sealed func() (storage.Head, bool), fail func(error)) (Store, error) {
+func openTestStore(dir string, sealed func() (storage.Head, bool), fail func(error)) (RaftStore, error) {
 	if names, err := os.ReadDir(dir); err == nil && len(names) == 0 {
 		if err := raftlog.Create(dir); err != nil { // as when a data folder is created
 			return nil, err
@@ -64,8 +64,8 @@ func OutcomeOf(err error) error { return outcomeOf(err) }
 // Snapshots is raft's view of a log's sealed segments.
 func Snapshots(log *storage.Log) raft.SnapshotStore { return segmentsync.SnapshotStore{Log: log} }
 
-// OpenStoreOf is OpenStore beside the segments of a log.
-func OpenStoreOf(dir string, log *storage.Log, fail func(error)) (Store, error) {
+// OpenRaftStoreOf is OpenRaftStore beside the segments of a log.
+func OpenRaftStoreOf(dir string, log *storage.Log, fail func(error)) (RaftStore, error) {
 	return openTestStore(dir, log.Head, fail)
 }
 
@@ -95,7 +95,7 @@ func (r *Replica) ServeSegments(c net.Conn) { r.segments.Handle("", c) }
 func (r *Replica) Raft() *raft.Raft { return r.node.Raft() }
 
 // Store is the replica's log.
-func (r *Replica) Store() Store { return r.log }
+func (r *Replica) Store() RaftStore { return r.log }
 
 // Digest is that of the state machine. Nothing may be applied meanwhile.
 func (r *Replica) Digest() [32]byte { return r.fsm.machine.Digest() }

@@ -21,7 +21,7 @@ const fsyncWrites = 20
 
 // writeAndSay is the child: it says when a write has returned, into a pipe, which strace sees as well.
 func writeAndSay(dir string) int {
-	s, err := cluster.OpenStore(dir, func(error) { os.Exit(failStop) })
+	s, err := cluster.OpenRaftStore(dir, func(error) { os.Exit(failStop) })
 	if err != nil {
 		return 1
 	}

@@ -76,7 +76,7 @@ func TestD03TailIsMissed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := tenAppends(t)
 			damage(t, dir)
-			_, err := cluster.OpenStore(dir, nil)
+			_, err := cluster.OpenRaftStore(dir, nil)
 			if !errors.Is(err, raftlog.ErrCorrupt) ||
 				!strings.Contains(err.Error(), "entries up to 10 were written and synced") ||
 				!strings.Contains(err.Error(), "waxwing cluster recover") {
@@ -112,7 +112,7 @@ func TestMarkDamaged(t *testing.T) {
 
 	refused := func(what string, bad []byte) {
 		t.Helper()
-		if _, err := cluster.OpenStore(dir, nil); !errors.Is(err, raftlog.ErrCorrupt) &&
+		if _, err := cluster.OpenRaftStore(dir, nil); !errors.Is(err, raftlog.ErrCorrupt) &&
 			(err == nil || !strings.Contains(err.Error(), "newer waxwing")) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -162,7 +162,7 @@ func TestD03Meta(t *testing.T) {
 
 	refused := func(what string) {
 		t.Helper()
-		if _, err := cluster.OpenStore(dir, nil); err == nil || !errors.Is(err, raftlog.ErrCorrupt) &&
+		if _, err := cluster.OpenRaftStore(dir, nil); err == nil || !errors.Is(err, raftlog.ErrCorrupt) &&
 			!strings.Contains(err.Error(), "newer waxwing") {
 			t.Errorf("%s: %v", what, err)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
@@ -353,20 +354,6 @@ func (s *replicaSet) settle(nodes ...*member) {
 	synctest.Wait()
 }
 
-// pad appends the given number of entries without a command, in few writes.
-func (m *member) pad(t *testing.T, entries int) {
-	t.Helper()
-	var futures []raft.ApplyFuture
-	for range entries {
-		futures = append(futures, m.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0))
-	}
-	for _, f := range futures {
-		if err := f.Error(); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // fill is fillTopic on the leader.
 func (m *member) fill(t *testing.T, p topic.PartitionID, from, to int) {
 	t.Helper()
@@ -416,4 +403,9 @@ func (s *replicaSet) streamed() (most int64) {
 // inReplicaSet runs a test in a bubble.
 func inReplicaSet(t *testing.T, ids []raft.ServerID, test func(t *testing.T, c *replicaSet)) {
 	synctest.Test(t, func(t *testing.T) { test(t, newReplicaSet(t, ids...)) })
+}
+
+func (m *member) pad(t *testing.T, entries int) {
+	t.Helper()
+	clustertest.Pad(t, m.Replica.Raft(), entries)
 }

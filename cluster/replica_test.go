@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -15,30 +14,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// createTopic makes a topic and returns its first partition.
-func createTopic(t testing.TB, g *cluster.Replica, name topic.Name) topic.PartitionID {
-	t.Helper()
-	cmd := state.Encode(&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"})
-	r, _, err := g.ProposeAndWait(t.Context(), cmd)
-	if err != nil || r.Status != state.StatusOK {
-		t.Fatalf("create topic: %+v, %v", r, err)
-	}
-	return r.Topic.Partitions[0]
-}
-
-// publish encodes a publish command of records.
-func publish(p topic.PartitionID, producer byte, sequence uint64, bodies ...[]byte) []byte {
-	var blob []byte
-	for _, b := range bodies {
-		blob = batch.AppendRecord(blob, &batch.Record{Body: b})
-	}
-	info, err := batch.Scan(blob, batch.DefaultLimits())
-	if err != nil {
-		panic(err)
-	}
-	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/a",
-		Batches: []state.PublishBatch{{Partition: p, Sequence: sequence, Info: info, Records: blob}}})
-}
+// Nearly every test needs these two.
+var (
+	createTopic = clustertest.CreateTopic
+	publish     = clustertest.Publish
+)
 
 // TestAcknowledgedSurvivesRestart publishes, stops, starts again, and reads everything back.
 func TestAcknowledgedSurvivesRestart(t *testing.T) {

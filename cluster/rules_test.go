@@ -146,7 +146,7 @@ func TestRule1TailCut(t *testing.T) {
 	})
 }
 
-func bounds(t *testing.T, s cluster.Store) (first, last uint64) {
+func bounds(t *testing.T, s cluster.RaftStore) (first, last uint64) {
 	t.Helper()
 	first, err := s.FirstIndex()
 	last, err2 := s.LastIndex()
@@ -231,7 +231,7 @@ func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 	}
 	defer log.Close()
 
-	s, err := cluster.OpenStoreOf(filepath.Join(c.dir("n1"), "raft"), log,
+	s, err := cluster.OpenRaftStoreOf(filepath.Join(c.dir("n1"), "raft"), log,
 		func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
 		t.Fatal(err)
@@ -597,7 +597,7 @@ func TestRule9EntryX(t *testing.T) {
 	}
 	defer log.Close()
 
-	s, err := cluster.OpenStoreOf(filepath.Join(dir, "raft"), log, func(err error) { t.Errorf("fail-stop: %v", err) })
+	s, err := cluster.OpenRaftStoreOf(filepath.Join(dir, "raft"), log, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if !errors.Is(err, raftlog.ErrCorrupt) {
 		t.Errorf("a log that begins behind X, which no install made: %v", err)
 	}

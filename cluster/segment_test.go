@@ -299,7 +299,7 @@ func TestSnapshotRules(t *testing.T) {
 	}
 
 	var failed error
-	s, err := cluster.OpenStoreOf(filepath.Join(dir, "raft"), log, func(err error) { failed = err })
+	s, err := cluster.OpenRaftStoreOf(filepath.Join(dir, "raft"), log, func(err error) { failed = err })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -81,7 +80,7 @@ func TestShutdownWaitsForRun(t *testing.T) {
 
 		logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: holdRun}))
 		fail := func(err error) { t.Errorf("fail-stop: %v", err) }
-		store, err := node.OpenStore(t.Context(), storage.Options{OnFatal: fail},
+		store, err := cluster.OpenStore(t.Context(), storage.Options{OnFatal: fail},
 			cluster.Options{Dir: dir, NodeID: "n1", Logger: logger, OnFatal: fail})
 		if err != nil {
 			t.Fatal(err)

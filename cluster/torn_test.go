@@ -112,7 +112,7 @@ func TestD06TornAppend(t *testing.T) {
 		}
 
 		l.tear(t, l.whole[:at], l.markBehind)
-		s, err := cluster.OpenStore(l.dir, func(error) {})
+		s, err := cluster.OpenRaftStore(l.dir, func(error) {})
 		if !errors.Is(err, raftlog.ErrCorrupt) {
 			t.Errorf("acknowledged, cut at byte %d: %v, want ErrCorrupt", at, err)
 		}

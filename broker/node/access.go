@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
@@ -29,7 +30,7 @@ func addr(l net.Listener) string {
 }
 
 // Parts returns the parts of the node, for tests that look inside.
-func (n *Node) Parts() (*Store, *broker.Server, *prometheus.Registry) {
+func (n *Node) Parts() (*cluster.Store, *broker.Server, *prometheus.Registry) {
 	return n.store, n.broker, n.registry
 }
 

@@ -45,7 +45,7 @@ type Node struct {
 	log      *slog.Logger
 	registry *prometheus.Registry
 	identity *identity.Source
-	store    *Store
+	store    *cluster.Store
 	broker   *broker.Server
 	issuer   *issuer.Issuer // nil if the node has no issuing key
 	web      *web.Server
@@ -58,7 +58,7 @@ type Node struct {
 	renewErr, checkErr, reloadErr lastError // of the last renewal, check for a new CA, and reload
 
 	// HTTPS serves before store and broker exist, so it reads them through these pointers.
-	opened  atomic.Pointer[Store]
+	opened  atomic.Pointer[cluster.Store]
 	serving atomic.Pointer[broker.Server]
 
 	listeners  listeners
@@ -262,7 +262,7 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 		replicaOptions.Archive = &archive
 	}
 
-	n.store, err = OpenStore(ctx, storageOptions, replicaOptions)
+	n.store, err = cluster.OpenStore(ctx, storageOptions, replicaOptions)
 	if err != nil {
 		return err
 	}
@@ -450,7 +450,14 @@ func (n *Node) stop(ctx context.Context) error {
 	// The audit log writes into the data folder, so it must stop before the store gives up the lock.
 	n.audit.stop()
 	if n.store != nil {
-		errs = append(errs, n.store.close())
+		errs = append(errs, n.store.Close())
 	}
 	return errors.Join(errs...)
+}
+
+// logEnd logs that a part of the node ended with an error, which none should.
+func logEnd(log *slog.Logger, part string, err error) {
+	if err != nil {
+		log.Error("part ended", "part", part, "error", err)
+	}
 }

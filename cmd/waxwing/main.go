@@ -1,50 +1,14 @@
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
 
-	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/root"
-	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 )
 
+// version is set by the linker.
+var version string
+
 func main() {
-	ctx, stop := signals()
-	context.AfterFunc(ctx, stop) // restores the default handling, so a second signal kills the process
-	a := &cli.App{Version: programVersion(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: os.Getenv,
-		HangUp: serve.CloseSockets, Exit: os.Exit}
-	os.Exit(run(ctx, a, os.Args[1:]))
-}
-
-// signals returns a context that ends with the first signal to stop.
-func signals() (context.Context, context.CancelFunc) {
-	// Catch SIGPIPE, so that the program shuts down cleanly when its output loses its reader, and gives back the records
-	// that nobody saw. signal.Ignore would not do, because the commands that it runs would inherit that.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-}
-
-// run runs one command line and returns its exit code.
-func run(ctx context.Context, a *cli.App, args []string) int {
-	a.Interrupted = ctx.Done()
-	a.WatchOutput()
-
-	c := root.NewCommand(a)
-	c.SetArgs(args)
-	c.SetIn(a.Stdin)
-	c.SetOut(a.Stdout)
-	c.SetErr(a.Stderr)
-
-	c, err := c.ExecuteContextC(ctx)
-	code := a.Report(ctx, err)
-
-	// A Go panic also exits with code 2. A service manager should restart a broker after a crash, but not after a mistake
-	// in its configuration, so that gets a code of its own.
-	if code == cli.ExitUsage && c.CommandPath() == "waxwing serve" {
-		return cli.ExitConfig
-	}
-	return code
+	os.Exit(root.Main(version, os.Exit))
 }

@@ -11,7 +11,7 @@ import (
 
 // versionIn says where a file has the version of the release: after the first group of each pattern.
 var versionIn = map[string][]string{
-	"cmd/waxwing/version.go":              {`(?m)^(const release = "v)[^"]+`},
+	"cmd/internal/root/version.go":        {`(?m)^(const Release = "v)[^"]+`},
 	"deploy/helm/waxwing/Chart.yaml":      {`(?m)^(version: ).+`, `(?m)^(appVersion: ).+`},
 	"client/python/pyproject.toml":        {`(?m)^(version = ")[^"]+`},
 	"client/typescript/package.json":      {npmVersion},

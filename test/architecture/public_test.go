@@ -9,8 +9,8 @@ import (
 
 // TestFewPackagesCanBeImported: what can be imported cannot change after a release, so new packages are internal.
 func TestFewPackagesCanBeImported(t *testing.T) {
-	out, err := exec.Command("go", "list", "-C", root, "-find", "-f", `{{if ne .Name "main"}}{{.ImportPath}}{{end}}`,
-		"./...").Output()
+	out, err := exec.Command("go", "list", "-C", root, "-find", "-f",
+		`{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

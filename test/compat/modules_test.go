@@ -43,7 +43,8 @@ func publish(t *testing.T, proxy, folder, version string) {
 // TestModulesThroughAProxy uses the modules as somebody does who has no clone, so that no replace directive counts.
 func TestModulesThroughAProxy(t *testing.T) {
 	proxy, bin := t.TempDir(), t.TempDir()
-	version := strings.TrimSpace(run(t, root, nil, `sed -n 's/^const release = "\(.*\)"/\1/p' cmd/waxwing/version.go`))
+	version := strings.TrimSpace(run(t, root, nil,
+		`sed -n 's/^const Release = "\(.*\)"/\1/p' cmd/internal/root/version.go`))
 	contribs := strings.Fields(run(t, root, nil, "dirname contrib/*/go.mod"))
 	for _, folder := range append(contribs, ".") {
 		publish(t, proxy, folder, version)

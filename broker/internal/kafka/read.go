@@ -262,3 +262,12 @@ func (c *conn) start(h api.Handler, e *exchange, req kmsg.Request, entries int) 
 	r.Defer(func() { close(done) })
 	c.running = done
 }
+
+// Scan returns the number of entries in a request's frame, and whether its layout covers exactly its bytes. The
+// tests compare the layouts with kmsg through it. The frame must have its whole header.
+func Scan(q kmsg.Request, frame []byte) (entries int, exact bool) {
+	s := scanner{rest: frame[headerBytes:], version: q.GetVersion(), entriesMax: api.EntriesMin}
+	s.header(q.IsFlexible())
+	s.fields(layouts[kmsg.Key(q.Key())])
+	return int(s.entries), !s.failed && len(s.rest) == 0
+}

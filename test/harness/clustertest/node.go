@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -64,7 +63,7 @@ func OpenWith(ctx context.Context, dir string, fail func(error), segmentBytes in
 // defaults to n1.
 func OpenOptions(ctx context.Context, s storage.Options, o cluster.Options) (*Node, error) {
 	o.NodeID = cmp.Or(o.NodeID, "n1")
-	store, err := node.OpenStore(ctx, s, o)
+	store, err := cluster.OpenStore(ctx, s, o)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,99 @@
+package integration
+
+import (
+	"crypto/tls"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+)
+
+// TestT07AcrossCluster: a session that was saved on one node resumes on every other, also when the one that gave it is
+// gone. After a revocation of somebody else each node wants a full handshake, once; a revoked client is refused by
+// each, with a ticket and without.
+func TestT07AcrossCluster(t *testing.T) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
+		time.Sleep(5 * time.Second) // the leader learns the keys to encrypt to, and makes a key
+		leader := s.Leader()
+		orders, victim := configWithSessions(leader, "orders"), configWithSessions(leader, "victim")
+		visit := func(n *brokertest.Node, conf *tls.Config, resumed bool) {
+			t.Helper()
+			r := n.ConnectWith(t, conf)
+			r.Hello()
+			if r.Welcome.Resumed != resumed || r.ConnectionState().DidResume != resumed {
+				t.Errorf("node %s: resumed %t, the client says %t, want %t", r.Welcome.Node, r.Welcome.Resumed,
+					r.ConnectionState().DidResume, resumed)
+			}
+			r.Close()
+		}
+		visit(leader, orders, false)
+		visit(leader, victim, false)
+		for range 2 {
+			for _, n := range s.Nodes {
+				visit(n, orders, true)
+			}
+		}
+
+		revoke := func(name string) {
+			t.Helper()
+			admin := leader.Dial(t, "admin")
+			defer admin.Close()
+			entry := protocol.Revocation{Identity: "spiffe://test.example/client/" + name}
+			ok, done := admin.Request(&protocol.Revoke{Entry: entry}).(*protocol.Revoked)
+			if !done {
+				t.Fatal("not revoked")
+			}
+			for _, n := range s.Nodes {
+				if err := n.Replica.WaitApplied(t.Context(), ok.Applied); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second) // each broker loads it
+		}
+		revoke("somebody")
+		first := true
+		for _, n := range s.Nodes {
+			visit(n, orders, !first) // the first one gives a ticket of the new generation
+			first = false
+		}
+		revoke("victim")
+		// even a refused client gets a ticket, which is refused again
+		victim.ClientSessionCache = saved{victim.ClientSessionCache}
+		for id, n := range s.Nodes {
+			for how, conf := range map[string]*tls.Config{"with a ticket": victim,
+				"anew": configWithSessions(n, "victim")} {
+				r := n.ConnectWith(t, conf)
+				r.Send(&protocol.Hello{Versions: []uint64{protocol.Version}})
+				if m := r.Receive(); brokertest.Code(m) != protocol.CodeRevoked || r.ConnectionState().DidResume {
+					t.Errorf("%s, %s: got %#v, resumed %t", id, how, m, r.ConnectionState().DidResume)
+				}
+				r.Close()
+			}
+		}
+
+		visit(leader, orders, false)
+		for id, n := range s.Nodes {
+			if n == leader {
+				s.Kill(id)
+				break
+			}
+		}
+		for _, n := range s.Nodes {
+			visit(n, orders, true)
+		}
+	})
+}
+
+// saved is a TLS session that later tickets do not replace.
+type saved struct{ tls.ClientSessionCache }
+
+func (saved) Put(string, *tls.ClientSessionState) {}
+
+// configWithSessions is a client's config that keeps sessions.
+func configWithSessions(n *brokertest.Node, name string) *tls.Config {
+	conf := n.PKI.ClientConfig(n.PKI.Client(name), identity.ALPNClient)
+	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	return conf
+}

@@ -1,0 +1,115 @@
+package integration
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+)
+
+const greedyIdentity = "spiffe://test.example/client/greedy"
+
+func TestSlowExpressionsHoldUpOnlyOneIdentity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const policy = `
+bindings:
+  - {identity: "spiffe://test.example/client/{name}", allow: [{verbs: [publish, manage, import], topics: [">"]}]}
+  - {identity: spiffe://test.example/client/ops, allow: [{verbs: [admin]}]}
+auto_create: [{topics: ">", queue: true}]`
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Policy: policy})
+
+		// Holding the lock stands for a request that is matching slow expressions.
+		account, _ := sessionNode(n.Broker).Accounts.Connect(greedyIdentity)
+		account.Matching.TryAcquire(1)
+
+		var requests sync.WaitGroup
+		for _, name := range []string{"greedy", "modest"} {
+			_, err := n.Cluster.Native(name).Publish(t.Context(), name, client.Record{})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			for _, request := range []protocol.Message{
+				&protocol.TopicPreview{Name: name},
+				&protocol.TopicCreate{Name: name + ".jobs", Spec: protocol.TopicSpec{Queue: true}},
+				&protocol.ImportPlan{Name: name + ".copy"},
+			} {
+				conn := n.Dial(t, name)
+				requests.Go(func() {
+					began := time.Now()
+					conn.Request(request)
+
+					waited := time.Since(began) > time.Second
+					if waited != (name == "greedy") {
+						t.Errorf("%v of %s has waited: %t", request.Kind(), name, waited)
+					}
+				})
+			}
+		}
+
+		const twoRounds = 4 * time.Second
+		time.Sleep(twoRounds)
+		view := n.Replica.View()
+		if !view.AwaitsReview("greedy") || view.AwaitsReview("modest") {
+			t.Error("want only the queue of the busy identity to await its review")
+		}
+
+		account.Matching.Release(1)
+		requests.Wait()
+		time.Sleep(twoRounds)
+		for queue := range n.Replica.View().UnreviewedQueues() {
+			t.Errorf("%s still awaits its review", queue)
+		}
+	})
+}
+
+func TestQuestionsAboutASlowKafkaGroupLeaveRoomForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const questionsMax = 64
+		c := brokertest.StartCluster(t, brokertest.Options{Memory: true, Nodes: 3})
+		coordinator := sessionNode(c.AwaitLeader().Broker).KafkaGroups
+		follower := c.Followers()[0]
+
+		// The loop of the slow group stays in its callback, as it would in a long assignment.
+		var work sync.WaitGroup
+		stalled, resume := context.WithCancel(t.Context())
+		for name, created := range map[topic.Name]func(){"quick": func() {}, "slow": func() { <-stalled.Done() }} {
+			join := kafkagroup.ConsumerHeartbeat{SessionTimeout: time.Minute, Created: created}
+			join.Principal = greedyIdentity
+			work.Go(func() { _, _ = coordinator.ConsumerHeartbeat(name, join) }) // A failure shows as a missing group.
+		}
+		time.Sleep(time.Second)
+
+		modest := follower.Dial(t, "modest")
+		wantState := func(when, want string) {
+			synctest.Wait()
+			answer := modest.Request(&protocol.GroupGet{Name: "quick"}).(*protocol.ConsumerGroup)
+			if got := answer.Info.KafkaInfo.State; got != want {
+				t.Errorf("%s: the state is %q, want %q", when, got, want)
+			}
+		}
+		wantState("at first", "Stable")
+
+		for range questionsMax {
+			conn := follower.Dial(t, "greedy")
+			work.Go(func() { conn.Request(&protocol.GroupGet{Name: "slow"}) })
+		}
+		wantState("while one identity asks much", "Stable")
+
+		for range questionsMax {
+			work.Go(func() { sessionNode(follower.Broker).Groups.KafkaStatus(t.Context(), "slow") })
+		}
+		wantState("at the limit of the node", "")
+
+		resume()
+		work.Wait()
+		wantState("afterwards", "Stable")
+	})
+}

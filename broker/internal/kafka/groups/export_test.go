@@ -1,3 +1,0 @@
-package groups
-
-var HeartbeatCode = heartbeatCode

@@ -1,0 +1,67 @@
+package web_test
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/uiproxy"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
+)
+
+func TestProxy(t *testing.T) {
+	s := pagetest.New(t, brokertest.Options{})
+	p := s.Proxy("billing", "127.0.0.1:1") // the first broker is down
+	u, _ := url.Parse(p.URL())
+	origin := "http://" + u.Host
+	for _, c := range []struct {
+		name, url, header, value string
+		allowed                  bool
+	}{
+		{"secret", p.URL(), "Sec-Fetch-Site", "none", true},
+		{"without the slash", strings.TrimSuffix(p.URL(), "/"), "", "", true},
+		{"own origin", p.URL() + "topics", "Origin", origin, true},
+		{"no secret", origin + "/", "", "", false},
+		{"empty secret", origin + "//topics", "", "", false},
+		{"part of the secret", origin + u.Path[:10] + "/", "", "", false},
+		{"DNS rebinding", p.URL(), "Host", "evil.example:" + u.Port(), false},
+		{"other site", p.URL(), "Sec-Fetch-Site", "cross-site", false},
+		{"other port", p.URL(), "Sec-Fetch-Site", "same-site", false},
+		{"other port, old browser", p.URL(), "Origin", "http://127.0.0.1:8080", false},
+		{"sandbox", p.URL(), "Origin", "null", false},
+		{"one-time address", p.OneTimeURL(), "", "", true},
+		{"one-time address again", p.OneTimeURL(), "", "", false},
+	} {
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, c.url, nil)
+		r.Header.Set("Sec-Fetch-Dest", "document") // a link, which the broker itself would accept
+		if c.header == "Host" {
+			r.Host = c.value
+		} else if c.header != "" {
+			r.Header.Set(c.header, c.value)
+		}
+		answer, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(answer.Body)
+		answer.Body.Close()
+		if strings.Contains(string(body), "client/billing") != c.allowed || strings.Contains(string(body), u.Path) {
+			t.Errorf("%s: %s %.100q", c.name, answer.Status, body)
+		}
+	}
+
+	entry := client.Revocation{Identity: "spiffe://test.example/client/shop"}
+	if _, err := s.Ops.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := uiproxy.Open(t.Context(), uiproxy.Options{Brokers: []string{s.Nodes["n1"].HTTPSAddr()},
+		Identity: s.Identity("shop")})
+	if !errors.Is(err, uiproxy.ErrRefused) {
+		t.Errorf("a revoked identity gets %v", err)
+	}
+}

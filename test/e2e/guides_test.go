@@ -1,0 +1,145 @@
+package e2e
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+// guidesProgram is one program for all Go examples of the guides. Its argument is the text of the example to run.
+const guidesProgram = `package main
+
+import ("context"; "fmt"; "os"; "strings"; "time"; "github.com/waxwing-mq/waxwing/client")
+
+func main() {
+	if err := examples[os.Args[1]](context.Background()); err != nil {
+		panic(err)
+	}
+}
+
+var examples = map[string]func(context.Context) error{
+%s}
+`
+
+// guidesWithGo returns the guides that have examples for the Go client.
+func guidesWithGo(t *testing.T) (pages []string) {
+	t.Helper()
+	files, err := filepath.Glob("../../docs/guides/*.md")
+	for _, file := range files {
+		page := "docs/guides/" + filepath.Base(file)
+		if page == gettingStarted || page == "docs/guides/kafka.md" { // the frame of the examples; other libraries
+			continue
+		}
+		if slices.ContainsFunc(blocksOf(t, page), func(b codeBlock) bool { return b.language == "go" }) {
+			pages = append(pages, page)
+		}
+	}
+
+	if len(pages) < 6 {
+		t.Fatalf("guides with Go: %v, %v; want at least 6", pages, err)
+	}
+	return pages
+}
+
+// TestGuides follows each guide on a new broker: its commands, and its Go examples. CONTRIBUTING.md has the rules for
+// such pages. The libraries for Python and TypeScript have the same test.
+func TestGuides(t *testing.T) {
+	suite.Need(t, suite.Full, "the Go compiler")
+	pages := guidesWithGo(t)
+	program := buildExamples(t, pages)
+
+	for _, page := range pages {
+		t.Run(filepath.Base(page), func(t *testing.T) {
+			w := newPageCommands(t)
+			w.broker, _ = w.dev()
+			w.followGuide(page, program)
+		})
+	}
+}
+
+// buildExamples puts each example into the frame that the page "Getting started" shows, and compiles them together.
+func buildExamples(t *testing.T, pages []string) (program string) {
+	const placeholder = "return nil // your code"
+	frame := blockWith(t, gettingStarted, placeholder).text
+
+	var examples strings.Builder
+	for _, page := range pages {
+		for _, block := range blocksOf(t, page) {
+			if block.language == "go" {
+				body := strings.Replace(frame, placeholder, block.text+"return nil", 1)
+				fmt.Fprintf(&examples, "%q: func(ctx context.Context) error {\n%s},\n", block.text, body)
+			}
+		}
+	}
+
+	w := newPageCommands(t)
+	w.write("main.go", fmt.Sprintf(guidesProgram, &examples))
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", w.path("examples"), w.path("main.go"))
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the examples: %v: %s", err, out)
+	}
+	return w.path("examples")
+}
+
+func (c *pageCommands) followGuide(page, program string) {
+	blocks := blocksOf(c.t, page)
+	var checks []func()
+
+	for i, block := range blocks {
+		for _, line := range block.script() {
+			if strings.HasPrefix(line, "waxwing req ") { // the responder may still be connecting
+				line = "for i in $(seq 600); do " + line + " && exit; sleep 0.1; done; exit 1"
+			}
+			c.step(line)
+		}
+		if block.language != "go" {
+			continue
+		}
+
+		distance := slices.IndexFunc(blocks[i:], func(b codeBlock) bool { return b.language == "text" })
+		if distance < 0 {
+			c.t.Fatalf("no block of text shows the output of\n%s", block.text)
+		}
+		want := blocks[i+distance].text
+
+		example := c.command(program, block.text)
+		if strings.Contains(block.text, ".Consume(") || strings.Contains(block.text, ".Respond(") {
+			checks = append(checks, c.startService(example, want))
+		} else if got, code := c.finish(example); got != want || code != 0 {
+			c.t.Errorf("%s\nexits with %d and prints\n%s\nbut the page shows\n%s", block.text, code, got, want)
+		}
+	}
+
+	if c.t.Failed() {
+		return // a service might wait for its input for ever
+	}
+	for _, check := range checks {
+		check()
+	}
+}
+
+// startService starts an example that runs until the test ends. check waits for the first lines of its output.
+func (c *pageCommands) startService(service *exec.Cmd, want string) (check func()) {
+	service.Stderr = c.t.Output()
+	pipe, err := service.StdoutPipe()
+	if err = cmp.Or(err, service.Start()); err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { service.Wait() })
+
+	return func() {
+		out := bufio.NewReader(pipe)
+		for line := range strings.Lines(want) {
+			if got, err := out.ReadString('\n'); got != line {
+				c.t.Fatalf("the service printed %q (%v), but the page shows %q", got, err, line)
+			}
+		}
+	}
+}
