@@ -63,6 +63,6 @@ func (g *Group) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
 // caller's rights count as they do in a commit.
 func AttachGroup(c *session.Caller, auth cluster.AuthVersion, name topic.Name,
 	to []state.CommittedOffset) *apierror.Error {
-	g := &Group{caller: c, name: name, version: auth}
+	g := &Group{caller: c, name: name, version: auth, catchUp: catchUpOnce(c)}
 	return g.attach(g.topicsOf(to), false)
 }

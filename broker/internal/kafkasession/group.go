@@ -26,9 +26,7 @@ type Group struct {
 	name    topic.Name
 	version cluster.AuthVersion // the version under which the request was authorised
 
-	// One request waits for the leader at most once, however many offsets it has.
-	caughtUp     bool
-	catchUpError *apierror.Error
+	catchUp func() *apierror.Error // see catchUpOnce
 }
 
 // OpenGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
@@ -39,7 +37,7 @@ func OpenGroup(a *session.Access, text string) (*Group, error) {
 	}
 
 	c, right := session.CallerOf(a)
-	g := &Group{caller: c, right: right, name: name, version: c.Node.Authority.Version()}
+	g := &Group{caller: c, right: right, name: name, version: c.Node.Authority.Version(), catchUp: catchUpOnce(c)}
 	if err := g.allowed(); err != nil {
 		return nil, err
 	}

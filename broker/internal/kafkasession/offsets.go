@@ -3,6 +3,7 @@ package kafkasession
 import (
 	"fmt"
 	"iter"
+	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
@@ -15,7 +16,7 @@ import (
 
 // CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
 func (g *Group) CommitPartitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error {
+	return partitionsOf(g.caller, g.catchUp, text, func(name topic.Name) *apierror.Error {
 		if fail := g.requireRead(name); fail != nil {
 			return fail
 		}
@@ -33,12 +34,8 @@ func (g *Group) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror
 	}
 
 	// The consumer may have read from a node that is ahead of this one.
-	if !g.caughtUp {
-		g.caughtUp = true
-		g.catchUpError = g.caller.After(protocol.AfterLinearizable)
-	}
-	if g.catchUpError != nil {
-		return g.catchUpError
+	if fail := g.catchUp(); fail != nil {
+		return fail
 	}
 
 	if end := replica.View().NextOffset(id); offset > end {
@@ -49,26 +46,45 @@ func (g *Group) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror
 	return nil
 }
 
-// VisiblePartitions is CommitPartitions for a caller that only reads offsets.
+// VisiblePartitions is CommitPartitions for a caller that only reads offsets. It does not wait for the leader.
 func (g *Group) VisiblePartitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error {
+	noWait := func() *apierror.Error { return nil }
+	return partitionsOf(g.caller, noWait, text, func(name topic.Name) *apierror.Error {
 		return g.caller.Require(session.Describing, name)
 	})
 }
 
 // partitionsOf returns the partitions of a topic if check allows it. An invalid or missing topic has none. check runs
 // for a missing topic too, so that a denial does not reveal whether the topic exists.
-func partitionsOf(c *session.Caller, text string, check func(topic.Name) *apierror.Error) ([]topic.PartitionID,
-	*apierror.Error) {
+func partitionsOf(c *session.Caller, catchUp func() *apierror.Error, text string,
+	check func(topic.Name) *apierror.Error) ([]topic.PartitionID, *apierror.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, nil
 	}
-	fail := check(name)
-	if t, ok := c.Node.Replica.View().Topic(name); ok && fail == nil {
-		return t.Partitions, nil
+
+	// The topic may be so new that this node has not heard of it.
+	if _, known := c.Node.Replica.View().Topic(name); !known {
+		if fail := check(name); fail != nil {
+			return nil, fail
+		}
+		if fail := catchUp(); fail != nil {
+			return nil, fail
+		}
 	}
-	return nil, fail
+
+	// The check follows the lookup, because a queue needs other rights than a missing topic.
+	t, known := c.Node.Replica.View().Topic(name)
+	if fail := check(name); fail != nil || !known {
+		return nil, fail
+	}
+	return t.Partitions, nil
+}
+
+// catchUpOnce returns a function that waits until this node has all acknowledged changes. Only its first call waits, so
+// one request asks the leader at most once, however many topics and offsets it names.
+func catchUpOnce(c *session.Caller) func() *apierror.Error {
+	return sync.OnceValue(func() *apierror.Error { return c.After(protocol.AfterLinearizable) })
 }
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is

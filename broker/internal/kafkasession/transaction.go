@@ -26,8 +26,9 @@ import (
 // Its methods work only on the leader. A node that forwarded them could deliver a request long after its client has
 // given up, for example after a pause, and so end the client's next transaction halfway.
 type Transaction struct {
-	caller *session.Caller
-	ref    state.TransactionRef
+	caller  *session.Caller
+	catchUp func() *apierror.Error // see catchUpOnce
+	ref     state.TransactionRef
 }
 
 // OpenTransaction checks the right on a transactional id. producer and epoch are negative if the client has none.
@@ -40,7 +41,7 @@ func OpenTransaction(a *session.Access, id string, producer int64, epoch int16) 
 		return nil, fail
 	}
 
-	t := &Transaction{c, state.TransactionRef{ID: topic.Name(id), By: state.Certificate{
+	t := &Transaction{c, catchUpOnce(c), state.TransactionRef{ID: topic.Name(id), By: state.Certificate{
 		Principal: string(c.Peer.Principal), Serial: c.Peer.Serial, Issuer: c.Peer.Issuer,
 		SPKI: hex.EncodeToString(c.Peer.SPKI[:])}}}
 	if producer > 0 && epoch >= 0 {
@@ -78,7 +79,7 @@ func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *apierror
 
 // Partitions returns the partitions of a topic that the caller may add. A missing topic has none.
 func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return partitionsOf(t.caller, text, func(name topic.Name) *apierror.Error {
+	return partitionsOf(t.caller, t.catchUp, text, func(name topic.Name) *apierror.Error {
 		return t.caller.Require(session.Publishing, name)
 	})
 }

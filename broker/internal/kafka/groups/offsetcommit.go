@@ -146,6 +146,8 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 		ids, fail := g.CommitPartitions(t.Topic)
 		for j, p := range t.Partitions {
 			switch answer := &a.Topics[i].Partitions[j]; {
+			case api.Temporary(fail):
+				answer.ErrorCode = code(fail)
 			case fail != nil:
 				answer.ErrorCode = api.Code(fail)
 			case p.Partition < 0 || int(p.Partition) >= len(ids):

@@ -82,7 +82,7 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 			if p >= 0 && int(p) < len(ids) {
 				added = append(added, ids[p])
 			} else {
-				answers[i].ErrorCode = cmp.Or(r.Explain(api.Code(fail), fail), api.UnknownTopicOrPartition)
+				answers[i].ErrorCode = cmp.Or(r.TransactionCode(fail), api.UnknownTopicOrPartition)
 				outcome = api.OperationNotAttempted
 			}
 		}
