@@ -102,9 +102,9 @@ vet: # it also compiles most of what the other parts need
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
 
-test: report ## the README's second command; the tests must leave no file in the checkout
+test: report ## the README's second command, and the slower tests of the suite check; they must leave no file in the checkout
 	@$(UNTRACKED) >$(BIN)/untracked
-	$(TEST) -p 3 ./...
+	WAXWING_SUITE=check $(TEST) -p 3 -timeout 30m ./...
 	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
 
 smoke: report

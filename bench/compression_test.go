@@ -6,10 +6,12 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestCompression: every record comes back, text shrinks but by no more than 5:1, and random bytes do not.
 func TestCompression(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{})
 	f := n.PKI.ClientFiles("bench")
 	target := &bench.Target{Name: "a node", Client: client.Options{Servers: []string{n.Addr}, CertFile: f.Cert,

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestInterrupted interrupts runs that would take an hour: during the measured phase they return a result, before it
 // none.
 func TestInterrupted(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, s := range []bench.Scenario{bench.Pub, bench.E2E, bench.Latency} {
 		for when, figures := range map[string]bool{"measuring": true, "warm-up": false} {
 			t.Run(string(s)+"/"+when, func(t *testing.T) {

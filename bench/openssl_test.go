@@ -9,10 +9,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestOpensslResumes resumes a session of a broker with openssl.
 func TestOpensslResumes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("interoperation: the openssl program is not installed here")
 	}

@@ -13,6 +13,7 @@ import (
 // TestVerification runs every scenario against a fake broker that is correct or makes one mistake with one record.
 // Every mistake is found, counted as its kind, and invalidates the result.
 func TestVerification(t *testing.T) {
+	suite.Need(t, suite.Check)
 	want := map[string]bench.Verification{ // for each reader, without Expected and Received
 		"nothing":             {},
 		"lost":                {Lost: 1},

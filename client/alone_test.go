@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestCallerWritesRecordThatIsAlone: a program that waits for each record writes it itself, but only where that can
 // neither block it nor split a burst.
 func TestCallerWritesRecordThatIsAlone(t *testing.T) {
+	suite.Need(t, suite.Check)
 	options, stop := devBroker()
 	defer stop()
 	c, err := client.Dial(t.Context(), options)

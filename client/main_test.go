@@ -4,16 +4,19 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"flag"
 	"io"
 	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // No test in this folder imports the broker; package integration says why.
@@ -26,6 +29,14 @@ func TestMain(m *testing.M) {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(scratch)
+
+	// Each example starts a broker, and cannot skip itself.
+	flag.Parse()
+	if testing.Short() || suite.Current() < suite.Check {
+		skip := flag.Lookup("test.skip").Value
+		skip.Set(strings.TrimSuffix("^Example|"+skip.String(), "|"))
+	}
+
 	m.Run()
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // slowLog is a raft log whose writes take as long as the test wants.
@@ -60,6 +61,7 @@ func (s *slowLog) IsMonotonic() bool { return true }
 // TestLeaderWritesBeside: the followers store a record before the leader does. No node acknowledges or applies it until
 // the leader has written it, too.
 func TestLeaderWritesBeside(t *testing.T) {
+	suite.Need(t, suite.Check)
 	leaderWritesBeside(t, inTestCluster)
 	leaderWritesBeside(t, inFarCluster)
 }

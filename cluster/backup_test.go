@@ -520,6 +520,7 @@ func restoreUntilFault(file, dir string) int {
 // runRestore restores in a process of its own, which must reach the failpoint.
 func runRestore(t *testing.T, file, dir, point string, action failpoint.Action, crash bool) {
 	t.Helper()
+	suite.StartsProcess(t)
 	name, hit, _ := strings.Cut(point, "@")
 	cmd := exec.CommandContext(t.Context(), os.Args[0], dir)
 	cmd.Env = append(os.Environ(), restoreEnv+"="+file, fmt.Sprintf("%s=%s=%s@%s", failpoint.EnvVar, name, action, hit))

@@ -139,6 +139,8 @@ func TestClocksAfterAStop(t *testing.T) {
 // TestClockOfALoneNode: a single node runs on elapsed time whatever happens to its clock, and a start with a clock that
 // is years ahead deletes nothing.
 func TestClockOfALoneNode(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		dir, wall := t.TempDir(), &skewedClock{}
 		start := func() *clustertest.Node {

@@ -57,6 +57,7 @@ type testCluster struct {
 }
 
 func newTestCluster(t *testing.T, ids ...string) *testCluster {
+	suite.StartsNode(t)
 	f := &testCluster{t: t, root: t.TempDir(), pki: identitytest.New(t), network: &memnet.Network{RoundTrip: *distance},
 		ids: ids, nodes: map[string]*member{}, registries: map[string]*prometheus.Registry{}}
 	t.Cleanup(f.stopAll)
@@ -432,6 +433,7 @@ func TestSeveralLeaderLost(t *testing.T) {
 
 // TestSeveralTransfer: a leader transfers leadership before it stops, so no node waits for a timeout.
 func TestSeveralTransfer(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		n, p := f.startWithRecords()
 		f.stop(string(n.id))
@@ -454,6 +456,7 @@ func TestSeveralTransfer(t *testing.T) {
 
 // TestSeveralStopTogether: a leader that is stopped when all others have gone does not wait for somebody to take over.
 func TestSeveralStopTogether(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		n, _ := f.startWithRecords()
 		for _, id := range f.running() {
@@ -537,6 +540,7 @@ func refusedWith(err error) protocol.Code {
 // TestSeveralStrangers: a node of another cluster gets no link, even with the same CA and the ID of a member. Neither
 // does a node that is not listed.
 func TestSeveralStrangers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
@@ -598,6 +602,7 @@ func TestSeveralOtherList(t *testing.T) {
 // TestD02Stall: a leader whose disk does not answer has no links any more, and gets no new ones: its followers notice
 // that it is gone, and it can acknowledge nothing. When the disk answers again all continue.
 func TestD02Stall(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		old, p := f.startWithRecords()
 		release := old.Replica.Hang()
@@ -659,6 +664,7 @@ func many(n int) (list []cluster.Node) {
 // openWith opens a replica and stops it.
 func openWith(t *testing.T, dir string, p *cluster.PeerOptions) error {
 	t.Helper()
+	suite.StartsNode(t)
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})
 	if err != nil {
 		t.Fatal(err)

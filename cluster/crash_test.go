@@ -256,6 +256,7 @@ func TestC05FaultAtEachStep(t *testing.T) {
 // acknowledged.
 func runToFault(t *testing.T, dir, armed string, action failpoint.Action) map[topic.Name]int {
 	t.Helper()
+	suite.StartsProcess(t)
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
 

@@ -51,6 +51,7 @@ func openSmallNode(ctx context.Context, dir string, fail func(error)) (*clustert
 // records after the newest segment.
 func newDirImage(t *testing.T) *dirImage {
 	t.Helper()
+	suite.StartsNode(t)
 	dir := t.TempDir()
 	n, err := openSmallNode(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {

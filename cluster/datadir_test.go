@@ -101,6 +101,7 @@ func TestMetaFaults(t *testing.T) {
 // TestDamagedEntryAtStart flips a bit of an old entry: the node refuses to start, with a reason, and raft's panic is
 // recovered.
 func TestDamagedEntryAtStart(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	dir := t.TempDir()
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
@@ -128,6 +129,7 @@ func TestDamagedEntryAtStart(t *testing.T) {
 
 // TestLostLog removes every entry but leaves the votes: the node must not begin anew.
 func TestLostLog(t *testing.T) {
+	suite.StartsNode(t)
 	dir := t.TempDir()
 	d, err := datadir.Lock(dir, "n1")
 	if err := errors.Join(err, d.Close()); err != nil {
@@ -145,6 +147,8 @@ func TestLostLog(t *testing.T) {
 
 // TestHalfBootstrap stops a first start between raft's two writes, and then starts again.
 func TestHalfBootstrap(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		dir := t.TempDir()
 		failpoint.Arm("raft.append", action, 1)

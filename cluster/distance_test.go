@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const roundTrip = 10 * time.Millisecond
@@ -40,6 +41,7 @@ func (s *syncingLog) IsMonotonic() bool { return true }
 // TestSlowFollowersSyncTogether: requests do not pile up before a slow disk, where each would wait for the fsync of all
 // before it.
 func TestSlowFollowersSyncTogether(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const fsync = 4 * time.Millisecond
 	inFarCluster(t, func(t *testing.T, f *testCluster) {
 		for _, id := range threeIDs {

@@ -109,6 +109,7 @@ func (f *forkingCluster) conflicts(id string) float64 {
 }
 
 func TestOutvotedNodeEnds(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, id := range []string{"n3", "n4"}[:suite.Pick(1, 2, 2)] {
 		inForkingCluster(t, []string{id}, func(t *testing.T, f *forkingCluster) {
 			createTopic(t, f.nodes["n1"].Replica, "fork.00")

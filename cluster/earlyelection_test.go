@@ -205,6 +205,7 @@ func TestHintLivingLeader(t *testing.T) {
 // TestHintTurns: of two followers the one with less of the log asks first, with the same log the one with the lower id,
 // so that the last to ask is elected at once.
 func TestHintTurns(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Replica, "orders")

@@ -76,6 +76,7 @@ func TestHealthyClusterRaisesNoAlarm(t *testing.T) {
 
 // TestWrongClockIsReported: a clock that stays wrong is no false alarm.
 func TestWrongClockIsReported(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		var out logBuffer
 		f := newTestCluster(t, "n1", "n2", "n3")

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // gauge reads a gauge of a node; peer is its label, "" = it has none.
@@ -33,6 +35,7 @@ func gauge(t *testing.T, r *prometheus.Registry, name, peer string) (value float
 // TestRaftFigures: one node reports that it leads, and the progress of the others. A node that is down falls behind in
 // these metrics, and a follower reports the time since its last contact.
 func TestRaftFigures(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		n, p := f.startWithRecords()
 		time.Sleep(3 * time.Second) // the leader learns how far a node is from its next heartbeat

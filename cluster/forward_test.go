@@ -279,6 +279,7 @@ func resultText(err error) string {
 // TestForward: forwarded commands are proposed and answered in order, with the leader's full result. After the answer,
 // the follower can read what was applied.
 func TestForward(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		cmd := state.Encode(
@@ -611,6 +612,7 @@ func TestForwardPressure(t *testing.T) {
 
 // TestForwardGarbage: any message other than FORWARD ends the link, and is not proposed.
 func TestForwardGarbage(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
@@ -683,6 +685,7 @@ func fake(t *testing.T, bytes []byte) (_ *forwarder, end func()) {
 // TestForwardAnswers: an invalid answer ends the link, and unanswered commands are unknown. A command that a former
 // leader refused goes to the next leader only if no later command was answered, so answers keep their order.
 func TestForwardAnswers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	ok := protocol.ForwardResult{Index: 7, Result: state.AppendResult(nil, &state.Result{})}
 	no := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeNotLeader}
 	stops := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeShutdown}
@@ -753,6 +756,7 @@ func TestForwardAnswers(t *testing.T) {
 
 // TestForwardDialHangs: a node that accepts a connection and stays silent delays nothing once another node leads.
 func TestForwardDialHangs(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Replica, "orders")

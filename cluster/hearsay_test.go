@@ -42,6 +42,7 @@ func (c *testCluster) impostor(id, disk string, o peer.Options) *peer.Links {
 // TestRemovedNodeIsNeverBelieved: a removed node keeps its key and its place in the join lists. It tells a node without
 // a leader that it is a member, with a new disk.
 func TestRemovedNodeIsNeverBelieved(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startWithRecords()
 		f.remove(f.nodes["n1"], "n2")
@@ -113,6 +114,7 @@ func withStandby(t *testing.T, test func(t *testing.T, w *watchedCluster, leader
 }
 
 func TestStandbyLeadsNoVoter(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withStandby(t, func(t *testing.T, w *watchedCluster, leader, standby *member) {
 		h, wire := standby.header(), standby.Replica.Transport().NetworkTransport
 		term := leader.Replica.Raft().CurrentTerm()
@@ -140,6 +142,7 @@ func TestStandbyLeadsNoVoter(t *testing.T) {
 }
 
 func TestStandbyDeposesNoLeader(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withStandby(t, func(t *testing.T, w *watchedCluster, leader, _ *member) {
 		for _, lie := range []raft.AppendEntriesResponse{{Term: 99}, {Term: leader.Replica.Raft().CurrentTerm()}} {
 			w.setDelay(func(m message) error {
@@ -161,6 +164,7 @@ func TestStandbyDeposesNoLeader(t *testing.T) {
 }
 
 func TestStandbyForwardsOnlyData(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withStandby(t, func(t *testing.T, w *watchedCluster, leader, standby *member) {
 		p := createTopic(t, leader.Replica, "orders")
 		if r, _, err := standby.Replica.SubmitAndWait(t.Context(), cluster.AuthVersion{},

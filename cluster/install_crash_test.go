@@ -110,6 +110,7 @@ func TestC03InstallFaults(t *testing.T) {
 // the fetch is retried.
 func runChildToFault(t *testing.T, test, env, at string, action failpoint.Action, fetch bool) {
 	t.Helper()
+	suite.StartsProcess(t)
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
 

@@ -68,6 +68,7 @@ func TestNodeWithoutTheKey(t *testing.T) {
 }
 
 func TestStandbyWithoutAKeyGetsNoRecord(t *testing.T) {
+	suite.Need(t, suite.Check)
 	logtest.Expect(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.setKeys("a", f.ids...)
@@ -92,6 +93,7 @@ func TestStandbyWithoutAKeyGetsNoRecord(t *testing.T) {
 
 // TestKeyRemovedTooEarly: status and metrics warn until the node has rewritten its data.
 func TestKeyRemovedTooEarly(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.setKeys("a", f.ids...)
 		leader, _ := f.startWithRecords()

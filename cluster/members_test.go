@@ -181,6 +181,7 @@ func TestMembersJoinByInstall(t *testing.T) {
 
 // TestMembersRefused: invalid changes are refused and have no effect.
 func TestMembersRefused(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, _ := f.startWithRecords()
 		f.join(leader, "n4")
@@ -233,6 +234,7 @@ func TestMembersRefused(t *testing.T) {
 
 // TestMembersStale: a request that was authorized under an older policy than the leader's is refused.
 func TestMembersStale(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, _ := f.startWithRecords()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
@@ -252,6 +254,7 @@ func TestMembersStale(t *testing.T) {
 
 // TestMembersTransfer: the node that is named leads; without a name another one does.
 func TestMembersTransfer(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		at := 20
@@ -383,6 +386,7 @@ func TestR07RemovedWhileDown(t *testing.T) {
 // TestR07RemovedUnheard: a node has its tombstone but never gets the new configuration. It learns of its removal when
 // the others refuse it.
 func TestR07RemovedUnheard(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		gone := f.follower(leader)
@@ -450,6 +454,7 @@ func TestMembersRemoveStops(t *testing.T) {
 // TestRemovedHearsItFromOne: a node knows its tombstone, but misses the configuration without it. The one node that it
 // can still reach is enough.
 func TestRemovedHearsItFromOne(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, _ := f.startWithRecords()
 		id := string(f.follower(leader).id)
@@ -569,6 +574,7 @@ func TestMembersReplaced(t *testing.T) {
 // TestMembersStatus: any node reports all members; one that does not answer is not waited for, and a minority shows
 // what it knows.
 func TestMembersStatus(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		f.join(leader, "n4")
@@ -635,6 +641,7 @@ func TestMembersStatus(t *testing.T) {
 
 // TestMembersAlone: a single node lists itself, and nothing can join it.
 func TestMembersAlone(t *testing.T) {
+	suite.StartsNode(t)
 	dir := t.TempDir()
 	log, err := storage.Open(storage.Options{Dir: dir + "/storage"})
 	if err != nil {

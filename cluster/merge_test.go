@@ -54,6 +54,7 @@ func (s *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
 // TestMergePendingAtRestart: a follower stops before it has merged, and the command lies before its checkpoint. It
 // writes the same segment by itself, although more was trimmed since.
 func TestMergePendingAtRestart(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p, late := createTopic(t, c.leader().Replica, "orders"), c.followers()[0]
 		late.Log.PauseCompaction()

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // highestVersion is the highest version of a command in a node's raft log.
@@ -55,6 +56,7 @@ func (m *member) highestVersion(t *testing.T) (highest uint8) {
 // node it comes; everything else continues. It is not finalized while a member is old or silent. TestU01RollingUpgrade
 // goes on from there, with a program that has a new version.
 func TestU04MixedCluster(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		upgraded := func(p *cluster.PeerOptions) { p.SetVersionMax(format.Latest + 1) }
 		f.start("n1", upgraded)

@@ -28,6 +28,7 @@ import (
 // TestU02NewerFormats: a folder in which one thing is of a newer format is refused with a text that says so, and
 // nothing in it is changed.
 func TestU02NewerFormats(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct {
 		change  func(t *testing.T, dir string)

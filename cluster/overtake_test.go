@@ -37,6 +37,7 @@ var (
 // leadership moves, nodes crash and disks are slow. Raft's invariants hold throughout, and
 // nothing acknowledged is lost.
 func TestMessagesOvertake(t *testing.T) {
+	suite.Need(t, suite.Check)
 	first, seeds := suite.Seed(t), suite.Pick(1, 25, 2000)
 	if suite.RaceDetector() {
 		seeds = max(seeds/5, 1)
@@ -279,6 +280,7 @@ func (w *watchedCluster) others(leader *member) (a, b *member) {
 // TestLateVoteElectsNobody is hashicorp/raft#695: A's votes are late, B wins the next term, and one of its heartbeats
 // reaches A before them.
 func TestLateVoteElectsNobody(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatchedCluster(t, threeIDs...)
 		old := w.begin()
@@ -314,6 +316,7 @@ func TestLateVoteElectsNobody(t *testing.T) {
 
 // TestSlowFollowersCauseNoElection: heartbeats do not wait for a follower's disk, so it does not look far away either.
 func TestSlowFollowersCauseNoElection(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatchedCluster(t, threeIDs...)
 		w.network.RoundTrip = 10 * time.Millisecond
@@ -335,6 +338,7 @@ func TestSlowFollowersCauseNoElection(t *testing.T) {
 // TestFollowerCommitsOnlyWhatMatches: a request vouches for the log only up to its own end. The later entries of a
 // follower may be from a leader that was deposed.
 func TestFollowerCommitsOnlyWhatMatches(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatchedCluster(t, fiveVoters...)
 		leader := w.begin()
@@ -367,6 +371,7 @@ func TestFollowerCommitsOnlyWhatMatches(t *testing.T) {
 
 // TestDeposedLeaderSendsNothing: raft's senders outlive their term, and then read the log of the next leader.
 func TestDeposedLeaderSendsNothing(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatchedCluster(t, threeIDs...)
 		old := w.begin()
@@ -391,6 +396,7 @@ func TestDeposedLeaderSendsNothing(t *testing.T) {
 // TestStuckTransferEndsTheNode is hashicorp/raft#696: a transfer waits for ever for a sender that has ended, and raft
 // then refuses every entry whenever this node leads.
 func TestStuckTransferEndsTheNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	defer func() { // raft's goroutines of that transfer never end
 		if p := recover(); !strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {
 			t.Errorf("no transfer was stuck: %v", p)

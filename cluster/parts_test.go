@@ -38,6 +38,7 @@ func away(t *testing.T, dir, part string) (back func()) {
 // TestPartMissing takes each part out of the folder of a node of three: the node names the part and what to do, and
 // does not start, so the other node gets no majority by it. With all parts it continues, and nothing is lost.
 func TestPartMissing(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		_, p := f.startWithRecords()
 		f.stopAll()
@@ -74,6 +75,7 @@ func TestPartMissing(t *testing.T) {
 
 // TestPartOlder puts an older copy of one part back: the others show that it is outdated.
 func TestPartOlder(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	for _, part := range []string{"raft", "storage"} {
 		dir, old := t.TempDir(), filepath.Join(t.TempDir(), part)
@@ -109,6 +111,7 @@ func TestPartOlder(t *testing.T) {
 // TestFirstStartInterrupted is the fault table of creating a data folder: whichever step fails or only seems to, in the
 // first start or in a later one, the next start continues by itself.
 func TestFirstStartInterrupted(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	for _, point := range []string{"node.write", "node.rename", "node.syncdir", "part.write"} {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {

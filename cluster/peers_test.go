@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // replicaSet is several replicas in one process, with real raft, raft-wal, state machine and storage. Only the network
@@ -163,6 +164,7 @@ func newReplicaSetOver(t *testing.T, transport func(raft.ServerID) raft.Transpor
 // newReplicaSetIn starts nodes in folders of a folder.
 func newReplicaSetIn(t *testing.T, root string, transport func(raft.ServerID) raft.Transport,
 	ids ...raft.ServerID) *replicaSet {
+	suite.StartsNode(t)
 	c := &replicaSet{t: t, transport: transport, root: root, ids: ids, nodes: map[raft.ServerID]*member{},
 		apart: map[raft.ServerID]bool{}}
 	c.segments.nodes, c.segments.read = map[raft.ServerID]*cluster.Replica{}, map[raft.ServerID]int64{}

@@ -10,11 +10,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestPolicyResetInCluster: a reset on one stopped node reaches all replicas, also if that node has missed changes. If
 // the node could not delete the request, its next start does not undo a later change.
 func TestPolicyResetInCluster(t *testing.T) {
+	suite.Need(t, suite.Check)
 	logtest.Expect(t, "policy reset is dropped")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()

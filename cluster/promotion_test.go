@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const dispatchPause = 10 * time.Millisecond
@@ -36,6 +37,7 @@ func setRaftMetrics(t *testing.T, sink metrics.MetricSink, enabled bool) {
 // member is down, so the majority needs that node. The promotion must be committed although no client writes, or the
 // next node never gets its vote.
 func TestPromotionAcknowledgedEarly(t *testing.T) {
+	suite.Need(t, suite.Check)
 	setRaftMetrics(t, &pausingSink{}, true)
 	defer setRaftMetrics(t, &metrics.BlackholeSink{}, false)
 

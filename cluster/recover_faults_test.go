@@ -87,6 +87,7 @@ func copyOf(t *testing.T, dir string) string {
 // runRecover recovers in a process of its own, until the fault; met is whether there was one.
 func runRecover(t *testing.T, dir, armed string) (met, killed bool) {
 	t.Helper()
+	suite.StartsProcess(t)
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
 

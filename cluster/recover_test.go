@@ -46,6 +46,7 @@ func recoverFolder(t testing.TB, dir string) recovery.SurvivorReport {
 // the recovery and are all there afterwards. If the two lost nodes return as the old cluster, they cannot connect to
 // it, even after restarts. New nodes join it under new IDs.
 func TestB04Recover(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		one := string(f.follower(leader).id)
@@ -140,6 +141,7 @@ func TestB04Recover(t *testing.T) {
 // TestRecoverShortened: a single node has lost the end of its raft log, and the mark that would tell. It does not start
 // until somebody accepts the loss, and then continues with what is left, as a new cluster: offsets are used again.
 func TestRecoverShortened(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	for _, withMark := range []bool{true, false} {
 		dir := t.TempDir()

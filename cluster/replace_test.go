@@ -98,6 +98,7 @@ func (c *testCluster) staysEmpty(ids ...string) {
 // TestLostDisksHealInTurn replaces every disk. Then two of the new ones are a majority after a restart, although their
 // segments know no replacement, and an old disk is told that it was removed.
 func TestLostDisksHealInTurn(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inPods(t, threeIDs, func(t *testing.T, s *pods) {
 		leader := s.voting()
 		leader.pad(t, cluster.LogWindow+100) // so that the new disks get the segment, and not its entries
@@ -131,6 +132,7 @@ func TestLostDisksHealInTurn(t *testing.T) {
 
 // TestLostDiskNeedsACommand: without the setting nothing happens, join fails, and replace needs the empty node.
 func TestLostDiskNeedsACommand(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		_, p := f.startWithRecords()
 		f.wipe("n1")
@@ -170,6 +172,7 @@ func TestLostDiskNeedsACommand(t *testing.T) {
 
 // TestLostMajorityWaits: nothing happens by itself, status says what to do, and after that the names work again.
 func TestLostMajorityWaits(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inPods(t, threeIDs, func(t *testing.T, s *pods) {
 		s.wipe("n1", "n2")
 		s.run("n1", "n2")
@@ -247,6 +250,7 @@ func TestRemovedNamesReturn(t *testing.T) {
 
 // TestRemovedNameNeedsACommand: without AcceptNew an empty node waits for an admin, who is told if it has the old disk.
 func TestRemovedNameNeedsACommand(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startWithRecords()
 		f.stop("n3")
@@ -321,6 +325,7 @@ func TestNewDiskDoesNotLeadThePast(t *testing.T) {
 // TestRetiredDisksStayOutAfterARestart: copies of two replaced disks elect a leader. The third node has just started,
 // so its state knows no replacement. It must not follow them, or they would overwrite its records.
 func TestRetiredDisksStayOutAfterARestart(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inPods(t, threeIDs, func(t *testing.T, s *pods) {
 		s.stopAll()
 		copies := []func(){keep(t, s.dir("n1")), keep(t, s.dir("n2"))}
@@ -353,6 +358,7 @@ func TestRetiredDisksStayOutAfterARestart(t *testing.T) {
 // TestDiskOfAnEarlierClusterCannotJoin: it has no sealed segment, so after a start its state names no cluster. raft
 // would take its entries for those of the new cluster, since they have the same indexes and terms.
 func TestDiskOfAnEarlierClusterCannotJoin(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startWithRecords()
 		f.settle()

@@ -22,6 +22,7 @@ var (
 
 // TestAcknowledgedSurvivesRestart publishes, stops, starts again, and reads everything back.
 func TestAcknowledgedSurvivesRestart(t *testing.T) {
+	suite.StartsNode(t)
 	dir := t.TempDir()
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
@@ -120,6 +121,7 @@ func BenchmarkPropose(b *testing.B) {
 // TestShutdownAnswersEverything stops a replica under load, many times: Run ends, and every command gets exactly one
 // answer.
 func TestShutdownAnswersEverything(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	for range suite.Pick(5, 15, 200) {
 		n, err := clustertest.Open(t.Context(), t.TempDir(), func(err error) { t.Errorf("fail-stop: %v", err) })

@@ -36,6 +36,8 @@ func lowOf(g *cluster.Replica, p topic.PartitionID) topic.Offset {
 
 // TestRetainRecordsAndBytes checks the limits of two topics, now and after a restart.
 func TestRetainRecordsAndBytes(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	dir := t.TempDir()
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
@@ -71,6 +73,7 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 
 // TestRetainAge: a record is readable for its topic's age and gone soon after, without anybody asking.
 func TestRetainAge(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
 		p := createLimited(t, n.Replica, "brief", state.Spec{MaxAge: 24 * time.Minute})

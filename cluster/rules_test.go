@@ -107,6 +107,7 @@ func segmentSums(t *testing.T, log *storage.Log) (s string) {
 // older ones. As a follower it truncates them; it opens again, and every older entry can be read (raft-wal v0.4.0 could
 // not).
 func TestRule1TailCut(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Replica, "orders")
@@ -259,6 +260,7 @@ func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 // TestRule3Membership: the snapshot names the last members at or before X and their entry, not those after it; a start
 // finds both.
 func TestRule3Membership(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inReplicaSet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")
@@ -344,6 +346,7 @@ func checkSnapshotOnDisk(t *testing.T, dir string, h storage.Head, configured ui
 // TestRule4Window: a follower that was away, but not for longer than the window, gets what it missed as entries, after
 // the leader sealed a segment and trimmed its log. Entry X itself is there. All replicas sealed the same.
 func TestRule4Window(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")
@@ -469,6 +472,7 @@ func (s *replicaSet) refusedInstalls(within time.Duration) {
 // TestRule5StaleTail: a leader that was cut off wrote beyond X of the others and was never heard. With the window below
 // X it recovers by truncating its tail; without it this is an endless loop of installs.
 func TestRule5StaleTail(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Replica, "orders")
@@ -505,6 +509,7 @@ func TestRule5StaleTail(t *testing.T) {
 // TestRule6LateInstall: an install that comes late, below the commit index of a follower, and one ahead of it are
 // refused before anything is written.
 func TestRule6LateInstall(t *testing.T) {
+	suite.Need(t, suite.Check)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()

@@ -13,6 +13,7 @@ import (
 // TestDamagedSegmentIsFilledAgain: when the newest segment is found damaged the raft log keeps its entries, however
 // much is sealed after it, and the advice that is given repairs the node.
 func TestDamagedSegmentIsFilledAgain(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	dir, p, _ := sealedNode(t)
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })

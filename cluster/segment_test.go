@@ -66,6 +66,7 @@ func checkTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, low, nex
 // TestSegments publishes ten segments' worth: they are rotated and sealed, the raft log is trimmed, and a restart takes
 // the state from the newest one and replays only the entries after it.
 func TestSegments(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	dir := t.TempDir()
 	n, err := clustertest.OpenWith(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) }, smallSegment)
@@ -151,6 +152,7 @@ func TestIdleNodeRests(t *testing.T) {
 // sealedNode makes a data folder with two sealed segments, and returns the raft log's folder.
 func sealedNode(t *testing.T) (dir string, p topic.PartitionID, head storage.Head) {
 	t.Helper()
+	suite.StartsNode(t)
 	dir = t.TempDir()
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
@@ -232,6 +234,7 @@ func TestLogDoesNotFit(t *testing.T) {
 // TestSegmentLost: without its newest segment a node starts from the one before and the raft log, which still has
 // its entries; without an older one it says which records are missing.
 func TestSegmentLost(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	dir, p, _ := sealedNode(t)
 	segment := func(n int) string {
@@ -263,6 +266,7 @@ func TestSegmentLost(t *testing.T) {
 
 // TestHeadDamaged: the checkpoint of a damaged segment is not used.
 func TestHeadDamaged(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir, _, _ := sealedNode(t)
 	name := filepath.Join(dir, "storage", "segments", "0000000002-0000000002", "MANIFEST")
 	b, err := os.ReadFile(name)

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // startPoisoned opens a node whose log has an entry that cannot be applied, and returns why it ended.
@@ -28,6 +29,8 @@ func startPoisoned(t *testing.T, dir string) error {
 // TestSkipEntry: an entry that cannot be applied stops the node at each start, until an operator skips it. Earlier and
 // later entries stay. The state lists the skipped entry, even after a start from a sealed segment.
 func TestSkipEntry(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	dir := t.TempDir()
 	failed := make(chan error, 1)
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { failed <- err })

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // pendingReply is a command's answer, when it comes.
@@ -56,6 +57,7 @@ func (r *report) get() error {
 // hangingNode is a node whose next append to the raft log does not return until failpoint.Disarm.
 func hangingNode(t *testing.T, failed *report) (n *clustertest.Node, publishOne func(sequence uint64) *pendingReply) {
 	t.Helper()
+	suite.StartsNode(t)
 	n, err := clustertest.OpenOptions(t.Context(), storage.Options{OnFatal: failed.set},
 		cluster.Options{Dir: t.TempDir(), OnFatal: failed.set})
 	if err != nil {
@@ -135,6 +137,7 @@ func TestDiskHangs(t *testing.T) {
 
 // TestTwoWritesHang: a hanging write is detected although a concurrent one has returned.
 func TestTwoWritesHang(t *testing.T) {
+	suite.StartsNode(t)
 	synctest.Test(t, func(t *testing.T) {
 		var failed report
 		n, err := clustertest.OpenOptions(t.Context(), storage.Options{OnFatal: failed.set},
@@ -156,6 +159,7 @@ func TestTwoWritesHang(t *testing.T) {
 
 // TestDiskStallsLater: the replica uses the configured limits.
 func TestDiskStallsLater(t *testing.T) {
+	suite.StartsNode(t)
 	synctest.Test(t, func(t *testing.T) {
 		var failed report
 		n, err := clustertest.OpenOptions(t.Context(), storage.Options{OnFatal: failed.set},

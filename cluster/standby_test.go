@@ -53,6 +53,7 @@ func wantRefusal(t *testing.T, err error, text string) {
 }
 
 func TestStandbyNeverVotes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		f.addStandby(leader)

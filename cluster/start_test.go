@@ -22,6 +22,8 @@ import (
 
 // TestStartSaysHowMuch: the log says how much a start replayed, from where, and how long that took.
 func TestStartSaysHowMuch(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	dir, _, h := sealedNode(t)
 	var words logBuffer
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})
@@ -66,6 +68,7 @@ func TestStartSaysHowMuch(t *testing.T) {
 
 // TestShutdownWaitsForRun: the files of a replica stay open while its background work may use them.
 func TestShutdownWaitsForRun(t *testing.T) {
+	suite.StartsNode(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		held := make(chan struct{})
@@ -104,6 +107,7 @@ func TestShutdownWaitsForRun(t *testing.T) {
 // TestCheckpointOfAnotherCut: if a segment has the checkpoint of another rotation, the node refuses to start and gives
 // advice.
 func TestCheckpointOfAnotherCut(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir, _, h := sealedNode(t)
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // ask submits a command through a node.
@@ -24,6 +25,7 @@ func (m *member) ask(t *testing.T, auth propose.AuthVersion, cmd []byte) (state.
 // TestSeveralAnyNode: every node takes requests; what was answered can be read on the same node once the index is
 // applied.
 func TestSeveralAnyNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
@@ -68,6 +70,7 @@ func TestSeveralAnyNode(t *testing.T) {
 // TestSeveralForward: clients on all nodes publish while the leader is stopped, killed and started again. What was
 // acknowledged is on every node, once, in order; clients of other nodes do not notice a clean stop.
 func TestSeveralForward(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, end := range map[string]func(f *testCluster, id string){
 		"stopped": (*testCluster).stop, "killed": (*testCluster).kill,
 	} {
@@ -115,6 +118,7 @@ func TestSeveralForward(t *testing.T) {
 // TestSeveralNoMajority: without a majority a request is rejected after 10 s, on the previous leader as on any other
 // node.
 func TestSeveralNoMajority(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		leader := f.ready(f.ids...)

@@ -87,6 +87,7 @@ func TestTicketKeys(t *testing.T) {
 
 // TestTicketKeysRemoved: removing a node deletes all keys that it could decrypt.
 func TestTicketKeysRemoved(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
@@ -203,6 +204,7 @@ func TestTicketKeysOneDown(t *testing.T) {
 
 // TestTicketKeysBadKey: a node that announces an unusable encryption key gets no copy. The others are not affected.
 func TestTicketKeysBadKey(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)

@@ -101,6 +101,7 @@ func (l *tornLog) tear(t *testing.T, written, mark []byte) {
 // and the whole append is dropped. A new append is kept, even if it is shorter than the torn one. If the torn append
 // had been acknowledged, the log is refused.
 func TestD06TornAppend(t *testing.T) {
+	suite.Need(t, suite.Check)
 	l := newTornLog(t)
 	step := suite.Pick(41, 17, 1)
 	for at := 0; at < len(l.whole); at += step {

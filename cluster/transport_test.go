@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // tlsNet has the links of nodes on an in-memory network, with real mutual TLS, PEER_HELLO and raft transport.
@@ -180,6 +181,7 @@ func TestTransportAddress(t *testing.T) {
 // TestThreeNodes: real nodes over mutual TLS elect a leader, replicate, lose it, elect another, and are the same at
 // the end. The timeouts are raft's own.
 func TestThreeNodes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTLSNet(t)
 		ends := map[raft.ServerID]*wire{}
@@ -216,6 +218,7 @@ func TestThreeNodes(t *testing.T) {
 // TestInstallOverTLS: a node that is too far behind gets an install over links of mutual TLS, raft's and those for
 // segments.
 func TestInstallOverTLS(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTLSNet(t)
 		ends := map[raft.ServerID]*wire{}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // raw is the bytes of a hex text with spaces.
@@ -162,6 +163,7 @@ func allocated(f func()) uint64 {
 
 // TestLengthBombs is P-02: at every place of every kind, a few bytes that claim much.
 func TestLengthBombs(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, k := range protocol.Kinds() {
 		b := body(sample(k), 7)
 		for _, bomb := range []string{"daffff", "dbffffffff", "c5ffff", "c6ffffffff", "dcffff", "ddffffffff", "deffff",
@@ -190,6 +192,7 @@ func decodeHot(b []byte) {
 
 // TestNesting is P-03: a field that a later version may add can nest, but not deep.
 func TestNesting(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, k := range protocol.Kinds() {
 		for depth, ok := range map[int]bool{0: true, 7: true, 8: false, 1 << 20: false} {
 			b := withField(t, body(sample(k), 7), append(bytes.Repeat([]byte{0x91}, depth), 0xc0))
@@ -214,6 +217,7 @@ func withField(t testing.TB, body, field []byte) []byte {
 // TestLaterVersions checks the version rule: what a later version adds at the end is ignored, what this version
 // needs must be there.
 func TestLaterVersions(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, k := range protocol.Kinds() {
 		want := sample(k)
 		b := body(want, 7)

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // session is a stream of every kind and of every way a frame can lie in memory.
@@ -47,6 +48,7 @@ func read(r io.Reader, max int) (frames [][]byte, err error) {
 
 // TestDribbleAndFlood is P-07: the same frames come out however the bytes arrive.
 func TestDribbleAndFlood(t *testing.T) {
+	suite.Need(t, suite.Check)
 	stream, want := session()
 	for name, r := range map[string]io.Reader{
 		"at once":        bytes.NewReader(stream),
@@ -63,6 +65,7 @@ func TestDribbleAndFlood(t *testing.T) {
 
 // TestEdgeOfBuffer reads frames around the size of the idle buffer, where a body moves from one buffer to the other.
 func TestEdgeOfBuffer(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for n := 4080; n <= 4110; n++ {
 		var stream []byte
 		var want [][]byte

@@ -15,6 +15,7 @@ import (
 
 // TestTotalsFollowEveryChange compares the running totals with a walk, after random seals, trims, drops and merges.
 func TestTotalsFollowEveryChange(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const partitions = 6
 	random := rand.New(rand.NewPCG(suite.Seed(t), 46))
 	l := open(t, storage.Options{TailBytes: 1, SegmentBytes: storage.SegmentBytesMin})
@@ -46,6 +47,7 @@ func TestTotalsFollowEveryChange(t *testing.T) {
 
 // TestExtentsBeyondTheLimitAreMapped: they read the same, and those of encrypted segments have no plain time.
 func TestExtentsBeyondTheLimitAreMapped(t *testing.T) {
+	suite.Need(t, suite.Check)
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has files without a name")
 	}
@@ -101,6 +103,7 @@ func TestExtentsBeyondTheLimitAreMapped(t *testing.T) {
 
 // TestEveryPathKeepsTheLimitsOfOpenSegments: sealing, retention by size and merging open segments, too.
 func TestEveryPathKeepsTheLimitsOfOpenSegments(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, o := range map[string]storage.Options{"number": {OpenSegments: 2}, "bytes": {MappedBytes: 250 << 10}} {
 		l := open(t, o)
 		want := func(after string) {
@@ -125,6 +128,7 @@ func TestEveryPathKeepsTheLimitsOfOpenSegments(t *testing.T) {
 
 // TestMergeOpensEachInputOnce: it visits all inputs for each partition, so together they must fit the limits.
 func TestMergeOpensEachInputOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, o := range map[string]storage.Options{"number": {OpenSegments: 4}, "bytes": {MappedBytes: 900 << 10}} {
 		l := open(t, o)
 		segmentsOf(t, l, 12, 1, 20<<10, 1, 2, 3, 4, 5)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // setKeys gives a ring one key for each letter.
@@ -26,6 +27,7 @@ func setKeys(t *testing.T, r *keyring.Ring, letters string) {
 
 // TestRekey turns encryption on, and changes the key. Batches, digests and checkpoints stay as they are.
 func TestRekey(t *testing.T) {
+	suite.Need(t, suite.Check)
 	o := storage.Options{Dir: t.TempDir(), TailBytes: 1, Keys: new(keyring.Ring)}
 	l := open(t, o)
 	want := bytes.Join(segmentsOf(t, l, 3, 10, 500, 1, 2)[1], nil)
@@ -71,6 +73,7 @@ func TestRekey(t *testing.T) {
 
 // TestRepairEncrypted: a flipped bit in a value is damage, and another node's files mend it once their key is here.
 func TestRepairEncrypted(t *testing.T) {
+	suite.Need(t, suite.Check)
 	own, other := new(keyring.Ring), new(keyring.Ring)
 	setKeys(t, own, "a")
 	setKeys(t, other, "b")

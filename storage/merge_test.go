@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // folders lists the folders of segments, without leading zeros.
@@ -36,6 +37,7 @@ func check(t testing.TB, errs ...error) {
 
 // TestMergeIgnoresTiming: a replica that merges late, after a restart and further trims, writes the same segment.
 func TestMergeIgnoresTiming(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	r.other.Trim(1, 7)
 	r.merge(1, 3, r.other)
@@ -99,6 +101,7 @@ func TestDeleteWithoutRoom(t *testing.T) {
 
 // TestManifestLost: a MANIFEST that is lost, damaged or outdated costs no record, and is written again.
 func TestManifestLost(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	name := filepath.Join(r.dir, "MANIFEST")
 	outdated, err := os.ReadFile(name)

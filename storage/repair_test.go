@@ -524,6 +524,7 @@ func TestC03RepairSteps(t *testing.T) {
 
 // TestInstallKeepsExport: an install beside an open export deletes what is being copied only once the export is closed.
 func TestInstallKeepsExport(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	fill(t, r.other, 1, 10, 500)
 	rotate(t, r.other, 7, 700)
@@ -630,6 +631,7 @@ func (r *replicas) installMerged() {
 
 // TestRepairAfterInstall: a repair that was planned before an install does not bring an older generation back.
 func TestRepairAfterInstall(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	r.damage("0000000002-0000000002")
 	li, _ := r.other.Listing()
@@ -649,6 +651,7 @@ func TestRepairAfterInstall(t *testing.T) {
 
 // TestExportAfterInstall: installed segments may lack records that the state of an earlier rotation still needs.
 func TestExportAfterInstall(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	r.installMerged()
 	if e, err := r.own.Pin().Export(6, snapshot.Head{}, nil); !errors.Is(err, storage.ErrInstalled) {

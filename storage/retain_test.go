@@ -43,6 +43,7 @@ func names(l *storage.Log) (list []string) {
 // TestDeadSegmentsGo: a segment without readable records is deleted with its folder, except the newest two. An active
 // reader finishes first.
 func TestDeadSegmentsGo(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	segmentsOf(t, l, 5, 10, 500, 1, 2)
@@ -132,6 +133,7 @@ func TestMerge(t *testing.T) {
 
 // TestMergeSmall: many small neighbours become one.
 func TestMergeSmall(t *testing.T) {
+	suite.Need(t, suite.Check)
 	l := open(t, storage.Options{TailBytes: 1})
 	want := segmentsOf(t, l, 12, 2, 100, 1, 2)
 	compact(t, l)
@@ -150,6 +152,7 @@ func TestMergeSmall(t *testing.T) {
 // TestMergeFaults fails or ends each step of a merge and a deletion: the next start has everything that is readable,
 // from the old segments or the new one.
 func TestMergeFaults(t *testing.T) {
+	suite.Need(t, suite.Check)
 	testMergeFaults(t, false, append([]string{"segment.open", "storage.write", "segment.unseal", "segment.delete"},
 		sealSteps...)...)
 	t.Run("deletion", func(t *testing.T) {
@@ -206,6 +209,7 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 
 // TestLows compares the low offsets of retention with a search through all batches.
 func TestLows(t *testing.T) {
+	suite.Need(t, suite.Check)
 	first := suite.Seed(t)
 	for round := range suite.Pick[uint64](4, 20, 2000) {
 		seed := first + round

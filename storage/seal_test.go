@@ -150,6 +150,7 @@ var sealSteps = []string{"seal.checkpoint", "seal.close", "seal.table", "seal.sy
 // TestSealFaults fails each step. The log reports it once and seals nothing more; the next start has either the
 // whole segment or none of it, and takes the records again.
 func TestSealFaults(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, step := range sealSteps {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 			t.Run(fmt.Sprintf("%s/%s", step, action), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // smallDisk is a file system of the given number of bytes.
@@ -87,6 +88,7 @@ func started(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 // TestD07TableWithoutBlocks: another process takes the last block just before the last table of a segment is written.
 // No signal ends the process; the segment is sealed once there is space again.
 func TestD07TableWithoutBlocks(t *testing.T) {
+	suite.Need(t, suite.Check)
 	disk := smallDisk(t, "300m")
 	synctest.Test(t, func(t *testing.T) {
 		l, stop := started(t, storage.Options{Dir: filepath.Join(disk, "log"), SegmentBytes: 16 << 20, GuardBytes: 1,
@@ -119,6 +121,7 @@ func TestD07TableWithoutBlocks(t *testing.T) {
 
 // TestSmallValues: values that are stored in tables fill many memtables, in one write and in several.
 func TestSmallValues(t *testing.T) {
+	suite.Need(t, suite.Check)
 	l, stop := started(t, storage.Options{Dir: t.TempDir(), TailBytes: 1})
 	defer stop()
 

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
 
 // TestPublishAndRead is the example of the package: one client publishes, another reads.
 func TestPublishAndRead(t *testing.T) {
+	suite.StartsNode(t)
 	broker := waxwingtest.New(t)
 	orders, billing := broker.Client(t, "orders"), broker.Client(t, "billing")
 	if _, err := orders.Publish(t.Context(), "orders.eu", client.Record{Body: []byte("1 book")}); err != nil {
@@ -36,6 +38,7 @@ func TestPublishAndRead(t *testing.T) {
 
 // TestPolicy shows that the policy of the options is in force.
 func TestPolicy(t *testing.T) {
+	suite.StartsNode(t)
 	broker := waxwingtest.NewWith(t, waxwingtest.Options{Policy: `
 bindings:
   - identity: spiffe://test.example/client/orders

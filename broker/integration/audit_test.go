@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // auditLine has the audit fields that the tests check.
@@ -49,6 +50,7 @@ func startAudited(t *testing.T, policy string) (*brokertest.Node, func() []audit
 // TestA12EachDecisionOnce compares the audit log with what was sent: each administrative request that went through,
 // each denial, each connection and its end has one line, with who, what and the rule; nothing else has any.
 func TestA12EachDecisionOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	document := brokertest.PolicyFor("admin", "import", "mine")
 	n, end := startAudited(t, document)
 	admin := n.Dial(t, "admin")

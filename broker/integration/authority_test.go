@@ -103,6 +103,7 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 // TestStaleAuthorityWithLeader: a node that has a leader and makes no progress serves with its old revocation list for
 // 15 s at most.
 func TestStaleAuthorityWithLeader(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		defer failpoint.Disarm()
 		time.Sleep(3 * time.Second)
@@ -145,6 +146,7 @@ func TestStaleAuthorityWithLeader(t *testing.T) {
 
 // TestAbandonedChangeIsNotMadeLater: it would undo what the client has done meanwhile on another node.
 func TestAbandonedChangeIsNotMadeLater(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
 		leader, alone, other := s.AwaitLeader(), s.Followers()[0], s.Followers()[1]

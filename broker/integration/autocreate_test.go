@@ -16,11 +16,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestO05CreationsOfIdentity: while the disk is slow, an identity cannot fill the memory with new topics, nor with the
 // refused names beside them, not even by connecting again.
 func TestO05CreationsOfIdentity(t *testing.T) {
+	suite.Need(t, suite.Check)
 	var valid []string
 	for i := range protocol.FramePartitionsMax {
 		valid = append(valid, fmt.Sprintf("t.%050d.%050d", i, i))

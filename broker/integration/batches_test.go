@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // batchTo is a batch of one record.
@@ -98,6 +99,7 @@ func TestIncarnationOfAnotherTopic(t *testing.T) {
 
 // TestBatchesAreForwarded: outcomes stay exact through a follower, and when a frame is repeated under the next leader.
 func TestBatchesAreForwarded(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		old := s.Leader()
 		follower := s.Nodes[s.IDs[slices.IndexFunc(s.IDs, func(id string) bool { return s.Nodes[id] != old })]]
@@ -143,6 +145,7 @@ func TestDeliverSharesFrames(t *testing.T) {
 
 // TestAutoCreateIsAudited: the audit log names each topic of a burst once.
 func TestAutoCreateIsAudited(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n, end := startAudited(t, "")
 	var want, got []string
 	for i := range 500 {

@@ -14,11 +14,13 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestClients: any node lists the connections of all nodes, over several pages, and names nodes that do not answer.
 // The metric has only the identities that expire soonest.
 func TestClients(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // until each node has a link to the others
 		ids := leaderFirst(s)

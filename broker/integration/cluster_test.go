@@ -6,11 +6,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestClusterStatus: each node shows all of them; a bad id is refused before the leader hears of it; a change through a
 // follower takes place.
 func TestClusterStatus(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		for id, n := range s.Nodes {
 			time.Sleep(3 * time.Second) // all hear of the leader
@@ -47,6 +49,7 @@ func TestClusterStatus(t *testing.T) {
 // TestClusterStatusNoQuorum: a client that offers no_quorum may ask a node without a leader for the members, and
 // nothing else.
 func TestClusterStatusNoQuorum(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		leader := s.Leader()

@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -78,6 +79,7 @@ func createGroup(t *testing.T, n *brokertest.Node, name string, spec client.Grou
 
 // TestOnlyDamagedRecordsAreRefused reads before, at and after a damaged record in every way.
 func TestOnlyDamagedRecordsAreRefused(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, test := range map[string]func(*testing.T, *brokertest.Node){"subscription": subscribeToDamage,
 		"group": consumeDamage, "take": takeDamage, "https": getDamage, "kafka": fetchDamage,
 		"dead letters": listDamage} {
@@ -186,6 +188,7 @@ func listDamage(t *testing.T, n *brokertest.Node) {
 
 // TestFailedRequestsLeaveNothing repeats each request that can fail after it has begun to open a stream.
 func TestFailedRequestsLeaveNothing(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withDamage(t, func(t *testing.T, n *brokertest.Node) {
 		createGroup(t, n, "g", client.GroupSpec{Topics: []string{"t"}})
 		const used, free, times = 1, 2, 1000

@@ -13,11 +13,13 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestEraseWithin: deleted and expired records leave the disk by themselves in time, the metric shows how long they
 // have waited, and a broker that has nothing to erase does no work for it.
 func TestEraseWithin(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		dir, secret := t.TempDir(), []byte("SECRET-1")
 		n := brokertest.Start(t, brokertest.Options{Memory: true, Dir: dir,
@@ -99,6 +101,7 @@ func eraseNow(t *testing.T, c *client.Client) {
 
 // TestEraseScheduleInMemory: the schedule spans several segments, and is still in the node's cache.
 func TestEraseScheduleInMemory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		n := brokertest.Start(t, brokertest.Options{Memory: true, Dir: dir})

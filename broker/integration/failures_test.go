@@ -34,6 +34,7 @@ func mustSucceed(t *testing.T, r *brokertest.Raw, requests ...protocol.Message) 
 
 // TestFailuresStayOutOfTheRaftLog sends requests that only the state can refuse, to each node of a cluster.
 func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		limits := session.DefaultLimits()
 		limits.Topics = 1
@@ -87,6 +88,7 @@ func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
 
 // TestNodeBehindRefusesNothing: a node that has not heard of a topic yet must not answer that it does not exist.
 func TestNodeBehindRefusesNothing(t *testing.T) {
+	suite.Need(t, suite.Check)
 	c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3})
 	var admins []*brokertest.Raw
 	for _, n := range c.Nodes {

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // frontEnd is the smallest front end: it has no connection, no frames and no rules.
@@ -24,6 +25,7 @@ func (f frontEnd) Push(m protocol.Message, _ uint64) { f.answers <- m }
 
 // A front end that only passes messages on gets rights, revocation and the audit log from the session.
 func TestFrontEndOnlyTranslates(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n, auditLines := startAudited(t, brokertest.PolicyFor("web", "manage", "mine"))
 	n.Dial(t, "web") // for a verified peer
 	peer := sessionNode(n.Broker).Callers()[0].Peer

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // createJobs publishes records as one batch to the topic "jobs", and creates the group "workers" for them. It returns
@@ -72,6 +73,7 @@ func wantIntactLinks(t *testing.T, s *brokertest.Cluster) {
 }
 
 func TestExpiredRecordsDoNotHoldUpAMemberOnAFollower(t *testing.T) {
+	suite.Need(t, suite.Check)
 	expired, live := batch.Record{TTL: time.Second}, batch.Record{}
 	for _, c := range []struct {
 		name    string
@@ -105,6 +107,7 @@ func TestExpiredRecordsDoNotHoldUpAMemberOnAFollower(t *testing.T) {
 // A node remembers more records of a member than its window if they were never settled. The leader must still learn
 // that the member leaves.
 func TestMemberOnAFollowerLeavesWithMoreThanItsWindow(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, remembered := range []int{group.WindowMax - 1, group.WindowMax, group.WindowMax + 1} {
 		t.Run(fmt.Sprint(remembered), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
@@ -128,6 +131,7 @@ func TestMemberOnAFollowerLeavesWithMoreThanItsWindow(t *testing.T) {
 
 // Each request of a group passes a follower up to its limit. Beyond the limit only its client notices.
 func TestRequestsOfGroupsAtTheirLimits(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		partition := createJobs(t, s.AwaitLeader(), protocol.GroupSpec{}, make([]batch.Record, 20_000))
 		nack := protocol.Settlement{Op: protocol.SettleNack, ID: partition, Count: 1, Attempt: 99,

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -165,6 +166,7 @@ func TestEveryImportStepNeedsThreeRightsAndItsOwnImport(t *testing.T) {
 }
 
 func TestImportNeedsAFinalizedUpgrade(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		o := brokertest.Options{Nodes: 3, Memory: true}
 		o.Change = func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = 1 }
@@ -298,6 +300,7 @@ func TestSubscribersAndPublishersOutliveARestore(t *testing.T) {
 }
 
 func TestImportRefusesInvalidStepsAsAWhole(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withImporter(t, 3, func(s *importScene) {
 		s.importer = s.node.Cluster.Followers()[0].Dial(s, "importer")
 
@@ -334,6 +337,7 @@ func TestImportRefusesInvalidStepsAsAWhole(t *testing.T) {
 }
 
 func TestImportTakesTheLargestBatch(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withImporter(t, 0, func(s *importScene) {
 		const recordOverheadBytes = 9
 		largest := int(s.importer.Welcome.Limits.BatchBytes) - recordOverheadBytes
@@ -382,6 +386,7 @@ func TestImportCountsForQuotasAndShowsInTheStatus(t *testing.T) {
 }
 
 func TestImportRecordsSurviveTheLossOfTheLeader(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withImporter(t, 3, func(s *importScene) {
 		const count = 200
 		importer := s.node.Cluster.Native("importer")

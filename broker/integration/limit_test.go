@@ -314,6 +314,7 @@ func TestO05Patterns(t *testing.T) {
 // TestO05Window sends many times the window at once: the broker reads no faster than it answers, so that the identity's
 // share, which is two windows, is never used up.
 func TestO05Window(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const window, size, publishes = 64 << 10, 30 << 10, 400
 	n := limited(t, func(l *session.Limits) {
 		l.BatchBytes = window

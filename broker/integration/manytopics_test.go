@@ -18,6 +18,7 @@ import (
 // TestO06Topics fills a node to one topic below its default limit: all are listed, page by page, once each and in
 // order; one more can be made, altered, written to and deleted; and a restart from the checkpoint has them all.
 func TestO06Topics(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := suite.Pick(3_000, 5_000, 99_999)
 	dir := t.TempDir()
 	node := brokertest.Start(t, brokertest.Options{Dir: dir})

@@ -67,6 +67,7 @@ func TestO03ManySubscriptions(t *testing.T) {
 // TestP01BytesThatDoNotArrive announces a large frame on each of 200 connections and sends one byte of it: memory is
 // taken for what has arrived, not for what was announced.
 func TestP01BytesThatDoNotArrive(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		const conns = 200

@@ -6,6 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // lease receives until records of a group come, and returns the first run.
@@ -34,6 +35,7 @@ func leaseRuns(t *testing.T, r *brokertest.Raw) []protocol.Run {
 // TestA06GroupOnALaggingNode: a member's settlements do not count after it lost its right or its certificate, even if
 // only the leader knows that and the member's node does not.
 func TestA06GroupOnALaggingNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, take := range map[string]func(cert string) protocol.Message{
 		"right": func(string) protocol.Message {
 			return &protocol.PolicyApply{Expect: 2, Document: []byte(brokertest.PolicyFor("user", "publish", `">"`))}
@@ -92,6 +94,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 // TestGroupLeasesEnd: the leader forgets the leases of a group that is removed, and its members are told, on whichever
 // node.
 func TestGroupLeasesEnd(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		ids := leaderFirst(s)

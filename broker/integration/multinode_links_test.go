@@ -10,9 +10,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestStatusNamesALinkThatKeepsBreaking(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader := s.AwaitLeader()
 		follower := s.Followers()[0]
@@ -35,6 +37,7 @@ func TestStatusNamesALinkThatKeepsBreaking(t *testing.T) {
 
 // A responder fills the link between two nodes with replies, and then adds a pattern.
 func TestLargeRepliesEndNoLink(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		there, here := s.Followers()[0], s.Followers()[1]

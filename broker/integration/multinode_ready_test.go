@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestSeveralReadiness: an election, also one that takes seconds, does not make a node unready, since it goes on
 // serving; being without a leader for so long that clients are refused does, and only as long as they are.
 func TestSeveralReadiness(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		each := func(set func(from, to string)) {
 			for id := range s.Nodes {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // linkTime is how long nodes may take to hear of each other's responders.
@@ -53,6 +54,7 @@ func TestSeveralRequest(t *testing.T) {
 
 // TestSeveralRequestLocalFirst: responders on the same node are preferred until they are full.
 func TestSeveralRequestLocalFirst(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		near, far := s.Nodes[ids[1]].Dial(t, "near"), s.Nodes[ids[2]].Dial(t, "far")
@@ -83,6 +85,7 @@ func TestSeveralRequestLocalFirst(t *testing.T) {
 // TestSeveralRequestNodeDies: the node of a responder dies with a request. The requester learns that the outcome is
 // unknown; the next request goes to a responder elsewhere, and the node that comes back is found again.
 func TestSeveralRequestNodeDies(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		for _, dies := range []string{ids[0], ids[2]} { // who leads is irrelevant
@@ -120,6 +123,7 @@ func TestSeveralRequestNodeDies(t *testing.T) {
 // TestSeveralRequestCutOff: the responder's node goes silent without closing the link. The requester gets an error by
 // its timeout at the latest. Then the node is dropped and gets no more requests.
 func TestSeveralRequestCutOff(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		shop, prices := s.Nodes[ids[0]].Dial(t, "shop"), s.Nodes[ids[2]].Dial(t, "prices")
@@ -148,6 +152,7 @@ func TestSeveralRequestCutOff(t *testing.T) {
 // TestSeveralRequestsAtOnce: a hundred requests at once to three responders on three nodes: each is answered once, with
 // its own answer.
 func TestSeveralRequestsAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		const requests = 100
 		for id, n := range s.Nodes {
@@ -193,6 +198,7 @@ func TestSeveralRequestsAtOnce(t *testing.T) {
 // TestA06RequestOnALaggingNode: a lagging node passes on a request from a client that has lost its right. The
 // responder's node has the new policy, so the responder gets nothing.
 func TestA06RequestOnALaggingNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		prices, shop := s.Nodes[ids[0]].Dial(t, "prices"), s.Nodes[ids[2]].Dial(t, "shop")
@@ -227,6 +233,7 @@ func TestA06RequestOnALaggingNode(t *testing.T) {
 // TestT06RevokedResponder: a responder whose certificate is revoked through any node is cut off at once; its requester,
 // on another node, learns that the outcome is unknown, and it gets no more requests.
 func TestT06RevokedResponder(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		cert := s.PKI.Client("prices")

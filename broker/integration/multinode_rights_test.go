@@ -180,6 +180,7 @@ const healTime = 10 * time.Second
 // TestA06EachNode: a right that was granted through one node holds on every other one for a request that names the
 // change, and one that was removed holds nowhere: a request is checked against the change or a later one, or refused.
 func TestA06EachNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		version := uint64(1)
@@ -301,6 +302,7 @@ func policyOf(t *testing.T, d *protocol.Deliver) uint64 {
 // TestA06PublishOnALaggingNode: a publish names no index. A node that does not know yet that the right was removed
 // still refuses it, because the leader knows: with the node's old policy it would be in the log.
 func TestA06PublishOnALaggingNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		admin, user := s.Nodes[ids[0]].Dial(t, "admin"), s.Nodes[ids[2]].Dial(t, "user")

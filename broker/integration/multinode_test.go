@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // withCluster runs a test with three whole nodes in a bubble.
@@ -18,6 +19,7 @@ func withCluster(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
 // TestSeveralAnyNode: each node serves every request; a client reads on its node what it wrote through it; WELCOME
 // names the leader.
 func TestSeveralAnyNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // the leader notes where clients reach each node
 		leader := s.Leader()
@@ -65,6 +67,7 @@ func TestSeveralAnyNode(t *testing.T) {
 
 // TestSeveralLeaderEvent: when another node leads, clients are told where it is.
 func TestSeveralLeaderEvent(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		old := s.Leader()
@@ -103,6 +106,7 @@ func TestSeveralLeaderEvent(t *testing.T) {
 // TestSeveralPlannedStop: a leader keeps serving after a transfer: a publish through it is done by the next leader.
 // Then it tells its clients who leads, and only then to go.
 func TestSeveralPlannedStop(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		old := s.Leader()
@@ -141,6 +145,7 @@ func TestSeveralPlannedStop(t *testing.T) {
 // TestSeveralTopicUnknown: the leader is cut off while it creates a topic for its first record, and the outcome of the
 // creation is unknown. The record was not sent: it is there, or the client learns that it may try again.
 func TestSeveralTopicUnknown(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		c := s.Nodes[ids[0]].Dial(t, "orders")
@@ -170,6 +175,7 @@ func TestSeveralTopicUnknown(t *testing.T) {
 
 // TestSeveralNoQuorum: a node without a leader for 10 s ends its connections, and takes none until there is one.
 func TestSeveralNoQuorum(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		var left *brokertest.Node
 		for _, n := range s.Nodes {
@@ -205,6 +211,7 @@ func TestSeveralNoQuorum(t *testing.T) {
 // TestSeveralCursorAhead: a node that lags says so to a client that has read more elsewhere, and serves it once it has
 // caught up. The leader knows that there is no such position.
 func TestSeveralCursorAhead(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, lags := s.Leader(), ""
 		for id, n := range s.Nodes {
@@ -273,6 +280,7 @@ func TestSeveralCursorAhead(t *testing.T) {
 // TestKeepAlive: while a publish keeps the reader waiting for a leader, the client gets a keep-alive, because the
 // answer to a PING of its own would have to wait as well. A client that asks for nothing gets none.
 func TestKeepAlive(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		alone := s.IDs[0]
 		waits, idle := s.Nodes[alone].Dial(t, "orders"), s.Nodes[s.IDs[1]].Dial(t, "orders")

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const greedyIdentity = "spiffe://test.example/client/greedy"
@@ -71,6 +72,7 @@ auto_create: [{topics: ">", queue: true}]`
 }
 
 func TestQuestionsAboutASlowKafkaGroupLeaveRoomForOthers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const questionsMax = 64
 		c := brokertest.StartCluster(t, brokertest.Options{Memory: true, Nodes: 3})

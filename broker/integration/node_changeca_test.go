@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // trust appends the roots of a CA to the file that all nodes share.
@@ -129,6 +130,7 @@ func TestCertificatesOfARevokedCAAreListedAsRevoked(t *testing.T) {
 
 // TestRevocationCrossesWithTheLineage: the thief has moved to the new CA, and the owner has not.
 func TestRevocationCrossesWithTheLineage(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		owners, next := []client.Options{c.enrolled("orders"), c.enrolled("orders")}, identitytest.New(t).Authority
 		c.trust(next)
@@ -150,6 +152,7 @@ func TestRevocationCrossesWithTheLineage(t *testing.T) {
 
 // TestRevokedCADoesNotCrossWithoutQuorum: a node that has not applied its log yet must know the revocation, too.
 func TestRevokedCADoesNotCrossWithoutQuorum(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		time.Sleep(time.Second) // a node checks its CA when it starts, and would drop the revoked root
 		stolen := identitytest.New(t).Authority
@@ -167,6 +170,7 @@ func TestRevokedCADoesNotCrossWithoutQuorum(t *testing.T) {
 }
 
 func TestOnlyAllowedHostsAreCertified(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		spec := func(hosts ...string) client.TokenSpec {
 			return client.TokenSpec{Identity: "login.bank.example", Broker: true, Hosts: hosts}

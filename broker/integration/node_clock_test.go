@@ -8,9 +8,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestNodeWithAWrongClockSignsNothing(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		token := c.token("admin", client.TokenSpec{Identity: "billing"})
@@ -29,6 +31,7 @@ func TestNodeWithAWrongClockSignsNothing(t *testing.T) {
 
 // TestMajorityOutweighsLogTime: log time has followed all clocks into the future, and only that of n1 stays there.
 func TestMajorityOutweighsLogTime(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		for _, id := range three {
@@ -48,6 +51,7 @@ func TestMajorityOutweighsLogTime(t *testing.T) {
 
 // TestLogTimeDecidesBetweenTwoClocks: the third voter is down.
 func TestLogTimeDecidesBetweenTwoClocks(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		c.stop()

@@ -18,12 +18,14 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var orders = client.TokenSpec{Identity: "orders"}
 
 // TestTokenWorksOnce sends one token to two issuing nodes at the same time.
 func TestTokenWorksOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		token := c.token("admin", orders)
 		wantError(t, client.Enroll(t.Context(), c.service("n3"), token), client.ErrNoIssuer)
@@ -46,6 +48,7 @@ func TestTokenWorksOnce(t *testing.T) {
 }
 
 func TestUnusableTokens(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		enroll := func(token string) error { return client.Enroll(t.Context(), c.service("n1"), token) }
 		expired := c.token("admin", client.TokenSpec{Identity: "orders", TTL: time.Second})

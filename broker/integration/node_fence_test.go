@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const fencePolicy = `
@@ -95,6 +96,7 @@ func (s *twoSites) publish(c *client.Client) error {
 }
 
 func TestClientFencesTheOldSite(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTwoSites(t, func(t *testing.T, s *twoSites) {
 		app, stays := s.appAtNewSite(), s.old.Native("app")
 		if _, err := s.new.Native("admin").Cluster().Fence(t.Context()); err != nil {
@@ -141,6 +143,7 @@ func TestClientFencesTheOldSite(t *testing.T) {
 }
 
 func TestOnlyAnAdminFences(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTwoSites(t, func(t *testing.T, s *twoSites) {
 		app := s.appAtNewSite()
 		old, restored := s.old.Leader(), s.new.Nodes["n1"].Replica.View()

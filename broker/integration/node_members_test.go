@@ -13,9 +13,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		// A join needs an address with a port, and the peers in memory have none.
 		const port = ":7421"
@@ -57,6 +59,7 @@ func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 }
 
 func TestRenewalOutlivesItsOnlyServer(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		time.Sleep(5 * time.Second)
 		service := c.enrolled("orders")
@@ -84,6 +87,7 @@ func TestRenewalOutlivesItsOnlyServer(t *testing.T) {
 }
 
 func TestAdminLeavesTheFencedSiteWhenTheNewOneIsBack(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inTwoSites(t, func(t *testing.T, s *twoSites) {
 		admin, err := s.dial("admin", true, "new", "old")
 		wantError(t, err, nil)

@@ -20,6 +20,7 @@ import (
 
 // TestThiefCannotRenewAway: a thief renews a stolen certificate twice before the admin revokes it.
 func TestThiefCannotRenewAway(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		bystander := c.enrolled("orders")
 		for _, byKey := range []bool{false, true} {
@@ -71,6 +72,7 @@ func TestRenewalGrace(t *testing.T) {
 
 // TestOutageLongerThanCertificates: the quorum needs n3, which needs n1 to renew it.
 func TestOutageLongerThanCertificates(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		c.stop()
@@ -93,6 +95,7 @@ func TestOutageLongerThanCertificates(t *testing.T) {
 
 // TestNoRenewalOfRevokedNodes: the revocations are in the part of the log that n1 cannot apply without a quorum.
 func TestNoRenewalOfRevokedNodes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		nodes := map[string]client.Options{}
 		for _, id := range []string{"good", "identity", "key", "n3"} {
@@ -122,6 +125,7 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 
 // TestClientsShareAnExpiredCertificate: one of them renews it, and the others wait for that.
 func TestClientsShareAnExpiredCertificate(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		time.Sleep(2 * time.Hour)
@@ -142,6 +146,7 @@ func TestClientsShareAnExpiredCertificate(t *testing.T) {
 }
 
 func TestClusterOutlivesItsCertificates(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const lifetime = 30 * time.Second
 	withIssuingCluster(t, three, lifetime, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")

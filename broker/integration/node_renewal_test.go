@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // atNode runs do as the admin, connected to one node.
@@ -50,6 +51,7 @@ func (c *issuingCluster) wantGauge(id, name string, want float64) {
 }
 
 func TestTheLastIssuingVoterStays(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		remove := func(id string, force bool) error {
 			return c.atNode("n3", func(cluster *client.Cluster) error {
@@ -81,6 +83,7 @@ func TestTheLastIssuingVoterStays(t *testing.T) {
 }
 
 func TestARefusedRenewalShowsBeforeItIsDue(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, 30*day, func(t *testing.T, c *issuingCluster) {
 		allow := func(host string) {
 			c.issueFrom("n1", c.pki.Authority, host)

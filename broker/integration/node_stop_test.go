@@ -37,6 +37,7 @@ func TestLockOutlastsStorage(t *testing.T) {
 
 // TestCancelledOpen: a signal during the start leaves nothing running.
 func TestCancelledOpen(t *testing.T) {
+	suite.StartsNode(t)
 	dir, fail := t.TempDir(), func(err error) { t.Errorf("fail-stop: %v", err) }
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

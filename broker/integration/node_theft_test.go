@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const clients = "spiffe://test.example/client/"
@@ -65,6 +66,7 @@ func (c *issuingCluster) revokeWith(r client.Revocation, o client.RevokeOptions)
 
 // TestDescendantsAreRevokedTogether: a thief renews a stolen certificate, and hides behind one that expires at once.
 func TestDescendantsAreRevokedTogether(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, 300*day, func(t *testing.T, c *issuingCluster) {
 		long := func(name string) client.TokenSpec { return client.TokenSpec{Identity: name, Lifetime: 200 * day} }
 		for _, by := range []string{"serial", "key", "identity"} {
@@ -121,6 +123,7 @@ func TestDescendantsAreRevokedTogether(t *testing.T) {
 
 // TestIssuersSeeOnlyTheirIdentities: the right issue creates, lists and removes tokens of the identities that it names.
 func TestIssuersSeeOnlyTheirIdentities(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		team, boss := c.enrolled("team"), c.enrolled("boss")
 		c.setPolicy(`- {identity: "` + clients + `team", allow: [{verbs: [issue], identities: ["` + clients + `orders"]}]}
@@ -158,6 +161,7 @@ func TestIssuersSeeOnlyTheirIdentities(t *testing.T) {
 
 // TestRenewalEndsOnTheLastDay: also after the certificate has expired, and for those that the owner of the CA issues.
 func TestRenewalEndsOnTheLastDay(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		admin, last := c.enrolled("admin"), time.Now().Add(90*time.Minute).Truncate(time.Second)
 		limited := client.TokenSpec{Identity: "guest", Lifetime: time.Hour, LastDay: last}
@@ -188,6 +192,7 @@ func TestRenewalEndsOnTheLastDay(t *testing.T) {
 
 // TestPolicyDecidesAboutRenewal: an identity needs a right, and enrolment and renewal the required key exchange.
 func TestPolicyDecidesAboutRenewal(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		c.setPolicy(`- {identity: "` + clients + `locked", allow: [{verbs: [publish], topics: ["a.>"]}],
    deny: [{verbs: [publish], topics: [">"]}]}
@@ -215,6 +220,7 @@ func TestPolicyDecidesAboutRenewal(t *testing.T) {
 
 // TestLockoutNeedsForce: the guard sees what enforcement sees, and stopped nodes can take a forced revocation back.
 func TestLockoutNeedsForce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		issuer, node := c.pki.Authority.Issuer(), func(id string) client.Revocation {
 			return client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf(t, c.files[id].Cert)))}
@@ -360,6 +366,7 @@ func TestForgedSerialIsAuthorisedByNobody(t *testing.T) {
 
 // TestRenewalLimitsHostsWithoutTheSetting: n3 has the host of its address, also when it renews without a quorum.
 func TestRenewalLimitsHostsWithoutTheSetting(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		forged := func(name, host string) client.Options {
 			return c.offline(c.pki.Authority, ca.Request{Name: name, Role: identity.RoleBroker, DNS: []string{host}})

@@ -8,10 +8,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // While the leader has no memory for its own reads, they wait, and hold up neither a link nor a scrape.
 func TestOwnReadsWaitForMemory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader := s.AwaitLeader()
 		admin := leader.Dial(t, "admin")

@@ -31,6 +31,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 	"github.com/waxwing-mq/waxwing/test/harness/zstdtest"
 )
@@ -174,6 +175,7 @@ func decompressors() []decompressor {
 
 // The frame is that of GO-2026-6865. If it made a decoder panic, package guard would end the test.
 func TestMalformedZstdFrameIsRefused(t *testing.T) {
+	suite.Need(t, suite.Check)
 	p := startForDecoders(t, nil)
 
 	for _, d := range decompressors() {
@@ -185,6 +187,7 @@ func TestMalformedZstdFrameIsRefused(t *testing.T) {
 
 // FuzzDecompressors sends any bytes to each decompressor through its port. They must not affect the next request.
 func FuzzDecompressors(f *testing.F) {
+	suite.Need(f, suite.Check)
 	all := decompressors()
 	for i, d := range all {
 		f.Add(uint8(i), d.valid)
@@ -209,6 +212,7 @@ func FuzzDecompressors(f *testing.F) {
 }
 
 func TestPanicOfADecoderFailsOnlyItsRequest(t *testing.T) {
+	suite.Need(t, suite.Check)
 	type testCase struct {
 		name    string
 		decoder guard.Decoder

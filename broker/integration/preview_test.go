@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // wantPreview checks that the lines of a preview contain the texts. A text that starts with ! must be missing.
@@ -99,6 +100,7 @@ func TestPreviewCountsDeadLettersOfARemovedTopic(t *testing.T) {
 }
 
 func TestPreviewPromisesOnlyAWorkingArchive(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.NewSite(t, 3)
 		s.Bucket.SetFault(archivetest.Down)

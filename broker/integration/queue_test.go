@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -142,6 +143,7 @@ func deadRecord(item protocol.DeadItem) *client.DeadRecord {
 }
 
 func TestOnlyConsumersMakeAQueueDelete(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, version := range []format.ClusterVersion{1, 2} {
 		withQueue(t, version, func(q queueTest) {
 			ctx, monitor := q.Context(), q.as("monitor").Groups()
@@ -188,6 +190,7 @@ func TestOnlyConsumersMakeAQueueDelete(t *testing.T) {
 }
 
 func TestStrangersGroupHoldsNothingBack(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		q.createGroup("stranger", "g.before")
 		q.publish(3)
@@ -206,6 +209,7 @@ func TestStrangersGroupHoldsNothingBack(t *testing.T) {
 }
 
 func TestSubscriberHoldsAQueueButNeverEmptiesIt(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		q.publish(10)
 		q.commit("subscriber", "g.kafka", 1e12, commitOutOfRange)
@@ -227,6 +231,7 @@ func TestSubscriberHoldsAQueueButNeverEmptiesIt(t *testing.T) {
 }
 
 func TestQueueRemembersItsGroups(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, use := range map[string]func(q queueTest){
 		"a Kafka member": func(q queueTest) { q.joinAndLeave("worker", "g.absent") },
 		"a native member": func(q queueTest) {
@@ -262,6 +267,7 @@ func TestQueueRemembersItsGroups(t *testing.T) {
 }
 
 func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		ctx := q.Context()
 		worker := q.as("worker")

@@ -98,6 +98,7 @@ func trafficOf(t *testing.T, c *client.Client, identity string) client.IdentityT
 
 // One identity uses another protocol on each node, two of them with compression.
 func TestPublishQuotaHoldsForTheCluster(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const rate, size = 100 << 10, 10 << 10
 		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true,
@@ -240,6 +241,7 @@ func TestCompressedBatchesTakeTurns(t *testing.T) {
 }
 
 func TestReadQuotaHoldsInAllProtocols(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withAllPorts(t, brokertest.Options{Policy: noisyMay("read: 100KiB/s")}, func(t *testing.T, n *brokertest.Node) {
 		const rate, size = 100 << 10, 4 << 10
 		other, c := clientAt(t, n, "other"), clientAt(t, n, "noisy")

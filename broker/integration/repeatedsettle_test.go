@@ -10,10 +10,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // A second settlement is confirmed only when a majority has the first one, which takes a round trip. The first counts.
 func TestRepeatedSettlementWaitsForTheFirst(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const roundTrip = 20 * time.Millisecond
 
 	for first, wantPending := range map[uint8]uint64{protocol.SettleAck: 0, protocol.SettleNack: 1} {

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // recordOf is one record.
@@ -361,6 +362,7 @@ func TestA05Responder(t *testing.T) {
 // TestA05AnswerMeetsPolicy: an answer that comes while its responder's right ends is checked against the policy in
 // force when it is passed on.
 func TestA05AnswerMeetsPolicy(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: fmt.Sprintf(denyPolicy, "nobody", "consume", "secret")})
 	shop, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
 	respond(t, prices, ">", 10)
@@ -386,6 +388,7 @@ func TestA05AnswerMeetsPolicy(t *testing.T) {
 
 // TestO05Asked opens as many unanswered requests as a connection, and an identity, may have, and one more.
 func TestO05Asked(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const most, mostOfIdentity, step = 1_024, 16_384, 128
 	n := brokertest.Start(t, brokertest.Options{})
 	var prices [2]*brokertest.Raw // too many requests for one responder

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -40,6 +41,7 @@ func wantResumedAndRefused(t *testing.T, n *brokertest.Node, conf *tls.Config, w
 // TestRequireKeyExchange: a new policy ends classical connections on other nodes, too, and a ticket from a hybrid
 // handshake does not let a classical one in.
 func TestRequireKeyExchange(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // until the nodes share their ticket keys
 		n := s.Nodes[leaderFirst(s)[1]]

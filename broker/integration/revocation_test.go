@@ -206,6 +206,7 @@ func TestT05RevokedAtOnce(t *testing.T) {
 // TestT06Within revokes, in a bubble, a client that is idle, one that publishes as fast as it can, and two that were
 // sent more than they read: all are closed within a second, even those that cannot be sent anything more.
 func TestT06Within(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
 		admin := dialRaw(t, n, network, "admin")

@@ -8,11 +8,13 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestRevokedUnseen: the admin learns whether any node has seen the subject of a revocation. A misspelt name is revoked
 // all the same, in advance.
 func TestRevokedUnseen(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // until each node has a link to the others
 		ids := leaderFirst(s)

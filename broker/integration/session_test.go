@@ -86,6 +86,7 @@ func TestP07Pieces(t *testing.T) {
 // TestA10DeniedIsDenied asks, without the right, for existing and missing names: code and text are the same but for the
 // name, and so is the time it takes.
 func TestA10DeniedIsDenied(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("nobody", "publish", "elsewhere")})
 	if m := n.Dial(t, "admin").Request(&protocol.TopicCreate{Name: "present"}); brokertest.Code(m) != 0 {
 		t.Fatalf("%#v", m)

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // publishOne publishes a record and fails the test if it is not acknowledged.
@@ -74,6 +75,7 @@ func TestSnapshotStream(t *testing.T) {
 
 // TestSnapshotRules: an offset that is not the next, another connection's token, the limit, and what frees a slot.
 func TestSnapshotRules(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{})
 	c, other := n.Dial(t, "ops"), n.Dial(t, "ops")
 	first := openSnapshot(t, c)
@@ -126,6 +128,7 @@ func TestSnapshotLosesRight(t *testing.T) {
 // TestSnapshotIdle: a snapshot that nobody reads for a minute ends, and holds no disk space any more; one that is read
 // lives on.
 func TestSnapshotIdle(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true})
 		c := n.Dial(t, "ops")

@@ -7,11 +7,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestStalledNode: one of three nodes whose disk hangs ends the connections of its clients, so that they go to another
 // one; the others serve theirs.
 func TestStalledNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		clients := map[string]*brokertest.Raw{}
 		for id, n := range s.Nodes {

@@ -9,10 +9,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestStorageRequests lists segments and extents page by page, and verifies and scrubs them.
 func TestStorageRequests(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir := t.TempDir()
 	n := brokertest.Start(t, brokertest.Options{Dir: dir})
 	c := n.Dial(t, "admin")

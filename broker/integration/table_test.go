@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // requestOf is a good request of a kind on a topic.
@@ -117,6 +118,7 @@ var free = map[protocol.Kind]protocol.Kind{
 // TestA01EveryKindNeedsItsRight sends each kind of the table without any right, with every right but
 // the one it needs, and with just that one.
 func TestA01EveryKindNeedsItsRight(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("nobody", "publish", "elsewhere")})
 	admin := n.Dial(t, "admin")
 	for _, name := range []string{"mine", "deleted"} {

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const takeAckWait = 30 * time.Second
@@ -246,6 +247,7 @@ func takeAndForge(k taker) {
 
 // Leases, their holders and the order of a key outlive the leader that has served the take.
 func TestTakeAcrossFailover(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		k := taker{t, s.Nodes[ids[0]], "user", "orders"}
@@ -270,6 +272,7 @@ func TestTakeAcrossFailover(t *testing.T) {
 
 // A new leader has no lease for a deleted record. Its worker may go on, unless a queue has deleted it as finished.
 func TestExtendDeletedRecord(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		log := taker{t, s.Nodes[ids[1]], "user", "orders"}
@@ -298,6 +301,7 @@ func TestExtendDeletedRecord(t *testing.T) {
 }
 
 func TestDetachedLeasesAreLimited(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		k := taker{t, s.Nodes[ids[0]], "user", "orders"}
@@ -321,6 +325,7 @@ func TestDetachedLeasesAreLimited(t *testing.T) {
 
 // The leader refuses a revoked identity, even if the client's node does not know of the revocation.
 func TestTakeSettleOnALaggingNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		admin := taker{t, s.Nodes[ids[0]], "admin", "orders"}

@@ -56,6 +56,7 @@ func withTenants(t *testing.T, change func(*session.Limits), test func(*testing.
 }
 
 func TestConnectionsHaveSharesAndAReserve(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withTenants(t, func(l *session.Limits) { l.Connections = 64 }, func(t *testing.T, n *brokertest.Node) {
 		greedy := func(name string) (got int) {
 			for ; ; got++ {
@@ -116,6 +117,7 @@ func TestANewRightEndsTheSharingWithStrangers(t *testing.T) {
 }
 
 func TestIdleFetchesDelayNoOtherFetch(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withTenants(t, func(*session.Limits) {}, func(t *testing.T, n *brokertest.Node) {
 		const partitions = 500
 		_, err := clientAt(t, n, "tenant0").Topics().Create(t.Context(), "wide", client.TopicSpec{Partitions: partitions})
@@ -171,6 +173,7 @@ func TestDeadLettersKeepToTheStorageQuota(t *testing.T) {
 
 // TestGroupsShareTheMemory: groups times partitions is bounded for each identity, and ends soon after their members.
 func TestGroupsShareTheMemory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
@@ -214,6 +217,7 @@ func TestGroupsShareTheMemory(t *testing.T) {
 
 // TestLeasesShareTheMemory: members with the largest windows get fewer records, but none gets nothing.
 func TestLeasesShareTheMemory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {

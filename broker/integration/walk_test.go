@@ -35,6 +35,7 @@ bindings:
 // TestP08RandomWalk sends frames of all kinds, right and wrong, before and after HELLO, and compares what comes back
 // and what is left behind with a model: an illegal frame is an error and never has a partial effect.
 func TestP08RandomWalk(t *testing.T) {
+	suite.Need(t, suite.Check)
 	seed := suite.Seed(t)
 	w := &walker{t: t, n: brokertest.Start(t, brokertest.Options{Policy: walkerPolicy}),
 		random: rand.New(rand.NewPCG(seed, 8)), topics: map[string]int{}, spec: map[string]bool{},

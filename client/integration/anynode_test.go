@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // createClusterGroup makes a topic with records, and a group that consumes it.
@@ -33,6 +34,7 @@ func (c *testCluster) member(n *brokertest.Node, window int) *client.Consumer {
 // TestGroupAnyNode (G-01): members on every node share a group. Then another node leads. What members hold stays
 // theirs, and nobody else gets it; nothing is skipped.
 func TestGroupAnyNode(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records, window = 60, 5
 		s.createClusterGroup(records, client.GroupSpec{AckWait: time.Hour})
@@ -81,6 +83,7 @@ func TestGroupAnyNode(t *testing.T) {
 // TestGroupRegisterWait: after an election nothing is handed out for 2 s. A member whose node cannot reach the new
 // leader for a second keeps what it holds, though others have room.
 func TestGroupRegisterWait(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records = 5
 		s.createClusterGroup(records, client.GroupSpec{AckWait: time.Hour})

@@ -142,6 +142,7 @@ func TestAtomicDenied(t *testing.T) {
 // TestAtomicThroughCuts: connections break at random points while many compare and set: each batch is stored once, in
 // both topics, and each answer is true.
 func TestAtomicThroughCuts(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{})
 	seed := suite.Seed(t)
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 12_000, most: 30_000}

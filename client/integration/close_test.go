@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestCloseClosesEverything: when Close returns, nothing of a client is left that published, subscribed, answered
 // requests and held records of a group: no connection to any node, no goroutine.
 func TestCloseClosesEverything(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.follower())
 		if _, err := c.Publish(t.Context(), "jobs", client.Record{Body: []byte("1")}); err != nil {

@@ -147,6 +147,7 @@ func TestCompactedCluster(t *testing.T) {
 
 // TestCompactedGroups: groups get the remaining records and settle the others, without a command for each.
 func TestCompactedGroups(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
 		createCompacted(t, c)
@@ -234,6 +235,7 @@ func TestCompactedGroups(t *testing.T) {
 
 // TestTableBehind: a table that has missed a tombstone ends. It does not keep the key silently.
 func TestTableBehind(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c, away := s.dial(s.Leader()), s.follower()
 		createCompacted(t, c)
@@ -262,6 +264,7 @@ func TestTableBehind(t *testing.T) {
 
 // TestCompactedWhileTableReads: a table has not caught up if a record before its goal was replaced by one after it.
 func TestCompactedWhileTableReads(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
 		createCompacted(t, c)
@@ -309,6 +312,7 @@ func TestCompactedWhileTableReads(t *testing.T) {
 
 // TestCompactedBackup: a restored node has the compacted records, and goes on with the tombstones.
 func TestCompactedBackup(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
 		createCompacted(t, c)

@@ -12,10 +12,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestConsumeSlowHandler: a handler may take many times the acknowledgement time, and each record comes once.
 func TestConsumeSlowHandler(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
@@ -133,6 +135,7 @@ func TestConsumeGoesOnAfterErrors(t *testing.T) {
 
 // TestCleanStopIsNoFailedDelivery stops a member while its handler has the only delivery that a record may get.
 func TestCleanStopIsNoFailedDelivery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	type member struct {
 		*client.Client
 		stop func()

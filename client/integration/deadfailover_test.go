@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDeadLetterFailover (G-01): deliveries are counted over a failover, and each dead record has one dead letter: it
 // is settled in the entry that has the dead letter, so the leader cannot die between the two.
 func TestDeadLetterFailover(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records, most = 30, 3
 		s.createClusterGroup(records, client.GroupSpec{Backoff: atOnce, DeadLetter: "orders.dead", MaxDeliver: most})
@@ -73,6 +75,7 @@ func TestDeadLetterFailover(t *testing.T) {
 // TestHundredNacks: three members give one record back a hundred times, each time at once; every one of them counts
 // once.
 func TestHundredNacks(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const nacks = 100
 	node, c := groupFixture(t, 1, client.GroupSpec{Backoff: atOnce})
 	deliveries := make(chan *client.Delivery)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestDefaults: a group starts at the earliest record and backs off; a subscription starts at the latest.
@@ -43,6 +44,7 @@ func TestDefaults(t *testing.T) {
 
 // TestMissingTopic: neither a group nor a publisher with DisableAutoCreate accepts a missing topic, or creates one.
 func TestMissingTopic(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		ctx, c := t.Context(), s.dial(s.follower(), func(o *client.Options) { o.DisableAutoCreate = true })
 		spec := client.GroupSpec{Topics: []string{"nothing.*", "orders"}, DeadLetter: "dead"}

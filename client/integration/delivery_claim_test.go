@@ -8,9 +8,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestAMemberCannotSettleWhatItNeverGot(t *testing.T) {
+	suite.Need(t, suite.Check)
 	elect := func(s *site) {
 		s.Stop(s.Leader().ID)
 		s.AwaitLeader()
@@ -57,6 +59,7 @@ func TestAMemberCannotSettleWhatItNeverGot(t *testing.T) {
 
 // Consume acknowledges a record when its handler returns, also if the handler has given the record back.
 func TestAnAcknowledgementDoesNotUndoANack(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, "after the nack is stored", client.GroupSpec{}, func(s *site) {
 		s.publish(client.Record{})
 		job := s.expect(s.join(), 0, 10*time.Second)

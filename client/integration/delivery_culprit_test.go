@@ -7,9 +7,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestOnlyTheCulpritDiesIfItsWorkerCloses(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const culprit = 37
 
 	for _, maxDeliver := range []uint64{1, 3} {
@@ -48,6 +50,7 @@ func TestOnlyTheCulpritDiesIfItsWorkerCloses(t *testing.T) {
 }
 
 func TestTheLastLeaseOfAStuckWorkerDoesNotTakeTheBlame(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, "two leases", client.GroupSpec{MaxDeliver: 1, AckWait: 10 * time.Second}, func(s *site) {
 		worker := s.join()
 		for offset := range int64(2) {
@@ -65,6 +68,7 @@ func TestTheLastLeaseOfAStuckWorkerDoesNotTakeTheBlame(t *testing.T) {
 
 // A watchdog kills a stuck worker while a suspect lies unread in its buffer.
 func TestKillingAStuckWorkerKillsNoJobThatItNeverStarted(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, "fetch", client.GroupSpec{MaxDeliver: 1, AckWait: 2 * time.Second}, func(s *site) {
 		s.publish(make([]client.Record, 100)...)
 		time.Sleep(10 * time.Second)

@@ -10,9 +10,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestAJobKeepsItsLeaseWhileItsPublishesWaitForTheQuota(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, "Consume", client.GroupSpec{AckWait: 3 * time.Second}, func(s *site) {
 		s.publish(client.Record{})
 		worker := s.dial("worker")
@@ -35,6 +37,7 @@ func TestAJobKeepsItsLeaseWhileItsPublishesWaitForTheQuota(t *testing.T) {
 }
 
 func TestAMemberThatIsHeldUpStillLosesItsLease(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, c := range map[string]struct {
 		publishes int // each takes 20 s
 		end       func(*site, *brokertest.Raw)

@@ -6,9 +6,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestAnIdleWorkerGetsAReplayAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, spec := range map[string]client.GroupSpec{"no order": {}, "by key": {Order: protocol.OrderKey}} {
 		withSite(t, name, spec, func(s *site) {
 			s.publish(client.Record{Key: []byte("a")})
@@ -23,6 +25,7 @@ func TestAnIdleWorkerGetsAReplayAtOnce(t *testing.T) {
 }
 
 func TestADeletedRetryHoldsUpNoRecord(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, spec := range map[string]client.GroupSpec{
 		"by key":        {Order: protocol.OrderKey},
 		"one in flight": {MaxInFlight: 1},

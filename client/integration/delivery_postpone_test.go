@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func (s *site) wantCounts(job *client.Delivery, attempt, postponed uint64) {
@@ -25,6 +26,7 @@ func (s *site) wantCounts(job *client.Delivery, attempt, postponed uint64) {
 }
 
 func TestAPostponedJobKeepsItsAttemptAndItsPlace(t *testing.T) {
+	suite.Need(t, suite.Check)
 	spec := client.GroupSpec{MaxDeliver: 1, Order: protocol.OrderKey}
 	withSite(t, "through a lost connection and a restart of all nodes", spec, func(s *site) {
 		s.publish(client.Record{Key: []byte("a"), TTL: 20 * time.Second}, client.Record{Key: []byte("a")})

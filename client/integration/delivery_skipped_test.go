@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // skipped has the counts of a position under their names in JSON, which are promised.
@@ -26,6 +27,7 @@ func (s *site) wantSkipped(want skipped) {
 }
 
 func TestSkippedRecordsAreCounted(t *testing.T) {
+	suite.Need(t, suite.Check)
 	// With an order the leader reads the records. Without one, only the node of the member does.
 	for name, spec := range map[string]client.GroupSpec{"no order": {}, "by key": {Order: protocol.OrderKey}} {
 		withSite(t, "expired, "+name, spec, func(s *site) {
@@ -71,6 +73,7 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 
 // For a replay, the leader reads the records behind the dead one again.
 func TestARecordDoesNotExpireWhileAMemberHasIt(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, "by key", client.GroupSpec{Order: protocol.OrderKey}, func(s *site) {
 		s.publish(client.Record{}, client.Record{TTL: 8 * time.Second})
 		worker := s.join()
@@ -88,6 +91,7 @@ func TestARecordDoesNotExpireWhileAMemberHasIt(t *testing.T) {
 }
 
 func TestExpiredRecordsAreSkippedInFewCommits(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const expired = 3000
 
 	withSite(t, "a member that wants one record", client.GroupSpec{}, func(s *site) {

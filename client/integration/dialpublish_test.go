@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // farTrip is the round trip between a far client and the nodes.
@@ -72,6 +73,7 @@ func (c *farCluster) wantStored(name string, want int64) {
 
 // TestDialPublishTakesThreeRoundTrips: one each for TCP, TLS and the record, and one commit between the nodes.
 func TestDialPublishTakesThreeRoundTrips(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const commit = farTrip / 10
 		c := startFarCluster(t, brokertest.Options{Nodes: 3, Distance: commit})
@@ -153,6 +155,7 @@ func TestDialPublishFallsBack(t *testing.T) {
 // TestDialPublishOutcomes loses the connection at each step. The record is stored once at most, and a refusal is not
 // mistaken for an unknown outcome.
 func TestDialPublishOutcomes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c := startFarCluster(t, brokertest.Options{Nodes: 3, Distance: farTrip / 2})
 		c.far.Servers = append(c.far.Servers, c.Followers()[0].Addr)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // tooLarge is a record that the broker refuses for the topic "small".
@@ -178,6 +179,7 @@ func TestConcurrentFlushesAllFail(t *testing.T) {
 }
 
 func TestUnflushedFailuresTakeNoMemory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSmallTopic(t, func(t *testing.T, c *client.Client) {
 		objects := func() int {
 			var stats runtime.MemStats
@@ -236,6 +238,7 @@ func TestAckAfterCloseFailsOnlyFlush(t *testing.T) {
 }
 
 func TestFlushFailsIfTheConsumerEndsMeanwhile(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		s.createClusterGroup(1, client.GroupSpec{})
 		k := s.member(s.follower(), 1)

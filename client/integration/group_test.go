@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const groupPolicy = `
@@ -62,6 +63,7 @@ func next(t *testing.T, k *client.Consumer) *client.Delivery {
 
 // TestGroupShares: members share the records of a group; each is delivered to one of them, and none is skipped.
 func TestGroupShares(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const records = 300
 	node, c := groupFixture(t, records, client.GroupSpec{})
 	seen := make(chan int64, records+1)
@@ -182,6 +184,7 @@ func TestGroupMemberLeaves(t *testing.T) {
 // TestGroupDenied (A-04, A-05): a denied topic is not delivered to a member, and what it may not consume any more ends
 // at once.
 func TestGroupDenied(t *testing.T) {
+	suite.Need(t, suite.Check)
 	node, c := groupFixture(t, 1, client.GroupSpec{})
 	if _, err := c.Topics().Create(t.Context(), "secret", client.TopicSpec{}); err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // orderChecker checks that the records of a key are worked on one at a time and in order. Bodies are numbers from 0,
@@ -123,6 +124,7 @@ func TestGroupKeyOrder(t *testing.T) {
 
 // TestGroupTotalOrder: with one record in flight, members take turns, and what failed comes again before anything else.
 func TestGroupTotalOrder(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const records = 60
 	node, c := groupFixture(t, 0, client.GroupSpec{Backoff: atOnce, MaxInFlight: 1})
 	publishKeys(t, c, records, 1)
@@ -142,6 +144,7 @@ func TestGroupTotalOrder(t *testing.T) {
 // TestGroupFilter: only records with the headers are delivered, and the others are settled all the same, also by the
 // next leader.
 func TestGroupFilter(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records = 3_000
 		c := s.dial(s.Leader())

@@ -56,6 +56,7 @@ func TestGroupReset(t *testing.T) {
 
 // TestGroupResetMembers: members continue automatically. Deliveries from before a reset no longer count.
 func TestGroupResetMembers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	_, c := groupFixture(t, 5, client.GroupSpec{})
 	k := openConsumer(t, c, 2)
 	settleAll(t, k, 3)
@@ -89,6 +90,7 @@ func TestGroupResetMembers(t *testing.T) {
 
 // TestGroupAlter: members go on under the new settings.
 func TestGroupAlter(t *testing.T) {
+	suite.Need(t, suite.Check)
 	_, c := groupFixture(t, 3, client.GroupSpec{Backoff: atOnce})
 	k := openConsumer(t, c, 1)
 	next(t, k).Nack()

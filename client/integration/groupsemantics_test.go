@@ -33,6 +33,7 @@ func TestGroupEnsured(t *testing.T) {
 // TestGroupNackedByMany: three members give one record back a hundred times, and it is delivered again at once each
 // time.
 func TestGroupNackedByMany(t *testing.T) {
+	suite.Need(t, suite.Check)
 	node, c := groupFixture(t, 1, client.GroupSpec{Backoff: atOnce})
 	deliveries := make(chan *client.Delivery)
 	for m := range 3 {
@@ -68,6 +69,7 @@ func TestGroupNackedByMany(t *testing.T) {
 
 // TestGroupOneByOne: 20 publishers send 500 records each, and one member takes them one at a time.
 func TestGroupOneByOne(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const publishers, records = 20, 500
 	node, c := groupFixture(t, 0, client.GroupSpec{})
 	k := openConsumer(t, c, client.DefaultConsumeWindow)

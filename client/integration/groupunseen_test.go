@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestGroupUnseen: when a member closes, records that its program never got do not count as delivered. Those that it
@@ -49,6 +50,7 @@ func TestGroupUnseen(t *testing.T) {
 
 // TestGroupSlowProgram: no delivery fails while the program works on another record. A stuck member loses its record.
 func TestGroupSlowProgram(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {

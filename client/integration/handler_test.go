@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestHandlerTimeoutFailsOnlyTheSlowJob(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, slow := range map[string]func(context.Context) error{
 		"obeys its context": func(ctx context.Context) error {
 			<-ctx.Done()
@@ -51,6 +53,7 @@ func TestHandlerTimeoutFailsOnlyTheSlowJob(t *testing.T) {
 
 // TestAbortIsNoFailedDelivery lets the library abort a job that has only one attempt.
 func TestAbortIsNoFailedDelivery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	slowToStop := func(ctx context.Context, _ *worker) error {
 		<-ctx.Done()
 		time.Sleep(time.Minute)
@@ -118,6 +121,7 @@ func TestAbortIsNoFailedDelivery(t *testing.T) {
 }
 
 func TestAbortOfAFetchedJobIsNoFailedDelivery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, settle := range map[string]func(*client.Delivery){
 		"nack": (*client.Delivery).Nack,
 		"term": func(d *client.Delivery) {

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // renewer supplies a certificate every 10 s.
@@ -30,6 +31,7 @@ func (r renewer) Watch(ctx context.Context, update func(*identity.Credentials, e
 
 // One client publishes, subscribes, works, asks and responds while its certificate is replaced three times.
 func TestRenewalsGoUnnoticed(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 3, client.GroupSpec{MaxDeliver: 1}, func(t *testing.T, q *workQueue) {
 		const records = 320
 		time.Sleep(3 * time.Second) // the leader notes where clients reach each node

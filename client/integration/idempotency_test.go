@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestIdempotencyKeyOutlastsAnUnknownOutcome(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		leader := s.Leader()
 		c := s.dial(leader)

@@ -256,6 +256,7 @@ func TestMoveToLeader(t *testing.T) {
 // TestMoveUnreachable: a client stays on the follower when it cannot reach the leader, tries again at longer and longer
 // intervals, and moves once it can. One that does not publish, and one that is told to stay, do not try.
 func TestMoveUnreachable(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		leader := s.Leader().Addr
 		s.down[leader] = true
@@ -319,6 +320,7 @@ func TestMoveCut(t *testing.T) {
 // TestMoveUnanswered: a batch that is unanswered when publishing moves is sent again to the leader, which has it
 // already. The answers that come late over the old connection are harmless.
 func TestMoveUnanswered(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		c := s.dial(home)
@@ -335,6 +337,7 @@ func TestMoveUnanswered(t *testing.T) {
 
 // TestManyTopicsThroughFailover: a follower forwards the frames while the leader stops and the connection breaks.
 func TestManyTopicsThroughFailover(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		follower := s.follower()
 		c := s.dial(follower, func(o *client.Options) { o.StayOnServer, o.WindowBytes = true, 4<<10 })

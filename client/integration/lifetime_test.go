@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestLifetimes: a publisher's time to live bounds the first delivery alone. Records that failed in time are delivered
 // again after it, their dead letters stay, and so do dead records that are replayed.
 func TestLifetimes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, keyOrder := range map[string]bool{"any order": false, "by key": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { lifetimes(t, keyOrder) })

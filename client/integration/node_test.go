@@ -342,6 +342,7 @@ func TestNodeRevoked(t *testing.T) {
 // A certificate of another CA is refused in TLS, and the client explains it: the broker's alert is not lost although
 // the client has already sent HELLO.
 func TestNodeStranger(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{})
 	stranger := identitytest.New(t).ClientFiles("orders")
 	opts := nodeOptions(n, "orders")
@@ -381,6 +382,7 @@ func TestNodeRefusesBrokerCertificate(t *testing.T) {
 // The node stops and comes back on the same data while records flow: the client sends
 // again what was unanswered, and the rebuilt node still knows which it has.
 func TestNodeRestart(t *testing.T) {
+	suite.Need(t, suite.Check)
 	first := brokertest.Start(t, brokertest.Options{})
 	opts := nodeOptions(first, "orders")
 	opts.BatchBytes, opts.WindowBytes = 4<<10, 64<<10

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestReadsUpToNow: with default options, a record acknowledged to one client is visible to another at once on every
 // node: in the end of a subscription, of a partition, and of a group's backlog.
 func TestReadsUpToNow(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		writer := s.createClusterGroup(1, client.GroupSpec{})
 		readers := map[string]*client.Client{}

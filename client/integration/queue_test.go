@@ -12,10 +12,12 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // A queue frees its space around a parked record and a dead letter, and both can still be replayed.
 func TestQueueKeepsOnlyWhatIsNeeded(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const records, parked, copied = 600, 10, 300
 		q := &workQueue{t: t, Cluster: brokertest.StartCluster(t, brokertest.Options{Memory: true,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // echo answers with what it was asked, and who it is.
@@ -206,6 +207,7 @@ func TestResponderDenied(t *testing.T) {
 // TestRequestManyClients: many clients on three nodes ask three responders, and each gets the answer to its own
 // request, once.
 func TestRequestManyClients(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const each = 100
 		var mu sync.Mutex
@@ -253,6 +255,7 @@ func TestRequestManyClients(t *testing.T) {
 
 // TestResponderMoves: when its node dies, a responder goes on at another one.
 func TestResponderMoves(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		prices, shop := s.dial(home), s.dial(s.Leader())

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestNodeSnapshot saves a snapshot through the client, and checks all of it.
@@ -115,6 +116,7 @@ func TestNodeSnapshotLost(t *testing.T) {
 // TestNodeSnapshotEnds: without the right, with a writer that fails, with a context that ends and with a lost
 // connection there is an error, and the broker frees the snapshot's slot.
 func TestNodeSnapshotEnds(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("orders", "publish", "\">\"")})
 	if _, err := dialNode(t, nodeOptions(n, "orders")).SaveSnapshot(t.Context(), io.Discard,
 		client.SnapshotOptions{}); !errors.Is(err, client.ErrDenied) {

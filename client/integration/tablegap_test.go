@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestTableGap: OnChange learns of the keys that a table drops after retention has overtaken it.
 func TestTableGap(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c, away := s.dial(s.Leader()), s.follower()
 		put(t, c, "a=1", "b=1")

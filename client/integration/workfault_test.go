@@ -136,6 +136,7 @@ func TestWorkerFollowsAShorterAckWait(t *testing.T) {
 
 // The release waits behind slow acknowledgements, and a recall brings the record back meanwhile.
 func TestLateReleaseSparesTheNextDelivery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 3, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		leader := q.Leader()
 		q.add(5, 0)

@@ -188,6 +188,7 @@ func TestJobsAreDealtInTurns(t *testing.T) {
 
 // A worker that was fast has a full buffer when it meets a long job.
 func TestNoJobWaitsBehindALongOne(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		q.add(500, 100*time.Microsecond)
 		q.add(1, 70*time.Second)
@@ -205,6 +206,7 @@ func TestNoJobWaitsBehindALongOne(t *testing.T) {
 }
 
 func TestOneWorkerKeepsTheOrderThroughRecalls(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		for range 5 {
 			q.add(100, 100*time.Microsecond)
@@ -224,6 +226,7 @@ func TestOneWorkerKeepsTheOrderThroughRecalls(t *testing.T) {
 }
 
 func TestOnlyTheCulpritDies(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, c := range []struct {
 		name                 string
 		culprit, concurrency int
@@ -292,6 +295,7 @@ func TestNewJobsGetAShareBesideRetries(t *testing.T) {
 
 // The publisher with the old number of partitions goes on for a while, as one does that has not noticed yet.
 func TestKeyOrderHoldsWhenPartitionsGrow(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 0, client.GroupSpec{Order: client.OrderKey}, func(t *testing.T, q *workQueue) {
 		const keys, rounds = 20, 5
 		sent := 0
@@ -355,6 +359,7 @@ func TestStuckKeyDelaysNoOtherKey(t *testing.T) {
 }
 
 func TestMemberThatReturnsKeepsItsRecords(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 3, client.GroupSpec{MaxDeliver: 1, AckWait: time.Second}, func(t *testing.T, q *workQueue) {
 		a := q.start("a")
 		q.add(1, 25*time.Second)
@@ -378,6 +383,7 @@ func TestMemberThatReturnsKeepsItsRecords(t *testing.T) {
 }
 
 func TestHandlerEndsWithItsLease(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, c := range map[string]struct {
 		lose   func(q *workQueue, w *worker)
 		within time.Duration
@@ -418,6 +424,7 @@ func TestHandlerEndsWithItsLease(t *testing.T) {
 }
 
 func TestGroupShowsItsJobs(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withWorkQueue(t, 3, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		q.add(1, 0)
 		q.add(1, time.Hour)

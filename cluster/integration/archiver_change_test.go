@@ -21,6 +21,7 @@ import (
 )
 
 func TestANewRecipientAloneCanRestore(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		s.Work(archivetest.Keep / 2)
@@ -96,6 +97,7 @@ func TestNodesWithOtherSettingsAreReported(t *testing.T) {
 }
 
 func TestForgedNamesReplaceNoUploads(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		uploaded, cluster := s.Status().Uploaded, s.Leader().Replica.View().ClusterID()

@@ -30,6 +30,7 @@ func forbidDeletions(s archivetest.TieredSite) {
 }
 
 func TestACloneStopsOnlyDeletionsUntilTheOriginalResumes(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, otherCA := range map[string]bool{"same CA": false, "other CA": true} {
 		t.Run(name, func(t *testing.T) {
 			if !otherCA {
@@ -96,6 +97,7 @@ func runBesideClone(t *testing.T, otherCA bool) {
 
 // The bucket has the only copy of the entries that the old folder lacks.
 func TestAnOldCopyOfTheDataFolderKeepsTheNewerHistory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
 		old := s.Clone(false)
@@ -161,6 +163,7 @@ func TestAnyUnexplainedObjectStopsDeletions(t *testing.T) {
 
 // The original sweeps only every quarter of an hour, and gives the clone nothing to find.
 func TestAQuietOriginalStopsAHastyClone(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.NewSite(t, 0)}
 		s.Change = func(o *node.Options) { o.Replica.Archive.Keep = 7 * 24 * time.Hour }

@@ -17,11 +17,13 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestReplicasMayHaveDifferentEncoders: nodes with three versions of zstd compact the same batches. They store
 // different bytes, but agree on their segments, and a restore can mix what they have uploaded.
 func TestReplicasMayHaveDifferentEncoders(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)
 		for id, option := range map[string]zstd.EOption{"n1": zstd.WithEncoderLevel(zstd.SpeedFastest),

@@ -28,6 +28,7 @@ import (
 
 // The node and its copy do not see each other's objects, as if both were running.
 func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		s.Stop("n1")
@@ -96,6 +97,7 @@ func rekey(s *archivetest.Site) string {
 }
 
 func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for what, revoked := range map[string]func(*archivetest.Site) string{
 		"of the base": rekey,
 		"of a log object, before a restart": func(s *archivetest.Site) string {
@@ -129,6 +131,7 @@ func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
 }
 
 func TestTheStatusStaysTrueWhenAnIssuingCAIsRevoked(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s, dir := archivetest.NewSite(t, 0), filepath.Join(t.TempDir(), "pki")
 		old, err := ca.Init(dir, identitytest.TrustDomain)
@@ -176,6 +179,7 @@ func TestARevocationThatWasTakenBackEnds(t *testing.T) {
 }
 
 func TestDamagedObjectsAreFoundAndUploadedAgain(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, kind := range []string{"segment", "base"} {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -230,6 +234,7 @@ func TestWhatTheNewestEntryNeedsStaysLocked(t *testing.T) {
 }
 
 func TestTheIntervalOfUploadsDelaysNothingElse(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.NewSite(t, 0)
 		s.Change = func(o *node.Options) { o.Replica.Archive.UploadEvery, o.Replica.Archive.Keep = time.Minute, time.Hour }
@@ -250,6 +255,7 @@ func TestTheIntervalOfUploadsDelaysNothingElse(t *testing.T) {
 }
 
 func TestDestructiveCommandsAreListedWithTheirAuthor(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := archivetest.StartSite(t, 0), t.Context()
 		first := s.Status().Restorable

@@ -24,6 +24,7 @@ import (
 )
 
 func TestAnOldClusterIsArchivedAndThenUploadsOnlyChanges(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.NewSite(t, 0)
 		s.Without["n1"] = true
@@ -71,6 +72,7 @@ func wantEachSegmentOnce(t *testing.T, files []string) {
 }
 
 func TestAFullLogObjectDoesNotWait(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		s.Publish(1) // it leaves at once, and the next second begins
@@ -167,6 +169,7 @@ func erase(s *archivetest.Site) {
 
 // The trap: nobody learns of a gap.
 func TestAGapIsReportedAndTheNextBaseEndsIt(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		erase(s)
@@ -343,6 +346,7 @@ func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
 
 // Log time jumps in the same way after a stop, and when most clocks are ahead.
 func TestAJumpOfLogTimeDeletesNoBase(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		first := s.Status().Restorable
@@ -462,6 +466,7 @@ func TestASkippedEntryIsMarked(t *testing.T) {
 }
 
 func TestForgedNamesNeitherStopNorDeleteAnything(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		first := s.Status().Restorable

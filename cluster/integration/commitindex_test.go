@@ -14,6 +14,7 @@ import (
 // TestCommitIndexAtOnce: when a record is acknowledged, the followers hear at once that it is committed. In a bubble
 // time only passes while everybody waits, and raft would let them wait for 50 to 100 ms.
 func TestCommitIndexAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, _ := leaderOf(s)
 		writer := s.Nodes[leader].Dial(t, "orders")

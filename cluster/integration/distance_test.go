@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const roundTrip = 10 * time.Millisecond
@@ -17,6 +18,7 @@ const roundTrip = 10 * time.Millisecond
 // TestOneRoundTrip: no write waits for the answer to an earlier one: not in the client, the queue of a follower or that
 // of the leader, nor on the link to a follower. In a bubble only the network takes time.
 func TestOneRoundTrip(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: roundTrip})
 		time.Sleep(2 * time.Second) // heartbeats measure the distance
@@ -50,6 +52,7 @@ func TestOneRoundTrip(t *testing.T) {
 
 // TestBacklogLeavesAtOnce: a follower has missed many entries, and no further write wakes raft.
 func TestBacklogLeavesAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const entries, inARequest = 240, 4
 		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: roundTrip,

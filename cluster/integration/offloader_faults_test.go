@@ -116,6 +116,7 @@ func TestTierFaultAtEachStep(t *testing.T) {
 }
 
 func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
+	suite.StartsProcess(t)
 	caDir := t.TempDir()
 	_, err := ca.Init(caDir, identitytest.TrustDomain)
 	private, public, keyErr := archive.GenerateKey()

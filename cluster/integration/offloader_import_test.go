@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // The first offset of the imported records needs several empty batches before it.
@@ -45,6 +46,7 @@ func awaitImportMoved(s archivetest.TieredSite, hidden *state.Topic) {
 }
 
 func TestImportedRecordsMoveBeforeTheEnd(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
 		s.Bucket.SetFault(archivetest.Down)
@@ -72,6 +74,7 @@ func TestImportedRecordsMoveBeforeTheEnd(t *testing.T) {
 }
 
 func TestUnfinishedImportKeepsExpiredRecordsUntilItIsDropped(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
 		hidden := fillImport(s, "back", time.Second)

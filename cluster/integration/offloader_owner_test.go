@@ -31,6 +31,7 @@ func newFolder(s archivetest.TieredSite) bucket.Bucket {
 }
 
 func TestAnotherBucketGetsNoRecords(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		other := newFolder(s)
@@ -201,6 +202,7 @@ func writesOnlyItsOwn(s archivetest.TieredSite) {
 
 // The trap: two clusters write to one bucket after a recovery. Even the old archive is deleted here.
 func TestARehearsalChangesNothingOfTheOldCluster(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		id, rehearsal := s.View().ClusterID(), s.Restore(false)
@@ -421,6 +423,7 @@ func flip(file string) error {
 }
 
 func TestAnOpenLossKeepsAllObjectsOfItsPartition(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		deleted, ofB := s.NewestObject("a"), s.NewestObject("b")

@@ -28,6 +28,7 @@ import (
 
 // The trap: objects of removed topics stay.
 func TestDeletedRecordsLeaveTheBucketInTime(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.GuardRestores(nil)
@@ -59,6 +60,7 @@ func TestDeletedRecordsLeaveTheBucketInTime(t *testing.T) {
 }
 
 func TestEveryRestorableMomentKeepsItsObjects(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		time.Sleep(archivetest.Keep + archivetest.Keep/2) // the oldest base has the tiers
@@ -96,6 +98,7 @@ func TestRetentionRunsForLongWithoutLossOrGarbage(t *testing.T) {
 
 // The bucket has 20 records of each topic, and the disk 20 more.
 func TestRetentionCutsBeforeInAndBehindTheTier(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const size = 100_000
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
@@ -135,6 +138,7 @@ func TestRetentionCutsBeforeInAndBehindTheTier(t *testing.T) {
 }
 
 func TestRetentionByAgeCutsBeforeInAndBehindTheTier(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const age, late = 40 * time.Second, 12 * time.Second
 		s := archivetest.TieredSite{Site: archivetest.StartSite(t, 0)}
@@ -161,6 +165,7 @@ func TestRetentionByAgeCutsBeforeInAndBehindTheTier(t *testing.T) {
 
 // Retention takes a view, and then asks the log. That may have dropped records in between.
 func TestAnOffloadAfterTheViewOfRetentionIsNoCut(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		s.Alter("b", client.TopicSpec{}, "tiered", "local_age")
@@ -183,6 +188,7 @@ func TestAnOffloadAfterTheViewOfRetentionIsNoCut(t *testing.T) {
 
 // The log takes the records of a segment to have one size. Here the large ones have moved, and 1,000 small ones stay.
 func TestRetentionCountsWhatIsReallyLocal(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.TieredSite{Site: archivetest.NewSite(t, 0)}
 		s.Change = func(o *node.Options) { o.Replica.Archive.Keep = time.Hour } // no base ends the segment
@@ -346,6 +352,7 @@ func TestNodesCopyOnlyLocalRecordsAndReadAll(t *testing.T) {
 
 // The records are too few for a round, so only the look for overdue ones finds them.
 func TestAFailingOffloadIsReportedUntilItWorks(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartTiered(t, 0)
 		var failing atomic.Bool

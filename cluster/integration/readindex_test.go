@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // inCluster runs a test with three whole nodes and an empty topic in a bubble. The leader has learned where clients
@@ -62,6 +63,7 @@ func answered[T any](call func() T) (done chan T) {
 // TestLinearizableRead: what was acknowledged through one node is shown by each other one at once, in descriptions, in
 // lists, as the start of a subscription and as its end.
 func TestLinearizableRead(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		clients := map[string]*brokertest.Raw{}
 		for _, id := range s.IDs {
@@ -96,6 +98,7 @@ func TestLinearizableRead(t *testing.T) {
 
 // TestLinearizableReadWaits: a follower that has the log and has not applied it answers once it has.
 func TestLinearizableReadWaits(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, others := leaderOf(s)
 		writer := s.Nodes[leader].Dial(t, "orders")
@@ -143,6 +146,7 @@ func TestLinearizableReadWaits(t *testing.T) {
 // TestReadIndexAnswersOfBefore: an answer to a request from before a read does not confirm the leader, however late it
 // arrives. raft itself counts such answers. That matters if the leader was suspended while they waited in its sockets.
 func TestReadIndexAnswersOfBefore(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, others := leaderOf(s)
 		group := s.Nodes[leader].Replica
@@ -203,6 +207,7 @@ func TestReadIndexAnswersOfBefore(t *testing.T) {
 // TestLinearizableMinority: a node that is cut off answers no linearizable read, and says why, while the majority does;
 // once it is back it shows what it missed.
 func TestLinearizableMinority(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, others := leaderOf(s)
 		for written, alone := range []string{others[0], leader} {

@@ -7,9 +7,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestTieringKeepsExpiredRecordsThatAGroupDeliversAgain(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, waitsAs := range []string{"retry", "lease", "parked", "dead letter"} {
 		t.Run(waitsAs, func(t *testing.T) {
 			withSite(t, brokertest.Options{}, 0, func(s *tierSite) {

@@ -85,6 +85,7 @@ func TestReadersMissOnlyTheRecordsOfALateObject(t *testing.T) {
 }
 
 func TestEveryReaderPassesOverRecordsThatWereGivenUp(t *testing.T) {
+	suite.Need(t, suite.Check)
 	logtest.Expect(t, "old records cannot be read from the bucket")
 	logtest.Expect(t, "delivery stopped")
 	options := brokertest.Options{Nodes: 3, Policy: brokertest.PolicyFor("owner", "manage, subscribe", "events")}

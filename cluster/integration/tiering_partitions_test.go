@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const manyPartitions = 100
@@ -34,6 +35,7 @@ func (s *tierSite) wantFewRoundTrips(work func()) {
 }
 
 func TestKafkaSearchesAllPartitionsAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, brokertest.Options{}, 0, func(s *tierSite) {
 		s.create("events", client.TopicSpec{Partitions: manyPartitions})
 		s.publishToEach("events")
@@ -60,6 +62,7 @@ func TestKafkaSearchesAllPartitionsAtOnce(t *testing.T) {
 }
 
 func TestDeadRecordsOfAllPartitionsAreDownloadedAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, target := range []string{"", "dead"} {
 		withSite(t, brokertest.Options{}, 0, func(s *tierSite) {
 			ctx := s.t.Context()

@@ -120,6 +120,7 @@ func TestAbortedAndExpiredRecordsStayHidden(t *testing.T) {
 }
 
 func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, brokertest.Options{Nodes: 3}, 1, func(s *tierSite) { // nothing stays cached
 		ctx := s.t.Context()
 		s.create("dead", client.TopicSpec{})
@@ -167,6 +168,7 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 }
 
 func TestABucketThatIsDownIsNeverAGap(t *testing.T) {
+	suite.Need(t, suite.Check)
 	logtest.Expect(t, "old records cannot be read from the bucket")
 	logtest.Expect(t, "tiering failed")
 	logtest.Expect(t, "archiving failed")
@@ -380,6 +382,7 @@ func TestReadersKeepUpWhileRecordsMove(t *testing.T) {
 }
 
 func TestQuotasAndPurgesHoldForTheBucketWithoutAskingIt(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withSite(t, brokertest.Options{Policy: brokertest.Policy + `quotas: [{topics: ">", storage: 1MiB}]`}, 0,
 		func(s *tierSite) {
 			ctx := s.t.Context()

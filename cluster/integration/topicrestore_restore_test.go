@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var errNo = errors.New("the operator says no")
@@ -172,6 +173,7 @@ func TestOldNameWaitsForRemovalsThatAreNotArchived(t *testing.T) {
 }
 
 func TestArchiveThatCannotShowTheUseOfTheNameGivesOnlyACopy(t *testing.T) {
+	suite.Need(t, suite.Check)
 	onSite(t, func(t *testing.T, s *site) {
 		s.publish("a")
 		s.remove()

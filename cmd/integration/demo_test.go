@@ -17,6 +17,7 @@ import (
 // runDemo runs the demo with injected faults in a temporary folder, which must be empty afterwards.
 func runDemo(t *testing.T, faults dev.Faults) (string, error) {
 	t.Helper()
+	suite.StartsProcess(t)
 	for key, value := range cmdtest.SlowMachine {
 		t.Setenv(key, value)
 	}

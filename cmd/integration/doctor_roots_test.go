@@ -7,9 +7,11 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestAnOlderCAIsPointedOut(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, older := range []bool{false, true} {
 		pki := identitytest.NewWith(t, ca.Options{URIConstraint: older})
 		node := brokertest.Start(t, brokertest.Options{PKI: pki, Policy: brokertest.PolicyFor("orders", "publish", "orders")})

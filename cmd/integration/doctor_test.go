@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // setup is how a client is set up: the values of its flags, which a case breaks.
@@ -105,6 +106,7 @@ func same(*tls.Config) {}
 
 // TestBrokenSetups: the doctor names the step that fails, and says what to do next.
 func TestBrokenSetups(t *testing.T) {
+	suite.Need(t, suite.Check)
 	pki := identitytest.New(t)
 	c := &fixture{t: t, pki: pki, stranger: identitytest.New(t), node: brokertest.Start(t, brokertest.Options{PKI: pki,
 		Policy: brokertest.PolicyFor("orders", "publish", "orders") +

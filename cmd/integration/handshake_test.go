@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/handshake"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
 
@@ -33,6 +34,8 @@ func run(t *testing.T, b *waxwingtest.Broker, format string, flags ...string) (s
 
 // TestHandshake shows the handshake with a real broker, a resumed one, and one of TLS 1.2.
 func TestHandshake(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	b := waxwingtest.New(t)
 	file := filepath.Join(t.TempDir(), "tls.pcapng")
 	for _, test := range []struct {
@@ -74,6 +77,8 @@ func TestHandshake(t *testing.T) {
 
 // TestOtherServer: the command works with a web server that has a private CA and wants a client certificate.
 func TestOtherServer(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
 	pki, web := identitytest.New(t), httptest.NewUnstartedServer(nil)
 	web.TLS = &tls.Config{Certificates: []tls.Certificate{pki.Broker("web").TLS()}, ClientAuth: tls.RequireAnyClientCert}
 	web.StartTLS()

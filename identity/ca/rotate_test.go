@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func must[T any](v T, err error) T {
@@ -88,6 +89,7 @@ func TestARotationThatCannotCheckTheRevocationListChangesNothing(t *testing.T) {
 }
 
 func TestFormerCAsOfAnIssuerFileCannotBeEdited(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir, passphrase := t.TempDir(), []byte("twelve characters")
 	forged := must(must(ca.Init(dir, "example.org")).Issue(ca.Request{Name: "admin"}))
 	since := time.Now().Add(-time.Hour)

@@ -26,6 +26,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // site is a bucket with a writer and a reader.
@@ -152,6 +153,7 @@ func TestContentOfAnySizeComesBack(t *testing.T) {
 }
 
 func TestEveryChangeOfAnObjectIsFound(t *testing.T) {
+	suite.Need(t, suite.Check)
 	s := newSite(t)
 	object := must(io.ReadAll(must(s.writer.Snapshot(1, strings.NewReader("some records")))))
 	check := func(what string, at int, changed []byte) {

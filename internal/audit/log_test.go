@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // run writes the lines that fill logs and returns them.
@@ -120,6 +121,7 @@ func (h hung) Write(p []byte) (int, error) {
 
 // TestHungDiskHoldsNobodyUp: a hanging disk does not block callers, and the log later reports the lost lines.
 func TestHungDiskHoldsNobodyUp(t *testing.T) {
+	suite.Need(t, suite.Check)
 	var out bytes.Buffer
 	disk := make(hung)
 	l := audit.New(audit.Options{Writer: writers{disk, &out}})

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const day = 24 * time.Hour
@@ -120,6 +121,7 @@ func (f *folder) want(problem string, known ...string) audit.Report {
 
 // TestVerifyFindsTampering tampers with a log of two days. The node's next start must not hide that.
 func TestVerifyFindsTampering(t *testing.T) {
+	suite.Need(t, suite.Check)
 	lines := func(change func([]string) []string) func(*folder) { return func(f *folder) { f.edit(change) } }
 	for name, c := range map[string]struct {
 		tamper        func(*folder)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func open(t *testing.T, url string) bucket.Bucket {
@@ -192,6 +193,7 @@ func TestStoreWithoutIfNoneMatch(t *testing.T) {
 }
 
 func TestStrangeAnswersAreErrors(t *testing.T) {
+	suite.Need(t, suite.Check)
 	list := func(b bucket.Bucket) (err error) {
 		for _, err = range b.List(t.Context(), "", "") {
 		}
@@ -232,6 +234,7 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 }
 
 func TestHangingRequestsFail(t *testing.T) {
+	suite.Need(t, suite.Check)
 	end := make(chan struct{})
 	defer close(end)
 

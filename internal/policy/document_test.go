@@ -233,6 +233,7 @@ func TestLockout(t *testing.T) {
 // TestDocumentLimits: a document that would cost too much is refused, at the limit
 // exactly, and quickly.
 func TestDocumentLimits(t *testing.T) {
+	suite.Need(t, suite.Check)
 	repeat := func(n int, format string) string {
 		var s strings.Builder
 		for i := range n {

@@ -114,6 +114,7 @@ func TestRoundTrip(t *testing.T) {
 // TestB02EveryDamage: the reader refuses every flipped bit, every truncation, trailing bytes, swapped, repeated or
 // missing chunks, another kind of file and a newer version.
 func TestB02EveryDamage(t *testing.T) {
+	suite.Need(t, suite.Check)
 	good := sample()
 	bad := func(what string, b []byte, want error) {
 		t.Helper()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var (
@@ -96,6 +97,7 @@ func TestAttachmentsAreLimitedAndFreed(t *testing.T) {
 }
 
 func TestGroupRemembersItsLastUsers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	l := newLog(t, state.Limits{})
 	l.want(state.StatusOK, finalize)
 	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "a", Spec: groupSpec("q"), By: "creator"}))

@@ -215,6 +215,7 @@ func someCheckpoint(t testing.TB) [][]byte {
 // TestRestoreRefuses: chunks that are missing, repeated, swapped or truncated, and every flipped byte that makes
 // another state, are errors that name the chunk.
 func TestRestoreRefuses(t *testing.T) {
+	suite.Need(t, suite.Check)
 	good := someCheckpoint(t)
 	refused := func(name string, list [][]byte) {
 		t.Helper()

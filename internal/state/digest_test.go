@@ -323,6 +323,7 @@ func trace(e *state.Effects) string {
 // TestDeterminism: two machines, whose maps are seeded differently, give the same results for every entry and
 // end in the same state.
 func TestDeterminism(t *testing.T) {
+	suite.Need(t, suite.Check)
 	statuses := map[state.Status]int{}
 	for seed := range uint64(suite.Pick(3, 10, 300)) {
 		r := newRandomLog(seed)

@@ -50,6 +50,7 @@ func (g *naiveGroup) record(at topic.Offset) *naiveRecord {
 // TestGroupModel (G-01): random settlements, trims, resets and restarts from a checkpoint against a model of every
 // record. The ack floor falls only when the group is reset.
 func TestGroupModel(t *testing.T) {
+	suite.Need(t, suite.Check)
 	acks, replays := 0, 0
 	for range suite.Pick(1, 3, 100) {
 		rapid.Check(t, func(rt *rapid.T) {

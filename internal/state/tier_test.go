@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // tierLog is the log of a cluster with a bucket, and with 100 records in the tiered topic a.
@@ -270,6 +271,7 @@ func BenchmarkRestoreTiers(b *testing.B) {
 }
 
 func TestTiersTakeABoundedPartOfACheckpoint(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const partitions = manyTiers
 	l := newTierLog(t)
 	offload := l.manyPartitions()

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // transactional is a producer. It uses KIP-890 unless keepsEpoch is set.
@@ -99,6 +100,7 @@ func transactionCommands() [][]byte {
 
 // TestCommittedAgainstAModel interleaves producers, and compares what a reader gets with what was committed.
 func TestCommittedAgainstAModel(t *testing.T) {
+	suite.Need(t, suite.Check)
 	rapid.Check(t, func(rt *rapid.T) {
 		l := newLog(t, state.Limits{})
 		id := l.create("a", 1)[0]
@@ -324,6 +326,7 @@ func TestOffsetIsUnstableUntilEachTransactionHasEnded(t *testing.T) {
 
 // Flink uses an id for each checkpoint, and repeats the commit of its savepoint when it resumes.
 func TestFinishedIDsAreSmallAndMany(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const ids, bytesMax, flink = 40_000, 300, "spiffe://example.org/client/flink-orders"
 	l := newLog(t, state.Limits{})
 	l.apply(state.Encode(&state.SetMemory{Node: "n1", Bytes: 1 << 30}))

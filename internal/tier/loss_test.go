@@ -82,6 +82,7 @@ func (m *writerModel) wantUnreadable(what string, want ...state.TierLink) {
 }
 
 func TestEverySingleObjectCostsOnlyItsOwnRecords(t *testing.T) {
+	suite.Need(t, suite.Check)
 	m := newSmallTier(t, suite.Seed(t))
 	if len(m.bucket.objects) != len(m.written) {
 		t.Fatalf("the bucket has %d objects, and the test knows %d", len(m.bucket.objects), len(m.written))
@@ -134,6 +135,7 @@ func TestRunsOfMissingObjectsCostOnlyTheirOwnRecords(t *testing.T) {
 }
 
 func TestALateReplicaCostsOnlyTheNewestRecordsAlsoMuchLater(t *testing.T) {
+	suite.Need(t, suite.Check)
 	m := newWriterModel(t, suite.Seed(t))
 	for range 300 {
 		m.offload(0)
@@ -151,6 +153,7 @@ func TestALateReplicaCostsOnlyTheNewestRecordsAlsoMuchLater(t *testing.T) {
 
 // Uploads that were never committed have the same key, and the offsets of the lost objects.
 func TestALongerRunHidesFewObjectsAndNothingStandsInForThem(t *testing.T) {
+	suite.Need(t, suite.Check)
 	m := newWriterModel(t, suite.Seed(t))
 	m.links = state.TierLinksMin
 	for range 200 {

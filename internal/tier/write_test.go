@@ -293,6 +293,7 @@ func (m *writerModel) erase() (erased bool) {
 
 // After each step the bucket loses all objects that no link leads to.
 func TestTheWriterAgainstAModel(t *testing.T) {
+	suite.Need(t, suite.Check)
 	seed := suite.Seed(t)
 	for round := range uint64(suite.Pick(3, 10, 300)) {
 		m := newWriterModel(t, seed+round)
@@ -379,6 +380,7 @@ func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 
 // In the nightly suite the partition has as many objects as ten terabytes need.
 func TestManyObjectsTakeFewRequestsAndSmallTables(t *testing.T) {
+	suite.Need(t, suite.Check)
 	objects := suite.Pick(1_000, 1_000, 37_000)
 
 	for links, requestsMax := range map[int]int{state.TierLinksMax: 6, state.TierLinksMin: 16} {

@@ -4,10 +4,13 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestBinaryLeavesOutHeavyLibraries: charts and man pages must not bring their libraries into every broker.
 func TestBinaryLeavesOutHeavyLibraries(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for _, p := range listFor(t, runtime.GOOS, runtime.GOARCH, "cmd/waxwing") {
 		for _, imported := range p.Imports {
 			if p.ImportPath == "github.com/minio/minio-go/v7" && imported == "go.yaml.in/yaml/v3" {

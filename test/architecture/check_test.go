@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // write creates files in a new folder, and returns its path.
@@ -49,6 +51,7 @@ func TestPartsGoOnAfterAFailure(t *testing.T) {
 
 // TestReportShowsFailuresAndSkips: test/harness/report hides only what has passed, or belongs to a later suite.
 func TestReportShowsFailuresAndSkips(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir := write(t, map[string]string{"go.mod": "module p", "p_test.go": `package p
 		import "testing"
 		func TestPasses(t *testing.T) { t.Log("hidden") }

@@ -5,10 +5,13 @@ import (
 	"go/parser"
 	"go/token"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestNoHeaderHidesASideEffect looks at every if and switch, also in tests and in nested modules.
 func TestNoHeaderHidesASideEffect(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for path, text := range files(t, "*.go") {
 		for _, position := range hiddenEffects(t, path, text) {
 			t.Errorf("%s: this statement hides in a header; give it a line of its own", position)

@@ -21,7 +21,7 @@ import (
 func TestOtherPlatforms(t *testing.T) {
 	suite.Need(t, suite.Full)
 	if suite.RaceDetector() {
-		t.Skip("make architecture runs it, without the race detector")
+		t.Skip("WAXWING_SUITE=full runs this test without the race detector")
 	}
 
 	for _, p := range []struct {

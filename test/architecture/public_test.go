@@ -5,10 +5,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestFewPackagesCanBeImported: what can be imported cannot change after a release, so new packages are internal.
 func TestFewPackagesCanBeImported(t *testing.T) {
+	suite.Need(t, suite.Check)
 	out, err := exec.Command("go", "list", "-C", root, "-find", "-f",
 		`{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...").Output()
 	if err != nil {

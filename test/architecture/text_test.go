@@ -45,7 +45,7 @@ func files(t *testing.T, pattern string) iter.Seq2[string, string] {
 
 // TestLinesAreShort: no line of Go is longer than 120 columns, where a tab counts as one.
 func TestLinesAreShort(t *testing.T) {
-	suite.Need(t, suite.Full, "style")
+	suite.Need(t, suite.Check)
 	seen := 0
 	for path, text := range files(t, "*.go") {
 		for line := range strings.SplitSeq(text, "\n") {
@@ -66,7 +66,7 @@ var mentioned = regexp.MustCompile(`(?:^|[^\w/.])([a-z]+[A-Z]\w*|Err[A-Z]\w*)`)
 
 // TestCommentsNameWhatExists: every name in a comment exists in the code. This finds outdated and misspelt names.
 func TestCommentsNameWhatExists(t *testing.T) {
-	suite.Need(t, suite.Full, "style")
+	suite.Need(t, suite.Check)
 	names, comments := map[string]bool{}, map[string]string{} // by position
 	fset := token.NewFileSet()
 	for path, text := range files(t, "*.go") {

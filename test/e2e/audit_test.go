@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestAuditFile: by default a broker writes an audit log into its data folder. It covers all ports, and offline changes
 // to the folder.
 func TestAuditFile(t *testing.T) {
+	suite.Need(t, suite.Check)
 	s := newBrokerProcess(t)
 	s.write("policy.yaml", []byte(observerPolicy))
 	s.issue(ca.Request{Name: "orders"})

@@ -67,6 +67,7 @@ var benchScenarios = []struct {
 // their values. In the full suite, scenarios that kill no broker share three nodes. TestBenchReport covers the others,
 // and all of them on one node.
 func TestBench(t *testing.T) {
+	suite.Need(t, suite.Check)
 	all := t
 	var three *commandLine
 	for _, target := range suite.Pick([]string{"self"}, []string{"self", "dev3"}, []string{"self", "dev1", "dev3"}) {

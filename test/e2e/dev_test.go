@@ -29,6 +29,7 @@ type commandLine struct {
 
 func newCommandLine(t *testing.T) *commandLine {
 	t.Helper()
+	suite.StartsProcess(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

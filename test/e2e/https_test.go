@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // page requests a page of the broker with a certificate from its CA.
@@ -66,6 +67,7 @@ const observerPolicy = `bindings:
 // TestT14T15HTTPS requests each page as an observer, as a client without the right, as the node itself and as another
 // node.
 func TestT14T15HTTPS(t *testing.T) {
+	suite.Need(t, suite.Check)
 	s := newBrokerProcess(t)
 	s.write("policy.yaml", []byte(observerPolicy))
 	for _, name := range []string{"observer", "orders", "too-old"} {

@@ -23,6 +23,7 @@ import (
 // broker process and sets the environment for it; "broker-on DIR" starts it on another data folder; "certificate NAME"
 // issues a certificate; "as NAME" uses it; "kill-broker"; "code" checks an exit code; "mode" checks permissions.
 func TestScripts(t *testing.T) {
+	suite.StartsProcess(t)
 	files, err := filepath.Glob(filepath.Join("testdata", "script", suite.Pick("pub_sub", "*", "*")+".txtar"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts: %v", err)

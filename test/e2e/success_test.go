@@ -181,6 +181,7 @@ func (r *commandRunner) try(ctx context.Context, t *testing.T, c commandCase, re
 // TestZeroMeansDone cuts the connection of each command after each step. Then the broker can be reached again, or it
 // stays away, or the user interrupts the command.
 func TestZeroMeansDone(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newCommandRunner(t)
 
 	echo := func(_ context.Context, q *client.Call) (client.Record, error) { return q.Record, nil }
@@ -253,6 +254,7 @@ func TestEveryCommandHasACase(t *testing.T) {
 
 // TestFailedOutput gives commands a pipe without a reader, and then a full disk.
 func TestFailedOutput(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newCommandRunner(t)
 	for line := range strings.SplitSeq(withDeadRecord+"; group create $N other", ";") {
 		r.must(t, strings.ReplaceAll(line, "$N", "t"))
@@ -297,6 +299,7 @@ func TestFailedOutput(t *testing.T) {
 
 // TestExecWithoutAReader checks that a closed output costs no record a delivery, however the command fails of it.
 func TestExecWithoutAReader(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newCommandRunner(t)
 	r.must(t, "topic create t")
 	r.must(t, "pub t x -n 5")
@@ -322,6 +325,7 @@ func TestExecWithoutAReader(t *testing.T) {
 
 // TestNothingIsIgnoredSilently gives commands flags and input that they cannot follow.
 func TestNothingIsIgnoredSilently(t *testing.T) {
+	suite.Need(t, suite.Check)
 	r := newCommandRunner(t)
 	r.must(t, "topic create t")
 	r.must(t, "group create t g")

@@ -12,11 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/workloadtest"
 )
 
 // TestWorkloadAPI runs a broker and commands without any certificate file.
 func TestWorkloadAPI(t *testing.T) {
+	suite.Need(t, suite.Check)
 	d, pki := newCommandLine(t), identitytest.New(t)
 	ofNode, ofClient := workloadtest.Start(t), workloadtest.Start(t)
 	ofNode.Set(pki.Must(ca.Request{Name: "n1", Role: identity.RoleBroker, IPs: []net.IP{{127, 0, 0, 1}}}).TLS(),

@@ -61,6 +61,9 @@ quotas:
 func TestGroupsKeepTheirPromises(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			if seed > *firstSeed {
+				suite.Need(t, suite.Check)
+			}
 			synctest.Test(t, func(t *testing.T) { startWorld(t, seed).play() })
 		})
 	}

@@ -28,6 +28,7 @@ func load(t *testing.T) []mutant.Mutant {
 
 // TestS03PatchesApply: every planted fault still fits the code, and names a test that exists and runs in its suite.
 func TestS03PatchesApply(t *testing.T) {
+	suite.Need(t, suite.Check)
 	if _, err := os.Stat(filepath.Join(root, ".git")); err != nil {
 		t.Skipf("S-03: this is not a working copy of git: %v", err)
 	}

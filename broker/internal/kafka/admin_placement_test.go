@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func (c console) partitions() []kmsg.MetadataResponseTopicPartition {
@@ -31,6 +32,7 @@ func (c console) createAssigned(replicas ...[]int32) int16 {
 }
 
 func TestReplicasReadBack(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		cluster := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, AllPorts: true, Memory: true})
 		time.Sleep(time.Minute) // in the bubble; the nodes have registered their addresses

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func applied(n *brokertest.Node) uint64 {
@@ -162,6 +163,7 @@ func TestAuthorizedOperations(t *testing.T) {
 }
 
 func TestNothingToMoveOrElect(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		cluster := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true, Nodes: 3})
 		k := kafkatest.Dial(t, cluster.Nodes["n1"], "a")

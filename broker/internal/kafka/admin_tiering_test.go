@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -128,6 +129,7 @@ func (s *tierSite) refused(status int, why string) {
 }
 
 func TestTieringWaitsForTheUpgrade(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const why = "run: waxwing cluster finalize-upgrade 2"
 	withTierSite(t, true, func(t *testing.T, s *tierSite) {
 		// 0.1.0 accepts these, and keeps them as text.
@@ -167,6 +169,7 @@ func TestTieringWaitsForTheUpgrade(t *testing.T) {
 }
 
 func TestTieringNeedsTheArchive(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const why, rules = "set archive.url on every node", "[{topics: 'old.>', tiered: true, local_age: 1h}, {topics: '>'}]"
 	withTierSite(t, false, func(t *testing.T, s *tierSite) {
 		ctx := t.Context()

@@ -165,6 +165,7 @@ func TestWaitingRequestsKeepNoPadding(t *testing.T) {
 
 // TestRequestsCanNameAllTopics uses long names, and as many partitions as an identity may have with 1 GiB.
 func TestRequestsCanNameAllTopics(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const topics, partitions = 3000, 4
 	limits := session.DefaultLimits()
 	limits.MemoryBytes = 1 << 30

@@ -99,6 +99,7 @@ func TestRepeatedNamesCostLittle(t *testing.T) {
 
 // FuzzRequests sends requests of every key and version to a node, with all rights.
 func FuzzRequests(f *testing.F) {
+	suite.Need(f, suite.Check)
 	for call, version := range versions {
 		f.Add(uint8(call.Key), uint8(version), kafkatest.Frame(sample(call.Key, version, 2, 2), 1)[12:])
 	}

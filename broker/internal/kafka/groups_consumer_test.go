@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 type heartbeatRequest = kmsg.ConsumerGroupHeartbeatRequest
@@ -220,6 +221,7 @@ func TestBadHeartbeatLeavesNothingBehind(t *testing.T) {
 }
 
 func TestConsumerStaysWithinItsRights(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c, ops := start(t, 0, io.Discard)
 		app := newConsumer(t, c, "app")
@@ -335,6 +337,7 @@ func TestManagerRemovesAStaticConsumer(t *testing.T) {
 }
 
 func TestSilentConsumerAndItsGroupExpire(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true,
 			Change: func(o *node.Options) { o.Kafka.ConsumerSessionTimeout = 10 * time.Second }})
@@ -354,6 +357,7 @@ func TestSilentConsumerAndItsGroupExpire(t *testing.T) {
 }
 
 func TestConsumerProtocolNeedsClusterVersion2(t *testing.T) {
+	suite.Need(t, suite.Check)
 	// A follower must refuse the version too, because franz-go falls back only if that is its first error.
 	for version, code := range map[format.ClusterVersion]int16{1: api.UnsupportedVersion, 2: api.NotCoordinator} {
 		synctest.Test(t, func(t *testing.T) {
@@ -373,6 +377,7 @@ func TestConsumerProtocolNeedsClusterVersion2(t *testing.T) {
 }
 
 func TestQueueKeepsItsRecordsForConsumers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for name, test := range map[string]struct {
 		identity, regex string
 		names           []string

@@ -10,9 +10,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestStoredExpressionCountsOnlyWithinTheRightsOfItsMember(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const (
 		allowed = "allow: [{verbs: [subscribe], topics: [jobs]}]"
 		denied  = allowed + ", deny: [{verbs: [consume], topics: [jobs]}]"
@@ -67,6 +69,7 @@ func TestStoredExpressionCountsOnlyWithinTheRightsOfItsMember(t *testing.T) {
 }
 
 func TestCopyNeedsConsentOnlyForTheExpressionOfAReader(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for identity, code := range map[string]protocol.Code{"ops": protocol.CodeConflict, "app": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			c, ops := start(t, 0, io.Discard)

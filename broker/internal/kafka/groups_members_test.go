@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // beginJoin sends a join in a version that needs no member id. The function waits for its answer.
@@ -57,6 +58,7 @@ func TestFirstRebalanceWaitsForMoreMembers(t *testing.T) {
 
 // The member is silent, has the longest timeouts, and the leader that saw its certificate may be gone.
 func TestRevokedCertificateEndsItsMembershipAtOnce(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := start(t, 3, io.Discard)
 		leader := c.AwaitLeader()
@@ -124,6 +126,7 @@ func TestManageRemovesMembersOfOthers(t *testing.T) {
 }
 
 func TestRebalanceTimeoutHasALimit(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := start(t, 0, io.Discard)
 		slow, other := connect(t, c.Nodes["n1"], "ops", "g"), connect(t, c.Nodes["n1"], "ops", "g")

@@ -12,10 +12,12 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // After a change of leader, a member's request arrives at a follower. librdkafka would not repeat it elsewhere.
 func TestFollowerChecksTheMemberThatFetchesOffsets(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := start(t, 3, io.Discard)
 		m := newConsumer(t, c, "app")
@@ -35,6 +37,7 @@ func TestFollowerChecksTheMemberThatFetchesOffsets(t *testing.T) {
 }
 
 func TestUnconfirmedOffsetFetchMakesClientsAskAgain(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		// With this timeout, the read fails before the node misses its leader and closes the connection.
 		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, AllPorts: true, Memory: true,

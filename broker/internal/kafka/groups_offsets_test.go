@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // deleteOffsets deletes partition 0 of some topics, and returns the code of the group and of each.
@@ -67,6 +68,7 @@ func TestOffsetDelete(t *testing.T) {
 
 // A consumer that assigns partitions to itself commits in the same way, every few seconds.
 func TestMovingOffsetsFromOutsideIsAudited(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		c, _ := start(t, 0, &log)

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -236,6 +237,7 @@ func rightLostWhileJoining(t *testing.T, c *brokertest.Cluster, ops *client.Clie
 }
 
 func TestFailoverDoesNotRebalance(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := start(t, 3, io.Discard)
 		leader, other := c.AwaitLeader(), c.Followers()[0]
@@ -289,6 +291,7 @@ func TestDenyOfConsumeOnATopicHolds(t *testing.T) {
 
 // Each identity has the rights on one id, and none on the others, although some of them look like patterns.
 func TestAnyTextIsAGroupID(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inPolicy := map[string]string{"shop::orders": "shop::orders", "team/app": "team/app", "my group": "my group",
 		"*": "%2A", "a.>": "a.%3E", "a.b": "a.b", "{x}": "%7Bx%7D", "%2A": "%252A", "größe": "größe", "..": "..",
 		"(others)": "(others)", "\x1b\"<b>": "\x1b\"<b%3E", "line\n": "line\n", "x" + strings.Repeat(".x", 20): "x.>"}

@@ -8,10 +8,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Large requests share their memory. The next one overwrites it while the records of the last wait for the log.
 func TestLargeRequestsInFlight(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		const count = 5
 		value := func(i int64) []byte { return bytes.Repeat([]byte{byte(i + 1)}, 900_000-int(i)) }

@@ -108,6 +108,7 @@ func TestLeaderIsLost(t *testing.T) {
 
 // A client that loses its connection asks another node who leads. No error code does that for every request.
 func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
@@ -152,6 +153,7 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 
 // The node hears its leader, but its own links fail.
 func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
@@ -172,6 +174,7 @@ func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
 // TestBatchesAfterALostOne: a leader loses a batch with its leadership, and forwards the later ones to its successor.
 // librdkafka 2.0 takes "out of order" after "unknown" for a fatal error.
 func TestBatchesAfterALostOne(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
@@ -202,6 +205,7 @@ func TestBatchesAfterALostOne(t *testing.T) {
 
 // TestSmallestNodeLimitsRecords: every node has to hold what one of them accepts.
 func TestSmallestNodeLimitsRecords(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true,
 			Change: func(o *node.Options) {

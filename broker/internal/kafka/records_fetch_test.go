@@ -61,6 +61,7 @@ func (s *scene) poll(minBytes int32, offset int64, names ...string) func() ([]pa
 }
 
 func TestOneStoredFormat(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		natives := []client.Record{
 			{},
@@ -128,6 +129,7 @@ func TestPublisherHeader(t *testing.T) {
 }
 
 func TestFetchIsCompressedIfTheTopicSaysSo(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		other := kafkatest.Dial(t, s.Nodes["n1"], "other")
 		for codec, name := range []string{"", "gzip", "snappy", "lz4", "zstd"} {

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func applyPolicy(document string) protocol.Message {
@@ -25,6 +26,7 @@ func revoke(name string) protocol.Message {
 // TestChangeOvertakesWrites: the leader applies a change while writes that were checked before are on their way to its
 // log, from one of its own clients or from another node. They fail only if the change forbids them.
 func TestChangeOvertakesWrites(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const early, writes = 12, 24
 	denying := func(name string) protocol.Message {
 		return applyPolicy(strings.Replace(brokertest.Policy, "bindings:",

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -102,6 +103,7 @@ func zstdBatch(records ...kmsg.Record) []byte {
 
 // TestDefaultsAcceptWhatKafkaAccepts also reads each record back, in all protocols.
 func TestDefaultsAcceptWhatKafkaAccepts(t *testing.T) {
+	suite.Need(t, suite.Check)
 	limits := session.DefaultLimits()
 	limits.MemoryBytes = 1 << 30
 	withScene(t, brokertest.Options{Limits: limits}, func(t *testing.T, s *scene) {
@@ -165,6 +167,7 @@ func TestRefusalNamesTheRecord(t *testing.T) {
 
 // TestUnpackingIsBounded: a small request stores only some of its huge batches, and its identity has to wait for more.
 func TestUnpackingIsBounded(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		q := produceRequest("t", zstdBatch(values(8, 500_000)...))
 		q.Topics[0].Partitions = slices.Repeat(q.Topics[0].Partitions, 20)
@@ -207,6 +210,7 @@ func TestStoredCompression(t *testing.T) {
 // TestNodesShareNoCompressor: a zstd encoder has a channel. If it outlived its node, the next bubble that used it would
 // crash the process.
 func TestNodesShareNoCompressor(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for range 4 {
 		withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 			s.publish("t", client.Record{})

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 const largest = -3
@@ -56,6 +57,7 @@ func TestSearchUsesTheTimestampsOfRecords(t *testing.T) {
 
 // TestSegmentsKnowTheirLargestTimestamp: so a search reads only one of them.
 func TestSegmentsKnowTheirLargestTimestamp(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const segments = 6
 	o := brokertest.Options{Change: func(o *node.Options) { o.Replica.SegmentAge = time.Second }}
 	withScene(t, o, func(t *testing.T, s *scene) {

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -92,6 +93,7 @@ func TestLagLeavesOutWhatIsFilteredOrSettled(t *testing.T) {
 }
 
 func TestOneMeasurementOfLagReadsALimitedAmount(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		w.startGroups()
 		p := w.producer("app", "p")

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestNewGroupGetsAllOfAnOpenTransaction(t *testing.T) {
@@ -30,6 +31,7 @@ func TestNewGroupGetsAllOfAnOpenTransaction(t *testing.T) {
 
 // A fetch that read all of a large aborted transaction could outlast the client's timeout, again and again.
 func TestOneFetchPassesALimitedAmountOfAbortedRecords(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		const batches = 40
 		p := w.producer("app", "p")

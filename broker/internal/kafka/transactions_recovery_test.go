@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -77,6 +78,7 @@ func onEveryWayBack(t *testing.T, f func(t *testing.T, w *world, way string)) {
 }
 
 func TestNoTransactionSurvivesARecovery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
 		open := w.producer("app", "open")
 		idle := w.producer("app", "idle")
@@ -155,6 +157,7 @@ func (e epochs) committed() string {
 }
 
 func TestKafkaConsumersNoticeARecovery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
 		k := epochs{kafkatest.Dial(t, w.AwaitLeader(), "app")}
 		w.publish("a", "kept")
@@ -212,6 +215,7 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 
 // The clients publish, follow a topic and consume it throughout, and are away while the first new records are written.
 func TestOtherClientsNoticeARecovery(t *testing.T) {
+	suite.Need(t, suite.Check)
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
 		ctx, reader := t.Context(), w.Native("reader")
 		_, err := reader.Groups().Create(ctx, "n", client.GroupSpec{Topics: []string{"a"}}, client.Earliest())

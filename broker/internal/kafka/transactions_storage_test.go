@@ -36,6 +36,7 @@ func (w *world) alter(topic string, spec client.TopicSpec) {
 }
 
 func TestOnlyCommittedRecordsReplaceOthers(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		w.alter("a", client.TopicSpec{Compact: true, TombstoneAge: time.Second})
 		p := w.producer("app", "p")
@@ -60,6 +61,7 @@ func TestOnlyCommittedRecordsReplaceOthers(t *testing.T) {
 }
 
 func TestRetentionWaitsForOpenTransactions(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		w.alter("a", client.TopicSpec{MaxRecords: 1})
 		p := w.producer("app", "p")
@@ -87,6 +89,7 @@ func TestRetentionWaitsForOpenTransactions(t *testing.T) {
 }
 
 func TestBackupsKeepTheOutcomesOfTransactions(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		p := w.producer("app", "p")
 		want(t, p.Produce("a", "aborted-1")|p.End(false)|p.Produce("a", "committed-1")|p.End(true), 0)

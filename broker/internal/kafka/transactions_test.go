@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -268,6 +269,7 @@ func TestClientsWithoutKIP890(t *testing.T) {
 }
 
 func TestBrokerAborts(t *testing.T) {
+	suite.Need(t, suite.Check)
 	revoke := func(entry func(*x509.Certificate) client.Revocation) func(*world, *x509.Certificate) {
 		return func(w *world, leaf *x509.Certificate) {
 			_, err := w.native.Revocations().Add(w.t.Context(), entry(leaf), client.RevokeOptions{})
@@ -432,6 +434,7 @@ func TestOffsetsInTransactions(t *testing.T) {
 }
 
 func TestOperatorsSeeAndAbortTransactions(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
 		ctx := t.Context()
 		p := w.producer("app", "shop/1")
@@ -479,6 +482,7 @@ func TestTransactionGoesOnInATopicThatWasCreatedAgain(t *testing.T) {
 
 // TestListsAreCompleteWhileTheLeaderChanges: a client may ask each node while it follows.
 func TestListsAreCompleteWhileTheLeaderChanges(t *testing.T) {
+	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
 		w.producer("app", "p")
 		listed := func(nodes ...*brokertest.Node) (count int) {

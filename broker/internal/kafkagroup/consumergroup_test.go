@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestPartitionMovesOnlyAfterItsOwnerHasReportedIt(t *testing.T) {
@@ -473,6 +474,7 @@ func TestLimitRefusesOnlyTheConsumerThatExceedsIt(t *testing.T) {
 }
 
 func TestRandomFaultsNeverGiveAPartitionTwoOwners(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, func(f *fixture) { runWithFaults(f, rand.New(rand.NewPCG(seed, 0))) })

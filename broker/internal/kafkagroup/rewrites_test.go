@@ -8,9 +8,11 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestWritesOfLargeMembersArePaced(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withTopic(t, func(f *fixture) {
 		large := f.client("large", "")
 		for i := range 9_000 {

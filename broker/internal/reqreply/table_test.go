@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/reqreply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func entry(t testing.TB, who, pattern string, window int) *reqreply.Entry[string] {
@@ -24,6 +25,7 @@ func free(string) reqreply.Availability { return reqreply.Free }
 
 // TestFindsWhoMatches compares the table with a scan of every pattern, while entries come and go.
 func TestFindsWhoMatches(t *testing.T) {
+	suite.Need(t, suite.Check)
 	random := rand.New(rand.NewPCG(1, 2))
 	segments := []string{"a", "b", "c"}
 	name := func(wild bool) string {

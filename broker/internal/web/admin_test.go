@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -43,6 +44,7 @@ func walk(h *webtest.Client, path string) (names []string) {
 }
 
 func TestCalls(t *testing.T) {
+	suite.Need(t, suite.Check)
 	auditFile := filepath.Join(t.TempDir(), "audit.log")
 	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Change: func(o *node.Options) {
 		o.Audit = &audit.Options{File: auditFile}

@@ -85,6 +85,7 @@ func TestOpenRequestsCountAgainstTheirIdentity(t *testing.T) {
 // TestSubscriptionsShareTheMemory: an identity that opens subscriptions without end is refused, another one is not, and
 // all is free again when the connections end.
 func TestSubscriptionsShareTheMemory(t *testing.T) {
+	suite.Need(t, suite.Check)
 	o := brokertest.Options{Change: func(o *node.Options) {
 		o.Limits = node.DefaultLimits()
 		o.Limits.MemoryBytes = 256 << 20

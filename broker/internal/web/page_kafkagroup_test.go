@@ -10,11 +10,13 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // TestEveryNodeDescribesKafkaGroups checks the page and the API, with both protocols of groups.
 func TestEveryNodeDescribesKafkaGroups(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := pagetest.New(t, brokertest.Options{Memory: true, Nodes: 3})
 		s.Topic("orders.eu", client.TopicSpec{Partitions: 4})

@@ -25,6 +25,7 @@ import (
 
 // TestPages runs its steps in order on one broker, in a bubble so that it can wait for samples.
 func TestPages(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		s := pagetest.New(t, brokertest.Options{Memory: true})
 		ops := s.Client("ops")

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -159,6 +160,7 @@ func (f *fixture) deliveredRecords() float64 {
 
 // TestSlowReader: the broker reads little ahead of a client. A client that loses its right does not get even that.
 func TestSlowReader(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const batches, each = 5, 100
 	withFixture(t, brokertest.Options{}, func(f *fixture) {
 		// A batch has 300,000 bytes, and six times as much in JSON.

@@ -19,6 +19,7 @@ import (
 )
 
 func TestStreams(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withFixture(t, brokertest.Options{}, filteredStreamIsNotSilent, resumeManyPartitions, stalledReadBlocksNoOther)
 }
 

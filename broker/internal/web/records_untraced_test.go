@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -21,6 +22,7 @@ const (
 )
 
 func TestRepeatsMayHaveOtherTraceHeaders(t *testing.T) {
+	suite.Need(t, suite.Check)
 	withFixture(t, brokertest.Options{}, repeatSingles, repeatLines, repeatInGo)
 }
 
@@ -108,6 +110,7 @@ func repeatInGo(f *fixture) {
 }
 
 func TestRepeatsAcrossAnUpgrade(t *testing.T) {
+	suite.Need(t, suite.Check)
 	version := format.First
 	o := brokertest.Options{Nodes: 3}
 	o.Change = func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = version }

@@ -169,6 +169,7 @@ func TestStalledClients(t *testing.T) {
 
 // TestSmallBodiesOfUnknownSizeShareTheBudget: while they wait for a majority, they hold their size and not the limit.
 func TestSmallBodiesOfUnknownSizeShareTheBudget(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const requests = 8
 	limits := session.DefaultLimits()
 	limits.MemoryBytes = 1 << 30

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -50,6 +51,7 @@ type leaser interface {
 }
 
 func TestBothProtocolsHaveTheSameRules(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
 		native := c.Native("orders")
@@ -195,6 +197,7 @@ func (l nativeLeaser) settle(action, delivery string) bool {
 }
 
 func TestAPostponementNeedsADelayAndALease(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
 		f := takeFixture{t, c, c.Native("orders"), webtest.Dial(t, c.Nodes["n1"], "user"), "late"}

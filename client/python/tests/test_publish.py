@@ -287,8 +287,10 @@ def test_threads_and_event_loops_share_a_client(name: str) -> None:
 
 
 def test_cancelling_loses_no_record_and_publishing_continues(waxwing: Client, name: str) -> None:
+    dice = random.Random(1)
+
     async def cancel_soon(task: asyncio.Task[object]) -> bool:
-        await asyncio.sleep(random.choice([0, 0, 0.0005, 0.003]))
+        await asyncio.sleep(dice.choice([0, 0, 0.0005, 0.003]))
         task.cancel()
         await asyncio.wait([task])
         return task.cancelled()

@@ -114,6 +114,7 @@ func TestReplacedTombstoneWaitsForItsMerge(t *testing.T) {
 }
 
 func TestModel(t *testing.T) {
+	suite.Need(t, suite.Check)
 	records := rapid.SliceOfN(rapid.SampledFrom([]batch.Record{value("a"), tombstone("a"), value("b"), tombstone("b"),
 		value(""), tombstone(""), value("c"), value("d"), {}}), 1, 5)
 	rapid.Check(t, func(t *rapid.T) {

@@ -41,6 +41,7 @@ func TestDeleteBeforeDuringClose(t *testing.T) {
 
 // TestReadsDuringClose: some goroutines of raft outlive its shutdown, and read the log while it is closed.
 func TestReadsDuringClose(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for range suite.Pick(15, 50, 500) {
 		l := openNew(t)
 		err := l.StoreLog(&raft.Log{Index: 1, Term: 1})
@@ -80,6 +81,7 @@ func TestDeleteBeforeDuringInstall(t *testing.T) {
 // TestInstallOverAnotherTerm is hashicorp/raft#697: raft keeps the term of its last entry after an install that ends at
 // the same index. It then refuses the next entries, and gets the same install for ever.
 func TestInstallOverAnotherTerm(t *testing.T) {
+	suite.Need(t, suite.Check)
 	for term, restarts := range map[uint64]bool{1: false, 2: true} {
 		dir, ended := t.TempDir(), false
 		head := storage.Head{Point: storage.LogPosition{Index: 2, Term: term}, Installed: true}

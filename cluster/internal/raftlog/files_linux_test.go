@@ -11,10 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestOldEntriesLeaveThePageCache: of a log of several files, the page cache keeps about one.
 func TestOldEntriesLeaveThePageCache(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const fileBytes, files, entryBytes = 8 << 20, 4, 256 << 10
 	if !dropsPages(t) {
 		t.Skip("the file system of the temporary folder keeps its files in memory")

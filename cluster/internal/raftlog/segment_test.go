@@ -9,11 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestFullLogFiles: full files of the raft log keep nothing of what was written to them in memory, and can be read all
 // the time.
 func TestFullLogFiles(t *testing.T) {
+	suite.Need(t, suite.Check)
 	const writes, entries, entryBytes = 16, 8, 128 << 10 // each write fills a file
 	w, err := raftlog.OpenWAL(t.TempDir(), walFileBytes)
 	if err != nil {

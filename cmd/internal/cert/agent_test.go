@@ -13,10 +13,12 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestAgent lets an agent renew a certificate for a day, and then revokes the certificate.
 func TestAgent(t *testing.T) {
+	suite.Need(t, suite.Check)
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer

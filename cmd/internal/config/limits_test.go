@@ -10,11 +10,14 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // TestLimitsAreDocumented checks docs/internals/limits.md against the configuration and the tests: each key is there
 // with its default, and each row names tests that exist.
 func TestLimitsAreDocumented(t *testing.T) {
+	suite.Need(t, suite.Check)
 	text, err := os.ReadFile("../../../docs/internals/limits.md")
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var update = flag.Bool("update", false, "write the golden set of the latest cluster version, unless it is released")
@@ -53,6 +54,7 @@ var files = []struct {
 
 // TestU02Golden: the sets of all cluster versions are complete and unchanged, and mean what they meant.
 func TestU02Golden(t *testing.T) {
+	suite.Need(t, suite.Check)
 	latest := golden.Set(t, format.Latest)
 	if *update {
 		write(t, latest)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // secretStore answers like the API server. test/kubernetes uses the real one, whose clock cannot be advanced.
@@ -43,6 +44,7 @@ func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		store := &secretStore{secrets: map[string]object{}}
 		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", true,

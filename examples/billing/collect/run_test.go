@@ -6,10 +6,12 @@ import (
 	"github.com/waxwing-mq/waxwing/examples/billing/collect"
 	"github.com/waxwing-mq/waxwing/examples/orders/publish"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Both services run against a whole node: one reads exactly what the other has published, and both report the same.
 func TestOrdersToBilling(t *testing.T) {
+	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{})
 	orders, billing := n.PKI.ClientFiles("orders"), n.PKI.ClientFiles("billing")
 	const count = 10_000

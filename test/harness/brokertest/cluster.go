@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Options change the nodes.
@@ -73,6 +74,7 @@ func StartCluster(t testing.TB, o Options) *Cluster {
 // NewCluster chooses the addresses of the nodes and starts none.
 func NewCluster(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	suite.StartsNode(t)
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Patience is the time limit for a write of the raft log, in tests that use a real, busy disk but do not test it.
@@ -39,6 +40,7 @@ func Open(ctx context.Context, dir string, fail func(error)) (*Node, error) {
 // StartWith is Start with segments of another size.
 func StartWith(t testing.TB, dir string, segmentBytes int64) *Node {
 	t.Helper()
+	suite.StartsNode(t)
 	n, err := OpenWith(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) }, segmentBytes)
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Options change the nodes.
@@ -65,6 +66,7 @@ func Start(t testing.TB, o Options) *Cluster {
 // New writes the files of the nodes and starts none. They are killed when the test ends.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	suite.StartsProcess(t)
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
 	}

@@ -9,12 +9,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // Build compiles the broker in the main module, with the versions of libraries that a release has, and returns its
 // path. WAXWING_BINARY names a broker to use instead.
 func Build(t testing.TB) string {
 	t.Helper()
+	suite.StartsProcess(t)
 	if binary := os.Getenv("WAXWING_BINARY"); binary != "" {
 		return binary
 	}
@@ -26,6 +28,7 @@ func Build(t testing.TB) string {
 // BuildCommit compiles the broker of a commit in a folder of the test, and returns its path.
 func BuildCommit(t testing.TB, commit string) string {
 	t.Helper()
+	suite.StartsProcess(t)
 	dir := t.TempDir()
 	source := filepath.Join(dir, "source.tar")
 	for _, args := range [][]string{{"git", "-C", Root(t), "archive", "-o", source, commit},
@@ -65,6 +68,7 @@ func Go(t testing.TB, env []string, args ...string) string {
 // the test ends.
 func Launch(t testing.TB, o launch.Options) *launch.Process {
 	t.Helper()
+	suite.StartsProcess(t)
 	o.Stderr = logtest.PanicWriter(t, o.Stderr)
 	p, err := launch.Start(t.Context(), o)
 	must(t, err)

@@ -1,16 +1,17 @@
 // Package suite decides which tests run, and how large they are. Each suite contains the one before it:
 //
 //	quick    go test ./...   the main path of each feature
-//	check    make check      also the tests that take seconds, and that a merge needs
+//	check    make check      also the slower tests that a merge needs
 //	full     make full       also every kind of fault, with real processes
 //	nightly  make nightly    also the repetitions and the large sizes
 //
-// The environment variable WAXWING_SUITE chooses one; the default is quick. With `go test -short`, every suite leaves
-// out the tests that start a node.
+// The environment variable WAXWING_SUITE chooses one; the default is quick, or check with a flag such as -run.
+// With `go test -short`, every suite leaves out the tests that start a node.
 package suite
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -44,12 +45,42 @@ func Current() Suite {
 		panic("WAXWING_LANE has no effect; set WAXWING_SUITE to one of: " + strings.Join(names, ", "))
 	}
 
-	name := cmp.Or(os.Getenv("WAXWING_SUITE"), Quick.String())
+	name := cmp.Or(os.Getenv("WAXWING_SUITE"), defaultSuite().String())
 	i := slices.Index(names, name)
 	if i < 0 {
 		panic(fmt.Sprintf("WAXWING_SUITE is %q; set it to one of: %s", name, strings.Join(names, ", ")))
 	}
 	return Suite(i)
+}
+
+// defaultSuite is Check if a flag asks for particular tests, such as -run or -update. Those must not pass unseen only
+// because they take a second.
+func defaultSuite() Suite {
+	s := Quick
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "test.run" || f.Name == "test.fuzz" || !strings.HasPrefix(f.Name, "test.") {
+			s = Check
+		}
+	})
+	return s
+}
+
+// StartsNode skips t under `go test -short`. The harnesses call it, so only a test that opens a replica itself must.
+func StartsNode(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("-short starts no node")
+	}
+}
+
+// StartsProcess is StartsNode for a node in another process. Under the race detector, such a test belongs to the
+// nightly suite: real time passes in it, and the detector slows each of its processes several times.
+func StartsProcess(t testing.TB) {
+	t.Helper()
+	StartsNode(t)
+	if RaceDetector() {
+		Need(t, Nightly, "processes under the race detector")
+	}
 }
 
 // Need skips t unless this run contains the suite s. The message names the rows of docs/internals/tests.md that the

@@ -99,7 +99,10 @@ func (f *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uin
 
 // TestG01Leases: whatever members do, no record is held by two at once, none is handed out that is settled, a delivery
 // that was followed by another never counts, and in the end every record was handed out and is settled.
-func TestG01Leases(t *testing.T) { checkLeases(t, rules{}) }
+func TestG01Leases(t *testing.T) {
+	suite.Need(t, suite.Check)
+	checkLeases(t, rules{})
+}
 
 // TestKeyOrder: the same holds with order by key. In addition, no record is leased before all earlier ones of its key
 // are settled.
