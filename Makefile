@@ -7,10 +7,10 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
-CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients tls kafka browser
-FULL    += celery life soak compose fuzz
-NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
+CHECK   := fmt tidy vet demo test texts smoke
+FULL    := workflows style staticcheck errcheck vuln static slow race modules clients tls kafka browser celery life
+FULL    += compose
+NIGHTLY := vuln short race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += celery-long soak-long fuzz-long
 
 # The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
@@ -25,17 +25,24 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/decisions/0270-time-of-the-checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) race-long celery-long soak-long fuzz-long
+SHARED := $(CHECK) $(FULL) short race-long celery-long soak soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 
 # Everything that users install, and every slower check, uses the toolchain that go.mod pins. The parts of `make check`
 # use whichever Go the environment selects.
 TOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
-build release fix mutants $(FULL) $(NIGHTLY): export GOTOOLCHAIN := $(TOOLCHAIN)
+build release fix mutants soak fuzz $(FULL) $(NIGHTLY): export GOTOOLCHAIN := $(TOOLCHAIN)
+
+# Only `make nightly` draws new seeds, so that the result of the other checks depends on the change alone.
+$(CHECK) $(FULL): export WAXWING_TEST_SEED ?= 1
+$(CHECK) $(FULL): export RAPID_SEED ?= 1
 
 # TEST is go test, with a line for each test that was skipped.
-TEST := $(BIN)/report $(GO) test
+TEST := $(abspath $(BIN))/report $(GO) test
+
+# All packages. The longest start first, so that the others fill their pauses.
+PACKAGES := ./test/e2e ./cluster ./cluster/integration ./broker/integration ./...
 
 UNTRACKED := git ls-files --others --exclude-standard
 
@@ -46,7 +53,8 @@ ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards2551
 RACE       := $(TEST) -race $(ARITHMETIC:%=-gcflags=%=-race=false)
 RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 GOEXPERIMENT=nosizespecializedmalloc
 
-.PHONY: build man release version check full nightly fix packages report mutants bench peers clean $(CHECK) $(FULL) $(NIGHTLY)
+.PHONY: build man release version check full nightly fix packages report mutants bench peers soak fuzz clean
+.PHONY: $(CHECK) $(FULL) $(NIGHTLY)
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
@@ -64,14 +72,14 @@ release: ## everything that users install, in dist/; PLATFORMS=linux/amd64 and L
 version: ## writes VERSION=v1.2.3 into the binary, the chart, the Go modules and the libraries
 	$(GO) run -C deploy/release . -version '$(VERSION)' version
 
-check: ## what a merge needs, with fixed seeds
-	@WAXWING_TEST_SEED=1 RAPID_SEED=1 .ci/parts $(or $(PARTS),$(CHECK))
+check: ## what a merge needs
+	@.ci/parts $(or $(PARTS),$(CHECK))
 
-full: ## what must pass before an issue is resolved
-	@.ci/parts $(or $(PARTS),$(FULL))
+full: ## what must pass before an issue is resolved; after a stop it goes on where it was
+	@.ci/parts --remember $(BIN)/full $(or $(PARTS),$(FULL))
 
-nightly: ## the tests that take hours
-	@.ci/parts $(or $(PARTS),$(NIGHTLY))
+nightly: ## the tests that take hours; it goes on likewise
+	@.ci/parts --remember $(BIN)/nightly $(or $(PARTS),$(NIGHTLY))
 
 fix: ## applies go mod tidy, go fix and gofmt to all modules
 	@set -e; for m in $(ALL_MODULES); do $(GO) mod tidy -C $$m; done
@@ -107,6 +115,9 @@ test: report ## the README's second command, and the slower tests of the suite c
 	WAXWING_SUITE=check $(TEST) -p 3 -timeout 30m ./...
 	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
 
+texts: report ## the tests of pages that lie in nested modules
+	$(TEST) -C test/kafkaclients -run '^TestThePageListsTheDifferences$$' ./oracle
+
 smoke: report
 	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./test/e2e
 
@@ -131,34 +142,36 @@ vuln: ## known vulnerabilities in the program
 	$(GO) build -ldflags=-w -o $(BIN)/waxwing-symbols ./cmd/waxwing
 	@.ci/vuln $(BIN)/waxwing-symbols
 
-architecture: report ## the structure of the project, its comments and lines, and its types on other platforms
-	WAXWING_SUITE=full $(TEST) ./test/architecture
-
 static: ## the static binary for linux/amd64
 	GOOS=linux GOARCH=amd64 $(STATIC) -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
 	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
 
-race: report ## suites 1 and 2, with the race detector; the longest packages start first
-	WAXWING_SUITE=full $(RACE_ENV) .ci/race './test/e2e ./cluster ./...' $(RACE) -p 3 -timeout 120m
+slow: report ## the full suite
+	WAXWING_SUITE=full .ci/packages '$(PACKAGES)' $(TEST) -p 3 -timeout 90m
 
-# test_module vets and tests a nested module, without the race detector.
-test_module = $(GO) vet -C $(1) ./... && WAXWING_SUITE=full $(TEST) -C $(1) -timeout 60m ./...
+race: report ## the race detector, for the tests within one process
+	WAXWING_SUITE=check $(RACE_ENV) .ci/packages '$(PACKAGES)' $(RACE) -p 3 -timeout 90m
+
+# test_module vets a nested module, and runs its full suite or the one in the second argument.
+test_module = (cd $(1) && $(GO) vet ./... && \
+	WAXWING_SUITE=$(or $(2),full) $(CURDIR)/.ci/packages ./... $(TEST) -count=1 -timeout 60m)
 
 modules: report ## the nested modules that have no part of their own
+	$(GO) vet -C test/soak .
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
 
-clients: ## the Python and TypeScript libraries: lint, types, their own tests, and the suite that they share with Go
+clients: report ## the Python and TypeScript libraries: lint, types, their own tests, and the suite that they share with Go
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
-	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check
-	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/typescript/check
-	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(GO) test -v -timeout 1h -parallel 4 ./test/clients -clients
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step python client/python/check
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step typescript client/typescript/check
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(TEST) -timeout 1h -parallel 4 ./test/clients -clients
 
 celery: ## Celery's workers on three nodes under faults, and kombu's own tests; ONLY=words selects tests
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check tests/celery_system -k '$(ONLY)'
 
-tls: ## rustls, OpenSSL, GnuTLS, Java, Node and Chromium connect with the certificates of pki init
-	$(GO) test -v -timeout 30m ./test/tlslibraries -tls
+tls: report ## rustls, OpenSSL, GnuTLS, Java, Node and Chromium connect with the certificates of pki init
+	$(TEST) -timeout 30m ./test/tlslibraries -tls
 
 kafka: report ## the matrix of Kafka clients
 	$(call test_module,test/kafkaclients)
@@ -169,29 +182,25 @@ browser: report ## the web page in Chromium
 life: report ## one cluster from `cluster init` to a restore, by the pages; STAGES=regex selects stages; needs root
 	$(TEST) -timeout 1h -run '^TestClusterLife$$' ./test/e2e -life='$(or $(STAGES),.)'
 
-soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=failover or restore chooses how it ends
-	$(GO) vet -C test/soak .
-	$(GO) test -C test/soak -v -timeout 0 . -soak.time $(SOAKTIME) -soak.ending '$(SOAKENDING)'
-
 compose: static ## the compose file, with the real binary; as root it starts a Docker engine if none runs
 	@.ci/compose
 
-fuzz: ## every fuzz target for FUZZTIME
-	@.ci/fuzz $(FUZZTIME)
-
 # The parts of `make nightly`.
 
-race-long: report ## suites 1 to 3
-	WAXWING_SUITE=nightly $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
+short: ## go test -short starts no node
+	@.ci/short
+
+race-long: report ## the nightly suite with new seeds, and the race detector in every process
+	WAXWING_SUITE=nightly $(RACE_ENV) .ci/packages '$(PACKAGES)' $(RACE) -timeout 6h
 
 cross: static ## one static binary for each platform we serve
 	GOOS=linux GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
 	GOOS=darwin GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-darwin-arm64 ./cmd/waxwing
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./client
 
-test-peers: ## every job with every broker that is here, for a moment
+test-peers: report ## every job with every broker that is here, for a moment
 	$(GO) vet -C bench/peers ./...
-	.ci/rabbitmq $(GO) test -C bench/peers -timeout 30m ./...
+	.ci/rabbitmq $(TEST) -C bench/peers -timeout 30m ./...
 
 test-release: ## builds the release twice, and installs the deb under systemd; needs root
 	$(GO) vet -C deploy/release .
@@ -200,15 +209,15 @@ test-release: ## builds the release twice, and installs the deb under systemd; n
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
 	WAXWING_SUITE=nightly $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
 
-kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
-	WAXWING_SUITE=nightly $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./...
+kafka-clients: report ## the matrix of Kafka clients, and the whole test suite of franz-go
+	$(call test_module,test/kafkaclients,nightly)
 
 kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first
 	WAXWING_SUITE=nightly $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs
 
 s3: ## the archive and the tier against versitygw, which is compiled first, and against SeaweedFS
 	$(GO) vet -C test/s3 .
-	$(GO) test -C test/s3 -count=1 -v -timeout 1h .
+	.ci/step versitygw $(GO) test -C test/s3 -count=1 -v -timeout 1h .
 	@.ci/seaweedfs $(GO) test -C test/s3 -count=1 -v -timeout 1h .
 
 celery-long: ## jobs of an hour
@@ -220,7 +229,14 @@ soak-long:
 fuzz-long:
 	@.ci/fuzz 10m -fuzz=Fuzz
 
-# No check runs these.
+# No check runs these as they are.
+
+soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=failover or restore chooses how it ends
+	$(GO) vet -C test/soak .
+	$(GO) test -C test/soak -v -timeout 0 . -soak.time $(SOAKTIME) -soak.ending '$(SOAKENDING)'
+
+fuzz: ## every fuzz target for FUZZTIME
+	@.ci/fuzz $(FUZZTIME)
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_SUITE=nightly $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant

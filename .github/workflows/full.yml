@@ -8,6 +8,11 @@ jobs:
   full:
     runs-on: ubuntu-latest
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix: # the parts of FULL in the Makefile; compose has its own job
+        part: [workflows, style, staticcheck, errcheck, vuln, static, slow, race, modules, clients, tls, kafka, browser,
+          celery, life]
     container:
       image: golang:1.26-bookworm
       options: --privileged # power cuts and small disks mount file systems
@@ -21,7 +26,7 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=full
-      - run: make full
+      - run: make full PARTS=${{ matrix.part }}
   compose: # the container has no Docker engine
     runs-on: ubuntu-latest
     timeout-minutes: 30
@@ -33,4 +38,4 @@ jobs:
         with:
           go-version-file: go.mod
       - run: sudo make packages FOR=compose
-      - run: make compose
+      - run: make full PARTS=compose

@@ -12,8 +12,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
-        part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, kafka-programs, s3,
-          celery-long, soak-long, fuzz-long]
+        part: [vuln, short, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, kafka-programs, s3,
+          celery-long, soak-long]
+        include: # all fuzz targets would exceed it, too
+          - {part: fuzz-long, half: 1}
+          - {part: fuzz-long, half: 2}
     container:
       image: golang:1.26-bookworm
       options: --privileged # power cuts and small disks mount file systems
@@ -29,4 +32,4 @@ jobs:
       - run: make packages FOR=nightly
       - uses: mamba-org/setup-micromamba@v2 # for SeaweedFS and RabbitMQ
         if: matrix.part == 's3' || matrix.part == 'test-peers'
-      - run: make nightly PARTS=${{ matrix.part }}
+      - run: make nightly PARTS=${{ matrix.part }} HALF=${{ matrix.half }}

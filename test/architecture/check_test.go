@@ -17,30 +17,43 @@ import (
 func write(t *testing.T, files map[string]string) string {
 	dir := t.TempDir()
 	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return dir
 }
 
-// TestPartsGoOnAfterAFailure: .ci/parts runs every part, ends with the result of each, and fails if one has.
-func TestPartsGoOnAfterAFailure(t *testing.T) {
-	for _, program := range []string{"bash", "make"} {
+// script returns the path of a script in .ci, or skips the test if that could not run.
+func script(t *testing.T, name string) string {
+	suite.Need(t, suite.Check)
+	for _, program := range []string{"bash", "make", "git"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(program, " is not installed")
 		}
 	}
 
+	path, err := filepath.Abs(filepath.Join(root, ".ci", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// TestPartsGoOnAfterAFailure: .ci/parts runs every part, ends with the result of each, and fails if one has.
+func TestPartsGoOnAfterAFailure(t *testing.T) {
 	dir := write(t, map[string]string{"Makefile": "bad:\n\t@false\ngood:\n\t@true\n" +
 		"absent:\n\t@echo SKIP absent: no engine\npartial:\n\t@echo SKIP p TestX: needs root\n"})
-	script, _ := filepath.Abs(filepath.Join(root, ".ci/parts"))
 	for parts, want := range map[string]string{
 		"bad good absent partial": `bad +FAILED .*\ngood +passed .*\nabsent +skipped .*no engine\n` +
 			`partial +passed .*\n +SKIP p TestX: needs root\nFAILED: bad\n$`,
 		"good absent": `good +passed .*\nabsent +skipped .*no engine\n$`,
 	} {
-		cmd := exec.Command("bash", append([]string{script}, strings.Fields(parts)...)...)
+		cmd := exec.Command("bash", append([]string{script(t, "parts")}, strings.Fields(parts)...)...)
 		cmd.Dir, cmd.Env = dir, []string{"PATH=" + os.Getenv("PATH")}
 		out, err := cmd.CombinedOutput()
 		if (err != nil) != strings.Contains(parts, "bad") || !regexp.MustCompile(want).Match(out) {
@@ -79,5 +92,23 @@ func TestMakefileNamesWhatExists(t *testing.T) {
 	}
 	if len(names) < 5 {
 		t.Errorf("only %d names found", len(names))
+	}
+}
+
+func TestWorkflowsRunEveryPart(t *testing.T) {
+	words := func(file, pattern string) (list []string) {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(maps.Collect(files(t, file))[file], -1) {
+			list = append(list, regexp.MustCompile(`[\w-]+`).FindAllString(m[1], -1)...)
+		}
+		slices.Sort(list)
+		return slices.Compact(list)
+	}
+
+	for _, check := range []string{"full", "nightly"} {
+		want := words("Makefile", `\n`+strings.ToUpper(check)+` +[:+]=(.*)`)
+		got := words(".github/workflows/"+check+".yml", `(?:part: |PARTS=)(\[[^]]*|[\w-]+)`)
+		if len(want) == 0 || !slices.Equal(got, want) {
+			t.Errorf("the workflow %s runs %v, want %v", check, got, want)
+		}
 	}
 }

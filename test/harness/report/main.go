@@ -13,10 +13,11 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path"
 	"slices"
 	"strings"
 )
+
+const module = "github.com/waxwing-mq/waxwing/"
 
 func main() {
 	if err := run(os.Args[1], os.Args[2:]); err != nil {
@@ -62,7 +63,7 @@ func report(w io.Writer, events io.Reader) {
 			held[e.Package] = append(held[e.Package], e)
 		case e.Action == "run":
 			delete(ended, [2]string{e.Package, e.Test}) // with -count, it runs again
-		case e.Action == "pass", e.Action == "skip", e.Action == "fail" && e.Test == "":
+		case e.Action == "pass", e.Action == "skip", e.Action == "fail":
 			held[e.Package] = end(w, e, held[e.Package])
 		}
 
@@ -76,7 +77,7 @@ func report(w io.Writer, events io.Reader) {
 func end(w io.Writer, e event, held []event) []event {
 	var own []string
 	for _, h := range held {
-		if h.Test == e.Test || e.Action == "fail" { // with the tests that a crash has interrupted
+		if h.Test == e.Test || e.Action == "fail" && e.Test == "" { // with the tests that a crash has interrupted
 			own = append(own, h.Output)
 		}
 	}
@@ -88,7 +89,7 @@ func end(w io.Writer, e event, held []event) []event {
 		fmt.Fprint(w, own[len(own)-1])
 	case e.Action == "skip" && e.Test != "":
 		if reason := own[max(len(own)-2, 0)]; !strings.Contains(reason, "WAXWING_SUITE=") {
-			fmt.Fprintf(w, "SKIP %s %s: %s\n", path.Base(e.Package), e.Test, strings.TrimSpace(reason))
+			fmt.Fprintf(w, "SKIP %s %s: %s\n", strings.TrimPrefix(e.Package, module), e.Test, strings.TrimSpace(reason))
 		}
 	}
 
