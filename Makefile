@@ -17,6 +17,11 @@ NIGHTLY += celery-long soak-long fuzz-long
 # standby, a restore from the archive, and a Kafka client.
 SMOKE := TestScripts|TestC01KillNineOfThree|TestC02PowerCut|TestStandbyPage|TestArchivePage|TestDevKcat
 
+# make would find nothing to do for the name of a folder, and so pass.
+ifneq ($(filter-out $(CHECK) $(FULL) $(NIGHTLY),$(PARTS)),)
+$(error PARTS may name only these: $(sort $(CHECK) $(FULL) $(NIGHTLY)))
+endif
+
 FUZZTIME ?= 2s
 SOAKTIME ?= 3m
 
@@ -91,6 +96,7 @@ if_packages = test -z "$$($(GO) list -C $(1) ./... 2>/dev/null)" ||
 
 packages: ## installs the Debian packages for FOR=check, full, nightly or compose; needs root
 	@.ci/install $(or $(FOR),full)
+	@rm -rf $(BIN)/full $(BIN)/nightly # tests that were skipped may run now
 
 report:
 	@$(GO) build -o $(BIN)/ ./test/harness/report
@@ -200,7 +206,7 @@ cross: static ## one static binary for each platform we serve
 
 test-peers: report ## every job with every broker that is here, for a moment
 	$(GO) vet -C bench/peers ./...
-	.ci/rabbitmq $(TEST) -C bench/peers -timeout 30m ./...
+	.ci/rabbitmq $(TEST) -C bench/peers -count=1 -timeout 30m ./...
 
 test-release: ## builds the release twice, and installs the deb under systemd; needs root
 	$(GO) vet -C deploy/release .

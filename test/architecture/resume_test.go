@@ -74,7 +74,8 @@ func TestPartsResumeAfterAStop(t *testing.T) {
 	commit, _ := c.shell("git rev-parse HEAD")
 	c.set("bin/b", "")
 	c.check("b c", true, `(?s)results for commit `+commit[:12]+`,.*`+
-		`\na +passed +\d+ s, remembered [^\n]*\n +SKIP p TestX: needs root\nb +passed +\d+ s\nc +passed +\d+ s\n$`)
+		`\na +passed +\d+ s, remembered [^\n]*\n +SKIP p TestX: needs root\n`+
+		`b +passed +\d+ s, resumed after a stop\nc +passed +\d+ s\n$`)
 	c.check("", true, `c +passed .* remembered`)
 }
 
@@ -102,6 +103,11 @@ func TestPartsRunAgainAfterAChange(t *testing.T) {
 
 	c.env = append(c.env, "STAGES=some")
 	c.check("a b c", true, `\nwith STAGES=some\n`)
+
+	// This is what `go env -w` writes.
+	c.set("bin/goenv", "GOFLAGS=-short")
+	c.env = append(c.env, "GOFLAGS=", "GOENV="+filepath.Join(c.dir, "bin/goenv"))
+	c.check("a b c", true, `\nwith GOFLAGS=.*-short`)
 }
 
 func TestPartsRememberNoFalseSuccess(t *testing.T) {
@@ -128,4 +134,16 @@ func TestLongPartsResumeByPackageAndStep(t *testing.T) {
 
 	c.set("x/x_test.go", "package x // changed")
 	c.check("a one m/x m/y b c", true, ``)
+}
+
+func TestAStepThatPassedAfterAnEditRunsAgain(t *testing.T) {
+	const step = `"$SCRIPTS/step" one grep -q edited go.mod; `
+
+	c := newCheckout(t)
+	c.set("bin/a", "echo module edited >go.mod; "+step+stopTheCheck)
+	c.check("a", false, `ok  \tone`)
+
+	c.set("go.mod", "module m")
+	c.set("bin/a", step)
+	c.check("a b c", false, `FAILED: a\n$`)
 }
