@@ -40,7 +40,9 @@ func (f Files) checkSuccessor(chainPEM []byte) error {
 
 	old, next := present[0], issued[0]
 	now := time.Now()
-	signed := next.NotAfter.Add(-identity.Lifetime(next))
+
+	// Certificates count whole seconds. This is the latest moment at which the issuer can have signed.
+	signed := next.NotAfter.Add(time.Second - identity.Lifetime(next))
 
 	worse := ValidAt(old, now) && !ValidAt(next, now) && next.NotAfter.Before(old.NotAfter)
 	canWait := !IsUrgent(old, signed) && bytes.Equal(old.RawIssuer, next.RawIssuer) // an old CA may be retired soon

@@ -73,6 +73,26 @@ func TestHolderKeepsAWorkingCertificate(t *testing.T) {
 	}
 }
 
+// Certificates count whole seconds, so one that is signed just after another has expired seems to be signed in time.
+func TestRenewalInTheSecondOfExpiryBlamesNoClock(t *testing.T) {
+	at(t, 900*time.Millisecond, func(t *testing.T) {
+		pki, files := newFiles(t)
+		old := pki.Must(ca.Request{Name: "orders", TTL: time.Millisecond})
+		next := pki.Must(ca.Request{Name: "orders", TTL: time.Second})
+		must(t, files.Write(old.CertPEM, old.KeyPEM))
+		must(t, os.WriteFile(identity.NewKeyFile(files.Key), next.KeyPEM, 0o600))
+
+		holder := renew.Holder{Files: files, Ask: func(*protocol.CertRequest) (*protocol.CertIssued, error) {
+			return &protocol.CertIssued{Chain: next.CertPEM}, nil
+		}}
+		must(t, holder.Renew())
+
+		if got, want := serial(t, files), next.Leaf.SerialNumber.String(); got != want {
+			t.Errorf("got the serial %s, want the new one, %s", got, want)
+		}
+	})
+}
+
 func TestFallBackExchangesOnlyPairsOfOneLineage(t *testing.T) {
 	pki, files := newFiles(t)
 	fallBack := func(wantDone bool, want *ca.Issued) {
