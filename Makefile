@@ -17,6 +17,10 @@ NIGHTLY += celery-long soak-long fuzz-long
 # standby, a restore from the archive, and a Kafka client.
 SMOKE := TestScripts|TestC01KillNineOfThree|TestC02PowerCut|TestStandbyPage|TestArchivePage|TestDevKcat
 
+# The tests of the full suite that compare the program with a page or a table, and take only seconds.
+TEXTS := TestCommandsAtTheirLimits|TestDocumentedCommands|TestReadmeCommands|TestReadmeWorker|TestReadmeCompanyCA
+TEXTS := $(TEXTS)|TestDevPages|TestApplyPage|TestCertificatePage|TestEnrolmentPage
+
 # make would find nothing to do for the name of a folder, and so pass.
 ifneq ($(filter-out $(CHECK) $(FULL) $(NIGHTLY),$(PARTS)),)
 $(error PARTS may name only these: $(sort $(CHECK) $(FULL) $(NIGHTLY)))
@@ -121,7 +125,8 @@ test: report ## the README's second command, and the slower tests of the suite c
 	WAXWING_SUITE=check $(TEST) -p 3 -timeout 30m ./...
 	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
 
-texts: report ## the tests of pages that lie in nested modules
+texts: report ## the tests of pages and tables that the suite check lacks
+	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(TEXTS))$$' ./test/e2e ./broker/integration
 	$(TEST) -C test/kafkaclients -run '^TestThePageListsTheDifferences$$' ./oracle
 
 smoke: report

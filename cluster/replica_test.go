@@ -122,7 +122,7 @@ func BenchmarkPropose(b *testing.B) {
 // answer.
 func TestShutdownAnswersEverything(t *testing.T) {
 	suite.StartsNode(t)
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	for range suite.Pick(5, 15, 200) {
 		n, err := clustertest.Open(t.Context(), t.TempDir(), func(err error) { t.Errorf("fail-stop: %v", err) })
 		if err != nil {

@@ -288,7 +288,7 @@ func TestLows(t *testing.T) {
 // TestReadersDuringRetention reads at random while segments are rotated, trimmed, merged and deleted: every read is
 // right, or says that the offset was trimmed.
 func TestReadersDuringRetention(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	l := open(t, storage.Options{TailBytes: 100_000})
 	ctx, stop := context.WithCancel(t.Context())
 	var work sync.WaitGroup

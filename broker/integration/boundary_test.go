@@ -102,7 +102,7 @@ func boundaries() []boundary {
 // TestRequestsBelowAtAndAboveTheirLimits sends them through a follower, so that what one node accepts must also pass
 // its link, the leader and every state machine. Limits on a number of things have tests that add them one by one.
 func TestRequestsBelowAtAndAboveTheirLimits(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		cluster := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
 		follower := cluster.Followers()[0]

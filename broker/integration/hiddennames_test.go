@@ -23,7 +23,7 @@ import (
 // and at another node. Two worlds of equal names, "here" and "gone", differ in the foreign topics and groups alone. New
 // kinds and fields are covered automatically.
 func TestA10SameAnswers(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // the nodes tell the leader what they know
 		ids := leaderFirst(s)

@@ -264,7 +264,7 @@ func kafkaCodes(a kmsg.Response) (codes []string) {
 
 // TestProtocolsNeedTheSameRightAndWriteTheSameLine sends each operation with each verb, to one broker per protocol.
 func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	calls, kafkaRights := map[string]api.Call{}, map[int16]session.Right{}
 	for _, c := range web.Calls() {
 		calls[c.Name] = c

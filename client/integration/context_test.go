@@ -184,7 +184,7 @@ func declaredCalls(t *testing.T) (names []string) {
 // TestContextOfEveryCall: while the broker is silent, every call returns when its context ends, with the same error.
 // The end of a context ends nothing that its call has opened.
 func TestContextOfEveryCall(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	declared, cause := declaredCalls(t), errors.New("the cause")
 	for name, end := range map[string]struct {
 		after time.Duration

@@ -27,7 +27,7 @@ type storm struct {
 // other nodes lead or are killed. Every record is acknowledged in the end, none is skipped, and settling a superseded
 // delivery never counts.
 func TestG01Storm(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	for seed := range uint64(suite.Pick(1, 2, 50)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, s *testCluster) { runStorm(s, rand.New(rand.NewPCG(seed, 0))) })

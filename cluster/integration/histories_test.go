@@ -472,8 +472,8 @@ func (r *historyRun) check(t *testing.T, seed int) []history.Op {
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, "history.json"), data, 0o600)
 		}
-		t.Errorf("the history is in %s (%v); again: go test ./cluster/integration -run '^%s$'; "+
-			"of R-01 also: -history.seed %d", dir, err, t.Name(), seed)
+		t.Errorf("the history is in %s (%v); again: WAXWING_SUITE=%v go test ./cluster/integration -run '^%s$'; "+
+			"of R-01 also: -history.seed %d", dir, err, max(suite.Current(), suite.Check), t.Name(), seed)
 	}
 
 	return ops

@@ -291,7 +291,7 @@ func TestADamagedObjectIsCorruptAndAnotherBucketIsNot(t *testing.T) {
 // Ten random readers have exhausted the memory of Redpanda (redpanda#6111). Here each reader advances, although the
 // cache is much smaller than what they want, and nothing is downloaded again and again.
 func TestManyReadersShareASmallCache(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	withSite(t, brokertest.Options{}, 2<<20, func(s *tierSite) {
 		const topics, records, size = 40, 100, 10_000
 		var names []string

@@ -44,6 +44,11 @@ func (f *fixture) write(name string, text []byte, mode os.FileMode) string {
 	if err := os.WriteFile(path, text, mode); err != nil {
 		f.t.Fatal(err)
 	}
+
+	// The umask may have removed permissions that the case is about.
+	if err := os.Chmod(path, mode); err != nil {
+		f.t.Fatal(err)
+	}
 	return path
 }
 

@@ -305,7 +305,7 @@ func TestDocumentLimits(t *testing.T) {
 
 // TestSubjectsConcurrently: the cache of subjects is safe and stays bounded.
 func TestSubjectsConcurrently(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	p := compile(t, manyRules(100))
 	var was, is runtime.MemStats
 	runtime.GC()

@@ -171,7 +171,7 @@ func TestRecode(t *testing.T) {
 // TestMalformed: a truncated frame and an unknown version each give their own error, and change nothing visible. An
 // unreadable command is refused, so every node can apply its entry, any number of times.
 func TestMalformed(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	apply := func(b []byte) error {
 		m := state.New(state.Limits{})
 		var e state.Effects

@@ -66,7 +66,7 @@ func alertRules(t *testing.T) []alertRule {
 
 // TestAlertRules runs the unit tests of the rules. Each rule needs one in which it fires, and must say what to do.
 func TestAlertRules(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	t.Parallel()
 	tests := deployFile(t, "prometheus/alerts_test.yml")
 	for _, r := range alertRules(t) {
@@ -75,6 +75,7 @@ func TestAlertRules(t *testing.T) {
 		}
 	}
 
+	suite.Need(t, suite.Full) // `make check` installs no Prometheus.
 	needPrometheus(t, "promtool")
 	promtool := exec.CommandContext(t.Context(), "promtool", "test", "rules", "../../deploy/prometheus/alerts_test.yml")
 	if out, err := promtool.CombinedOutput(); err != nil {

@@ -93,8 +93,8 @@ func countConsumerProtocolGroups(log string) int {
 }
 
 // wantPassed runs tests of franz-go and returns their output. None may fail, and the named ones may not be skipped.
-func wantPassed(t *testing.T, suite *exec.Cmd, names ...string) string {
-	out, err := suite.CombinedOutput()
+func wantPassed(t *testing.T, tests *exec.Cmd, names ...string) string {
+	out, err := tests.CombinedOutput()
 	t.Logf("%s", regexp.MustCompile(`(?m)^(=== |.*\[INFO\] |.*: deleting (topic|group) ).*\n`).ReplaceAll(out, nil))
 	if err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func (g *Group) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror
 	return nil
 }
 
-// VisiblePartitions is CommitPartitions for a caller that only reads offsets. It does not wait for the leader.
+// VisiblePartitions is CommitPartitions for a caller that reads or deletes offsets. It does not wait for the leader.
 func (g *Group) VisiblePartitions(text string) ([]topic.PartitionID, *apierror.Error) {
 	noWait := func() *apierror.Error { return nil }
 	return partitionsOf(g.caller, noWait, text, func(name topic.Name) *apierror.Error {

@@ -25,7 +25,7 @@ import (
 // TestHTTPPage runs all commands of docs/guides/http.md in one shell, against three nodes. The first block reaches a
 // node directly. The others pass a proxy, which checks the responses and notes the calls.
 func TestHTTPPage(t *testing.T) {
-	suite.Need(t, suite.Full)
+	suite.Need(t, suite.Check)
 	for _, tool := range []string{"bash", "curl", "jq"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("install %s to run this test", tool)
