@@ -8,10 +8,14 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test texts smoke
-FULL    := workflows style staticcheck errcheck vuln static slow race modules clients tls kafka browser celery life
-FULL    += compose
+FULL    := workflows style staticcheck errcheck vuln static tls browser modules compose kafka race slow
+FULL    += celery life clients
 NIGHTLY := vuln short race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += celery-long soak-long fuzz-long
+
+# These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
+# together, because they share the tools of Python and Node.
+WAITING := clients celery life
 
 # The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
@@ -85,7 +89,7 @@ check: ## what a merge needs
 	@.ci/parts $(or $(PARTS),$(CHECK))
 
 full: ## what must pass before an issue is resolved; after a stop it goes on where it was
-	@.ci/parts --remember $(BIN)/full $(or $(PARTS),$(FULL))
+	@.ci/parts --remember $(BIN)/full --beside '$(WAITING)' $(or $(PARTS),$(FULL))
 
 nightly: ## the tests that take hours; it goes on likewise
 	@.ci/parts --remember $(BIN)/nightly $(or $(PARTS),$(NIGHTLY))
@@ -102,8 +106,8 @@ packages: ## installs the Debian packages for FOR=check, full, nightly or compos
 	@.ci/install $(or $(FOR),full)
 	@rm -rf $(BIN)/full $(BIN)/nightly # tests that were skipped may run now
 
-report:
-	@$(GO) build -o $(BIN)/ ./test/harness/report
+report: # another part may be using it
+	@$(GO) build -o $(BIN)/report.$$$$ ./test/harness/report && mv $(BIN)/report.$$$$ $(BIN)/report
 
 # The parts of `make check`.
 

@@ -63,7 +63,7 @@ func (c *checkout) check(wantRuns string, wantPass bool, pattern string) {
 	}
 }
 
-const stopTheCheck = "kill -9 $CHECK_PID"
+const stopTheCheck = "kill -9 $CHECK_PID; while kill -0 $CHECK_PID 2>/dev/null; do :; done"
 
 func TestPartsResumeAfterAStop(t *testing.T) {
 	c := newCheckout(t)
@@ -146,4 +146,17 @@ func TestAStepThatPassedAfterAnEditRunsAgain(t *testing.T) {
 	c.set("go.mod", "module m")
 	c.set("bin/a", step)
 	c.check("a b c", false, `FAILED: a\n$`)
+}
+
+func TestPartsRunInTwoQueues(t *testing.T) {
+	// Neither a nor c can end before the other has begun.
+	c := newCheckout(t)
+	c.set("bin/a", "echo hello >bin/pipe")
+	c.set("bin/c", "cat bin/pipe; false")
+
+	out, err := c.shell(`mkfifo bin/pipe; "$SCRIPTS/parts" --remember bin/memory --beside c a b c`)
+	want := regexp.MustCompile(`(?s)\[c\] hello\n.*\na +passed .*\nb +passed .*\nc +FAILED .*\nFAILED: c\n$`)
+	if err == nil || !want.MatchString(out) {
+		t.Errorf("got %v, want a failure and %s in:\n%s", err, want, out)
+	}
 }
