@@ -124,7 +124,7 @@ vet: # it also compiles most of what the other parts need
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
 
-test: report ## the README's second command, and the slower tests of the suite check; they must leave no file in the checkout
+test: report ## the README's second command, with the suite check; the tests must leave no file in the checkout
 	@$(UNTRACKED) >$(BIN)/untracked
 	WAXWING_SUITE=check $(TEST) -p 3 -timeout 30m ./...
 	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
@@ -175,7 +175,7 @@ modules: report ## the nested modules that have no part of their own
 	$(GO) vet -C test/soak .
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
 
-clients: report ## the Python and TypeScript libraries: lint, types, their own tests, and the suite that they share with Go
+clients: report ## the Python and TypeScript libraries: lint, types, their own tests, and those that they share with Go
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step python client/python/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step typescript client/typescript/check

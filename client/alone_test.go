@@ -13,6 +13,7 @@ import (
 // TestCallerWritesRecordThatIsAlone: a program that waits for each record writes it itself, but only where that can
 // neither block it nor split a burst.
 func TestCallerWritesRecordThatIsAlone(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Check)
 	options, stop := devBroker()
 	defer stop()

@@ -396,6 +396,7 @@ func TestDeposedLeaderSendsNothing(t *testing.T) {
 // TestStuckTransferEndsTheNode is hashicorp/raft#696: a transfer waits for ever for a sender that has ended, and raft
 // then refuses every entry whenever this node leads.
 func TestStuckTransferEndsTheNode(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Check)
 	defer func() { // raft's goroutines of that transfer never end
 		if p := recover(); !strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {

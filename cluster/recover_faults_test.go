@@ -118,6 +118,7 @@ var faultsOfRecovery = []string{"raft.append@1", "raft.compact@1", "seal.rename@
 // TestB04RecoverFaults: injects each fault at each step of a recovery. The folder then belongs to the old cluster, or
 // no node starts on it. Another recovery completes it, with the cluster that was decided and all records.
 func TestB04RecoverFaults(t *testing.T) {
+	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	from := survivorDir(t)
 	before := survivor(t, from)

@@ -59,6 +59,7 @@ auto_create:
 
 // TestStart: a broker without a test serves clients, and leaves nothing behind, also if it does not start.
 func TestStart(t *testing.T) {
+	suite.StartsNode(t)
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	if _, err := waxwingtest.Start(waxwingtest.Options{Policy: "typo: 1"}); err == nil {

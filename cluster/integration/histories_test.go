@@ -93,6 +93,7 @@ type historyRun struct {
 
 // runHistory runs a history and checks it.
 func runHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Duration) []history.Op {
+	suite.StartsNode(t)
 	s := &historyRun{timeout: timeout, final: map[string]map[string][]history.Record{}}
 	synctest.Test(t, func(t *testing.T) {
 		s.t, s.random = t, rand.New(rand.NewPCG(uint64(seed), 0))

@@ -240,8 +240,13 @@ func TestLanguageModel(t *testing.T) {
 		t.Fatalf("%d names, %d patterns", len(w.names), len(w.patterns))
 	}
 
+	rounds := suite.Pick(8, 8, 80)
+	if testing.Short() {
+		rounds *= 5 // rapid then runs a fifth of its cases in each.
+	}
+
 	cases, allowed := 0, 0
-	for range suite.Pick(8, 8, 80) {
+	for range rounds {
 		rapid.Check(t, func(rt *rapid.T) {
 			m := drawPolicy(rt, w)
 			p, err := policy.Compile([]byte(m.document()), 1)

@@ -64,6 +64,7 @@ func encrypting(t *testing.T) (start launch.Options, rotate func()) {
 // newHarness prepares power cuts for one broker, or skips the test.
 func newHarness(t *testing.T, start launch.Options, under ...string) (*powercut.Harness, *rand.Rand) {
 	t.Helper()
+	suite.StartsProcess(t)
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
 	}
@@ -169,6 +170,7 @@ func TestC04FirstStartCut(t *testing.T) {
 // newCluster prepares power cuts for three nodes, or skips the test.
 func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cluster {
 	t.Helper()
+	suite.StartsProcess(t)
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
 	}

@@ -65,7 +65,8 @@ func defaultSuite() Suite {
 	return s
 }
 
-// StartsNode skips t under `go test -short`. The harnesses call it, so only a test that opens a replica itself must.
+// StartsNode skips t under `go test -short`. The harnesses call it, so a test must do so only if it opens a replica
+// itself, or if it goes on after a synctest bubble: a skip ends only the bubble.
 func StartsNode(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
