@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -293,5 +294,31 @@ func TestStandbyRecoversWithoutReading(t *testing.T) {
 		if n.Replica.View().IsStandby("n4") {
 			t.Error("it is still a standby")
 		}
+	})
+}
+
+// The leader moves a standby by taking it out of raft's configuration, and adding it again. That also happens about a
+// second after it has joined. The site may be lost between the two entries.
+func TestStandbyRecoversInTheMiddleOfAMove(t *testing.T) {
+	suite.Need(t, suite.Check)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
+		standby := f.addStandby(leader)
+		f.staysStandby("n4", "after it has joined")
+
+		removal := leader.Replica.Raft().RemoveServer("n4", 0, 0)
+		if err := removal.Error(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if last := standby.Replica.Raft().LastIndex(); last != removal.Index() {
+			t.Fatalf("the log of the standby ends at entry %d, want %d", last, removal.Index())
+		}
+		f.stop("n4")
+		f.stopAll()
+
+		recoverFolder(t, f.dir("n4"))
+		f.start("n4", f.joiner("n4", "n1"))
+		f.ready("n4").holds(t, p, 20)
 	})
 }

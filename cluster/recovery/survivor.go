@@ -282,6 +282,15 @@ func (s *Survivor) classify() error {
 	view := s.machine.View()
 	report.Cluster = view.ClusterID()
 
+	// The leader moves a nonvoter by taking it out of raft's configuration, and adding it again. The log may end between
+	// these two entries, and then only the state lists the node.
+	member, _ := view.Member(report.Node)
+	_, configured := raftnode.Find(s.servers, report.Node)
+	if !configured && member.Peer != "" && member.Disk == s.dir.Disk() {
+		s.servers = append(s.servers, raft.Server{ID: raft.ServerID(member.Node), Suffrage: raft.Nonvoter,
+			Address: raftnode.DiskAddress(member.Node, member.Disk, member.Peer)})
+	}
+
 	ownIndex := -1
 	otherVoters := 0
 	for i, server := range s.servers {
@@ -307,7 +316,6 @@ func (s *Survivor) classify() error {
 		}
 	}
 
-	member, _ := view.Member(report.Node)
 	wasStandby := report.Standby && report.State == RecoveryUnfinished // see apply
 	report.Standby = member.Standby || wasStandby
 
