@@ -183,6 +183,27 @@ func (g *KafkaGroup) Offset(id topic.PartitionID) (*CommittedOffset, bool) {
 // Offsets yields the committed offsets, by partition id.
 func (g *KafkaGroup) Offsets() iter.Seq[*CommittedOffset] { return btree.All(&g.offsets) }
 
+// KafkaPositions yields the committed offsets of a group. It then yields the first offset of each partition in which
+// a queue keeps records for the group, and in which the group has no commit.
+func (v *View) KafkaPositions(g *KafkaGroup) iter.Seq[*CommittedOffset] {
+	return func(yield func(*CommittedOffset) bool) {
+		for o := range g.Offsets() {
+			if !yield(o) {
+				return
+			}
+		}
+
+		for _, queue := range v.CountingQueues(g.Name) {
+			for _, id := range queue.Partitions {
+				p, _ := v.Partition(id)
+				if _, committed := g.Offset(id); !committed && !yield(&CommittedOffset{Partition: id, Offset: p.Low}) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // KafkaGroup looks a Kafka group up by name.
 func (v *View) KafkaGroup(name topic.Name) (*KafkaGroup, bool) {
 	return btree.Get(&v.kafkaGroups, name)

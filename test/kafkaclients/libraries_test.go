@@ -188,7 +188,10 @@ func librdkafka(job driver.Job) map[string]string {
 	case driver.Consume:
 		p["group.id"], p["enable.auto.commit"] = job.Topic, "false" // the libraries need a group even to assign
 	case driver.Join:
-		p["group.id"], p["auto.offset.reset"] = job.Topic, "earliest"
+		p["group.id"] = job.Topic
+		if !job.DefaultReset {
+			p["auto.offset.reset"] = "earliest"
+		}
 		p["auto.commit.interval.ms"] = interval
 		if job.ConsumerProtocol {
 			p["group.protocol"] = "consumer"

@@ -43,6 +43,9 @@ func TestMatrixOfMembers(t *testing.T) {
 			{"denied", denied(driver.Join, "write-only")},
 			{"protocol-change", protocolChange},
 		}
+		if l.name != franz.name { // It starts at the first record anyway.
+			rows = append(rows, row{"queue", queueWithDefaults})
+		}
 		if l.consumerProtocol {
 			rows = append(rows, row{"regex-and-range", regexAndRange})
 		}

@@ -35,9 +35,9 @@ func (m *LagMeter) Lag(g *state.Group) (lag uint64, complete bool) {
 	return lag, m.steps < stepsMax
 }
 
-// KafkaLag is Lag for a Kafka group. Only partitions with a committed offset count.
+// KafkaLag is Lag for a Kafka group. Outside its queues, only partitions with a committed offset count.
 func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag uint64, complete bool) {
-	for o := range g.Offsets() {
+	for o := range m.View.KafkaPositions(g) {
 		m.steps++
 		if m.steps >= stepsMax {
 			break

@@ -130,7 +130,7 @@ func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 			figures[string(g.Name)] = f
 		}
 
-		for o := range g.Offsets() {
+		for o := range s.view.KafkaPositions(g) {
 			s.left--
 			if s.left < 0 {
 				f.leftOut = true

@@ -56,6 +56,9 @@ type Fetched struct {
 	From, To int          // the range of this part's bytes in the output of the encoder
 
 	id      topic.PartitionID
+	inQueue bool
+	blocked bool          // The next record is a job that the caller may not read.
+	first   topic.Offset  // where reading begins: Offset or, in a queue, Low if that is later
 	next    topic.Offset  // the offset at which reading continues
 	until   topic.Offset  // where reading stops: End or Stable
 	pending *tier.Pending // set while the next records are on their way from the bucket
@@ -126,7 +129,7 @@ func (f *Fetch) Run(a *session.Access) (release func()) {
 		if p.Fail != nil {
 			c.Node.Metrics.Failed(p.Fail)
 		}
-		pause = max(pause, c.Node.Store.PaceRead(p.id, p.Offset, p.passed))
+		pause = max(pause, c.Node.Store.PaceRead(p.id, p.first, p.passed))
 	}
 
 	if pause > 0 {
@@ -198,7 +201,7 @@ func (f *fetching) enough() bool {
 		return true
 	}
 	return slices.ContainsFunc(f.Parts, func(p FetchPart) bool {
-		stoppedEarly := f.scanned > 0 && p.next < p.until // More records exist than the attempt could return.
+		stoppedEarly := f.scanned > 0 && p.next < p.until && !p.blocked // More records exist than the attempt could return.
 		return p.Fail != nil || stoppedEarly
 	})
 }
@@ -232,7 +235,7 @@ func (f *fetching) watch() (stop func()) {
 	for i := range f.Parts {
 		if p := &f.Parts[i]; p.pending != nil {
 			downloads = append(downloads, p.pending.Then(signal))
-		} else if waiters[p.id] == nil {
+		} else if waiters[p.id] == nil && !p.blocked {
 			waiters[p.id] = &storage.Waiter{Partition: p.id, From: p.next, Wake: signal}
 			if !f.Uncommitted {
 				waiters[p.id].From = f.caller.Node.WakeFrom(p.id, p.next)

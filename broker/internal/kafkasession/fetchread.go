@@ -59,13 +59,21 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	p.id = partition.ID
 	p.Low = partition.Low
 	p.End = partition.Next
-	p.next = p.Offset
+	p.inQueue = t.Spec.Queue
 	p.Stable = min(p.End, f.caller.Node.Replica.View().Stable(p.id))
 	p.until = p.Stable
 	if f.Uncommitted {
 		p.until = p.End
 	}
-	if p.Offset < p.Low || p.Offset > p.End {
+
+	// After "out of range", most clients go to the end, and a queue would delete all its jobs at their next commit.
+	p.first = p.Offset
+	if p.inQueue && p.Offset >= 0 {
+		p.first = max(p.Offset, p.Low)
+	}
+
+	p.next = p.first
+	if p.first < p.Low || p.first > p.End {
 		return errOutOfRange
 	}
 
@@ -91,13 +99,18 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	// Records may have arrived, or a transaction may have ended, during the read. The reported ends must not be below the
 	// records that are returned.
 	p.End = max(p.End, p.next)
-	if !f.Uncommitted && p.next > p.Offset {
+	if !f.Uncommitted && p.next > p.first {
 		p.Stable = max(p.Stable, p.next)
 	}
 
 	// Return the records that were read before an error. The next fetch runs into the error again.
-	if p.next > p.Offset {
+	if p.next > p.first {
 		return nil
+	}
+
+	// The queue has deleted the records during the read. The next fetch begins after them.
+	if p.inQueue && fail != nil && fail.Code() == protocol.CodeTrimmed {
+		return session.ErrBehind
 	}
 	return fail
 }
@@ -120,7 +133,7 @@ func (f *fetching) isNearlyFull(p *FetchPart, maxBytes int) bool {
 
 	// The last batch may be from another partition. Then it says nothing about the limit of this one, and a very large
 	// batch must not keep this one out of an answer that has room for a whole read.
-	if p.next == p.Offset {
+	if p.next == p.first {
 		maxBytes = min(f.MaxBytes, fetchBytesMax)
 		nextBytes = min(nextBytes, session.DeliverBytes)
 	}
@@ -149,6 +162,16 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 	}
 
 	f.scanned += f.reader.Scanned()
+
+	// The client would commit past a record that is left out, and a queue would then delete it.
+	if p.inQueue {
+		if before, at, found := f.reader.CutAtHidden(stored); found {
+			stored = before
+			next = max(at, p.next)
+			p.blocked = true
+		}
+	}
+
 	if stored, _, fail = f.reader.Deliverable(stored); fail != nil {
 		return false, fail
 	}
@@ -165,7 +188,7 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 	}
 
 	p.next = next // This also skips the records at the end that were left out.
-	return true, nil
+	return !p.blocked, nil
 }
 
 // encodeBatch encodes the unexpired records of f.batch from p.next on, and reports whether all of them fit. It advances
@@ -181,7 +204,7 @@ func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *api
 		buf := unpackBuffers.Get().(*[]byte)
 		defer unpackBuffers.Put(buf)
 		fail = f.reader.Corrupt(b.UnpackInto(buf)) // Corrupt returns nil for a nil error.
-	case p.next > p.Offset:
+	case p.next > p.first:
 		// The part has advanced already. Leave the whole batch to the next fetch, instead of unpacking it twice.
 		return false, nil
 	default:

@@ -71,8 +71,7 @@ func (g *Group) DeleteOffsets(ids []topic.PartitionID) (err error) {
 		return fail
 	}
 
-	// Most consumers without an offset begin at the end. So deleting an offset skips jobs as a reset does, and needs the
-	// same right.
+	// Deleting an offset in a queue moves the group as a reset does, and needs the same right.
 	for name := range g.topicsOf(old) {
 		if fail := g.caller.RequireOnQueue(name, g.name); fail != nil {
 			return fail

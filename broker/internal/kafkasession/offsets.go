@@ -141,14 +141,31 @@ func (g *Group) Stored() (*state.KafkaGroup, iter.Seq2[state.Partition, *state.C
 	if !ok {
 		stored = &state.KafkaGroup{Name: g.name}
 	}
-	return stored, VisibleOffsets(g.caller.Subject(), view, stored)
+	return stored, VisibleOffsets(g.caller.Subject(), view, stored.Offsets())
 }
 
-// VisibleOffsets yields the offsets of a Kafka group in the topics that a subject may see, by partition id.
+// QueueStart returns the first offset of a partition, if its topic is a queue. That includes a partition that does not
+// exist yet, and a queue that the first publish will create: a consumer may assign those to itself in advance.
+func (g *Group) QueueStart(name topic.Name, partition uint32) (_ topic.Offset, isQueue bool) {
+	view := g.caller.Node.Replica.View()
+	t, exists := view.Topic(name)
+	if !exists {
+		spec, creates := g.caller.Node.Authority.Policy().AutoCreate(name)
+		return 0, creates && spec.Queue
+	}
+	if partition >= t.Spec.Partitions {
+		return 0, t.Spec.Queue
+	}
+
+	p, _ := view.Partition(t.Partitions[partition])
+	return p.Low, t.Spec.Queue
+}
+
+// VisibleOffsets yields those of the offsets that are in topics which a subject may see.
 func VisibleOffsets(subject *policy.Subject, view *state.View,
-	g *state.KafkaGroup) iter.Seq2[state.Partition, *state.CommittedOffset] {
+	offsets iter.Seq[*state.CommittedOffset]) iter.Seq2[state.Partition, *state.CommittedOffset] {
 	return func(yield func(state.Partition, *state.CommittedOffset) bool) {
-		for o := range g.Offsets() {
+		for o := range offsets {
 			if p, _ := view.Partition(o.Partition); session.MayUse(subject, p.Topic) && !yield(p, o) {
 				return
 			}

@@ -58,12 +58,12 @@ func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.Group
 		Kind: protocol.GroupKafka, CreatedBy: g.kafka.CreatedBy,
 		KafkaInfo: &protocol.KafkaGroupInfo{Protocol: g.kafka.Type.String(), Assignor: g.kafka.Protocol,
 			Epoch: uint32(g.kafka.Generation)},
-		GroupSpec: protocol.GroupSpec{Topics: committedTopics(subject, view, g.kafka, kafkaTopicsShown)}}
+		GroupSpec: protocol.GroupSpec{Topics: kafkaGroupTopics(subject, view, g.kafka, kafkaTopicsShown)}}
 }
 
-// committedTopics returns the topics in which a group has offsets that the subject may see, up to the limit.
-func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, limit int) (names []string) {
-	for p := range kafkasession.VisibleOffsets(subject, view, g) {
+// kafkaGroupTopics returns the topics in which a group has positions that the subject may see, up to the limit.
+func kafkaGroupTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, limit int) (names []string) {
+	for p := range kafkasession.VisibleOffsets(subject, view, view.KafkaPositions(g)) {
 		if i, found := slices.BinarySearch(names, string(p.Topic)); !found {
 			names = slices.Insert(names, i, string(p.Topic))
 		}
@@ -74,13 +74,13 @@ func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGr
 	return names
 }
 
-// kafkaGroupAnswer shows the committed offsets as positions, and counts the stored members.
+// kafkaGroupAnswer shows the positions of a group, and counts the stored members.
 func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view)}
 	a.Info.Unattached = unattachedQueues(subject, view, g.Name)
 	a.Info.Members = protocol.GroupMembers{Known: true, Count: uint64(len(g.Members))}
-	for p, o := range kafkasession.VisibleOffsets(subject, view, g) {
+	for p, o := range kafkasession.VisibleOffsets(subject, view, view.KafkaPositions(g)) {
 		if len(a.Info.Positions) == state.PositionsMax {
 			break
 		}
@@ -93,15 +93,18 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 	})
 	reader := c.Node.Groups.LagReader(view)
 	a.Info.Lag = measureLag(c.Node, view, a.Info.Positions, func(id topic.PartitionID) group.Lag {
-		o, _ := g.Offset(id)
+		o, committed := g.Offset(id)
+		if !committed {
+			o = &state.CommittedOffset{Partition: id}
+		}
 		return reader.Kafka(o)
 	})
 
 	return a
 }
 
-// resetKafkaGroup commits offsets in the topic that m names, or else in all topics in which the group has offsets. The
-// group must have no members, because they keep their positions in memory.
+// resetKafkaGroup commits offsets in the topic that m names, or else in all topics in which the group has positions.
+// The group must have no members, because they keep their positions in memory.
 func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.KafkaGroup,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
@@ -109,7 +112,7 @@ func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.Kafka
 	spec := &state.GroupSpec{Topics: []string{m.Topic}}
 	if _, err := topic.ParseName(m.Topic); err != nil {
 		// One more than the limit makes plannedMoves refuse, instead of resetting only some topics.
-		spec.Topics = committedTopics(c.Subject(), view, g, state.PositionsMax+1)
+		spec.Topics = kafkaGroupTopics(c.Subject(), view, g, state.PositionsMax+1)
 	}
 
 	starts, fail := plannedMoves(c, view, spec, m, plan, func(p state.Partition) topic.Offset {

@@ -156,6 +156,19 @@ func (r *Reader) Expired(b *batch.Batch, record *batch.Record) bool {
 	return b.Expired(record, r.nowMs)
 }
 
+// CutAtHidden returns the batches before the first one that Hides selects, and the offset of that one. Damaged bytes
+// end the search, because they also end every read.
+func (r *Reader) CutAtHidden(stored []byte) (before []byte, at topic.Offset, found bool) {
+	var b batch.Batch
+	for rest, err := batch.Parse(stored, &b); err == nil; rest, err = batch.Parse(rest, &b) {
+		if r.Hides(&b.Meta) {
+			return stored[:len(stored)-len(rest)-len(b.Raw)], b.BaseOffset, true
+		}
+	}
+
+	return stored, 0, false
+}
+
 // Deliverable removes, in place, the batches that the caller must not get: hidden dead letters (see Hides), and batches
 // in which every record has expired. It mostly reads only their headers. It converts the remaining batches to a format
 // that the client knows.

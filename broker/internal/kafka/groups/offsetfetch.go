@@ -124,13 +124,25 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 	ids, fail := g.VisiblePartitions(asked.Topic)
 	t := withoutOffsets(asked, api.Code(fail))
 	for i, p := range asked.Partitions {
-		if p < 0 || int(p) >= len(ids) || r.size.tooLarge() {
+		if fail != nil || p < 0 || r.size.tooLarge() {
 			continue
 		}
-		if o, ok := stored.Offset(ids[p]); ok {
-			t.Partitions[i] = r.partition(p, o)
+
+		var id topic.PartitionID
+		if int(p) < len(ids) {
+			id = ids[p]
 		}
-		r.refuseUnstable(stored, ids[p], &t.Partitions[i])
+
+		answer := &t.Partitions[i]
+		if o, ok := stored.Offset(id); ok {
+			*answer = r.partition(p, o)
+		}
+
+		// Without a valid offset, most clients go to the end. A queue would then delete all its jobs at their next commit.
+		if first, isQueue := g.QueueStart(topic.Name(asked.Topic), uint32(p)); isQueue {
+			answer.Offset = max(answer.Offset, int64(first))
+		}
+		r.refuseUnstable(stored, id, answer)
 	}
 
 	return t

@@ -50,7 +50,9 @@ public class Driver {
         p.put("ssl.truststore.location", job.get("CA").asText());
         p.put("ssl.keystore.type", "PEM");
         p.put("ssl.keystore.location", keystore.toString());
-        p.put("auto.offset.reset", "earliest");
+        if (!job.path("DefaultReset").asBoolean()) {
+            p.put("auto.offset.reset", "earliest");
+        }
         p.put("max.block.ms", TIMEOUT_MS);
         p.put("delivery.timeout.ms", TIMEOUT_MS);
         p.put("default.api.timeout.ms", TIMEOUT_MS);
