@@ -62,9 +62,12 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 			t, exists := view.Topic(name)
 			newer := exists && t.CreatedMs > m.held.newestMs && !slices.Contains(m.held.early, name)
 
-			// A restore can also put an older topic in the place of the one that the member has read.
+			// A restore can also put an older topic in the place of the one that the member has read. A leader that has
+			// not seen the member's topic must assume that.
 			seenMs, seen := g.createdMs[name]
-			replaced := newer || exists && seen && t.CreatedMs != seenMs
+			imp := view.Import(name)
+			restoredUnseen := exists && !seen && imp != nil && imp.ProgressMs >= m.held.newestMs
+			replaced := newer || restoredUnseen || exists && seen && t.CreatedMs != seenMs
 
 			// Without the check of the right, a member could watch for forbidden topics.
 			if replaced && g.coordinator.mayRead(m.Principal)(name) {

@@ -133,3 +133,32 @@ func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {
 		f.want(c.commit(), nil)
 	})
 }
+
+func TestNewLeaderDistrustsATopicThatWasRestoredUnseen(t *testing.T) {
+	for _, restoresFirst := range []bool{true, false} {
+		withTopic(t, func(f *fixture) {
+			older, _ := f.replica.View().Topic("t")
+			f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+			f.pass(time.Second)
+			f.createTopic("t", 1)
+
+			c := f.consumer("", "range")
+			c.take("t")
+			f.apply(state.Encode(&state.DeleteTopic{Name: "t"}))
+
+			if restoresFirst {
+				f.restore(older)
+				f.failOver()
+			} else {
+				f.failOver()
+				f.want(c.heartbeat(), nil)
+				f.restore(older)
+			}
+			f.want(c.commit(), kafkagroup.ErrUnknownMember)
+
+			c.ID = ""
+			c.take("t")
+			f.want(c.commit(), nil)
+		})
+	}
+}
