@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -14,6 +15,9 @@ import (
 // IdempotencyTTL is how long an idempotency key is remembered. Time in which the whole cluster was stopped does not
 // count.
 const IdempotencyTTL = 10 * time.Minute
+
+// newerTopicsSince is the first cluster version that refuses a repeat for a topic that is newer than its key.
+const newerTopicsSince format.ClusterVersion = 2
 
 // idempotencyKey is what the machine remembers of a PlainPublish. It never changes.
 type idempotencyKey struct {
@@ -24,6 +28,9 @@ type idempotencyKey struct {
 	offsets []topic.Offset // one for each batch
 
 	untracedDigest [16]byte // zero if it equals digest
+
+	// nextIncarnation is the incarnation that the next new topic would have got. It is 0 in cluster version 1.
+	nextIncarnation topic.Incarnation
 }
 
 // idempotencyID has a hash of the principal, so that a long name costs no more than a short one.
@@ -64,12 +71,20 @@ func (ks *idempotencyKeys) expire(v *View) {
 }
 
 // deduplicate calls store and remembers its result under the command's idempotency key. If the key is known already, it
-// returns the remembered result instead.
-func (m *Machine) deduplicate(c *PlainPublish, store func() Result) Result {
+// returns the remembered result instead. restorable says that the stored records would return with a restore of their
+// topic.
+func (m *Machine) deduplicate(c *PlainPublish, restorable bool, store func() Result) Result {
 	hash := sha256.Sum256([]byte(c.Publish.Principal))
 	id := idempotencyID{[16]byte(hash[:]), c.Key}
+	checksTopics := m.next.clusterVersion >= newerTopicsSince
+
 	if k := m.keys.byID[id]; k != nil {
-		return k.repeat(c)
+		r := k.repeat(c)
+		if r.Status == StatusDuplicate && checksTopics && k.hasLostTopic(&m.next, c, restorable) {
+			return Result{Status: StatusConflict, Text: "the idempotency key was used before the topic was removed, so " +
+				"its records are gone, and nothing was stored; use a new key"}
+		}
+		return r
 	}
 
 	all := m.limits.IdempotentBatches
@@ -88,9 +103,30 @@ func (m *Machine) deduplicate(c *PlainPublish, store func() Result) Result {
 		for i := range r.Batches {
 			k.offsets[i] = r.Batches[i].Offset
 		}
+		if checksTopics {
+			k.nextIncarnation = m.next.nextIncarnation
+		}
 		m.keys.add(k)
 	}
 	return r
+}
+
+// hasLostTopic reports whether the topic of a repeat was removed after the first use of the key.
+func (k *idempotencyKey) hasLostTopic(v *View, c *PlainPublish, restorable bool) bool {
+	p, exists := v.Partition(c.Publish.Batches[0].Partition) // All batches are for one topic.
+	if !exists {
+		return true
+	}
+
+	t := v.TopicByIncarnation(p.Incarnation)
+	imp := v.Import(t.Name)
+	isRestored := imp != nil && imp.Source.Topic == t.Name
+
+	// A restored topic has a new incarnation, but keeps its creation time.
+	if k.nextIncarnation == 0 || isRestored && restorable {
+		return t.CreatedMs > k.timeMs
+	}
+	return t.Incarnation >= k.nextIncarnation
 }
 
 // repeat answers a later command with the same key.
@@ -118,10 +154,11 @@ func (k *idempotencyKey) item(f *codec.Fields) {
 	codec.List(f, &k.offsets, protocol.FramePartitionsMax,
 		func(f *codec.Fields, at *topic.Offset) { codec.UintMax(f, at, math.MaxInt64) })
 
-	// Without an untraced digest, the item is that of cluster version 1.
-	if k.untracedDigest != [16]byte{} || f.Reading() && !f.Missing() {
+	// The item of cluster version 1 ends here.
+	if k.nextIncarnation != 0 || f.Reading() && !f.Missing() {
 		f.Fixed(k.untracedDigest[:])
-		f.Require(k.untracedDigest != [16]byte{}, codec.ErrRange)
+		codec.Uint(f, &k.nextIncarnation)
+		f.Require(k.nextIncarnation != 0, codec.ErrRange)
 	}
 }
 

@@ -56,7 +56,7 @@ func (m *Machine) plainPublish(c PlainPublish, e *Effects) Result {
 	if c.Key == [16]byte{} {
 		return m.storeAll(&c, e)
 	}
-	return m.deduplicate(&c, func() Result { return m.storeAll(&c, e) })
+	return m.deduplicate(&c, true, func() Result { return m.storeAll(&c, e) })
 }
 
 // storeAll stores all batches or none: it checks every batch before it stores the first.

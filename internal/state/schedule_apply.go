@@ -18,7 +18,7 @@ func (m *Machine) schedule(c schedule, e *Effects) Result {
 	// An idempotency key remembers the offsets of batches and a memo. So the record's id and due time are passed through
 	// those two fields, and moved back afterwards.
 	keyed := &PlainPublish{Key: c.key, Digest: c.digest, UntracedDigest: c.untracedDigest, Publish: c.Publish}
-	r := m.deduplicate(keyed, func() Result {
+	r := m.deduplicate(keyed, false, func() Result {
 		r := m.scheduleRecord(&c, e)
 		r.Batches = []BatchResult{{Offset: r.Offset}}
 		r.Memo = uint64(r.DueMs)
