@@ -21,32 +21,40 @@ func CheckUnprotected(name topic.Name, s *protocol.TopicSpec, action string) err
 // CheckProtection returns an error if a protected topic would lose its protection, or would delete records earlier than
 // before. Both specs must have their defaults filled in.
 func CheckProtection(name topic.Name, old, next *protocol.TopicSpec) error {
-	var action string
-	switch {
-	case !next.Protected:
-		action = "set protected to false"
-	case isTighter(next.MaxAge, old.MaxAge):
-		action = "lower its max_age"
-	case isTighter(next.MaxBytes, old.MaxBytes):
-		action = "lower its max_bytes"
-	case isTighter(next.MaxRecords, old.MaxRecords):
-		action = "lower its max_records"
-	case next.Queue && !old.Queue:
-		action = "make it a queue"
-	case next.Compact && !old.Compact:
-		action = "compact it"
-	case next.Compact && next.MinAge < old.MinAge:
-		action = "lower its min_age"
-	case next.Compact && next.TombstoneAge < old.TombstoneAge:
-		action = "lower its tombstone_age"
-	default:
-		return nil
+	if !next.Protected {
+		return CheckUnprotected(name, old, "set protected to false")
+	}
+	if action := Shortening(old, next); action != "" {
+		return CheckUnprotected(name, old, action)
 	}
 
-	return CheckUnprotected(name, old, action)
+	return nil
 }
 
-// isTighter reports whether the limit next allows less than old. 0 means no limit.
-func isTighter[T uint64 | time.Duration](next, old T) bool {
+// Shortening names a change after which a topic would delete records earlier than before, such as "lower its max_age".
+// It returns "" if there is none. Both specs must have their defaults filled in.
+func Shortening(old, next *protocol.TopicSpec) string {
+	switch {
+	case IsTighter(next.MaxAge, old.MaxAge):
+		return "lower its max_age"
+	case IsTighter(next.MaxBytes, old.MaxBytes):
+		return "lower its max_bytes"
+	case IsTighter(next.MaxRecords, old.MaxRecords):
+		return "lower its max_records"
+	case next.Queue && !old.Queue:
+		return "make it a queue"
+	case next.Compact && !old.Compact:
+		return "compact it"
+	case next.Compact && next.MinAge < old.MinAge:
+		return "lower its min_age"
+	case next.Compact && next.TombstoneAge < old.TombstoneAge:
+		return "lower its tombstone_age"
+	}
+
+	return ""
+}
+
+// IsTighter reports whether the limit next allows less than old. 0 means no limit.
+func IsTighter[T uint64 | time.Duration](next, old T) bool {
 	return next != 0 && (old == 0 || next < old)
 }

@@ -201,6 +201,9 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	if err := cmp.Or(err, m.next.checkFilters(&spec, &old.Spec, &c.Rights)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+	if err := (protector{m}).checkGroupSettings(old, &spec); err != nil {
+		return protectionRefusal(err)
+	}
 
 	// Views share the old group, so a copy is changed. Its memory is charged to the creator, not to the caller.
 	g := *old

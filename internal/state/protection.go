@@ -1,6 +1,8 @@
 package state
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -41,12 +43,52 @@ func (t *Topic) CheckSkipping() error {
 	return setting.CheckUnprotected(t.Name, &t.Spec, "skip records, which this queue would delete")
 }
 
+// CheckDeadLetters returns an error if a topic has dead letters of a protected queue. The queue keeps a dead job only
+// as long as its dead letter. action says what the caller wants to do with the topic, such as "remove it".
+func (v *View) CheckDeadLetters(name topic.Name, action string) error {
+	return v.checkDeadLetters(name, action, everyDeadLetter)
+}
+
+func everyDeadLetter(*Group, deadLetterRef) bool { return true }
+
+// checkDeadLetters is CheckDeadLetters for the dead letters that a change would take from their groups.
+func (v *View) checkDeadLetters(name topic.Name, action string, takes func(*Group, deadLetterRef) bool) error {
+	for g := range v.Groups("") {
+		if name == "" || g.Spec.DeadLetterTopic() != name {
+			continue
+		}
+
+		for _, queue := range v.CountingQueues(g.Name) {
+			if queue.Spec.Protected && v.losesOriginals(queue, g, takes) {
+				return fmt.Errorf("topic %s has dead jobs of the protected queue %s; to %s, first replay them, or run: "+
+					"waxwing topic unprotect %[2]s", name, queue.Name, action)
+			}
+		}
+	}
+
+	return nil
+}
+
+// losesOriginals reports whether a queue keeps a record for one of the dead letters that takes selects.
+func (v *View) losesOriginals(queue *Topic, g *Group, takes func(*Group, deadLetterRef) bool) bool {
+	for _, id := range queue.Partitions {
+		c, _ := v.Cursor(g.ID, id)
+		for _, ref := range sparseFrom(c.deadLetters, 0) {
+			if takes(g, ref) && v.canReplay(g, ref) {
+				return true
+			}
+		}
+	}
+
+	return false
+}
+
 // protectionRefusal answers a command that the protection of a topic forbids.
 func protectionRefusal(err error) Result {
 	return Result{Status: StatusConflict, Text: err.Error()}
 }
 
-// protector checks the commands that name partitions, and that may delete their records (docs/decisions/1030). Each
+// protector checks the commands that may delete records (docs/decisions/1030). Each
 // check returns an error if a protected topic would lose records. It ignores partitions that do not exist.
 type protector struct{ m *Machine }
 
@@ -65,26 +107,85 @@ func (p protector) protectedTopic(id topic.PartitionID) *Topic {
 	return t
 }
 
-func (p protector) checkPurge(c *PurgeTopic) error {
-	for _, low := range c.Offsets {
-		if t := p.protectedTopic(low.Partition); t != nil {
-			return setting.CheckUnprotected(t.Name, &t.Spec, "purge it")
-		}
+// checkDeadLetters is View.checkDeadLetters, but also sees the jobs that have died in the current entry.
+func (p protector) checkDeadLetters(name topic.Name, action string, takes func(*Group, deadLetterRef) bool) error {
+	// Cluster version 1 has no protection, and an early flush would change when its limits are reached.
+	if !p.m.next.HasAttachments() {
+		return nil
+	}
+
+	p.m.flushCursors()
+	return p.m.next.checkDeadLetters(name, action, takes)
+}
+
+func (p protector) checkRemoval(t *Topic) error {
+	if err := setting.CheckUnprotected(t.Name, &t.Spec, "remove it"); err != nil {
+		return err
+	}
+
+	return p.checkDeadLetters(t.Name, "remove it", everyDeadLetter)
+}
+
+func (p protector) checkSettings(t *Topic, next *Spec) error {
+	if err := setting.CheckProtection(t.Name, &t.Spec, next); err != nil {
+		return err
+	}
+	if action := setting.Shortening(&t.Spec, next); action != "" {
+		return p.checkDeadLetters(t.Name, action, everyDeadLetter)
 	}
 
 	return nil
 }
 
-func (p protector) checkPurgeDead(c *PurgeDead) error {
+func (p protector) checkGroupSettings(g *Group, next *GroupSpec) error {
+	if next.DeadLetter == g.Spec.DeadLetter {
+		return nil
+	}
+
+	return p.checkDeadLetters(g.Spec.DeadLetterTopic(), "change the dead-letter topic",
+		func(owner *Group, _ deadLetterRef) bool { return owner.ID == g.ID })
+}
+
+func (p protector) checkPurge(c *PurgeTopic) error {
+	below := map[topic.PartitionID]topic.Offset{}
+	for _, low := range c.Offsets {
+		below[low.Partition] = max(below[low.Partition], low.Low)
+		if t := p.protectedTopic(low.Partition); t != nil {
+			return setting.CheckUnprotected(t.Name, &t.Spec, "purge it")
+		}
+	}
+
+	return p.checkDeadLetters(c.Name, "purge it",
+		func(_ *Group, ref deadLetterRef) bool { return ref.Offset < below[ref.Partition] })
+}
+
+func (p protector) checkPurgeDead(g *Group, c *PurgeDead) error {
+	// These are the group's cursors in its dead-letter topic, as they would be afterwards.
+	after := map[topic.PartitionID]*Cursor{}
+
 	for _, span := range c.Items {
 		// Any other topic keeps a parked record when the group forgets it.
 		t := p.protectedTopic(span.Partition)
 		if t != nil && (t.Spec.Queue || t.Name == c.DeadLetter) {
 			return setting.CheckUnprotected(t.Name, &t.Spec, "delete dead records from it")
 		}
+
+		part := p.m.parts[span.Partition]
+		if part == nil || part.name != c.DeadLetter {
+			continue
+		}
+
+		if after[part.id] == nil {
+			cursor, _ := p.m.peekCursor(g, part)
+			after[part.id] = cursor.copy()
+		}
+		settleDeadLetters(after[part.id], part, span.Offset, span.Count)
 	}
 
-	return nil
+	// A purge deletes from the topic, so it can also take the dead letters of other groups.
+	return p.checkDeadLetters(c.DeadLetter, "delete them", func(_ *Group, ref deadLetterRef) bool {
+		return after[ref.Partition] != nil && after[ref.Partition].Settled(ref.Offset)
+	})
 }
 
 func (p protector) checkReset(g *Group, c *ResetGroup) error {

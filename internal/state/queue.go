@@ -261,10 +261,7 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 
 // KeepsOriginals reports whether a queue keeps records because the group can still replay their dead letters.
 func (v *View) KeepsOriginals(queue *Topic, g *Group) bool {
-	return slices.ContainsFunc(queue.Partitions, func(id topic.PartitionID) bool {
-		c, _ := v.Cursor(g.ID, id)
-		return v.replayableCount(g, c) > 0
-	})
+	return v.losesOriginals(queue, g, everyDeadLetter)
 }
 
 // replayableCount counts the records of a cursor whose dead letters the group can still replay.

@@ -141,7 +141,7 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 	// Settling the dead letter makes the replay idempotent: a repeated command finds it settled.
 	deadLetters := m.parts[item.DeadLetter.Partition]
 	if deadLetters == nil || deadLetters.name != g.Spec.DeadLetterTopic() ||
-		m.settleDeadLetters(g, deadLetters, item.DeadLetter.Offset, 1) == 0 {
+		settleDeadLetters(m.editCursor(g, deadLetters), deadLetters, item.DeadLetter.Offset, 1) == 0 {
 		return false
 	}
 
@@ -150,8 +150,7 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 }
 
 // settleDeadLetters settles dead letters and returns how many were not settled before.
-func (m *Machine) settleDeadLetters(g *Group, deadLetters *partition, from topic.Offset, count uint64) uint64 {
-	cur := m.editCursor(g, deadLetters)
+func settleDeadLetters(cur *Cursor, deadLetters *partition, from topic.Offset, count uint64) uint64 {
 	end := min(from+topic.Offset(count), deadLetters.next)
 	if from >= end || end-cur.AckFloor > settledAheadMax {
 		return 0
@@ -174,7 +173,7 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s has another dead-letter topic by now; look at its dead records again", c.Group)}
 	}
-	if err := (protector{m}).checkPurgeDead(c); err != nil {
+	if err := (protector{m}).checkPurgeDead(g, c); err != nil {
 		return protectionRefusal(err)
 	}
 	if m.dryRun {
@@ -186,7 +185,7 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		switch {
 		case part == nil: // The topic was deleted meanwhile.
 		case part.name == c.DeadLetter:
-			r.Count += m.settleDeadLetters(g, part, s.Offset, s.Count)
+			r.Count += settleDeadLetters(m.editCursor(g, part), part, s.Offset, s.Count)
 			m.trim(part, m.editCursor(g, part).AckFloor, e)
 		default:
 			// This also works in a topic that the group has left. Peeking first avoids creating a cursor.

@@ -110,7 +110,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		return r
 	}
 
-	if err := setting.CheckProtection(t.Name, &old.Spec, &t.Spec); err != nil {
+	if err := (protector{m}).checkSettings(old, &t.Spec); err != nil {
 		return protectionRefusal(err)
 	}
 
@@ -142,7 +142,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	if !ok {
 		return r
 	}
-	if err := setting.CheckUnprotected(t.Name, &t.Spec, "remove it"); err != nil {
+	if err := (protector{m}).checkRemoval(t); err != nil {
 		return protectionRefusal(err)
 	}
 	if m.dryRun {

@@ -46,6 +46,12 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	if err := setting.CheckUnprotected(t.Name, &t.Spec, action); err != nil {
 		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
 	}
+	if fail := mayDeleteDeadLetters(c, t.Name); fail != nil {
+		return nil, fail
+	}
+	if err := view.CheckDeadLetters(t.Name, action); err != nil {
+		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
+	}
 
 	p := preview{caller: c, view: view, lag: c.Node.Groups.LagReader(view), topic: t, purge: m.Purge}
 	lines := slices.Concat(p.recordLines(), p.groupLines())

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -117,6 +118,16 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Er
 	reset, err := setting.Topic.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
 		return nil, apierror.Invalid("%v", err)
+	}
+
+	// The state machine refuses a missing topic, and invalid settings.
+	if t, ok := c.Node.Replica.View().Topic(name); ok {
+		next, err := setting.Topic.Alter(&t.Spec, &m.Spec, reset, format.Latest)
+		if err == nil && setting.Shortening(&t.Spec, &next) != "" {
+			if fail := mayDeleteDeadLetters(c, name); fail != nil {
+				return nil, fail
+			}
+		}
 	}
 
 	return state.Encode(&state.AlterTopic{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal),

@@ -188,9 +188,11 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 
 	c := &change{Action: diff.action, Kind: "group", Name: name, Details: diff.lines}
 
-	// A queue accepts a group with filters only if another group will empty it.
-	if len(want.spec.Filters) > 0 {
-		c.check = func(ctx context.Context) error { return p.checkQueues(ctx, name, &old.GroupSpec, &want.spec) }
+	c.check = func(ctx context.Context) error {
+		if err := p.checkQueues(ctx, name, &old.GroupSpec, &want.spec); err != nil {
+			return err
+		}
+		return p.checkDeadJobs(ctx, name, &old.GroupSpec, &want.spec)
 	}
 
 	c.do = func(ctx context.Context) (err error) {

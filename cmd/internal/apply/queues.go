@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,10 @@ import (
 // checkQueues refuses a group with filters for a queue that no other group will empty, as a broker would. The broker
 // cannot be asked, because the answer depends on the earlier changes.
 func (p *plan) checkQueues(ctx context.Context, group string, old, want *client.GroupSpec) error {
+	if len(want.Filters) == 0 {
+		return nil
+	}
+
 	names := slices.AppendSeq(slices.Sorted(maps.Keys(p.topics)), maps.Keys(p.existing.topics))
 
 	for _, name := range names {
@@ -28,6 +33,31 @@ func (p *plan) checkQueues(ctx context.Context, group string, old, want *client.
 		}
 		if !emptied {
 			return fmt.Errorf("group %s: the queue %s needs a group without filters first; declare one", group, name)
+		}
+	}
+
+	return nil
+}
+
+// checkDeadJobs refuses another dead-letter topic while the old one has jobs of a protected queue, as a broker would.
+// If the caller may not list them, the broker decides when the change is made.
+func (p *plan) checkDeadJobs(ctx context.Context, group string, old, want *client.GroupSpec) error {
+	if old.DeadLetter == "" || old.DeadLetter == want.DeadLetter {
+		return nil
+	}
+
+	for r, err := range p.client.Groups().DeadRecords(ctx, group) {
+		if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrHidden) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+
+		spec, _ := p.topicSpec(r.Topic)
+		if spec.Queue && spec.Protected && r.DeadLetterTopic != "" && !r.Gone {
+			return fmt.Errorf("group %s: topic %s has dead jobs of the protected queue %s; to change dead_letter, first "+
+				"replay them, or run: waxwing topic unprotect %[3]s", group, old.DeadLetter, r.Topic)
 		}
 	}
 
