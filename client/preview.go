@@ -22,6 +22,12 @@ func (t *Topics) PreviewPurge(ctx context.Context, name string) (TopicLoss, erro
 	return t.preview(ctx, "purge topic", &protocol.TopicPreview{Name: name, Purge: true})
 }
 
+// PreviewAlter is PreviewDelete for Alter. The result has no lines unless the topic would delete records sooner than
+// before. A broker of 0.1.0 always reports the number of all records.
+func (t *Topics) PreviewAlter(ctx context.Context, name string, change TopicSpec, reset ...string) (TopicLoss, error) {
+	return t.preview(ctx, "alter topic", &protocol.TopicPreview{Name: name, Alter: true, Spec: change, Reset: reset})
+}
+
 func (t *Topics) preview(ctx context.Context, op string, m *protocol.TopicPreview) (TopicLoss, error) {
 	loss, err := call[*protocol.TopicLoss](ctx, t.c, op, m.Name, again, m)
 	if err == nil {

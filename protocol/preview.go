@@ -16,6 +16,11 @@ var previewKinds = []kindInfo{
 type TopicPreview struct {
 	Name  string `json:"name" max:"255"`
 	Purge bool   `json:"purge"`
+
+	// Alter asks about a TopicAlter with Spec and Reset instead. If that deletes nothing sooner, the answer has no lines.
+	Alter bool      `json:"alter"`
+	Spec  TopicSpec `json:"spec"`
+	Reset []string  `json:"reset" max:"64,64"`
 }
 
 func (*TopicPreview) Kind() Kind { return KindTopicPreview }
@@ -23,7 +28,7 @@ func (*TopicPreview) Kind() Kind { return KindTopicPreview }
 // AfterIndex makes a node catch up first. One that is behind would report too few records.
 func (*TopicPreview) AfterIndex() uint64 { return AfterLinearizable }
 
-// TopicLoss says what a removal or a purge would delete.
+// TopicLoss says what a removal, a purge or a shorter retention would delete.
 type TopicLoss struct {
 	// Incarnation tells the topic apart from a later one with the same name.
 	Incarnation uint64 `json:"incarnation"`

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/units"
@@ -25,7 +26,8 @@ const (
 	archiveLagMax = 10 * time.Second
 )
 
-// PreviewTopic says what a removal or a purge would delete. The command line and the page show its lines as they are.
+// PreviewTopic says what a removal, a purge or a shorter retention would delete. The command line and the page show its
+// lines as they are.
 func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message, *apierror.Error) {
 	if err := c.Account.Matching.Acquire(c.Context(), 1); err != nil {
 		return nil, apierror.ErrShutdown
@@ -40,9 +42,25 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	}
 
 	action := "remove it"
-	if m.Purge {
+	var next state.Spec
+	switch {
+	case m.Alter && m.Purge:
+		return nil, apierror.Invalid("set either purge or alter")
+	case m.Purge:
 		action = "purge it"
+	case m.Alter:
+		var err error
+		if next, err = setting.Topic.Alter(&t.Spec, &m.Spec, m.Reset, format.Latest); err != nil {
+			return nil, apierror.Invalid("%v", err)
+		}
+		action = setting.Shortening(&t.Spec, &next)
 	}
+
+	loss := &protocol.TopicLoss{Incarnation: uint64(t.Incarnation)}
+	if action == "" {
+		return loss, nil
+	}
+
 	if err := setting.CheckUnprotected(t.Name, &t.Spec, action); err != nil {
 		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
 	}
@@ -54,15 +72,24 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	}
 
 	p := preview{caller: c, view: view, lag: c.Node.Groups.LagReader(view), topic: t, purge: m.Purge}
-	lines := slices.Concat(p.recordLines(), p.groupLines())
+	if m.Alter {
+		loss.Lines = slices.Concat(p.retentionLines(&next), p.groupLines(), p.originalLines())
+		return loss, nil
+	}
+
+	loss.Lines = slices.Concat(p.recordLines(), p.groupLines(), p.originalLines())
 	unlock() // The identity's other requests need not wait for the leader.
 
-	lines = append(lines, p.archiveLine())
+	if _, creates := c.Node.Authority.Policy().AutoCreate(t.Name); creates && !m.Purge {
+		loss.Lines = append(loss.Lines, "With auto_create, the next publish creates the topic again. The old one can "+
+			"then return only as a copy, so stop the publishers first.")
+	}
 
-	return &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Lines: lines}, nil
+	loss.Lines = append(loss.Lines, p.archiveLine())
+	return loss, nil
 }
 
-// preview describes one removal or purge.
+// preview describes one removal, purge or change of settings.
 type preview struct {
 	caller *session.Caller
 	view   *state.View
@@ -128,6 +155,18 @@ func (p *preview) groupLines() (lines []string) {
 	}
 
 	return lines
+}
+
+// originalLines warns if queues keep records only because of the dead letters in this topic.
+func (p *preview) originalLines() []string {
+	for g := range p.view.Groups("") {
+		keeps := func(queue *state.Topic) bool { return p.view.KeepsOriginals(queue, g) }
+		if g.Spec.DeadLetterTopic() == p.topic.Name && slices.ContainsFunc(p.view.CountingQueues(g.Name), keeps) {
+			return []string{"Queues delete their dead jobs with these dead letters. No restore makes them replayable again."}
+		}
+	}
+
+	return nil
 }
 
 // groupLine says what a group of either kind still needs of the topic. It returns "" if the group needs nothing.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,8 +30,8 @@ func NewCommand(a *cli.App) *cobra.Command {
   policy: {file: policy.yaml}
 
 A setting that is omitted gets its default, but a protected topic stays protected. All files and changes
-are checked before the first change is made. Nothing is deleted without --prune. If rights change, the
-command lists them, and asks at a terminal.`,
+are checked before the first change is made. No topic or group is deleted without --prune. If rights
+change, or a topic would delete records sooner, the command says so, and asks at a terminal.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			switch err := checkMatch(match); {
 			case len(files) == 0:
@@ -99,6 +100,9 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 	p.review.Show(a)
 
 	count := cli.Plural(len(changes), "change")
+	prunes := slices.ContainsFunc(changes, func(c *change) bool { return c.Action == "delete" })
+	deletesRecords := slices.ContainsFunc(changes, func(c *change) bool { return c.preview != nil })
+
 	switch {
 	case len(changes) == 0:
 		a.Infof("the cluster matches the files")
@@ -107,7 +111,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		// As with diff, exit code 1 tells a script that there is a difference.
 		a.Infof("%s needed; none was made (--dry-run)", count)
 		return &cli.ExitError{Code: cli.ExitFailure}
-	case changes[len(changes)-1].Action == "delete": // deletions come last, so this finds out if there are any
+	case prunes, deletesRecords && a.CanAsk():
 		if a.Flags.Output == "json" { // The JSON comes too late for the decision.
 			a.ShowStakes(strings.TrimSpace(describe(changes)))
 		}

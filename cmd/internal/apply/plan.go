@@ -30,6 +30,8 @@ type change struct {
 	check      func(context.Context) error // asks the broker whether do would fail; may be nil
 	do         func(context.Context) error
 	group      client.GroupInfo // for a change of a group: the group after do has run
+
+	preview func(context.Context) (client.TopicLoss, error) // nil unless the change deletes records of a topic
 }
 
 func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.Kind + " " + c.Name) }
@@ -152,14 +154,21 @@ func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 		p.newPartitions += max(want.spec.Partitions, 1) - old.Partitions
 	}
 
-	p.changes = append(p.changes, &change{Action: diff.action, Kind: "topic", Name: name, Details: diff.lines,
+	c := &change{Action: diff.action, Kind: "topic", Name: name, Details: diff.lines,
 		check: func(ctx context.Context) error { return p.client.Topics().Check(ctx, check) },
 		do: func(ctx context.Context) error {
 			if exists {
 				return errorOf(p.client.Topics().Alter(ctx, name, diff.spec, diff.names...))
 			}
 			return errorOf(p.client.Topics().Create(ctx, name, diff.spec))
-		}})
+		}}
+
+	if exists && setting.Shortening(&old.TopicSpec, &want.spec) != "" {
+		c.preview = func(ctx context.Context) (client.TopicLoss, error) {
+			return p.client.Topics().PreviewAlter(ctx, name, diff.spec, diff.names...)
+		}
+	}
+	p.changes = append(p.changes, c)
 }
 
 // compareGroup adds the change that creates or alters a group, if one is needed, and records the problems for which a
@@ -316,15 +325,16 @@ func (p *plan) prune(pattern string) {
 		default:
 			topics := p.client.Topics().IfIncarnation(t.Incarnation)
 			p.changes = append(p.changes, &change{Action: "delete", Kind: "topic", Name: name,
-				do: func(ctx context.Context) error { return topics.Delete(ctx, name) }})
+				preview: func(ctx context.Context) (client.TopicLoss, error) { return topics.PreviewDelete(ctx, name) },
+				do:      func(ctx context.Context) error { return topics.Delete(ctx, name) }})
 		}
 	}
 }
 
-// previewDeletions adds to each deletion of a topic what would be lost.
+// previewDeletions adds to each change that deletes records what would be lost.
 func (p *plan) previewDeletions(ctx context.Context) error {
 	for _, c := range p.changes {
-		if c.Action != "delete" || c.Kind != "topic" {
+		if c.preview == nil {
 			continue
 		}
 
@@ -335,16 +345,16 @@ func (p *plan) previewDeletions(ctx context.Context) error {
 			return err
 		}
 		if !manages.Allow {
-			c.Details = []string{fmt.Sprintf("Records to delete: up to %d.", p.existing.topics[c.Name].Records),
-				"To see unfinished groups and the archive, you need the right manage."}
+			c.Details = append(c.Details, fmt.Sprintf("Records to delete: up to %d.", p.existing.topics[c.Name].Records),
+				"To see unfinished groups and the archive, you need the right manage.")
 			continue
 		}
 
-		loss, err := p.client.Topics().PreviewDelete(ctx, c.Name)
+		loss, err := c.preview(ctx)
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
-		c.Details = loss.Lines
+		c.Details = append(c.Details, loss.Lines...)
 	}
 
 	return nil

@@ -2,6 +2,7 @@ package topic
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
@@ -131,6 +133,10 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 				return cli.UsageError("topic alter: nothing to change; see waxwing topic alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				if err := confirmRetention(ctx, a, c, args[0], &s); err != nil {
+					return err
+				}
+
 				info, err := c.Topics().Alter(ctx, args[0], s.Spec, s.Given...)
 				if err != nil {
 					return err
@@ -152,6 +158,36 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 
 	s.AddFlags(c, setting.Topic, usage, true)
 	return c
+}
+
+// confirmRetention shows what a topic would delete sooner with new settings. It asks only at a terminal, so that
+// scripts keep working.
+func confirmRetention(ctx context.Context, a *cli.App, c *client.Client, name string,
+	s *cli.Settings[client.TopicSpec]) error {
+	old, err := c.Topics().Get(ctx, name)
+	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {
+		return nil // The change itself fails, and names the right that it needs.
+	}
+	if err != nil {
+		return err
+	}
+
+	// The change also reports invalid settings.
+	next, err := setting.Topic.Alter(&old.TopicSpec, &s.Spec, s.Given, format.Latest)
+	if err != nil || setting.Shortening(&old.TopicSpec, &next) == "" {
+		return nil
+	}
+
+	loss, err := c.Topics().PreviewAlter(ctx, name, s.Spec, s.Given...)
+	if err != nil {
+		return err
+	}
+	if !a.CanAsk() {
+		showLoss(a, loss)
+		return nil
+	}
+
+	return confirmLoss(a, loss, "Let topic "+name+" delete these records?")
 }
 
 func newTopicPurge(a *cli.App) *cobra.Command {
@@ -177,11 +213,14 @@ func newTopicPurge(a *cli.App) *cobra.Command {
 
 // confirmLoss shows what would be deleted, and asks. It also shows that with -y, so the log of a script has it.
 func confirmLoss(a *cli.App, loss client.TopicLoss, question string) error {
+	showLoss(a, loss)
+	return a.Confirm(question)
+}
+
+func showLoss(a *cli.App, loss client.TopicLoss) {
 	for _, line := range loss.Lines {
 		a.ShowStakes(cli.Printable(line))
 	}
-
-	return a.Confirm(question)
 }
 
 func newTopicDetach(a *cli.App) *cobra.Command {

@@ -1,0 +1,102 @@
+package manage
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	// previewAhead is how far a preview of max_age looks ahead, because records age while a person decides.
+	previewAhead = time.Minute
+
+	// sizeSlackBytes is about how much more than max_bytes a node may keep. The leader may keep less than this node.
+	sizeSlackBytes = 256 << 10
+)
+
+// retentionLines says what the topic would delete with other settings.
+func (p *preview) retentionLines(next *state.Spec) (lines []string) {
+	old := &p.topic.Spec
+	lowersAge := setting.IsTighter(next.MaxAge, old.MaxAge)
+
+	var all, deleted topic.Offset
+	for _, id := range p.topic.Partitions {
+		part, _ := p.view.Partition(id)
+		all += part.Next - part.Low
+
+		low := max(part.Low, p.lowByAge(&part, next.MaxAge), p.lowBySize(&part, next.MaxBytes))
+		if next.MaxRecords > 0 && uint64(part.Next) > next.MaxRecords {
+			low = max(low, part.Next-topic.Offset(next.MaxRecords))
+		}
+		deleted += min(low, part.Next) - part.Low
+	}
+
+	if lowersAge || setting.IsTighter(next.MaxBytes, old.MaxBytes) || setting.IsTighter(next.MaxRecords, old.MaxRecords) {
+		lines = append(lines, fmt.Sprintf("Records to delete at once: up to %d of %d.", deleted, all))
+	}
+	if lowersAge {
+		lines = append(lines, fmt.Sprintf("All %d are gone after %s, even if no group has handled them.", all,
+			spellAge(next.MaxAge)))
+	}
+
+	if next.Queue && !old.Queue {
+		lines = append(lines, fmt.Sprintf("A queue deletes what its groups have acknowledged or committed, also in the "+
+			"past: up to %d records. Subscriptions hold nothing back.", all))
+	}
+	if next.Compact && (!old.Compact || next.MinAge < old.MinAge || next.TombstoneAge < old.TombstoneAge) {
+		lines = append(lines, fmt.Sprintf("Compaction deletes all but the latest record of each key, and old "+
+			"tombstones, even if no group has handled them: up to %d records.", all))
+	}
+
+	return lines
+}
+
+// spellAge writes out minutes, because people take "6m" for months.
+func spellAge(age time.Duration) string {
+	if age > time.Minute && age < time.Hour && age%time.Minute == 0 {
+		return fmt.Sprintf("%d minutes", age/time.Minute)
+	}
+
+	return fmt.Sprint(units.Duration(age))
+}
+
+// lowByAge returns an offset from which a limit on the age keeps all records. It does not read the bucket.
+func (p *preview) lowByAge(part *state.Partition, limit time.Duration) topic.Offset {
+	if limit == 0 {
+		return 0
+	}
+
+	beforeMs := p.view.ExpiryMs(p.caller.Node.Replica.LogTimeMs()+previewAhead.Milliseconds(), limit)
+	low, err := p.caller.Node.Store.Local.LowOffsetByAge(part.ID, beforeMs)
+	if err != nil {
+		return part.Next
+	}
+
+	if part.Tier != nil && part.Tier.FirstMs < beforeMs {
+		low = max(low, part.Local())
+	}
+	return low
+}
+
+// lowBySize is lowByAge for a limit on the bytes.
+func (p *preview) lowBySize(part *state.Partition, limit uint64) topic.Offset {
+	store := p.caller.Node.Store
+	local, tiered := store.PartitionBytes(part.ID)
+	if limit == 0 || local+tiered <= limit {
+		return 0
+	}
+	if limit <= sizeSlackBytes {
+		return part.Next
+	}
+
+	low, err := store.Local.LowOffsetBySize(part.ID, limit-sizeSlackBytes)
+	if err != nil {
+		return part.Next
+	}
+
+	return max(low, part.Local())
+}
