@@ -370,6 +370,8 @@ groups:
             Run `waxwing group show GROUP`. If it has no members, start its consumers; if it is paused, resume it. If
             retries grow while the ack floor stands still, one record keeps failing: set `--max-deliver` and
             `--dead-letter` with `waxwing group alter`. Otherwise add members. Act before retention deletes the records.
+            A Kafka group also holds back a queue if it has never committed. If it only ever had `subscribe`, it expires
+            after a day without members. Any other stays until `waxwing group rm GROUP`.
 
       - alert: WaxwingDeadRecords
         expr: max by (namespace, job, group) (increase(waxwing_group_dead_records_total[15m])) > 0

@@ -63,17 +63,24 @@ type queueReview struct {
 	due   uint64 // the index that the proposer of a review must have applied; 0 if no review is due
 }
 
-// groupHistory is what a review needs to know about the past of a group. It never changes.
+// groupHistory is what queues need to know about the past of a group. It never changes.
 type groupHistory struct {
-	group   topic.Name
-	users   []string     // the identities that have joined or altered it, except its creator; the oldest first
-	topics  []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
-	regexes []KafkaRegex // the regular expressions of those members
+	group       topic.Name
+	users       []string     // the identities that have joined or altered it, except its creator; the oldest first
+	topics      []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
+	regexes     []KafkaRegex // the regular expressions of those members
+	lastMembers []string     // their identities
+
+	choices []patternChoice // of a native group; the oldest first
+
+	// lasting says that a Kafka group has committed, or that a consumer of a queue has used it. Its attachments then never
+	// expire.
+	lasting bool
 }
 
 func (h *groupHistory) bytes() (n int) {
 	const perItem = 64
-	for _, user := range h.users {
+	for _, user := range slices.Concat(h.users, h.lastMembers) {
 		n += perItem + len(user)
 	}
 	for _, name := range h.topics {
@@ -81,6 +88,9 @@ func (h *groupHistory) bytes() (n int) {
 	}
 	for _, regex := range h.regexes {
 		n += perItem + len(regex.Principal) + len(regex.Text)
+	}
+	for _, choice := range h.choices {
+		n += perItem + len(choice.pattern) + len(choice.by)
 	}
 
 	return n

@@ -102,6 +102,9 @@ func (a attacher) apply(plan *attachPlan) {
 
 	for _, attachment := range plan.changed {
 		a.put(attachment)
+		if len(attachment.consumers) > 0 {
+			a.makeLasting(plan.group)
+		}
 	}
 	a.rememberUser(plan.group, plan.by)
 
@@ -189,18 +192,34 @@ func (a attacher) remove(attachment *Attachment) {
 // setHistory stores a history, or silently keeps the old one if the new one exceeds a limit. It must not fail the
 // command, because a group at its limit needs new members to get below the limit again.
 func (a attacher) setHistory(h *groupHistory) {
-	state := &a.m.next.attachments
-	growth := h.bytes() - state.history(h.group).bytes()
-	if _, ok := a.checkLimit(h.group, growth); !ok {
-		return
+	growth := h.bytes() - a.m.next.attachments.history(h.group).bytes()
+	if _, ok := a.checkLimit(h.group, growth); ok {
+		a.storeHistory(h)
 	}
+}
 
-	a.charge(h.group, growth)
-	if h.bytes() == 0 {
+// storeHistory stores a history. It checks no limit.
+func (a attacher) storeHistory(h *groupHistory) {
+	state := &a.m.next.attachments
+	a.charge(h.group, h.bytes()-state.history(h.group).bytes())
+
+	if h.bytes() == 0 && !h.lasting {
 		btree.Delete(&state.histories, h.group)
 	} else {
 		btree.Set(&state.histories, h.group, h)
 	}
+}
+
+// makeLasting keeps the attachments of a Kafka group from expiring.
+func (a attacher) makeLasting(group topic.Name) {
+	old := a.m.next.attachments.history(group)
+	if old.lasting || !a.m.next.HasAttachments() || a.m.dryRun {
+		return
+	}
+
+	history := *old
+	history.lasting = true
+	a.storeHistory(&history)
 }
 
 // rememberUser notes that an identity has used a group.
@@ -237,10 +256,12 @@ func (a attacher) rememberSubscriptions(g *KafkaGroup, before *KafkaGeneration) 
 	if len(g.Members) > 0 {
 		history.topics = nil
 		history.regexes = nil
+		history.lastMembers = nil
 	} else if len(before.Members) > 0 {
 		topics := before.topics()
 		history.topics = slices.Clone(topics[:min(len(topics), PositionsMax)])
 		history.regexes = before.regexes()
+		history.lastMembers = before.principals()
 	}
 	a.setHistory(&history)
 }
@@ -291,6 +312,7 @@ func (a attacher) attachAllThatCount() {
 
 	for g := range view.KafkaGroups("") {
 		a.rememberMembers(g.Name, g.Members)
+		a.makeLasting(g.Name) // Nothing says which rights its members have had.
 	}
 }
 
@@ -365,6 +387,9 @@ func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
 			return r
 		}
 		attacher{m}.put(a)
+		if g.Lasting {
+			attacher{m}.makeLasting(g.Group)
+		}
 	}
 
 	if !c.More {

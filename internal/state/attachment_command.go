@@ -110,10 +110,12 @@ type ReviewedGroup struct {
 	Group       topic.Name
 	By          string // that user
 	Subscribers bool   // as in Attachment
+	Lasting     bool   // It is a Kafka group, and one of its users has the right consume or manage.
 }
 
 func (g *ReviewedGroup) fields(f *codec.Fields) {
 	codec.Str(f, &g.Group, topic.MaxBytes)
 	codec.Str(f, &g.By, principalBytesMax)
 	f.Bool(&g.Subscribers)
+	f.Bool(&g.Lasting)
 }

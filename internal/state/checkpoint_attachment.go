@@ -26,10 +26,15 @@ func (a *Attachment) committerFields(f *codec.Fields) {
 
 func (h *groupHistory) item(f *codec.Fields) {
 	codec.Str(f, &h.group, topic.MaxBytes)
-	codec.List(f, &h.users, GroupUsersMax, func(f *codec.Fields, user *string) { codec.Str(f, user, principalBytesMax) })
+	codec.List(f, &h.users, GroupUsersMax, principalField)
 	codec.List(f, &h.topics, PositionsMax, topicNameField)
 	codec.List(f, &h.regexes, KafkaMembersMax, kafkaRegexFields)
+	codec.List(f, &h.lastMembers, KafkaMembersMax, principalField)
+	patternChoices(f, &h.choices)
+	f.Bool(&h.lasting)
 }
+
+func principalField(f *codec.Fields, principal *string) { codec.Str(f, principal, principalBytesMax) }
 
 func (c *Checkpoint) writeAttachments(w *chunkWriter) {
 	s := &c.view.attachments

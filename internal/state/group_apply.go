@@ -210,11 +210,14 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	g.Spec = spec
 	starts := m.addedStarts(old, &g)
 	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
+	history := m.next.historyAfter(old, &c.AlterGroup, &g.Spec)
 	growth := m.newPositions(old, starts)*positionBytes + plan.bytes
+	growth += history.bytes() - m.next.attachments.history(c.Name).bytes()
 	if r, ok := m.checkGroupBytes(old.CreatedBy, growth); !ok || m.dryRun {
 		return r
 	}
 
+	attacher{m}.storeHistory(history)
 	attacher{m}.apply(plan)
 
 	// Both settings decide which records reach the dead-letter topic, so the caller becomes responsible for that.

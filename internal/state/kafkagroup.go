@@ -27,6 +27,10 @@ const (
 const (
 	KafkaOffsetTTL     = 7 * 24 * time.Hour // an offset whose commit names no other time
 	KafkaEmptyGroupTTL = 10 * time.Minute   // the group itself, if it has no offsets
+
+	// KafkaReaderGroupTTL is for a group that is attached to a queue, if only subscribers have used it and it has never
+	// committed. A look with a console consumer leaves such a group behind.
+	KafkaReaderGroupTTL = 24 * time.Hour
 )
 
 // KafkaGroup is a consumer group of Kafka clients. It never changes: each command makes a new value.
@@ -218,7 +222,8 @@ func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
 }
 
 // Expired returns the offsets of a group that have expired at a log time, and whether the whole group has expired.
-// Offsets in queues and attached groups never expire, because they keep queues from deleting records.
+// Offsets in queues never expire, because they keep queues from deleting records. Nor do attached groups, except as
+// KafkaReaderGroupTTL says.
 func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, whole bool) {
 	if len(g.Members) > 0 {
 		return nil, false
@@ -233,6 +238,9 @@ func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, 
 	}
 
 	unused := g.ChangedMs < v.ExpiryMs(nowMs, KafkaEmptyGroupTTL)
-	attached := len(v.attachments.ofGroup(g.Name)) > 0
-	return offsets, unused && !attached && len(offsets) == btree.Len(&g.offsets) && btree.Len(&g.staged) == 0
+	if len(v.attachments.ofGroup(g.Name)) > 0 {
+		unused = !v.attachments.history(g.Name).lasting && g.ChangedMs < v.ExpiryMs(nowMs, KafkaReaderGroupTTL)
+	}
+
+	return offsets, unused && len(offsets) == btree.Len(&g.offsets) && btree.Len(&g.staged) == 0
 }

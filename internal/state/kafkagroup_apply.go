@@ -132,6 +132,9 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 	r = m.setKafkaGroup(g)
 	if r.Status.Done() {
 		attacher{m}.rememberUser(g.Name, c.By)
+		if len(c.Offsets) > 0 {
+			attacher{m}.makeLasting(g.Name)
+		}
 	}
 
 	return r

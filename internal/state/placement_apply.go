@@ -242,6 +242,12 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 	}
 	m.flushCursors()
 
+	for _, former := range p.groups {
+		if former.lasting && p.kafka[former.name] != nil {
+			attacher{m}.makeLasting(former.name)
+		}
+	}
+
 	if t.Spec.Queue {
 		for _, a := range p.attachments {
 			attacher{m}.put(a)

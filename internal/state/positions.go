@@ -56,6 +56,7 @@ type formerGroup struct {
 
 	attached   bool
 	attachment Attachment // without its names and its identity
+	lasting    bool       // as in groupHistory
 }
 
 func (g *formerGroup) item(f *codec.Fields) {
@@ -66,6 +67,7 @@ func (g *formerGroup) item(f *codec.Fields) {
 	codec.UintMax(f, &g.deadLetterCreatedMs, timeMsMax)
 	f.Bool(&g.attached)
 	g.attachment.committerFields(f)
+	f.Bool(&g.lasting)
 }
 
 func (o *CommittedOffset) formerItem(group *topic.Name) itemFields {
@@ -163,7 +165,7 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 	slices.Sort(names)
 
 	for _, name := range slices.Compact(names) {
-		former := &formerGroup{name: name}
+		former := &formerGroup{name: name, lasting: v.attachments.history(name).lasting || !v.HasAttachments()}
 		g, isNative := v.Group(name)
 		if isNative {
 			former.id = g.ID

@@ -156,6 +156,16 @@ func (g *KafkaGeneration) topics() []topic.Name {
 	return slices.Sorted(maps.Keys(names))
 }
 
+// principals returns the identities of the members, sorted.
+func (g *KafkaGeneration) principals() []string {
+	names := map[string]bool{}
+	for i := range g.Members {
+		names[g.Members[i].Principal] = true
+	}
+
+	return slices.Sorted(maps.Keys(names))
+}
+
 // Needed returns the records of a partition that must be kept, in order: those that a group has not settled, dead ones
 // that can be replayed, and those that nobody has consumed. The ranges do not touch, and the last one has no end.
 func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {

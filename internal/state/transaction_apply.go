@@ -221,6 +221,7 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	if r = m.setKafkaGroup(g); r.Status.Done() {
 		m.setTransaction(t)
 		attacher{m}.rememberUser(name, c.By.Principal)
+		attacher{m}.makeLasting(name)
 	}
 	return r
 }

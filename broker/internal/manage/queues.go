@@ -47,7 +47,8 @@ func reviewNow(c *session.Caller, name topic.Name) {
 func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) ([]byte, *apierror.Error) {
 	view := c.Node.Replica.View()
 	if view.HasAttachments() {
-		return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: c.QueueRights(view, spec)}), nil
+		rights := c.QueueRights(view, cmd.Name, spec, spec)
+		return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: rights}), nil
 	}
 
 	before := &state.GroupSpec{}
@@ -62,7 +63,8 @@ func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupS
 func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.GroupSpec) ([]byte, *apierror.Error) {
 	view := c.Node.Replica.View()
 	if view.HasAttachments() {
-		return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: c.QueueRights(view, next)}), nil
+		rights := c.QueueRights(view, cmd.Name, next, &cmd.Spec)
+		return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: rights}), nil
 	}
 
 	return state.Encode(cmd), refuseHiddenQueues(c, next, before)

@@ -20,9 +20,26 @@ func rightOnQueue(subject *policy.Subject, queue topic.Name, isKafka bool) (atta
 	return consumes || holds, consumes
 }
 
-// QueueRights lists the queues to which the caller may attach a native group with these settings.
-func (c *Caller) QueueRights(view *state.View, spec *state.GroupSpec) state.QueueRights {
-	return c.QueueRightsAmong(view, view.QueuesOf(spec), false)
+// chosenWithRight reports whether the identities that have made a group use a queue allow attaching it. Otherwise
+// whoever may alter or join a group could borrow the rights of its other users.
+func chosenWithRight(p *policy.Policy, view *state.View, group topic.Name, queue *state.Topic) bool {
+	_, isKafka := view.KafkaGroup(group)
+	choosers, anyUser := view.Choosers(group, queue)
+
+	return anyUser || slices.ContainsFunc(choosers, func(chooser string) bool {
+		attaches, _ := rightOnQueue(p.For(chooser), queue.Name, isKafka)
+		return attaches && !view.IdentityRevoked(chooser)
+	})
+}
+
+// QueueRights lists the queues to which the caller may attach a native group with the settings spec. named has the
+// topics that the caller's own request names.
+func (c *Caller) QueueRights(view *state.View, group topic.Name, spec, named *state.GroupSpec) state.QueueRights {
+	queues := slices.DeleteFunc(view.QueuesOf(spec), func(queue *state.Topic) bool {
+		return !state.UsesTopic(named, queue.Name) && !chosenWithRight(c.Node.Authority.Policy(), view, group, queue)
+	})
+
+	return c.QueueRightsAmong(view, queues, false)
 }
 
 // QueueRightsAmong lists those of the queues to which the caller may attach a native group, or a Kafka group.
@@ -88,7 +105,7 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 	}
 
 	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal),
-		Rights: caller.QueueRights(view, &g.Spec)}
+		Rights: caller.QueueRights(view, g.Name, &g.Spec, &state.GroupSpec{})}
 	if cmd.Changes(view) {
 		_, _, fail = caller.Do(version, state.Encode(cmd))
 	}

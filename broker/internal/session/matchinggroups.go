@@ -23,7 +23,13 @@ func MayBeAssigned(subject *policy.Subject, name topic.Name) bool {
 // It can still take seconds, so the caller must hold an Account.Matching. It should get the view only then, or each
 // waiting request would keep an old state in memory.
 func MatchingGroups(p *policy.Policy, view *state.View, name topic.Name) []topic.Name {
-	groups := view.MatchingGroups(name)
+	groups := append(view.MatchingGroups(name), regexGroups(p, view, name)...)
+	slices.Sort(groups)
+	return slices.Compact(groups)
+}
+
+// regexGroups returns those of the MatchingGroups that use a regular expression. A group may appear more than once.
+func regexGroups(p *policy.Policy, view *state.View, name topic.Name) (groups []topic.Name) {
 	probes := map[string]*topicregex.Probe{} // by identity; nil if it may not read the topic
 
 	for group, regex := range view.KafkaRegexes() {
@@ -38,6 +44,5 @@ func MatchingGroups(p *policy.Policy, view *state.View, name topic.Name) []topic
 		}
 	}
 
-	slices.Sort(groups)
-	return slices.Compact(groups)
+	return groups
 }

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -111,7 +112,16 @@ func (n *Node) ReviewQueue(ctx context.Context, account *Account, queue topic.Na
 // entitledGroups returns the groups to attach to a queue: they match it, are not attached yet, and have a user with a
 // right on it.
 func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list []state.ReviewedGroup) {
-	for _, name := range MatchingGroups(p, view, queue) {
+	t, _ := view.Topic(queue)
+	groups := slices.DeleteFunc(view.MatchingGroups(queue), func(name topic.Name) bool {
+		return !chosenWithRight(p, view, name, t)
+	})
+
+	// An expression matches only the topics that its own member may read.
+	groups = append(groups, regexGroups(p, view, queue)...)
+	slices.Sort(groups)
+
+	for _, name := range slices.Compact(groups) {
 		if view.Attachment(queue, name) != nil {
 			continue
 		}
@@ -123,6 +133,7 @@ func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list 
 			if attaches && !view.IdentityRevoked(user) {
 				reviewed.By = user
 				reviewed.Subscribers = reviewed.Subscribers || !consumes
+				reviewed.Lasting = reviewed.Lasting || isKafka && consumes
 			}
 		}
 

@@ -1,0 +1,120 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// patternChoice says that an identity other than the creator has given a native group a pattern, or its dead-letter
+// topic. The group's other users have not agreed to that, so their rights alone attach it to no queue.
+type patternChoice struct {
+	pattern, by string
+}
+
+func patternChoices(f *codec.Fields, list *[]patternChoice) {
+	codec.List(f, list, GroupUsersMax, func(f *codec.Fields, c *patternChoice) {
+		codec.Str(f, &c.pattern, topic.MaxBytes)
+		codec.Str(f, &c.by, principalBytesMax)
+	})
+}
+
+// patternsOf returns the patterns of a group, and its dead-letter topic if it has one.
+func patternsOf(s *GroupSpec) []string {
+	if s.DeadLetter == "" {
+		return s.Topics
+	}
+
+	return slices.Concat(s.Topics, []string{s.DeadLetter})
+}
+
+// choosersOf returns the identities that have chosen a pattern. There are none if it is the creator's.
+func (h *groupHistory) choosersOf(pattern string) (list []string) {
+	for _, choice := range h.choices {
+		if choice.pattern == pattern {
+			list = append(list, choice.by)
+		}
+	}
+
+	return list
+}
+
+// Choosers returns the identities that have made a group use a queue. The group may be attached only if one of them has
+// a right on the queue. If anyUser is true, the right of any user is enough: the group's creator has chosen the queue,
+// or a Kafka group has a commit or a partition in it. Regular expressions are not evaluated.
+func (v *View) Choosers(group topic.Name, queue *Topic) (list []string, anyUser bool) {
+	if g, ok := v.KafkaGroup(group); ok {
+		return v.kafkaChoosers(g, queue)
+	}
+
+	g, ok := v.Group(group)
+	if !ok {
+		return nil, false
+	}
+
+	history := v.attachments.history(group)
+	for _, pattern := range patternsOf(&g.Spec) {
+		if !topic.Match(pattern, queue.Name) {
+			continue
+		}
+
+		choosers := history.choosersOf(pattern)
+		if len(choosers) == 0 {
+			return nil, true
+		}
+		list = append(list, choosers...)
+	}
+
+	return list, false
+}
+
+func (v *View) kafkaChoosers(g *KafkaGroup, queue *Topic) (list []string, anyUser bool) {
+	if history := v.attachments.history(g.Name); slices.Contains(history.topics, queue.Name) {
+		list = slices.Clone(history.lastMembers)
+	}
+
+	for i := range g.Members {
+		for name := range g.Members[i].Topics(g.ProtocolType) {
+			if name == queue.Name {
+				list = append(list, g.Members[i].Principal)
+				break
+			}
+		}
+	}
+
+	return list, len(list) == 0 || len(g.offsetsIn(queue)) > 0
+}
+
+// historyAfter returns the history that a group has after a change that gives it the settings next.
+func (v *View) historyAfter(g *Group, c *AlterGroup, next *GroupSpec) *groupHistory {
+	old := v.attachments.history(g.Name)
+	if !v.HasAttachments() {
+		return old
+	}
+
+	named := patternsOf(&c.Spec)
+	byCreator := c.By == g.CreatedBy
+
+	// A pattern that the creator names becomes the creator's.
+	h := *old
+	h.choices = slices.DeleteFunc(slices.Clone(old.choices), func(choice patternChoice) bool {
+		isRenewed := slices.Contains(named, choice.pattern) && (byCreator || choice.by == c.By)
+		return isRenewed || !slices.Contains(patternsOf(next), choice.pattern)
+	})
+
+	for _, pattern := range named {
+		wasCreators := slices.Contains(patternsOf(&g.Spec), pattern) && len(old.choosersOf(pattern)) == 0
+		switch {
+		case wasCreators:
+		case byCreator && pattern == next.DeadLetter: // Choosing a queue for that needs a right on it anyway.
+		case byCreator:
+			// Past users have not seen this pattern. Running members make themselves known again at once.
+			h.users = nil
+		default:
+			h.choices = withNewest(h.choices, patternChoice{pattern, c.By})
+		}
+	}
+
+	return &h
+}
