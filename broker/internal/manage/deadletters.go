@@ -24,9 +24,23 @@ func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name top
 		return fail
 	}
 
+	// The right depends on whether the topic is a queue, which this node may not know yet.
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
 	t, exists := c.Node.Replica.View().Topic(name)
 	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
-	if exists && t.Spec.Compact || !exists && spec.Compact {
+	if exists {
+		spec = t.Spec
+	}
+
+	// A dead letter blocks the workers that may not read its origin, so a mere publisher must not put one into a queue.
+	if decision := session.EmptyingQueue.Decide(c.Subject(), name); spec.Queue && !decision.Allow {
+		decision.Reason = "a queue can be the dead-letter topic only with consume or manage on it"
+		return c.Denied(policy.Consume, string(name), decision)
+	}
+	if spec.Compact {
 		return apierror.Invalid("topic %s is compacted, so dead letters would replace each other; choose another topic", name)
 	}
 	if exists {

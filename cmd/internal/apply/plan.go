@@ -404,6 +404,9 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 		if !dryRun && c.deadLetter != "" {
 			need(c, c.deadLetter, policy.Publish)
 		}
+		if spec, _ := p.topicSpec(c.deadLetter); !dryRun && spec.Queue {
+			need(c, c.deadLetter, policy.Consume, policy.Manage)
+		}
 	}
 
 	if err != nil {
