@@ -18,7 +18,8 @@ type DeadRecord struct {
 	Record // only PeekDeadRecords sets it
 }
 
-// ErrHidden ends a list of dead records that is incomplete, because the caller may not consume all topics of the group.
+// ErrHidden ends a list of dead records that is incomplete, because the caller may not consume all topics of the group,
+// or its dead-letter topic.
 var ErrHidden = errors.New("there may be more in topics that you may not consume")
 
 // DeadRecords iterates over the dead records of a group, without keys, headers and bodies. An error ends the iteration.

@@ -116,6 +116,8 @@ type GroupPosition struct {
 	Expired  uint64 `json:"expired,omitzero" doc:"Records whose time to live ended before their first delivery."`
 	Filtered uint64 `json:"filtered,omitzero" doc:"Records that the group's filters left out."`
 	Removed  uint64 `json:"removed,omitzero" doc:"Records that compaction or erasure removed before they were settled."`
+
+	Blocked bool `json:"blocked,omitzero" doc:"The first pending record is a dead letter that members may not read."`
 }
 
 // GroupKind says which clients a group belongs to.
@@ -209,6 +211,8 @@ type GroupLag struct {
 	Records uint64  `json:"records"`
 	Seconds float64 `json:"seconds" doc:"Age of the oldest record that is not settled."`
 	Dead    uint64  `json:"dead" doc:"Parked records and dead letters that were neither replayed nor purged."`
+
+	Incomplete bool `json:"incomplete,omitzero" doc:"There may be more: you may not see all topics, or they are many."`
 }
 
 // ConsumerGroup answers GroupCreate, GroupGet and GroupPause.

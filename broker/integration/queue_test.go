@@ -115,9 +115,11 @@ func (q queueTest) commit(by, group string, offset int64, want string) {
 }
 
 // joinAndLeave is a Kafka consumer that ends before its first commit.
-func (q queueTest) joinAndLeave(by, group string) {
+func (q queueTest) joinAndLeave(by, group string) { q.joinAndLeaveTopic(by, group, "secret") }
+
+func (q queueTest) joinAndLeaveTopic(by, group, topic string) {
 	k := kafkatest.Dial(q, q.cluster.Leader(), by)
-	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{"secret"}}
+	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{topic}}
 
 	member := kafkatest.Do[*kmsg.JoinGroupResponse](k, &kmsg.JoinGroupRequest{Version: 3, Group: group,
 		ProtocolType: "consumer", SessionTimeoutMillis: 60_000, RebalanceTimeoutMillis: 60_000,
@@ -289,6 +291,7 @@ func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 		q.must(nil, job.Term(ctx, "wrong"))
 
 		q.denied(stranger.Topics().Purge(ctx, "g.letters"))
+		q.denied(stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second}))
 		q.denied(nil, stranger.Topics().Delete(ctx, "g.letters"))
 		q.keeps(1)
 	})

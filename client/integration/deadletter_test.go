@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -241,8 +242,22 @@ func TestDeadLetterRights(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The maker may not consume the dead-letter topic, so its lists are incomplete.
+	visible := func() (list []*client.DeadRecord) {
+		for r, err := range c.Groups().PeekDeadRecords(t.Context(), "billing") {
+			if errors.Is(err, client.ErrHidden) {
+				return list
+			}
+			clienttest.Check(t, err)
+			list = append(list, r)
+		}
+
+		t.Error("the list claims to be complete")
+		return list
+	}
+
 	settleAll(t, k, 1, 2)
-	list := deadOf(t, c)
+	list := visible()
 	if len(list) != 2 || list[0].Offset != 1 || list[0].DeadLetterTopic != "" || list[1].Offset != 2 ||
 		list[1].Reason != "cannot read record 2" {
 		t.Fatalf("%+v", list)
@@ -252,7 +267,7 @@ func TestDeadLetterRights(t *testing.T) {
 	}
 
 	settleAll(t, k, 2)
-	if list := deadOf(t, c); len(list) != 0 {
+	if list := visible(); len(list) != 0 {
 		t.Errorf("%+v", list)
 	}
 }

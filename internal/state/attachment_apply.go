@@ -261,7 +261,7 @@ func (a attacher) rememberSubscriptions(g *KafkaGroup, before *KafkaGeneration) 
 		topics := before.topics()
 		history.topics = slices.Clone(topics[:min(len(topics), PositionsMax)])
 		history.regexes = before.regexes()
-		history.lastMembers = before.principals()
+		history.lastMembers = before.Principals()
 	}
 	a.setHistory(&history)
 }

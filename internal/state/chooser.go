@@ -20,8 +20,8 @@ func patternChoices(f *codec.Fields, list *[]patternChoice) {
 	})
 }
 
-// patternsOf returns the patterns of a group, and its dead-letter topic if it has one.
-func patternsOf(s *GroupSpec) []string {
+// PatternsOf returns the patterns of a group, and its dead-letter topic if it has one.
+func PatternsOf(s *GroupSpec) []string {
 	if s.DeadLetter == "" {
 		return s.Topics
 	}
@@ -54,7 +54,7 @@ func (v *View) Choosers(group topic.Name, queue *Topic) (list []string, anyUser 
 	}
 
 	history := v.attachments.history(group)
-	for _, pattern := range patternsOf(&g.Spec) {
+	for _, pattern := range PatternsOf(&g.Spec) {
 		if !topic.Match(pattern, queue.Name) {
 			continue
 		}
@@ -93,18 +93,18 @@ func (v *View) historyAfter(g *Group, c *AlterGroup, next *GroupSpec) *groupHist
 		return old
 	}
 
-	named := patternsOf(&c.Spec)
+	named := PatternsOf(&c.Spec)
 	byCreator := c.By == g.CreatedBy
 
 	// A pattern that the creator names becomes the creator's.
 	h := *old
 	h.choices = slices.DeleteFunc(slices.Clone(old.choices), func(choice patternChoice) bool {
 		isRenewed := slices.Contains(named, choice.pattern) && (byCreator || choice.by == c.By)
-		return isRenewed || !slices.Contains(patternsOf(next), choice.pattern)
+		return isRenewed || !slices.Contains(PatternsOf(next), choice.pattern)
 	})
 
 	for _, pattern := range named {
-		wasCreators := slices.Contains(patternsOf(&g.Spec), pattern) && len(old.choosersOf(pattern)) == 0
+		wasCreators := slices.Contains(PatternsOf(&g.Spec), pattern) && len(old.choosersOf(pattern)) == 0
 		switch {
 		case wasCreators:
 		case byCreator && pattern == next.DeadLetter: // Choosing a queue for that needs a right on it anyway.

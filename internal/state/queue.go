@@ -156,8 +156,8 @@ func (g *KafkaGeneration) topics() []topic.Name {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// principals returns the identities of the members, sorted.
-func (g *KafkaGeneration) principals() []string {
+// Principals returns the identities of the members, sorted.
+func (g *KafkaGeneration) Principals() []string {
 	names := map[string]bool{}
 	for i := range g.Members {
 		names[g.Members[i].Principal] = true

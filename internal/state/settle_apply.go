@@ -191,6 +191,11 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 		m.keepOriginal(g, cur, s.Offset, deadLetterRef{target.id, target.next})
 	}
 
+	// This count outlasts the topic of the record. Cluster version 1 does not have it.
+	if m.next.HasAttachments() {
+		m.editCursor(g, target).Dead++
+	}
+
 	origin := s.DeadLetter.Origin
 	origin.Reason = s.DeadLetter.Reason
 	origin.Count = attempts

@@ -23,7 +23,7 @@ const (
 	// each further offset counts as one record.
 	lagCountBytes = 32 << 10
 
-	// lagScansMax is how many scans a node remembers, at 130 bytes each.
+	// lagScansMax is how many scans a node remembers, at about 150 bytes each.
 	lagScansMax = 32 << 10
 
 	// lagRecount is the age at which a scan is repeated, because compaction may have removed counted records.
@@ -34,7 +34,8 @@ const (
 // nor records that are aborted, held up by an open transaction, expired, compacted away or left out by a filter.
 type Lag struct {
 	Records  uint64
-	OldestMs int64 // the log time of the oldest record; 0 if there is none, or if it was not read
+	OldestMs int64      // the log time of the oldest record; 0 if there is none, or if it was not read
+	Origin   topic.Name // the topic from which the oldest record has come, if it has an origin and was read
 }
 
 // LagReader measures lag in one view, and reads only a limited amount to do so. Each offset that it has not read counts
@@ -236,6 +237,9 @@ func (r *LagReader) count(b *batch.Batch, scan *lagScan, g *state.Group, cursor 
 		scan.Records++
 		if scan.Records == 1 {
 			scan.first = at
+		}
+		if scan.Records == 1 && b.Origin != nil {
+			scan.Origin = topic.Name(b.Origin.Topic)
 		}
 		if expires {
 			scan.recountMs = min(scan.recountMs, b.TimeMs+record.TTL.Milliseconds())

@@ -29,7 +29,7 @@ func Activity(c *session.Caller) activity.Report {
 type GroupLag struct {
 	protocol.GroupInfo
 	Lag      uint64
-	Complete bool // If it is false, there were too many partitions to measure, and the lag may be higher.
+	Complete bool // If it is false, the lag may be higher: some topics are hidden, or there are too many.
 }
 
 // TopicGroups yields the groups that consume a topic, with their lag in that topic, sorted by name. It omits groups
@@ -89,6 +89,7 @@ func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yiel
 		} else {
 			row.Lag, row.Complete = meter.Lag(g.native)
 		}
+		row.Complete = row.Complete && g.isVisible(subject, view)
 
 		if !yield(row) {
 			return

@@ -86,13 +86,9 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		records: group.RecordReader{Log: c.Node.Store, View: view, By: string(c.Peer.Principal)},
 		answer:  &protocol.DeadRecords{}, recordsMax: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
 
-	// Hidden tells the client that the list may be incomplete, because it may not consume all of the group's topics. It
-	// depends on the patterns alone, so it does not reveal whether a forbidden topic or a dead record exists.
-	for _, text := range g.Spec.Topics {
-		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
-			page.answer.Hidden = true
-		}
-	}
+	// Hidden tells the client that the list may be incomplete. Skipping a record sets it too, because the group may have
+	// left its topic, or a deny rule may cover that.
+	page.answer.Hidden = !coversPatterns(c.Subject(), state.PatternsOf(&g.Spec), policy.Consume)
 
 	// m.ID and m.Offset say where the previous page has ended.
 	partitions := deadPartitions(view, g)
@@ -144,6 +140,7 @@ func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID,
 	cur, _ := p.view.Cursor(p.group.ID, id)
 	switch {
 	case !p.reader.May(part.Topic):
+		p.answer.Hidden = true
 		return false, nil
 	case part.Topic == p.group.Spec.DeadLetterTopic():
 		return p.addDeadLetters(ctx, &part, cur, max(from, cur.AckFloor))
@@ -219,7 +216,11 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it. Hides is true if the
 			// caller may not consume the topic that the record came from.
 			ofThisGroup := b.IsDeadLetterIn(part.Topic) && state.GroupID(b.Epoch) == p.group.ID
-			if ofThisGroup && !cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
+			switch {
+			case !ofThisGroup || cur.Settled(b.BaseOffset):
+			case p.reader.Hides(&b.Meta):
+				p.answer.Hidden = true
+			default:
 				p.deadLetters = rest // for upcoming
 				p.addDeadLetter(ctx, part, &b)
 			}

@@ -173,12 +173,12 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 
 	m, fail := groupAnswer(c, 0, false, name)
 	if fail == nil {
-		answer := m.(*protocol.ConsumerGroup)
+		info := &m.(*protocol.ConsumerGroup).Info
+		info.Members = c.Node.Groups.Leases(c.Context(), g)
+
 		reader := c.Node.Groups.LagReader(view)
-		answer.Info.Lag = measureLag(c.Node, view, answer.Info.Positions,
-			func(id topic.PartitionID) group.Lag { return reader.Native(g, id) })
-		answer.Info.Lag.Dead = countDead(c, view, g, answer.Info.Positions)
-		answer.Info.Members = c.Node.Groups.Leases(c.Context(), g)
+		measureLag(c, view, anyGroup{native: g}, info, func(id topic.PartitionID) group.Lag { return reader.Native(g, id) })
+		countDead(c, view, g, info)
 	}
 
 	return m, fail
@@ -186,9 +186,9 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 
 // countDead counts the parked records of a group and its dead letters, without reading them. Other groups may share the
 // dead-letter topic, so it counts at most as many dead letters as the group has written and not settled.
-func countDead(c *session.Caller, view *state.View, g *state.Group, list []protocol.GroupPosition) uint64 {
-	var parked, died, pending, settled uint64
-	for _, p := range list {
+func countDead(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
+	var parked, died, written, pending, settled uint64
+	for _, p := range info.Positions {
 		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
 			cur, _ := view.Cursor(g.ID, t.Partitions[p.Partition])
 			parked += uint64(cur.ParkedCount())
@@ -196,16 +196,24 @@ func countDead(c *session.Caller, view *state.View, g *state.Group, list []proto
 		}
 	}
 
-	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && session.MayUse(c.Subject(), t.Name) {
+	if name := g.Spec.DeadLetterTopic(); name != "" && !session.MayUse(c.Subject(), name) {
+		info.Lag.Incomplete = true
+	} else if t, ok := view.Topic(name); ok {
 		for _, id := range t.Partitions {
 			cur, _ := view.Cursor(g.ID, id)
+			written += cur.Dead
 			pending += cur.Pending(view.NextOffset(id))
 			settled += uint64(cur.AckFloor) + cur.SettledCount() - min(cur.Lost, uint64(cur.AckFloor))
 		}
 	}
 
-	ownUnsettled := died - min(died, parked+settled)
-	return parked + min(pending, ownUnsettled)
+	// Only written still counts the dead letters from a removed topic, but it also counts those from forbidden ones.
+	own := died - min(died, parked)
+	if !info.Lag.Incomplete {
+		own = max(own, written)
+	}
+
+	info.Lag.Dead = parked + min(pending, own-min(own, settled))
 }
 
 // measuringMax limits the time for one page of groups with their lag. Each group may have many partitions.
@@ -322,9 +330,11 @@ func groupInfo(g *state.Group) protocol.GroupInfo {
 }
 
 // measureLag adds the lag to each position of a group, and sums it up.
-func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition,
-	measure func(topic.PartitionID) group.Lag) *protocol.GroupLag {
-	sum := &protocol.GroupLag{}
+func measureLag(c *session.Caller, view *state.View, g anyGroup, info *protocol.GroupInfo,
+	measure func(topic.PartitionID) group.Lag) {
+	n := c.Node
+	list := info.Positions
+	sum := &protocol.GroupLag{Incomplete: len(list) == state.PositionsMax || !g.isVisible(c.Subject(), view)}
 
 	// One answer may read only a limited amount. A random order keeps the same busy partitions from using it up every
 	// time.
@@ -333,6 +343,7 @@ func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition
 		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
 			lag := measure(t.Partitions[p.Partition])
 			p.Pending = lag.Records
+			p.Blocked = isBlocked(n.Authority.Policy(), view, info, t, lag.Origin)
 			if lag.OldestMs != 0 {
 				p.Oldest, p.AgeMs = codec.TimeOf(lag.OldestMs), max(n.Replica.LogTimeMs()-lag.OldestMs, 0)
 			}
@@ -342,5 +353,5 @@ func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition
 		sum.Seconds = max(sum.Seconds, float64(p.AgeMs)/1000)
 	}
 
-	return sum
+	info.Lag = sum
 }

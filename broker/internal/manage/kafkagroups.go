@@ -92,7 +92,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	reader := c.Node.Groups.LagReader(view)
-	a.Info.Lag = measureLag(c.Node, view, a.Info.Positions, func(id topic.PartitionID) group.Lag {
+	measureLag(c, view, anyGroup{kafka: g}, &a.Info, func(id topic.PartitionID) group.Lag {
 		o, committed := g.Offset(id)
 		if !committed {
 			o = &state.CommittedOffset{Partition: id}

@@ -65,7 +65,13 @@ export interface GroupInfo extends GroupSettings {
   createdBy: string;
   paused: boolean;
   positions: { topic: string; partition: number; ackFloor: number; end: number; pending: number; parked: number }[];
-  lag: { records: number; seconds: number; dead: number };
+  lag: {
+    records: number;
+    seconds: number;
+    dead: number;
+    /** The counts may be too low: you may not see all topics of the group, or there are too many. */
+    incomplete: boolean;
+  };
   members: { count: number; inFlight: number };
   /** The failed and postponed records that wait. The list has the first 50; `due` is in Unix milliseconds. */
   retries: {
@@ -105,7 +111,7 @@ const groupSettings: GroupSettings = { ...groupChanges, order: "none" };
 const groupShape: GroupInfo = {
   name: "", createdBy: "", paused: false, ...groupSettings,
   positions: [{ topic: "", partition: 0, ackFloor: 0, end: 0, pending: 0, parked: 0 }],
-  lag: { records: 0, seconds: 0, dead: 0 }, members: { count: 0, inFlight: 0 },
+  lag: { records: 0, seconds: 0, dead: 0, incomplete: false }, members: { count: 0, inFlight: 0 },
   retries: { count: 0, list: [{ topic: "", partition: 0, offset: 0, reason: "", due: 0, postponed: false }] },
 };
 

@@ -29,6 +29,10 @@ type deadFilter struct {
 	partition int
 	offset    int64
 	count     int
+
+	// These fields say how the last iteration has ended.
+	hidden error // wraps client.ErrHidden if the caller may not see all records
+	cut    bool  // It has stopped after count records.
 }
 
 // addFlags adds the filter's flags to c, with a check of their values. The check is stricter for replay and purge,
@@ -68,14 +72,14 @@ func (f *deadFilter) addFlags(c *cobra.Command) {
 	}
 }
 
-// apply yields the records that the filter selects. If the caller lacks the right to see some, it prints a note.
-func (f *deadFilter) apply(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) iter.Seq2[*client.DeadRecord, error] {
+// apply yields the records that the filter selects.
+func (f *deadFilter) apply(all iter.Seq2[*client.DeadRecord, error]) iter.Seq2[*client.DeadRecord, error] {
 	return func(yield func(*client.DeadRecord, error) bool) {
 		n := 0
 		for r, err := range all {
 			switch {
 			case errors.Is(err, client.ErrHidden):
-				a.Warnf("note: %v", err)
+				f.hidden = err
 				return
 			case err != nil:
 				yield(nil, err)
@@ -86,30 +90,26 @@ func (f *deadFilter) apply(a *cli.App, all iter.Seq2[*client.DeadRecord, error])
 			}
 
 			n++
-			if !yield(r, nil) || n == f.count {
+			f.cut = n == f.count
+			if !yield(r, nil) || f.cut {
 				return
 			}
 		}
 	}
 }
 
-// collect reads all selected records into a list, so that a command does not act on records that die while it runs.
-func (f *deadFilter) collect(ctx context.Context, a *cli.App, c *client.Client,
-	group string) (list []*client.DeadRecord, err error) {
-	for r, err := range f.apply(a, c.Groups().DeadRecords(ctx, group)) {
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, r)
+// noteHidden says so if the last iteration has left records out for lack of rights.
+func (f *deadFilter) noteHidden(a *cli.App) {
+	if f.hidden != nil {
+		a.Warnf("note: %v", f.hidden)
 	}
-	return list, nil
 }
 
 func newDeadList(a *cli.App) *cobra.Command {
 	var f deadFilter
 	c := &cobra.Command{Use: "ls GROUP", Short: "List the dead records of a group", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			records, err := f.collect(ctx, a, c, args[0])
+			records, err := client.Collect(f.apply(c.Groups().DeadRecords(ctx, args[0])))
 			if err != nil {
 				return err
 			}
@@ -119,7 +119,16 @@ func newDeadList(a *cli.App) *cobra.Command {
 				rows = append(rows, r.DeadRecord)
 			}
 
-			a.Infof("%d dead records", len(rows))
+			switch {
+			case f.hidden != nil:
+				a.Infof("the list is incomplete; dead records that you may see: %d", len(rows))
+			case f.cut:
+				a.Infof("the first %d dead records", len(rows))
+			default:
+				a.Infof("%d dead records", len(rows))
+			}
+			f.noteHidden(a)
+
 			t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
 				"PUBLISHER", "DEAD LETTER"}}
 			for _, r := range rows {
@@ -141,7 +150,7 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 			p := pubsub.NewPrinter(a, true)
 			defer p.Flush()
 
-			for r, err := range f.apply(a, c.Groups().PeekDeadRecords(ctx, args[0])) {
+			for r, err := range f.apply(c.Groups().PeekDeadRecords(ctx, args[0])) {
 				if err != nil {
 					return err
 				}
@@ -152,69 +161,12 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 				}
 			}
 
+			f.noteHidden(a)
 			return nil
 		})}
 
 	f.addFlags(c)
 	return c
-}
-
-func newDeadReplay(a *cli.App) *cobra.Command {
-	var f deadFilter
-	c := &cobra.Command{Use: "replay GROUP", Short: "Deliver dead records again, only to this group",
-		Args: cli.Args(cobra.ExactArgs(1)),
-		Long: `Deliver dead records again. Only this group gets them: they are not published again. Their
-deliveries are counted from 1.
-
-A record that is no longer in its topic cannot be replayed. If it has a dead letter, that is kept.`,
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			records, err := f.collect(ctx, a, c, args[0])
-			if err != nil {
-				return err
-			}
-
-			n, err := c.Groups().Replay(ctx, args[0], records...)
-			if gone := uint64(len(records)) - n; err == nil && gone > 0 {
-				a.Warnf("%d records were not replayed: they are no longer in their topic, or were replayed already",
-					gone)
-			}
-			return errors.Join(printCount(a, "replayed", n), err)
-		})}
-
-	f.addFlags(c)
-	return c
-}
-
-func newDeadPurge(a *cli.App) *cobra.Command {
-	var f deadFilter
-	c := &cobra.Command{Use: "purge GROUP",
-		Short: "Remove records from the list of dead records, and delete their dead letters",
-		Args:  cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			records, err := f.collect(ctx, a, c, args[0])
-			if err != nil {
-				return err
-			}
-
-			if err := a.Confirm(fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.",
-				len(records),
-				args[0])); err != nil {
-				return err
-			}
-
-			n, err := c.Groups().Purge(ctx, args[0], records...)
-			return errors.Join(printCount(a, "purged", n), err)
-		})}
-
-	f.addFlags(c)
-	return c
-}
-
-// printCount prints how many records were handled.
-func printCount(a *cli.App, what string, n uint64) error {
-	t := &cli.Table{}
-	t.Add(what, n)
-	return a.Print(map[string]uint64{what: n}, t)
 }
 
 // printDead prints a dead record with its body.

@@ -20,7 +20,7 @@ func showKafkaGroup(a *cli.App, info *client.GroupInfo) error {
 	}
 
 	a.Infof("kind kafka, %d members", info.Members.Count)
-	showLag(a, info.Lag)
+	showLag(a, info)
 	showKafkaMembers(a, info)
 	return nil
 }

@@ -27,7 +27,7 @@ func showMembers(a *cli.App, info *client.GroupInfo) error {
 	// The details go to standard error, so that a pipe gets only the table of positions.
 	a.Infof("kind native")
 	a.Infof("%s", describe(info))
-	showLag(a, info.Lag)
+	showLag(a, info)
 	if !info.Members.Known {
 		a.Infof("members are unknown, because the leader did not answer")
 	} else {
@@ -80,21 +80,37 @@ func showWork(a *cli.App, info *client.GroupInfo) {
 	}
 }
 
-func showLag(a *cli.App, lag *protocol.GroupLag) {
+func showLag(a *cli.App, info *client.GroupInfo) {
+	lag := info.Lag
 	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
 		units.Duration(time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond)))
+	if lag.Incomplete {
+		a.Warnf("note: these figures may be too low: you may not see all topics of the group, or there are too many")
+	}
+
+	for _, p := range info.Positions {
+		if p.Blocked {
+			a.Warnf("warning: a record waits in %s/%d, because it is a dead letter from a topic that the members may not "+
+				"read; give them that right, or skip it with 'group reset'", p.Topic, p.Partition)
+		}
+	}
 }
 
-// LagCells returns the cells for the lag of a group, its age, the members and the dead records.
+// LagCells returns the cells for the lag of a group, its age, the members and the dead records. A "+" marks a
+// count that may be too low.
 func LagCells(info *client.GroupInfo) []any {
-	var members, dead any = info.Members.Count, info.Lag.Dead
+	var lag, members, dead any = info.Lag.Records, info.Members.Count, info.Lag.Dead
+	if info.Lag.Incomplete {
+		lag = fmt.Sprint(lag, "+")
+		dead = fmt.Sprint(dead, "+")
+	}
 	if !info.Members.Known {
 		members = "-"
 	}
 	if info.Kafka() {
 		dead = "-"
 	}
-	return []any{info.Lag.Records, units.Duration(time.Duration(info.Lag.Seconds) * time.Second), members, dead}
+	return []any{lag, units.Duration(time.Duration(info.Lag.Seconds) * time.Second), members, dead}
 }
 
 // describe lists the settings that are set.

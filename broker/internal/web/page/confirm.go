@@ -18,6 +18,7 @@ type confirmPage struct {
 	Items     []string
 	Gone      int // how many records no longer exist, and so cannot be replayed
 	More      bool
+	Hidden    bool // as in deadList
 }
 
 // loadConfirm collects the dead records to confirm: the one that the parameter at names, or else the group's first
@@ -46,6 +47,7 @@ func loadConfirm(req *pageRequest) (any, error) {
 	}
 
 	p.More = l.Next != ""
+	p.Hidden = l.Hidden
 	return p, nil
 }
 

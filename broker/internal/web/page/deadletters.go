@@ -43,7 +43,7 @@ func listDead(req *pageRequest, m protocol.DeadList, position string) (*deadList
 			l.Rows = append(l.Rows, newDeadRow(r))
 		}
 
-		l.Hidden = answer.Hidden
+		l.Hidden = l.Hidden || answer.Hidden
 		if !answer.More {
 			return l, nil
 		}

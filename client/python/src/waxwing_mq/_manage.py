@@ -65,7 +65,7 @@ class TopicInfo:
 
 @dataclass(frozen=True)
 class GroupInfo:
-    """Only `describe_group` and `list_groups` count `dead`, `members` and `in_flight`."""
+    """Only `describe_group` and `list_groups` set `dead`, `members`, `in_flight` and `incomplete`."""
 
     name: str
     topics: list[str]
@@ -76,6 +76,8 @@ class GroupInfo:
     members: int
     in_flight: int
     settings: GroupSettings
+    incomplete: bool = False
+    """`pending` and `dead` may be too low: you may not see all topics of the group, or there are too many."""
 
 
 def _spec(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -154,6 +156,7 @@ def group_of(info: dict[str, Any]) -> GroupInfo:
         members=members.get("count", 0),
         in_flight=members.get("in_flight", 0),
         settings=_settings(info, GroupSettings.__optional_keys__),
+        incomplete=info.get("lag", {}).get("incomplete", False),
     )
 
 

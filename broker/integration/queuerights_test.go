@@ -1,0 +1,190 @@
+package integration
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+func (q queueTest) wantAttached(want ...string) {
+	q.Helper()
+	time.Sleep(5 * time.Second) // The leader reviews a queue that a publish has created.
+
+	info, err := q.as("admin").Topics().Get(q.Context(), "secret")
+	q.must(nil, err)
+
+	var got []string
+	for _, g := range info.Attached {
+		got = append(got, g.Name)
+	}
+	slices.Sort(got)
+
+	if !slices.Equal(got, want) {
+		q.Errorf("the queue has the groups %v, want %v", got, want)
+	}
+}
+
+// reject publishes a record with a key, and lets it die in a group.
+func (q queueTest) reject(c *client.Client, topic, group string) {
+	q.Helper()
+	q.must(q.as("admin").Publish(q.Context(), topic, client.Record{Key: []byte("k")}))
+
+	consumer, err := c.OpenConsumer(q.Context(), group, client.ConsumeOptions{})
+	q.must(nil, err)
+	defer consumer.Close()
+
+	job, err := consumer.Next(q.Context())
+	q.must(nil, err)
+	q.must(nil, job.Term(q.Context(), "wrong"))
+}
+
+func TestPatternHasTheRightsOfItsAuthor(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		admin := q.as("admin").Groups()
+		stranger := q.as("stranger").Groups()
+		topics := func(patterns ...string) client.GroupSpec { return client.GroupSpec{Topics: patterns} }
+
+		q.must(admin.Create(ctx, "g.widened", topics("g.>"), client.Earliest()))
+		q.must(stranger.Alter(ctx, "g.widened", topics(">")))
+
+		// The admin's own pattern keeps its rights.
+		q.must(admin.Create(ctx, "g.kept", topics("*"), client.Earliest()))
+		q.must(stranger.Alter(ctx, "g.kept", topics("*", "g.>")))
+
+		// The worker has left before these two groups got the queue.
+		q.must(stranger.Create(ctx, "g.own", topics("g.>"), client.Earliest()))
+		q.work("g.own", 0)
+		q.must(stranger.Alter(ctx, "g.own", topics(">")))
+		q.joinAndLeaveTopic("worker", "g.kafka", "g.other")
+		q.joinAndLeave("stranger", "g.kafka")
+
+		q.publish(1)
+		q.wantAttached("g.kept")
+
+		q.work("g.widened", 0)
+		q.must(admin.Alter(ctx, "g.widened", client.GroupSpec{MaxDeliver: 3}))
+		q.wantAttached("g.kept")
+
+		q.must(admin.Alter(ctx, "g.widened", topics(">")))
+		q.wantAttached("g.kept", "g.widened")
+	})
+}
+
+func TestOnlyTheGroupOfAMereReaderExpires(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		q.joinAndLeave("worker", "g.early")
+		q.joinAndLeave("subscriber", "g.early")
+		q.publish(3)
+
+		q.joinAndLeave("subscriber", "g.look")
+		q.joinAndLeave("worker", "g.idle")
+		q.commit("subscriber", "g.committed", 1, committed)
+		kafkatest.Do[kmsg.Response](kafkatest.Dial(q, q.cluster.Leader(), "subscriber"),
+			&kmsg.OffsetDeleteRequest{Group: "g.committed", Topics: []kmsg.OffsetDeleteRequestTopic{
+				{Topic: "secret", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
+		q.wantAttached("g.committed", "g.early", "g.idle", "g.look")
+
+		view := q.cluster.Leader().Replica.View()
+		for g := range view.KafkaGroups("") {
+			_, tooEarly := view.Expired(g, view.TimeMs()+(23*time.Hour).Milliseconds())
+			_, expires := view.Expired(g, view.TimeMs()+(25*time.Hour).Milliseconds())
+			if tooEarly || expires != (g.Name == "g.look") {
+				q.Errorf("group %s expires within a day: %t, and after it: %t", g.Name, tooEarly, expires)
+			}
+
+			info, err := q.as("admin").Groups().Get(q.Context(), string(g.Name))
+			if err != nil || info.Lag.Records != 3 || info.Lag.Seconds == 0 {
+				q.Errorf("group %s has the lag %+v, want 3 records with an age; %v", g.Name, info.Lag, err)
+			}
+		}
+	})
+}
+
+// With ownerPolicy, the owner consumes a topic that the worker may not read, and has the given verbs on the queue.
+func ownerPolicy(verbs string) string {
+	return strings.Replace(queuePolicy, "auto_create:", `  - identity: spiffe://test.example/client/owner
+    allow: [{verbs: [manage, consume], topics: [private]}, {verbs: [`+verbs+`], topics: [secret]}]
+auto_create:`, 1)
+}
+
+func TestPublisherPutsNoDeadLetterIntoAQueue(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		q.cluster.Leader().SetPolicy(q.T, ownerPolicy("publish"))
+		time.Sleep(time.Second) // The followers apply the policy.
+
+		owner := q.as("owner")
+		q.must(owner.Topics().Create(ctx, "private", client.TopicSpec{}))
+
+		// The request would create the queue.
+		spec := client.GroupSpec{Topics: []string{"private"}, DeadLetter: "secret"}
+		q.denied(owner.Groups().Create(ctx, "g.owner", spec, client.Earliest()))
+
+		// The topic becomes a queue only after the choice.
+		q.must(q.as("admin").Topics().Create(ctx, "secret", client.TopicSpec{}))
+		q.must(owner.Groups().Create(ctx, "g.owner", spec, client.Earliest()))
+		q.must(q.as("admin").Topics().Alter(ctx, "secret", client.TopicSpec{Queue: true}))
+
+		q.reject(owner, "private", "g.owner")
+		q.keeps(0)
+	})
+}
+
+func TestHiddenJobWaitsVisibly(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		q.cluster.Leader().SetPolicy(q.T, ownerPolicy("publish, consume"))
+		time.Sleep(time.Second) // The followers apply the policy.
+
+		owner := q.as("owner")
+		q.must(owner.Topics().Create(ctx, "private", client.TopicSpec{}))
+		spec := client.GroupSpec{Topics: []string{"private"}, DeadLetter: "secret"}
+		q.must(owner.Groups().Create(ctx, "g.owner", spec, client.Earliest()))
+
+		q.publish(1)
+		q.reject(owner, "private", "g.owner")
+		q.publish(1)
+
+		wantFetched := func(by string, from int64, want int, wait time.Duration) {
+			q.Helper()
+			partition := kmsg.FetchRequestTopicPartition{FetchOffset: from, PartitionMaxBytes: 1 << 20}
+			request := &kmsg.FetchRequest{Version: 12, ReplicaID: -1, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: 1000,
+				Topics: []kmsg.FetchRequestTopic{{Topic: "secret", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}}
+
+			began := time.Now()
+			answer := kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(q, q.cluster.Leader(), by), request)
+			got, next := recordbatchtest.Decode(q.T, answer.Topics[0].Partitions[0].RecordBatches)
+			if len(got) != want || next > from+int64(want) || time.Since(began) < wait {
+				q.Errorf("%s gets %d records before offset %d, after %v; want %d", by, len(got), next, time.Since(began), want)
+			}
+		}
+		wantFetched("worker", 0, 1, 0)
+		wantFetched("worker", 1, 0, time.Second)
+		wantFetched("admin", 1, 2, 0)
+
+		q.must(q.as("admin").Groups().Create(ctx, "g.native", client.GroupSpec{Topics: []string{"secret"}}, client.Start{}))
+		q.work("g.native", 2)
+		q.commit("worker", "g.kafka", 1, committed)
+		q.commit("admin", "g.entitled", 1, committed)
+
+		for group, want := range map[string]bool{"g.native": true, "g.kafka": true, "g.entitled": false} {
+			info, err := q.as("admin").Groups().Get(ctx, group)
+			if err != nil || info.Positions[0].Blocked != want {
+				q.Errorf("group %s has the positions %+v, want blocked: %t; %v", group, info.Positions, want, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,284 @@
+package group
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+const (
+	// deadChunk is how many records are in memory at a time. It is the limit of one request.
+	deadChunk = 1_000
+
+	// workerWait is how long a replay waits for room in a group that nobody works on. Workers may be restarting.
+	workerWait = 30 * time.Second
+
+	// progressLineInterval is the time between two lines of progress where there is no terminal.
+	progressLineInterval = 5 * time.Second
+)
+
+func newDeadReplay(a *cli.App) *cobra.Command {
+	s := &deadSelection{a: a}
+	c := &cobra.Command{Use: "replay GROUP", Short: "Deliver dead records again, only to this group",
+		Args: cli.Args(cobra.ExactArgs(1)),
+		Long: `Deliver dead records again. Only this group gets them: they are not published again. Their
+deliveries are counted from 1.
+
+Up to 10,000 replayed records of a partition can wait. The command goes on as workers make room, and
+gives up after 30 s without a worker. --timeout limits the whole command.
+
+It replays what it can, and then fails if you may not see all records, or if some are no longer in
+their topic. Their dead letters are kept, and 'dlq peek' prints them.`,
+		RunE: s.runWith(s.replay)}
+
+	s.filter.addFlags(c)
+	return c
+}
+
+func newDeadPurge(a *cli.App) *cobra.Command {
+	s := &deadSelection{a: a}
+	c := &cobra.Command{Use: "purge GROUP",
+		Short: "Remove records from the list of dead records, and delete their dead letters",
+		Args:  cli.Args(cobra.ExactArgs(1)),
+		RunE:  s.runWith(s.purge)}
+
+	s.filter.addFlags(c)
+	return c
+}
+
+// deadSelection is the dead records that a filter has selected when the command began. There may be millions, so it
+// keeps only their bounds. Records that die later are outside these, or a replay of failing jobs would never end.
+type deadSelection struct {
+	a      *cli.App
+	filter deadFilter
+	client *client.Client
+	group  string
+
+	count    uint64
+	ends     map[uint64]int64 // by the ID of a partition, the offset after the last record that is listed there
+	lastDied time.Time
+}
+
+// placeOf returns where a record is listed: in the dead-letter topic, or else in its own.
+func placeOf(r *client.DeadRecord) (partition uint64, offset int64) {
+	if r.Item.DeadLetterID != 0 {
+		return r.Item.DeadLetterID, r.Item.DeadLetterOffset
+	}
+	return r.Item.ID, r.Item.Offset
+}
+
+// runWith returns the RunE of a command that selects the records, and then calls act.
+func (s *deadSelection) runWith(act func(context.Context) error) func(*cobra.Command, []string) error {
+	return s.a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+		s.client = c
+		s.group = args[0]
+		s.ends = map[uint64]int64{}
+
+		for r, err := range s.filter.apply(c.Groups().DeadRecords(ctx, s.group)) {
+			if err != nil {
+				return err
+			}
+
+			partition, offset := placeOf(r)
+			s.ends[partition] = offset + 1
+			s.count++
+			if r.Died.After(s.lastDied) {
+				s.lastDied = r.Died
+			}
+		}
+
+		incomplete := s.checkComplete(ctx)
+		return errors.Join(act(ctx), incomplete)
+	})
+}
+
+// checkComplete returns an error if the filter may select records that the caller may not see.
+func (s *deadSelection) checkComplete(ctx context.Context) error {
+	if s.filter.hidden == nil {
+		return nil
+	}
+
+	incomplete := &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("%w; those stay dead; you need consume on the "+
+		"group's dead-letter topic, and on all its topics or the one in --topic", s.filter.hidden)}
+	if s.filter.topic == "" {
+		return incomplete
+	}
+
+	info, err := s.client.Groups().Get(ctx, s.group)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range []string{s.filter.topic, cmp.Or(info.DeadLetter, s.filter.topic)} {
+		decision, err := s.client.Policy().Explain(ctx, "", policy.Consume.String(), name)
+		if err != nil {
+			return err
+		}
+		if !decision.Allow {
+			return incomplete
+		}
+	}
+
+	return nil
+}
+
+// eachChunk passes those of the records that are still dead to visit, and returns the sum of its results.
+func (s *deadSelection) eachChunk(ctx context.Context,
+	visit func([]*client.DeadRecord) (uint64, error)) (sum uint64, _ error) {
+	var chunk []*client.DeadRecord
+	flush := func() error {
+		n, err := visit(chunk)
+		sum += n
+		chunk = nil
+		return err
+	}
+
+	// The bounds replace -n, which would also count the records that have died since.
+	filter := s.filter
+	filter.count = 0
+	left := s.count
+
+	for r, err := range filter.apply(s.client.Groups().DeadRecords(ctx, s.group)) {
+		if err != nil {
+			return sum, err
+		}
+
+		if partition, offset := placeOf(r); offset < s.ends[partition] && !r.Died.After(s.lastDied) {
+			chunk = append(chunk, r)
+			left--
+		}
+		if left == 0 {
+			break
+		}
+
+		if len(chunk) == deadChunk {
+			if err := flush(); err != nil {
+				return sum, err
+			}
+		}
+	}
+
+	err := flush()
+	return sum, err
+}
+
+func (s *deadSelection) purge(ctx context.Context) error {
+	question := fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.", s.count, s.group)
+	if err := s.a.Confirm(question); err != nil {
+		return err
+	}
+
+	purged, err := s.eachChunk(ctx, func(chunk []*client.DeadRecord) (uint64, error) {
+		return s.client.Groups().Purge(ctx, s.group, chunk...)
+	})
+	return errors.Join(printCount(s.a, "purged", purged), err)
+}
+
+func (s *deadSelection) replay(ctx context.Context) error {
+	ctx, cancel := s.a.SlowRequest(ctx)
+	defer cancel()
+
+	var done uint64
+	var lastLine time.Time
+	progress := s.a.StartProgress("replaying")
+	showWaiting := func() {
+		text := fmt.Sprintf("replayed %d of %d; waiting for the workers to make room", done, s.count)
+		progress.Setf("%s", text)
+		if !cli.IsTerminal(s.a.Stderr) && time.Since(lastLine) >= progressLineInterval {
+			lastLine = time.Now()
+			s.a.Infof("%s", text)
+		}
+	}
+
+	replayed, err := s.eachChunk(ctx, func(chunk []*client.DeadRecord) (uint64, error) {
+		// The broker would accept a parked record that compaction has removed, and then deliver nothing.
+		chunk = slices.DeleteFunc(chunk, func(r *client.DeadRecord) bool { return r.Gone })
+
+		n, err := s.replayWhenRoom(ctx, chunk, showWaiting)
+		done += n
+		progress.Setf("replayed %d of %d", done, s.count)
+		return n, err
+	})
+	progress.Stop()
+
+	if err == nil && replayed < s.count {
+		err = s.explainRest(ctx, s.count-replayed)
+	}
+	return errors.Join(printCount(s.a, "replayed", replayed), err)
+}
+
+// replayWhenRoom replays records as soon as the limits of the group allow it. It calls waiting before each pause.
+func (s *deadSelection) replayWhenRoom(ctx context.Context, chunk []*client.DeadRecord,
+	waiting func()) (uint64, error) {
+	backoff := tick.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	lastWork := time.Now()
+	var lastPending uint64
+
+	for {
+		n, refusal := s.client.Groups().Replay(ctx, s.group, chunk...)
+		if !errors.Is(refusal, client.ErrLimit) {
+			return n, refusal
+		}
+
+		info, err := s.client.Groups().Get(ctx, s.group)
+		if err != nil {
+			return 0, err
+		}
+
+		// Workers over HTTPS are members only now and then, so a falling number counts as work, too.
+		var pending uint64
+		for _, p := range info.Positions {
+			pending += p.Replayed
+		}
+		if pending < lastPending || pending > 0 && info.Members.Count > 0 && !info.Paused {
+			lastWork = time.Now()
+		}
+		lastPending = pending
+
+		if time.Since(lastWork) > workerWait {
+			return 0, fmt.Errorf("%w; no worker has made room for %v; start or resume them, and run this command again",
+				refusal, workerWait)
+		}
+
+		waiting()
+		if !tick.Pause(ctx, backoff.Next()) {
+			return 0, fmt.Errorf("%w while the workers made room; to go on, run this command again", context.Cause(ctx))
+		}
+	}
+}
+
+// explainRest says why some records were not replayed. That is an error if they are still dead.
+func (s *deadSelection) explainRest(ctx context.Context, missing uint64) error {
+	gone, err := s.eachChunk(ctx, func(chunk []*client.DeadRecord) (uint64, error) { return uint64(len(chunk)), nil })
+	if err != nil {
+		return err
+	}
+
+	if gone < missing {
+		s.a.Warnf("%d records were not replayed now: they were replayed, purged or deleted meanwhile", missing-gone)
+	}
+	if gone == 0 {
+		return nil
+	}
+
+	return fmt.Errorf("%s cannot be replayed, because the original is no longer in a topic of the group; get the "+
+		"copies with 'waxwing dlq peek %s -o jsonl', publish them again, and then run 'waxwing dlq purge %[2]s'",
+		cli.Plural(int(gone), "record"), s.group)
+}
+
+// printCount prints how many records were handled.
+func printCount(a *cli.App, what string, n uint64) error {
+	t := &cli.Table{}
+	t.Add(what, n)
+	return a.Print(map[string]uint64{what: n}, t)
+}
