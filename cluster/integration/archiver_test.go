@@ -322,7 +322,8 @@ func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
 			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
 			s.AwaitLeader().Replica.TransferLeadership(t.Context())
 			s.Work(archivetest.Keep / 5) // at most 15 s for each mark
-			s.Check(s.Catalog().CheckBases(t.Context()))
+			unread := must(s.Catalog().CheckBases(t.Context()))
+			s.Check(unread.Err())
 			s.Verify(marks[max(i-3, 0)])
 			if time.Now().Before(unlocked) {
 				s.Verify(first)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,9 @@ func findRemovals(t *testing.T, r archive.Reader, name topic.Name) (*recovery.To
 	catalog := must(r.Catalogs(t.Context(), ""))[0]
 	a := must(recovery.OpenTopicArchive(t.Context(), catalog, name, nil))
 
-	removals, _, err := a.Removals(t.Context(), 0)
+	history, err := a.History(t.Context(), 0)
+	err = cmp.Or(err, history.Unread.Err())
+	removals := history.Removals
 	check(t, err)
 	return a, removals
 }

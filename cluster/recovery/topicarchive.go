@@ -26,7 +26,7 @@ type TopicArchive struct {
 	listed  *archive.Catalog // includes revoked signers, so it serves only to find removals
 	trusted *archive.Catalog
 
-	// Removals has to open each removal. The newest one is kept, because it is the one that is usually restored.
+	// History has to open each removal. The newest one is kept, because it is the one that is usually restored.
 	newest   *TopicSource
 	newestAt moment
 }
@@ -70,13 +70,20 @@ func OpenTopicArchive(ctx context.Context, c *archive.Catalog, name topic.Name,
 	return &TopicArchive{name: name, listed: listed, trusted: trusted}, nil
 }
 
-// Removals returns the removals and the requested purges of the name after an entry, oldest first, also behind gaps in
+// TopicHistory is what a search has found out about a name. Its lists begin with the oldest.
+type TopicHistory struct {
+	Removals []Removal
+	Purges   []archive.Change // including those that the cluster has refused
+	Unread   archive.Unread   // The lists may lack changes of this time.
+}
+
+// History returns the removals and the purges of the name after an entry, also behind gaps in
 // the log. It leaves out removals that the cluster has refused. It reads the log objects with administrative changes,
 // and for each removal the log since the base before it.
-func (a *TopicArchive) Removals(ctx context.Context, after uint64) (list []Removal, purges []archive.Change, _ error) {
-	changes, err := a.listed.Changes(ctx, archive.Period{First: after, Last: a.listed.Newest}, 0)
+func (a *TopicArchive) History(ctx context.Context, after uint64) (h TopicHistory, _ error) {
+	changes, err := a.listed.ReadableChanges(ctx, archive.Period{First: after, Last: a.listed.Newest}, 0, &h.Unread)
 	if err != nil {
-		return nil, nil, fmt.Errorf("look for removals of topic %s: %w", a.name, err)
+		return h, fmt.Errorf("look for removals of topic %s: %w", a.name, err)
 	}
 
 	inEntry := map[uint64]int{}
@@ -87,17 +94,17 @@ func (a *TopicArchive) Removals(ctx context.Context, after uint64) (list []Remov
 
 		switch change.Action {
 		case state.ActionPurgeTopic:
-			purges = append(purges, change)
+			h.Purges = append(h.Purges, change)
 		case state.ActionDeleteTopic:
 			inEntry[change.Index]++
 			removal := a.inspect(ctx, change, moment{change.Index, inEntry[change.Index]})
 			if !errors.Is(removal.Err, errRefused) {
-				list = append(list, removal)
+				h.Removals = append(h.Removals, removal)
 			}
 		}
 	}
 
-	return list, purges, context.Cause(ctx)
+	return h, context.Cause(ctx)
 }
 
 // inspect finds out what a command has removed.
@@ -119,7 +126,7 @@ func (a *TopicArchive) inspect(ctx context.Context, change archive.Change, at mo
 	return removal
 }
 
-// BeforeRemoval returns the topic that a result of Removals has removed. It includes the earlier commands of the same
+// BeforeRemoval returns the topic that a result of History has removed. It includes the earlier commands of the same
 // entry, because their publishes and settlements were acknowledged.
 func (a *TopicArchive) BeforeRemoval(ctx context.Context, r Removal) (*TopicSource, error) {
 	if a.newest != nil && a.newestAt == r.at {

@@ -450,12 +450,12 @@ func TestNodesReadBasesWithoutAKey(t *testing.T) {
 	}
 
 	s.putBase(5, 7, want.Segments...)
-	if err := s.catalog().CheckBases(t.Context()); !errors.Is(err, bucket.ErrNotFound) {
+	if _, err := s.catalog().CheckBases(t.Context()); !errors.Is(err, bucket.ErrNotFound) {
 		t.Errorf("a base lacks a segment: %v", err)
 	}
 
 	s.put("A/segment/0", strings.NewReader(""))
-	if err := s.catalog().CheckBases(t.Context()); err != nil {
+	if _, err := s.catalog().CheckBases(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

@@ -219,7 +219,7 @@ func (c *Catalog) At(ctx context.Context, ms int64) (uint64, error) {
 	}
 
 	p := c.Periods[i]
-	for e, err := range c.entries(ctx, p.First, p.Last, func(l Log) bool { return l.TimeMs > ms }) {
+	for e, err := range c.entries(ctx, p.First, p.Last, func(l Log) bool { return l.TimeMs > ms }, nil) {
 		if err != nil {
 			return 0, err
 		}
@@ -240,8 +240,15 @@ type Change struct {
 
 // Changes returns the administrative changes that a restore within p can undo, from a log time in unix ms on. It reads
 // only the log objects that have some.
-func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []Change, err error) {
-	for e, err := range c.entries(ctx, p.First, p.Last, func(l Log) bool { return l.Changes && l.TimeMs >= sinceMs }) {
+func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) ([]Change, error) {
+	return c.ReadableChanges(ctx, p, sinceMs, nil)
+}
+
+// ReadableChanges is like Changes, but passes over the objects that it cannot use, and adds them to unread.
+func (c *Catalog) ReadableChanges(ctx context.Context, p Period, sinceMs int64,
+	unread *Unread) (list []Change, _ error) {
+	wanted := func(l Log) bool { return l.Changes && l.TimeMs >= sinceMs }
+	for e, err := range c.entries(ctx, p.First, p.Last, wanted, unread) {
 		if err != nil {
 			return nil, err
 		}
@@ -257,13 +264,15 @@ func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []
 // PolicyChanges returns the changes of the policy after an entry, including those after gaps in the log. A damaged
 // object is not an error, because a restore does not need it; complete is false then.
 func (c *Catalog) PolicyChanges(ctx context.Context, after uint64) (list []Change, complete bool, err error) {
-	list, err = c.Changes(ctx, Period{First: after, Last: c.Newest}, 0)
+	var unread Unread
+	list, err = c.ReadableChanges(ctx, Period{First: after, Last: c.Newest}, 0, &unread)
 	list = slices.DeleteFunc(list, func(c Change) bool { return c.Action != state.ActionSetPolicy })
-	return list, err == nil, ignoreUnusable(err)
+	return list, unread.Objects == 0, err
 }
 
-// CheckBases verifies the head of every base, and that the segment objects which it names exist.
-func (c *Catalog) CheckBases(ctx context.Context) error {
+// CheckBases verifies the head of every base, and that the segment objects which it names exist. An older base
+// that needs another root or key is no error. It returns those as unread.
+func (c *Catalog) CheckBases(ctx context.Context) (unread Unread, _ error) {
 	// Ignored objects count as present, so that a loss that the operator has accepted is not reported again.
 	have := map[string]bool{}
 	for _, name := range c.Ignore {
@@ -272,16 +281,25 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 
 	for o, err := range c.Bucket.List(ctx, SegmentPrefix(c.Cluster), "") {
 		if err != nil {
-			return err
+			return unread, err
 		}
 		have[o.Name] = true
 	}
 
-	return c.eachHead(ctx, func(_ int, o *Object, err error) error {
-		if errors.Is(err, bucket.ErrNotFound) {
+	closed := make([]error, len(c.bases)) // why the roots or the keys do not fit a base
+	err := c.eachHead(ctx, func(at int, o *Object, err error) error {
+		switch {
+		case errors.Is(err, ErrUntrusted):
+			closed[at] = err
+			return nil
+		case errors.Is(err, bucket.ErrNotFound):
 			return nil // the leader has just deleted it
-		} else if err != nil {
+		case err != nil:
 			return err
+		}
+
+		if _, err := o.Decrypt(c.Keys); errors.Is(err, ErrWrongKey) {
+			closed[at] = &ObjectError{o.Name, err}
 		}
 
 		b, err := o.base()
@@ -290,6 +308,33 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 		}
 		return err
 	})
+
+	// In a rolling change, leaders with the old and the new root or key may take turns. So only the newest base must fit.
+	for i, b := range c.bases {
+		switch {
+		case closed[i] == nil:
+		case i == len(c.bases)-1:
+			err = cmp.Or(err, closed[i])
+		default:
+			next := c.bases[i+1]
+			unread.add(Period{b.From, max(b.From, next.From-1), b.TimeMs, next.TimeMs}, closed[i])
+		}
+	}
+
+	return unread, err
+}
+
+// CheckKeys fails if the keys and roots do not open the newest base.
+func (c *Catalog) CheckKeys(ctx context.Context) error {
+	if len(c.bases) == 0 {
+		return c.notRestorable("the cluster")
+	}
+
+	d, err := c.download(ctx, c.bases[len(c.bases)-1].Name(c.Cluster), &c.Trust)
+	if err != nil {
+		return err
+	}
+	return d.Close()
 }
 
 // eachHead reads and verifies the heads of all bases, and calls visit with the position in c.bases and the head or the

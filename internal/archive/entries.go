@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"iter"
+	"sort"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -16,13 +17,16 @@ const readAhead = 7
 // Entries yields the entries after one index and up to another, in order and once each. It passes over gaps. An entry
 // is yielded only when its whole object is verified. An error ends the iteration.
 func (c *Catalog) Entries(ctx context.Context, after, last uint64) iter.Seq2[*Entry, error] {
-	return c.entries(ctx, after, last, func(Log) bool { return true })
+	return c.entries(ctx, after, last, func(Log) bool { return true }, nil)
 }
 
 // entries is like Entries, but reads only the log objects for which wanted returns true. It downloads several at once,
-// and yields their entries in order.
-func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(Log) bool) iter.Seq2[*Entry, error] {
+// and yields their entries in order. If unread is not nil, an object that cannot be used is added to it, and is no
+// error.
+func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(Log) bool,
+	unread *Unread) iter.Seq2[*Entry, error] {
 	type fetch struct {
+		log     Log
 		done    chan struct{}
 		entries []Entry
 		err     error
@@ -42,12 +46,11 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 		for len(logs)+len(queue) > 0 {
 			// Start downloads until the queue is full, then wait for the oldest.
 			for ; len(logs) > 0 && len(queue) <= readAhead; logs = logs[1:] {
-				f := &fetch{done: make(chan struct{})}
-				l := logs[0]
+				f := &fetch{log: logs[0], done: make(chan struct{})}
 				queue = append(queue, f)
 				work.Go(func() {
 					defer close(f.done)
-					f.entries, f.err = c.readLog(ctx, l)
+					f.entries, f.err = c.readLog(ctx, f.log)
 				})
 			}
 
@@ -55,6 +58,10 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 			queue[0] = nil // lets the entries be freed once they are yielded
 			queue = queue[1:]
 			<-f.done
+			if f.err != nil && unread != nil && ignoreUnusable(f.err) == nil && ctx.Err() == nil {
+				unread.add(Period{f.log.First, f.log.Last, c.beginMs(f.log), f.log.TimeMs}, f.err)
+				continue
+			}
 			if f.err != nil {
 				yield(nil, f.err)
 				return
@@ -71,6 +78,20 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 			}
 		}
 	}
+}
+
+// beginMs returns a log time before the entries of a log object, if there is an earlier object. A name has only the
+// time at the end.
+func (c *Catalog) beginMs(l Log) int64 {
+	at := sort.Search(len(c.logs), func(i int) bool { return c.logs[i].First >= l.First })
+	if at > 0 {
+		return min(c.logs[at-1].TimeMs, l.TimeMs)
+	}
+	if len(c.bases) > 0 {
+		return min(c.bases[0].TimeMs, l.TimeMs)
+	}
+
+	return l.TimeMs
 }
 
 // cover returns the wanted log objects for the entries after+1 to last. It leaves out an object if earlier ones have

@@ -93,8 +93,11 @@ func (r *restore) warnOfRecords() {
 		}
 	}
 
-	if advice := purgeAdvice(r.purges, 0); advice != "" {
+	if advice := purgeAdvice(r.history.Purges, 0); advice != "" {
 		r.warnf("this undoes the removal, but no purge; %s", advice)
+	}
+	if unread := r.history.Unread.Err(); unread != nil {
+		r.warnf("the name may have other removals and purges: %v", unread)
 	}
 	if scheduled > 0 {
 		r.warnf("scheduled records that do not return: %d", scheduled)

@@ -62,12 +62,12 @@ type restore struct {
 	client *client.Client
 	name   string // the name that the topic gets
 
-	source *recovery.TopicSource
-	purges []archive.Change   // of the name, oldest first; nil unless the source is a removal
-	spec   protocol.TopicSpec // the settings of the source, with the operator's changes
-	begun  *protocol.ImportBegun
-	stored uint64 // how many offsets the import has, including those of earlier runs
-	result Result
+	source  *recovery.TopicSource
+	history recovery.TopicHistory // empty unless the source is a removal
+	spec    protocol.TopicSpec    // the settings of the source, with the operator's changes
+	begun   *protocol.ImportBegun
+	stored  uint64 // how many offsets the import has, including those of earlier runs
+	result  Result
 
 	declined bool // the operator has not accepted the plan
 }
@@ -130,7 +130,7 @@ func (r *restore) begin(ctx context.Context) (err error) {
 
 	// If the name was purged since its removal, the operator wants to undo that, and an earlier restore is no success.
 	inUse := errors.Is(err, client.ErrExists) || err == nil && r.begun.Done
-	if advice := purgeAdvice(r.purges, s.Index); inUse && advice != "" && !r.isCopy() {
+	if advice := purgeAdvice(r.history.Purges, s.Index); inUse && advice != "" && !r.isCopy() {
 		return fmt.Errorf("topic %s %w; %s; to undo the earlier removal, %w", r.name, client.ErrExists, advice,
 			ErrNeedsNewName)
 	}

@@ -2,6 +2,7 @@ package topicrestore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -58,22 +59,26 @@ func (r *restore) openSource(ctx context.Context) (err error) {
 		return err
 	}
 
-	removals, purges, err := archived.Removals(ctx, 0)
+	r.history, err = archived.History(ctx, 0)
 	if err != nil {
 		return err
 	}
+
+	removals := r.history.Removals
+	if unread := r.history.Unread.Err(); len(removals) == 0 && unread != nil {
+		return fmt.Errorf("look for removals of topic %s: found none, but %w", r.Topic, unread)
+	}
 	if len(removals) == 0 {
-		return noRemovalError(catalog, purges)
+		return noRemovalError(catalog, r.history.Purges)
 	}
 
 	chosen := slices.IndexFunc(removals, func(removal recovery.Removal) bool {
 		return removal.Index == r.Removal || r.Removal == 0 && len(removals) == 1
 	})
 	if chosen < 0 {
-		return &ChoiceError{removals}
+		return errors.Join(r.history.Unread.Err(), &ChoiceError{removals})
 	}
 
-	r.purges = purges
 	r.result.RemovedBy = removals[chosen].By
 	r.source, err = archived.BeforeRemoval(ctx, removals[chosen])
 	return err
@@ -217,12 +222,15 @@ func (r *restore) checkLaterRemovals(ctx context.Context, c *archive.Catalog) er
 		return err
 	}
 
-	removals, _, err := archived.Removals(ctx, r.source.Index)
+	later, err := archived.History(ctx, r.source.Index)
 	if err != nil {
 		return err
 	}
+	if unread := later.Unread.Err(); unread != nil {
+		return fmt.Errorf("show that the name was not used again: %w; --as NEW does not need that time", unread)
+	}
 
-	for _, removal := range slices.Backward(removals) {
+	for _, removal := range slices.Backward(later.Removals) {
 		if removal.Err != nil {
 			return fmt.Errorf("read the later removal in entry %d: %w; try again, or %w", removal.Index, removal.Err,
 				ErrNeedsNewName)

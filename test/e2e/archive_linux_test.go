@@ -68,6 +68,7 @@ func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 
 	w.step("waxwing archive verify " + source)
 	index := find(`(?m)^(\d+)\t.*delete a topic\torders`, w.step("waxwing archive ls "+source))
+	w.step("waxwing archive keygen other.key && ! waxwing archive ls " + url + " --decrypt-key other.key")
 	restore := "waxwing archive restore " + source + " --data-dir restored --node-id n1 --before " + index
 	w.write("keys", newDataKey())
 	const killed, encrypted = "! " + failpoint.EnvVar + "=segment.rotate=crash-before ", " --encryption-key-file keys"
@@ -83,6 +84,9 @@ func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 	if len(hidden.in(t, w.path("restored"))) > 0 {
 		t.Error("the record can be read in the encrypted folder")
 	}
+
+	w.step("find " + s.path("bucket") + " -type f -path '*/log/*' -exec truncate -s 100 {} +")
+	find(`incomplete: could not read \d+ of the objects for entries`, w.step("waxwing archive ls "+source+" 2>&1"))
 
 	start(map[string]string{"node.data_dir": w.path("restored"), "encryption.key_file": w.path("keys")})
 	if out := w.step("waxwing sub orders --from earliest --stop-at-end"); !bytes.Contains([]byte(out), first) ||

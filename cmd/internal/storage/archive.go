@@ -257,7 +257,7 @@ func newArchiveVerify(a *cli.App) *cobra.Command {
 signatures and every batch, and apply the log. Exit code 0 means that the entry can be restored.
 
 Without --at and --before, it verifies the newest entry, and also that no older base lacks a segment.
-Gaps in the past are printed as warnings.
+Gaps in the past, and the time of an earlier root or key, are printed as warnings.
 
 It then downloads and checks all tiered records of that entry, and names those that cannot be read.
 With --tier-sizes-only it reads only the lists of their objects, and checks that each object exists
@@ -276,8 +276,9 @@ and is long enough.`,
 			// snapshot from which a restore starts before it applies the archived log.
 			whole := f.at == "" && f.before == 0
 			progress := startProgress(a, &o)
+			var unread archive.Unread
 			if whole {
-				err = o.Catalog.CheckBases(c.Context())
+				unread, err = o.Catalog.CheckBases(c.Context())
 			}
 			var report *recovery.ArchiveReport
 			if err == nil {
@@ -293,6 +294,9 @@ and is long enough.`,
 				err = fmt.Errorf("%w; put them back from a copy of the bucket, see docs/runbooks/archive.md", err)
 			}
 
+			if unread.Objects > 0 {
+				a.Warnf("warning: %v", withAdvice(unread.Err()))
+			}
 			if whole {
 				for _, g := range gapsOf(o.Catalog) {
 					fmt.Fprintf(a.Stderr, "warning: entries %d to %d cannot be restored\n", g.First, g.Last)

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -23,9 +24,10 @@ type periodJSON struct {
 	From    string           `json:"from"`
 	To      string           `json:"to"`
 	Changes []archive.Change `json:"changes,omitempty"`
+	Unread  *gap             `json:"unread,omitempty"` // Changes may lack some in this range.
 }
 
-// gap is a range of entries that cannot be restored.
+// gap is a range of entries that cannot be restored, or read.
 type gap struct {
 	First uint64 `json:"first"`
 	Last  uint64 `json:"last"`
@@ -51,6 +53,39 @@ func describeArchive(c *archive.Catalog) archiveJSON {
 			From: cli.FormatTime(time.UnixMilli(p.FirstMs)), To: cli.FormatTime(time.UnixMilli(p.LastMs))})
 	}
 	return j
+}
+
+// addChanges adds the administrative changes to each period. It warns of the time that it cannot read, and fails only
+// if the keys and roots seem to fit no time at all.
+func addChanges(ctx context.Context, a *cli.App, j *archiveJSON, c *archive.Catalog, sinceMs int64) error {
+	var warnings []error
+	found := 0
+
+	for i, p := range c.Periods {
+		var unread archive.Unread
+		changes, err := c.ReadableChanges(ctx, p, sinceMs, &unread)
+		if err != nil {
+			return err
+		}
+
+		j.Periods[i].Changes = changes
+		found += len(changes)
+		if unread.Objects > 0 {
+			j.Periods[i].Unread = &gap{unread.First, unread.Last}
+			warnings = append(warnings, unread.Err())
+		}
+	}
+
+	if found == 0 && len(warnings) > 0 {
+		if err := c.CheckKeys(ctx); err != nil {
+			return err
+		}
+	}
+
+	for _, warning := range warnings {
+		a.Warnf("warning: the list is incomplete: %v", withAdvice(warning))
+	}
+	return nil
 }
 
 // clusterTable has a row for each archive.
@@ -139,10 +174,8 @@ clusters, it lists those instead; choose one with --cluster.`,
 				a.Infof("cluster %s; add --decrypt-key to see its administrative changes", only.Cluster)
 			default:
 				a.Infof("cluster %s", only.Cluster)
-				for i, p := range only.Periods {
-					if list[0].Periods[i].Changes, err = only.Changes(c.Context(), p, sinceMs); err != nil {
-						return withAdvice(err)
-					}
+				if err := addChanges(c.Context(), a, &list[0], only, sinceMs); err != nil {
+					return withAdvice(err)
 				}
 			}
 			return a.Print(list, eventTable(&list[0]))
