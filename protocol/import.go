@@ -102,6 +102,10 @@ type ImportPlanned struct {
 	Hidden uint64       `json:"hidden"` // how many more such groups there are that the caller may not see
 	Queue  bool         `json:"queue"`  // the topic was a queue, and all its attachments return
 	Digest []byte       `json:"digest"` // for ImportEnd
+
+	// These describe the storage quota of the name that has the least room. QuotaBytes is 0 if there is none.
+	QuotaBytes uint64 `json:"quota_bytes"`
+	QuotaUsed  uint64 `json:"quota_used"` // includes what the import has stored
 }
 
 func (*ImportPlanned) Kind() Kind { return KindImportPlanned }

@@ -124,7 +124,8 @@ func TestOnlyTheLastTopicWithRecordsGetsItsOldName(t *testing.T) {
 		first := s.remove()
 
 		s.create(client.TopicSpec{})
-		s.wantRefused(topicrestore.Options{}, "already exists; leave it as it is, and restore a copy", dropped)
+		s.wantRefused(topicrestore.Options{}, fmt.Sprint("topic rm jobs', and restore again with --removal ", first),
+			dropped)
 		s.remove()
 		s.wantRefused(topicrestore.Options{}, "choose a removal", dropped)
 		s.wantRefused(topicrestore.Options{Entry: first - 1}, "--as NEW", dropped)
@@ -137,6 +138,7 @@ func TestOnlyTheLastTopicWithRecordsGetsItsOldName(t *testing.T) {
 		s.wantRefused(topicrestore.Options{Removal: first}, fmt.Sprint("--removal ", last), dropped)
 		s.wantRestored(topicrestore.Options{Removal: first, As: "copy"}, "a")
 		s.wantRestored(topicrestore.Options{Removal: last}, "a", "b")
+		s.wantRefused(topicrestore.Options{Removal: first}, "already exists; leave it as it is, and restore a copy", dropped)
 	})
 }
 

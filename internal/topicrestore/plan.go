@@ -128,9 +128,8 @@ func (r *restore) warnOfRetention() {
 		r.warnf("max_records deletes %d of the records at once; change it with --max-records", excess)
 	}
 
-	if r.spec.MaxBytes > 0 {
-		r.warnf("max_bytes deletes at once the oldest records beyond %v in a partition, and restored batches are a little "+
-			"larger; change it with --max-bytes", units.Bytes(r.spec.MaxBytes))
+	if r.sizeWarning != "" {
+		r.warnf("%s", r.sizeWarning)
 	}
 }
 

@@ -21,7 +21,6 @@ var errStopped = errors.New("the import has stopped")
 func (r *restore) sendRecords(ctx context.Context) error {
 	const step = "writing records"
 	r.Progress(step, r.stored, r.result.Offsets)
-	r.source.Scratch = r.Scratch
 
 	var from []topic.Offset
 	for _, next := range r.begun.Next {

@@ -69,7 +69,8 @@ type restore struct {
 	stored  uint64 // how many offsets the import has, including those of earlier runs
 	result  Result
 
-	declined bool // the operator has not accepted the plan
+	declined    bool   // the operator has not accepted the plan
+	sizeWarning string // what max_bytes means for the restored records; "" if there is no such limit
 }
 
 // Run restores a topic, or resumes an earlier restore of it by the same identity. It goes on through elections. If it
@@ -134,6 +135,11 @@ func (r *restore) begin(ctx context.Context) (err error) {
 		return fmt.Errorf("topic %s %w; %s; to undo the earlier removal, %w", r.name, client.ErrExists, advice,
 			ErrNeedsNewName)
 	}
+	if errors.Is(err, client.ErrExists) && !r.isCopy() && r.hasEmptySuccessor(ctx) {
+		return fmt.Errorf("topic %s %w, but has never had a record; to get the name back, stop its publishers, run "+
+			"'waxwing topic rm %[1]s', and restore again with --removal %[3]d; or %[4]w", r.name, client.ErrExists, s.Index,
+			ErrNeedsNewName)
+	}
 	if errors.Is(err, client.ErrExists) {
 		return fmt.Errorf("topic %s %w; leave it as it is, and %w", r.name, client.ErrExists, ErrNeedsNewName)
 	}
@@ -160,6 +166,18 @@ func (r *restore) begin(ctx context.Context) (err error) {
 	return nil
 }
 
+// hasEmptySuccessor reports whether the topic that has the name now has given out no offset.
+func (r *restore) hasEmptySuccessor(ctx context.Context) bool {
+	info, err := r.client.Topics().Get(ctx, r.name)
+	for _, p := range info.Offsets {
+		if p.Next > 0 {
+			return false
+		}
+	}
+
+	return err == nil
+}
+
 // complete takes an import from its beginning to its end.
 func (r *restore) complete(ctx context.Context) error {
 	if !r.isCopy() {
@@ -177,6 +195,11 @@ func (r *restore) complete(ctx context.Context) error {
 
 	plan, err := r.plan(ctx)
 	if err != nil {
+		return err
+	}
+
+	r.source.Scratch = r.Scratch
+	if err := r.fitLimits(ctx, plan); err != nil {
 		return err
 	}
 	if err := r.confirm(plan); err != nil {

@@ -3,6 +3,7 @@ package batch
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -69,6 +70,23 @@ func (i *Import) Header(b *Batch) (Meta, error) {
 	}
 
 	return m, nil
+}
+
+// StoredSize returns the size that a parsed batch has once an identity has imported it, or a few bytes more.
+func (i *Import) StoredSize(b *Batch, importer string) int {
+	m := b.Meta
+	m.Publisher = importer
+	m.BaseSequence = 0
+	if b.Len() > 0 {
+		m.Origin = i.origin(&b.Meta)
+	}
+
+	// Only the cluster knows these numbers.
+	m.Partition = math.MaxUint32
+	m.PolicyVersion = math.MaxUint16
+
+	var room [512]byte
+	return headerAt + len(appendHeader(room[:0], &m)) + len(b.Records)
 }
 
 // scan validates the records, and compares their number with the header.

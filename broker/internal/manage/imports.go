@@ -98,7 +98,22 @@ func PlanImport(c *session.Caller, m *protocol.ImportPlan) (protocol.Message, *a
 		}
 	}
 
+	answer.QuotaBytes, answer.QuotaUsed = tightestQuota(c.Node, topic.Name(m.Name))
 	return answer, nil
+}
+
+// tightestQuota returns the size and the use of the storage quota that leaves a topic the least room, or zeros.
+func tightestQuota(n *session.Node, name topic.Name) (bytes, used uint64) {
+	p := n.Authority.Policy()
+	for _, q := range p.StorageQuotas(nil, name) {
+		usedHere := n.Storage.Used(p, q, 0)
+		if bytes == 0 || int64(q.Bytes-usedHere) < int64(bytes-used) {
+			bytes = q.Bytes
+			used = usedHere
+		}
+	}
+
+	return bytes, used
 }
 
 // placementOf plans the end of an import, with the caller's rights on groups. A finished import has no plan.

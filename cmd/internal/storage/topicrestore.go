@@ -272,6 +272,8 @@ func (r *topicRestore) confirm(plan *topicrestore.Result) error {
 
 	a.Infof("you become the publisher of the records; their origin names the first one")
 	a.Infof("records that were erased on purpose since then return, and those past their time to live do not")
+	a.ShowStakes("running subscribers whose pattern matches " + plan.Name + " get its whole history; if repeats would " +
+		"do harm, stop them first")
 	for _, warning := range plan.Warnings {
 		a.Warnf("warning: %s", cli.Printable(warning))
 	}

@@ -1,0 +1,96 @@
+package topicrestore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// limitStepBytes is the unit to which a raised limit is rounded up.
+const limitStepBytes = 64 << 10
+
+// partitionSize is the bytes of a partition before the removal, and after the restore. Each batch gains an origin, so a
+// topic with many small batches grows by a third or more.
+type partitionSize struct{ before, after uint64 }
+
+// fitLimits sees to it that max_bytes and the storage quota have room for all records. It reads the whole source for
+// that, unless there is no such limit.
+func (r *restore) fitLimits(ctx context.Context, plan *protocol.ImportPlanned) error {
+	if r.spec.MaxBytes == 0 && plan.QuotaBytes == 0 {
+		return nil
+	}
+
+	sizes, unwritten, err := r.measure(ctx)
+	if err != nil {
+		return err
+	}
+
+	if needed := plan.QuotaUsed + unwritten; plan.QuotaBytes > 0 && unwritten > 0 && needed > plan.QuotaBytes {
+		return fmt.Errorf("%w: the records need %v, because restored batches are larger, and the storage quota of %s has "+
+			"%v of %v in use; raise it in the policy to at least %v", client.ErrLimit, units.Bytes(unwritten), r.name,
+			units.Bytes(plan.QuotaUsed), units.Bytes(plan.QuotaBytes), units.Bytes(roundUp(needed)))
+	}
+
+	r.fitMaxBytes(sizes)
+	return nil
+}
+
+// measure returns the sizes of all partitions, and how many bytes the import still lacks.
+func (r *restore) measure(ctx context.Context) (sizes []partitionSize, unwritten uint64, _ error) {
+	sizes = make([]partitionSize, len(r.source.Partitions))
+	importer := r.client.Welcome().Identity
+	var offsets uint64
+
+	err := r.source.Read(ctx, nil, func(partition uint32, b *batch.Batch) error {
+		convert := batch.Import{From: topic.Name(r.Topic), To: topic.Name(r.name), Partition: partition}
+		stored := uint64(convert.StoredSize(b, importer))
+
+		sizes[partition].before += uint64(len(b.Raw))
+		sizes[partition].after += stored
+		if b.End() > topic.Offset(r.begun.Next[partition]) {
+			unwritten += stored
+		}
+
+		offsets += uint64(b.Count)
+		r.Progress("measuring the records", offsets, r.result.Offsets)
+		return nil
+	})
+
+	return sizes, unwritten, err
+}
+
+// fitMaxBytes raises max_bytes if it would delete restored records, unless the operator has set it. Each partition then
+// keeps the room that it had, or the next publishes would delete them.
+func (r *restore) fitMaxBytes(sizes []partitionSize) {
+	limit := r.spec.MaxBytes
+
+	var largest, wanted uint64
+	for _, size := range sizes {
+		room := limit - min(limit, size.before)
+		largest = max(largest, size.after)
+		wanted = max(wanted, roundUp(size.after+room))
+	}
+
+	switch {
+	case limit == 0:
+	case largest <= limit:
+		r.sizeWarning = fmt.Sprintf("restored batches are larger: a partition has up to %v of its max_bytes of %v; "+
+			"change that with --max-bytes", units.Bytes(largest), units.Bytes(limit))
+	case slices.Contains(r.Changed, "max_bytes"):
+		r.sizeWarning = fmt.Sprintf("max_bytes deletes at once the oldest records beyond %v in a partition; to keep all, "+
+			"use --max-bytes %v", units.Bytes(limit), units.Bytes(roundUp(largest)))
+	default:
+		r.spec.MaxBytes = wanted
+		r.sizeWarning = fmt.Sprintf("max_bytes rises from %v to %v, because restored batches are larger; programs and "+
+			"files that declare the topic need that value until these records are gone", units.Bytes(limit),
+			units.Bytes(wanted))
+	}
+}
+
+func roundUp(bytes uint64) uint64 { return (bytes/limitStepBytes + 1) * limitStepBytes }
