@@ -128,3 +128,9 @@ func (g *Groups) Resume(ctx context.Context, name string) (GroupInfo, error) {
 func (g *Groups) Delete(ctx context.Context, name string) error {
 	return g.c.change(ctx, "delete group", name, once, &protocol.GroupDelete{Name: name})
 }
+
+// Prune is Delete for a native group that goes together with its topics. Delete those first: `waxwing topic restore`
+// then brings the group back with any of them. Before cluster version 2, Prune is the same as Delete.
+func (g *Groups) Prune(ctx context.Context, name string) error {
+	return g.c.change(ctx, "delete group", name, once, &protocol.GroupDelete{Name: name, Prune: true})
+}

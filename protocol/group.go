@@ -92,7 +92,8 @@ func (m *GroupPause) AuditDetail() (resource, detail string) {
 
 // GroupDelete removes a group.
 type GroupDelete struct {
-	Name string `json:"name" max:"255"`
+	Name  string `json:"name" max:"255"`
+	Prune bool   `json:"prune"` // The group returns if a topic that was removed before it is restored.
 }
 
 func (*GroupDelete) Kind() Kind { return KindGroupDelete }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -72,9 +73,10 @@ func OpenTopicArchive(ctx context.Context, c *archive.Catalog, name topic.Name,
 
 // TopicHistory is what a search has found out about a name. Its lists begin with the oldest.
 type TopicHistory struct {
-	Removals []Removal
-	Purges   []archive.Change // including those that the cluster has refused
-	Unread   archive.Unread   // The lists may lack changes of this time.
+	Removals      []Removal
+	Purges        []archive.Change // including those that the cluster has refused
+	GroupRemovals []archive.Change // likewise, of all groups
+	Unread        archive.Unread   // The lists may lack changes of this time.
 }
 
 // History returns the removals and the purges of the name after an entry, also behind gaps in
@@ -86,8 +88,12 @@ func (a *TopicArchive) History(ctx context.Context, after uint64) (h TopicHistor
 		return h, fmt.Errorf("look for removals of topic %s: %w", a.name, err)
 	}
 
+	groupRemovals := []string{state.ActionDeleteGroup, state.ActionDeleteKafkaGroup, state.ActionPruneGroup}
 	inEntry := map[uint64]int{}
 	for _, change := range changes {
+		if slices.Contains(groupRemovals, change.Action) {
+			h.GroupRemovals = append(h.GroupRemovals, change)
+		}
 		if change.Target != string(a.name) {
 			continue
 		}

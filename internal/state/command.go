@@ -117,6 +117,7 @@ const (
 
 	kindChangeConsumers      kind = 181
 	kindSetCheckedGeneration kind = 182
+	kindPruneGroup           kind = 183
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -200,6 +201,9 @@ var addedInVersion2 = map[kind]handler{
 
 	kindChangeConsumers:      handle("change members of a Kafka group", onChangeConsumers, tried|aboutData),
 	kindSetCheckedGeneration: handle("store a checked generation", onSetCheckedGeneration, tried|aboutData),
+
+	kindPruneGroup: change(ActionPruneGroup, onPruneGroup, tried,
+		func(c *PruneGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 
 	kindStagePositions: handle("stage positions of groups", onStagePositions, 0),
 
@@ -291,9 +295,9 @@ var addedInVersion1 = map[kind]handler{
 		func(c *PauseGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindResetGroup: change("reset a group", (*Machine).onResetGroup, tried,
 		func(c *ResetGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteGroup: change("delete a group", (*Machine).onDeleteGroup, tried,
+	kindDeleteGroup: change(ActionDeleteGroup, (*Machine).onDeleteGroup, tried,
 		func(c *DeleteGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteKafkaGroup: change("delete a Kafka group", (*Machine).onDeleteKafkaGroup, tried,
+	kindDeleteKafkaGroup: change(ActionDeleteKafkaGroup, (*Machine).onDeleteKafkaGroup, tried,
 		func(c *DeleteKafkaGroup) *DescribedChange { return changeOf(c.Group, c.By) }),
 	kindResetOffsets: change("reset a Kafka group", (*Machine).onResetOffsets, tried,
 		func(c *ResetOffsets) *DescribedChange { return changeOf(c.Group, c.By) }),

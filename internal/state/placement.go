@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -18,6 +19,7 @@ type Placement struct {
 	Queue  bool         // The topic was a queue, and all its attachments return.
 	Terms  PlacementTerms
 
+	revived map[topic.Name]*Group // those of the placed groups that were pruned, and are created again
 	head    positionsHead
 	groups  []*formerGroup  // includes those that are not placed
 	details positionsReader // what follows the groups
@@ -57,16 +59,26 @@ func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
 		return nil, err
 	}
 
+	var valid bool
+	if p.revived, valid = v.revivedGroups(p.groups); !valid {
+		return nil, errPositions
+	}
+
 	p.Queue = p.head.queue
 	for _, former := range p.groups {
-		loss, placed := v.lossOf(former, name)
+		loss, placed := lossOf(former, p.nativeGroup(v, former.name), name)
 		if !may(former.name) {
 			loss, placed = "you lack the right manage on it", false
+			if p.revived[former.name] != nil {
+				loss += ", or a right on one of its other queues"
+			}
 			p.Terms.Denied = append(p.Terms.Denied, former.name)
 		}
 
 		if placed {
 			p.Placed = append(p.Placed, former.name)
+		} else {
+			delete(p.revived, former.name)
 		}
 		if loss != "" {
 			p.Losses = append(p.Losses, GroupLoss{former.name, loss})
@@ -80,6 +92,15 @@ func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
 	}
 
 	return p, nil
+}
+
+// nativeGroup returns a native group as it will be at the end of the import, or nil.
+func (p *Placement) nativeGroup(v *View, name topic.Name) *Group {
+	if g, exists := v.Group(name); exists {
+		return g
+	}
+
+	return p.revived[name]
 }
 
 // SetOthers sets Others from a list of all groups that match the topic, and takes that list over.
@@ -99,12 +120,16 @@ func (p *Placement) CheckOthers(name topic.Name, terms *PlacementTerms) error {
 		"--repeat-for-groups", name)
 }
 
-// digest identifies the losses. It leaves out their reasons, whose wording may differ between releases.
+// digest identifies the losses and the revived groups. It leaves out the reasons, whose wording may differ between
+// releases.
 func (p *Placement) digest() [32]byte {
 	return sha256.Sum256(codec.AppendFields(nil, func(f *codec.Fields) {
 		for _, loss := range p.Losses {
 			codec.Str(f, &loss.Group, topic.MaxBytes)
 			f.Bool(new(p.places(loss.Group)))
+		}
+		for _, name := range slices.Sorted(maps.Keys(p.revived)) {
+			codec.Str(f, &name, topic.MaxBytes)
 		}
 	}))
 }
@@ -143,9 +168,10 @@ func (p *Placement) readGroups(pieces []*StagePositions) error {
 }
 
 // lossOf returns why a group cannot return to a topic as it was, or "". placed says that at least its position returns.
-// A reset since the removal is no obstacle, because it cannot have been meant for this topic.
-func (v *View) lossOf(former *formerGroup, name topic.Name) (loss string, placed bool) {
-	g, isNative := v.Group(former.name)
+// A reset since the removal is no obstacle, because it cannot have been meant for this topic. g is the native
+// group with its name, or nil.
+func lossOf(former *formerGroup, g *Group, name topic.Name) (loss string, placed bool) {
+	isNative := g != nil
 	switch {
 	case former.id == 0 && isNative:
 		return "a native group has taken its name", false
@@ -153,7 +179,7 @@ func (v *View) lossOf(former *formerGroup, name topic.Name) (loss string, placed
 		return "", true
 	case !isNative:
 		return "it was removed", false
-	case g.ID != former.id || g.CreatedMs != former.createdMs:
+	case former.pruned == nil && (g.ID != former.id || g.CreatedMs != former.createdMs):
 		return "it was removed and created again", false
 	case (former.deadLetter == name) != (g.Spec.DeadLetterTopic() == name):
 		// A cursor in a dead-letter topic has another meaning than one in a consumed topic.

@@ -20,6 +20,8 @@ type preparedPlacement struct {
 	cursors     map[cursorKey]*Cursor
 	kafka       map[topic.Name]*KafkaGroup // changed copies, and new groups
 	attachments []*Attachment
+	histories   []*groupHistory // of the revived groups
+	topic       *Topic
 	growth      map[topic.Name]int // how many more bytes each group will use
 }
 
@@ -47,7 +49,7 @@ func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedP
 		return nil, Result{Status: StatusConflict, Text: err.Error()}
 	}
 
-	p := &preparedPlacement{Placement: plan, by: by, parts: map[topic.PartitionID]*partition{},
+	p := &preparedPlacement{Placement: plan, by: by, topic: t, parts: map[topic.PartitionID]*partition{},
 		cursors: map[cursorKey]*Cursor{}, kafka: map[topic.Name]*KafkaGroup{}, growth: map[topic.Name]int{}}
 	for i, id := range plan.head.partitions {
 		p.parts[id] = pl.m.parts[t.Partitions[i]]
@@ -80,6 +82,10 @@ func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
 			p.attachments = append(p.attachments, &a)
 			p.growth[former.name] += a.bytes()
 		}
+		if g := p.revived[former.name]; g != nil {
+			pl.prepareRevival(p, g, former.pruned)
+			created++
+		}
 		if former.id != 0 || !p.places(former.name) {
 			continue
 		}
@@ -102,7 +108,13 @@ func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
 // readDetails reads the cursors and the Kafka offsets. The cursors pass through the reader of checkpoints, so an
 // importer can store none that a node would refuse at its next start.
 func (pl placer) readDetails(p *preparedPlacement) Result {
-	scratch := &restorer{m: &Machine{parts: p.parts}, groups: &restoredGroups{ids: map[GroupID]*Group{}}}
+	parts := map[topic.PartitionID]*partition{}
+	for _, end := range p.head.otherEnds {
+		parts[end.Partition] = &partition{next: end.Offset}
+	}
+	maps.Copy(parts, p.parts)
+
+	scratch := &restorer{m: &Machine{parts: parts}, groups: &restoredGroups{ids: map[GroupID]*Group{}}}
 	placed := map[GroupID]*formerGroup{}
 	for _, former := range p.groups {
 		scratch.groups.ids[former.id] = new(Group)
@@ -126,11 +138,25 @@ func (pl placer) readDetails(p *preparedPlacement) Result {
 
 	for treeKey, c := range btree.Entries(&scratch.m.next.cursors, "") {
 		key := readCursorKey(treeKey)
-		if former := placed[key.group]; former != nil {
-			pl.findDeadLetters(former, c)
-			p.cursors[cursorKey{p.parts[key.partition].id, key.group}] = c
-			p.growth[former.name] += positionBytes + c.recordBytes()
+		former := placed[key.group]
+		if former == nil {
+			continue
 		}
+
+		g := p.nativeGroup(&pl.m.next, former.name)
+		part, isImported := p.parts[key.partition]
+		if !isImported {
+			// A revived group also goes on in those of its other topics that still exist.
+			part = pl.m.parts[key.partition]
+			fits := part != nil && !IsHidden(part.name) && part.next >= parts[key.partition].next
+			if !fits || p.revived[g.Name] == nil || !UsesTopic(&g.Spec, part.name) {
+				continue
+			}
+		}
+
+		pl.findDeadLetters(p, former, c)
+		p.cursors[cursorKey{part.id, g.ID}] = c
+		p.growth[former.name] += positionBytes + c.recordBytes()
 	}
 
 	return Result{}
@@ -181,13 +207,19 @@ func (pl placer) readOffset(p *preparedPlacement) (bytes int, valid bool) {
 
 // findDeadLetters resolves the references that View.exportedCursor has written. If the group has lost its dead-letter
 // topic, the originals are parked. Otherwise the queue would delete the last copy of those jobs.
-func (pl placer) findDeadLetters(former *formerGroup, c *Cursor) {
+func (pl placer) findDeadLetters(p *preparedPlacement, former *formerGroup, c *Cursor) {
 	view := &pl.m.next
-	g, _ := view.Group(former.name)
+	g := p.nativeGroup(view, former.name)
 
-	var partitions []topic.PartitionID
 	t, exists := view.Topic(g.Spec.DeadLetterTopic())
-	if exists && t.Name == former.deadLetter && t.CreatedMs == former.deadLetterCreatedMs {
+	if g.Spec.DeadLetterTopic() == p.topic.Name {
+		t = p.topic
+		exists = true
+	}
+
+	// Dead letters name their group by its ID, so one that was created again does not list them.
+	var partitions []topic.PartitionID
+	if exists && g.ID == former.id && t.Name == former.deadLetter && t.CreatedMs == former.deadLetterCreatedMs {
 		partitions = t.Partitions
 	}
 
@@ -231,6 +263,13 @@ func (pl placer) checkMemory(p *preparedPlacement, imported topic.Incarnation) R
 // place stores what prepare has made. The topic t and its partitions must have their name by now.
 func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 	m := pl.m
+	for _, history := range p.histories {
+		g := p.revived[history.group]
+		m.usage.addGroup(g)
+		m.setGroup(g, e)
+		attacher{m}.storeHistory(history)
+	}
+
 	maps.Copy(m.changedCursors, p.cursors)
 
 	for _, name := range p.Placed {
@@ -248,15 +287,15 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 		}
 	}
 
-	if t.Spec.Queue {
-		for _, a := range p.attachments {
+	for _, a := range p.attachments {
+		if t.Spec.Queue || a.Queue != t.Name {
 			attacher{m}.put(a)
 		}
+	}
 
-		// A review would attach further groups, so it stays due only if it was due at the removal.
-		if !p.head.unreviewed {
-			btree.Set(&m.next.attachments.reviews, t.Name, &queueReview{queue: t.Name})
-		}
+	// A review would attach further groups, so it stays due only if it was due at the removal.
+	if t.Spec.Queue && !p.head.unreviewed {
+		btree.Set(&m.next.attachments.reviews, t.Name, &queueReview{queue: t.Name})
 	}
 
 	pl.startOthers(p.Others, t)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -34,6 +35,7 @@ type positionsHead struct {
 	pieces, groups    int
 	queue, unreviewed bool
 	partitions        []topic.PartitionID
+	otherEnds         []Position // the ends of the partitions of other topics in which pruned groups have cursors
 }
 
 func (h *positionsHead) item(f *codec.Fields) {
@@ -42,6 +44,7 @@ func (h *positionsHead) item(f *codec.Fields) {
 	f.Bool(&h.queue)
 	f.Bool(&h.unreviewed)
 	codec.List(f, &h.partitions, setting.PartitionsMax, codec.Uint[topic.PartitionID])
+	codec.Packed(f, &h.otherEnds, PositionsMax, (*Position).fields)
 }
 
 // formerGroup is a group that used the removed topic.
@@ -57,6 +60,8 @@ type formerGroup struct {
 	attached   bool
 	attachment Attachment // without its names and its identity
 	lasting    bool       // as in groupHistory
+
+	pruned *prunedGroup // nil unless the group was pruned after the removal of the topic
 }
 
 func (g *formerGroup) item(f *codec.Fields) {
@@ -68,6 +73,13 @@ func (g *formerGroup) item(f *codec.Fields) {
 	f.Bool(&g.attached)
 	g.attachment.committerFields(f)
 	f.Bool(&g.lasting)
+
+	if f.Reading() && !f.Missing() {
+		g.pruned = new(prunedGroup)
+	}
+	if g.pruned != nil {
+		g.pruned.fields(f)
+	}
 }
 
 func (o *CommittedOffset) formerItem(group *topic.Name) itemFields {
@@ -81,7 +93,9 @@ func (o *CommittedOffset) formerItem(group *topic.Name) itemFields {
 
 // ExportPositions returns the positions and attachments of all groups in a topic, as the pieces for StagePositions.
 // Equal states give equal pieces. Leases, and offsets in open transactions, are left out.
-func (v *View) ExportPositions(t *Topic) [][]byte {
+//
+// pruned names groups that were pruned later. Those that use the topic are exported whole, so that they can return.
+func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
 	pieces := [][]byte{nil} // The head is filled in last, because it counts the pieces.
 	w := chunkWriter{version: format.Checkpoint.Newest()}
 	w.begin(chunkPositions)
@@ -96,10 +110,21 @@ func (v *View) ExportPositions(t *Topic) [][]byte {
 	keys := v.cursorKeys(t)
 	groups := v.formerGroups(t, keys)
 	native := map[GroupID]*Group{}
+	whole := map[GroupID]bool{}
 	for _, former := range groups {
+		g, isNative := v.Group(former.name)
+		if isNative && UsesTopic(&g.Spec, t.Name) && slices.Contains(pruned, g.Name) {
+			former.pruned = v.exportPruned(g)
+			whole[g.ID] = true
+		}
+
 		w.add(former.item)
-		native[former.id], _ = v.Group(former.name)
+		native[former.id] = g
 	}
+
+	otherKeys, otherEnds := v.cursorsOutside(t, whole)
+	keys = append(keys, otherKeys...)
+	slices.SortFunc(keys, func(a, b cursorKey) int { return strings.Compare(a.treeKey(), b.treeKey()) })
 
 	for _, key := range keys {
 		v.exportedCursor(native[key.group], key.partition).writeItems(&w, key)
@@ -115,7 +140,7 @@ func (v *View) ExportPositions(t *Topic) [][]byte {
 	w.flush()
 
 	head := positionsHead{pieces: len(pieces), groups: len(groups), queue: t.Spec.Queue,
-		unreviewed: v.AwaitsReview(t.Name), partitions: t.Partitions}
+		unreviewed: v.AwaitsReview(t.Name), partitions: t.Partitions, otherEnds: otherEnds}
 	pieces[0] = codec.AppendStruct(nil, head.item)
 
 	return pieces
@@ -134,6 +159,28 @@ func (v *View) cursorKeys(t *Topic) (keys []cursorKey) {
 	}
 
 	return keys
+}
+
+// cursorsOutside returns the keys of some groups' cursors in all topics but t, and the ends of their partitions. Beyond
+// PositionsMax partitions, a group starts at the first record.
+func (v *View) cursorsOutside(t *Topic, groups map[GroupID]bool) (keys []cursorKey, ends []Position) {
+	for treeKey := range btree.Entries(&v.cursors, "") {
+		key := readCursorKey(treeKey)
+		p, _ := v.Partition(key.partition)
+		if !groups[key.group] || p.Incarnation == t.Incarnation {
+			continue
+		}
+
+		if len(ends) == 0 || ends[len(ends)-1].Partition != p.ID {
+			if len(ends) == PositionsMax {
+				break
+			}
+			ends = append(ends, Position{p.ID, p.Next})
+		}
+		keys = append(keys, key)
+	}
+
+	return keys, ends
 }
 
 func (g *KafkaGroup) offsetsIn(t *Topic) (list []*CommittedOffset) {

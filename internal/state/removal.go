@@ -2,11 +2,15 @@ package state
 
 import "github.com/waxwing-mq/waxwing/protocol/topic"
 
-// The DescribedChange.Action of DeleteTopic, and of PurgeTopic.
+// The DescribedChange.Action of the commands that the restore of a topic looks for.
 const (
 	ActionDeleteTopic = "delete a topic"
 	ActionPurgeTopic  = "purge a topic"
 	ActionBeginImport = "begin to restore a topic"
+
+	ActionDeleteGroup      = "delete a group"
+	ActionDeleteKafkaGroup = "delete a Kafka group"
+	ActionPruneGroup       = "prune a group"
 )
 
 // CutAtRemoval finds in the entry b a DeleteTopic for a name, after skipping n such commands. It returns an entry with

@@ -147,5 +147,7 @@ func (r *restore) warnOfGroups(plan *protocol.ImportPlanned) {
 	}
 	if r.isCopy() {
 		r.warnf("a copy has no positions of groups, and its readers need a right only on %s, not on %s", r.name, r.Topic)
+	} else {
+		r.warnOfRemovedGroups()
 	}
 }

@@ -69,6 +69,8 @@ type restore struct {
 	stored  uint64 // how many offsets the import has, including those of earlier runs
 	result  Result
 
+	laterGroupRemovals []archive.Change // between the removal and the reservation; proveNameUnused finds them
+
 	declined    bool   // the operator has not accepted the plan
 	sizeWarning string // what max_bytes means for the restored records; "" if there is no such limit
 }
@@ -180,12 +182,13 @@ func (r *restore) hasEmptySuccessor(ctx context.Context) bool {
 
 // complete takes an import from its beginning to its end.
 func (r *restore) complete(ctx context.Context) error {
-	if !r.isCopy() {
+	// The run that wrote the first record has taken these steps.
+	if !r.isCopy() && r.stored == 0 {
 		if err := r.proveNameUnused(ctx); err != nil {
 			return err
 		}
 
-		for i, piece := range r.source.View.ExportPositions(r.source.Topic) {
+		for i, piece := range r.source.View.ExportPositions(r.source.Topic, r.prunedGroups()...) {
 			request := &protocol.ImportPositions{Name: r.name, ID: r.begun.ID, Number: uint64(i), Piece: piece}
 			if _, err := r.client.Import(ctx, r.name, request); err != nil {
 				return err

@@ -178,10 +178,6 @@ func (r *restore) awaitArchive(ctx context.Context, index uint64, wait time.Dura
 // proveNameUnused checks that the old name had no records between the removal and its reservation. A check before the
 // reservation would miss a topic that is created and removed just then, or that the archive does not have yet.
 func (r *restore) proveNameUnused(ctx context.Context) error {
-	if r.stored > 0 {
-		return nil // The run that wrote the first record has proved it.
-	}
-
 	removed := r.source.Index
 	reserved := r.begun.Index
 
@@ -229,6 +225,11 @@ func (r *restore) checkLaterRemovals(ctx context.Context, c *archive.Catalog) er
 	if unread := later.Unread.Err(); unread != nil {
 		return fmt.Errorf("show that the name was not used again: %w; --as NEW does not need that time", unread)
 	}
+
+	// A resumed restore must find the same groups, so those that were pruned after the reservation do not count.
+	r.laterGroupRemovals = slices.DeleteFunc(later.GroupRemovals, func(c archive.Change) bool {
+		return c.Index > r.begun.Index
+	})
 
 	for _, removal := range slices.Backward(later.Removals) {
 		if removal.Err != nil {

@@ -275,7 +275,11 @@ func DeleteGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	cmd := state.Encode(&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
+	removal := state.DeleteGroup{Name: name, By: string(c.Peer.Principal)}
+	cmd := state.Encode(&state.PruneGroup{DeleteGroup: removal})
+	if !m.Prune || c.Node.Replica.View().NeedsUpgrade(cmd) {
+		cmd = state.Encode(&removal)
+	}
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
 		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
 	}

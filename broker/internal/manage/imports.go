@@ -1,6 +1,8 @@
 package manage
 
 import (
+	"slices"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -137,7 +139,15 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.Placement, *
 	}
 
 	subject := c.Subject()
-	manages := func(group topic.Name) bool { return session.ManagingGroup.Decide(subject, group).Allow }
+	revived := view.RevivedGroups(imp.ID)
+	mayNotEmpty := func(queue *state.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
+
+	manages := func(group topic.Name) bool {
+		if g := revived[group]; g != nil && slices.ContainsFunc(view.QueuesOf(&g.Spec), mayNotEmpty) {
+			return false
+		}
+		return session.ManagingGroup.Decide(subject, group).Allow
+	}
 
 	plan, err := view.PlanPlacement(imp.ID, imp.Name, manages)
 	if err != nil {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -130,7 +132,7 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 	}
 
 	convert := batch.Import{From: imp.Source.Topic, To: imp.Name, Partition: m.Partition, Limits: c.Node.batchLimits(t)}
-	managed := sync.OnceValue(func() map[state.GroupID]bool { return a.managedGroups(view, imp.Name) })
+	managed := sync.OnceValue(func() map[state.GroupID]bool { return a.managedGroups(view, imp) })
 	stored := make([]byte, 0, a.size)
 
 	for i := range a.batches {
@@ -173,11 +175,13 @@ func checkOrigin(o *batch.Origin) error {
 	return nil
 }
 
-// managedGroups returns the groups that send their dead letters to a topic, and on which the caller has manage.
-func (a *importAppend) managedGroups(view *state.View, deadLetters topic.Name) map[state.GroupID]bool {
+// managedGroups returns the groups that send their dead letters to an imported topic, and on which the caller has
+// manage.
+func (a *importAppend) managedGroups(view *state.View, imp *state.Import) map[state.GroupID]bool {
 	managed := map[state.GroupID]bool{}
-	for g := range view.Groups("") {
-		if g.Spec.DeadLetterTopic() == deadLetters {
+	groups := slices.AppendSeq(slices.Collect(view.Groups("")), maps.Values(view.RevivedGroups(imp.ID)))
+	for _, g := range groups {
+		if g.Spec.DeadLetterTopic() == imp.Name {
 			managed[g.ID] = ManagingGroup.Decide(a.caller.Subject(), g.Name).Allow
 		}
 	}

@@ -291,16 +291,22 @@ func displayValue(v setting.Value) string {
 
 // prune adds the deletion of each group and topic that matches the pattern and is not declared. It deletes no groups if
 // no file has a section for groups, and likewise for topics.
+//
+// A restore finds only what existed when its topic was deleted. So groups go last, and their dead-letter topics go
+// after the other topics.
 func (p *plan) prune(pattern string) {
-	// Groups come first, because a topic is not deleted while a remaining group uses it. usedBy maps each such topic to
-	// one of those groups.
+	var groups, deadLetterTopics []*change
+	hasDeadLetters := map[string]bool{}
+
+	// A topic is not deleted while a remaining group uses it. usedBy maps each such topic to one of those groups.
 	usedBy := map[string]string{}
 	for name, g := range matching(p.existing.groups, ">") {
+		hasDeadLetters[g.DeadLetter] = true
 		switch {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
-			p.changes = append(p.changes, &change{Action: "delete", Kind: "group", Name: name,
-				do: func(ctx context.Context) error { return p.client.Groups().Delete(ctx, name) }})
+			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name,
+				do: func(ctx context.Context) error { return p.client.Groups().Prune(ctx, name) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -324,11 +330,19 @@ func (p *plan) prune(pattern string) {
 			p.problem(cli.Origin{}, "--prune would delete topic %s, which group %s uses; declare it", name, usedBy[name])
 		default:
 			topics := p.client.Topics().IfIncarnation(t.Incarnation)
-			p.changes = append(p.changes, &change{Action: "delete", Kind: "topic", Name: name,
+			c := &change{Action: "delete", Kind: "topic", Name: name,
 				preview: func(ctx context.Context) (client.TopicLoss, error) { return topics.PreviewDelete(ctx, name) },
-				do:      func(ctx context.Context) error { return topics.Delete(ctx, name) }})
+				do:      func(ctx context.Context) error { return topics.Delete(ctx, name) }}
+
+			if hasDeadLetters[name] {
+				deadLetterTopics = append(deadLetterTopics, c)
+			} else {
+				p.changes = append(p.changes, c)
+			}
 		}
 	}
+
+	p.changes = slices.Concat(p.changes, deadLetterTopics, groups)
 }
 
 // previewDeletions adds to each change that deletes records what would be lost.

@@ -147,6 +147,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.imports()
 		l.kafkaConsumers()
 		l.checkedGeneration()
+		l.prunedGroup()
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
@@ -418,6 +419,11 @@ func (l *commandLog) checkedGeneration() {
 	set.Members = []state.KafkaMember{{ID: "m", Principal: someone}}
 
 	l.do(state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: firstEntryMs}))
+}
+
+func (l *commandLog) prunedGroup() {
+	l.do(state.Encode(&state.CreateGroup{Name: "pruned", Spec: state.GroupSpec{Topics: []string{"pruned"}}, By: someone}))
+	l.do(state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: "pruned", By: someone}}))
 }
 
 // imports removes the queue jobs, and restores it with its groups. It then begins a copy, and aborts that.

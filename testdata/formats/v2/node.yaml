@@ -38,6 +38,8 @@ kafka:
   # publisher_header: false
   # How long an empty Kafka group waits for more members after each one that joins, so that consumers which start together need one rebalance. 0s = it does not wait. (WAXWING_KAFKA_INITIAL_REBALANCE_DELAY)
   # initial_rebalance_delay: 3s
+  # How long a Kafka consumer with group.protocol=consumer keeps its partitions without a heartbeat, from 2s to 30m. Classic consumers choose their own session.timeout.ms. (WAXWING_KAFKA_CONSUMER_SESSION_TIMEOUT)
+  # consumer_session_timeout: 45s
   # Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. An open transaction delays the readers of its partitions. (WAXWING_KAFKA_TRANSACTION_TIMEOUT_MAX)
   # transaction_timeout_max: 1h
 
