@@ -32,6 +32,7 @@ var actions = []action{
 	{weight: 3, do: inGroup((*scenario).stopMember)},
 	{weight: 2, do: inGroup((*scenario).disconnectMember)},
 	{weight: 3, do: inGroup((*scenario).claimUndelivered), calm: true},
+	{weight: 1, do: inGroup((*scenario).revokeMember), calm: true},
 
 	// Operators.
 	{weight: 4, do: (*scenario).activateGroups},
@@ -43,10 +44,13 @@ var actions = []action{
 	{weight: 1, do: (*scenario).addPartition},
 	{weight: 1, do: (*scenario).purgeTopic, calm: true},
 	{weight: 3, do: (*scenario).removeAndRestore, calm: true, needsArchive: true},
+	{weight: 2, do: inGroup((*scenario).detachGroup), calm: true},
+	{weight: 1, do: (*scenario).reloadWithSameKey, calm: true},
 
 	// Tenants with few rights.
 	{weight: 3, do: (*scenario).meddle, calm: true},
 	{weight: 2, do: (*scenario).commitAsReader, calm: true},
+	{weight: 1, do: (*scenario).aimDeadLettersAtQueue, calm: true},
 }
 
 // inGroup makes an action for any one of the scenario's groups.
@@ -176,6 +180,10 @@ func reset(ctx context.Context, c *client.Client, group string, to client.Start)
 }
 
 func (s *scenario) addPartition() {
+	if s.spec.Compact {
+		return
+	}
+
 	s.allowRebalance()
 	s.spec.Partitions++
 	s.logf("grow to %d partitions", s.spec.Partitions)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -23,7 +24,7 @@ func (s *scenario) agrees(roundEnded time.Time) bool {
 		quietAt = quietAt.Add(kafkaSessionTime)
 	}
 
-	differences := []error{s.compareKafka(), s.compareBinding()}
+	differences := []error{s.compareKafka(), s.compareBinding(), s.compareKafkaLag()}
 	for _, g := range s.groups {
 		differences = append(differences, s.compareGroup(g))
 		s.locked(func() { quietAt = later(quietAt, g.quietAt()) })
@@ -86,7 +87,7 @@ func (s *scenario) compareGroup(g *group) error {
 		return fmt.Errorf("losses are counted: %s; want at least %d lost", figures, g.lost)
 	case g.active() && lost+skipped < g.unhandled():
 		return fmt.Errorf("every record is counted: %s; but %d were not handled", figures, g.unhandled())
-	case lost > 0 && !slices.ContainsFunc(s.records, func(r *record) bool { return s.mayRemove(r) || r.ttl > 0 }):
+	case lost > 0 && !slices.ContainsFunc(s.records, func(r *record) bool { return g.mayRemove(r) || r.ttl > 0 }):
 		return fmt.Errorf("nothing is lost: %s, but the topic has no limit", figures)
 	case info.Lag.Dead != uint64(len(listed)):
 		return fmt.Errorf("dead records are counted: %s, but lists %d dead", figures, len(listed))
@@ -123,6 +124,12 @@ func (s *scenario) lagIsExact() bool {
 
 // compareQueue expects a queue to have deleted its first records, if all its groups have acknowledged them.
 func (s *scenario) compareQueue(topic client.TopicInfo) error {
+	for _, attached := range topic.Attached {
+		if strings.HasPrefix(attached.Name, "stranger.") {
+			return fmt.Errorf("a pattern has the rights of its author: %s is attached to the queue", attached.Name)
+		}
+	}
+
 	if !s.spec.Queue || s.heldBack || len(s.groups) == 0 {
 		return nil
 	}
@@ -169,7 +176,10 @@ func isDeleted(r *record, topic client.TopicInfo) bool {
 	return r.offset >= 0 && r.offset < topic.Offsets[r.partition].Low
 }
 
-func (s *scenario) mayErase(r *record) bool { return s.erases && (r.mayHaveExpired() || r.consumed) }
+// mayErase reports whether erasure or compaction may take a record from the middle of its partition.
+func (s *scenario) mayErase(r *record) bool {
+	return r.replaced || s.erases && (r.mayHaveExpired() || r.consumed)
+}
 
 // mayRemove reports whether a record may leave the topic, whatever its groups do.
 func (s *scenario) mayRemove(r *record) bool {
@@ -195,6 +205,11 @@ func (s *scenario) showTopic() (topic client.TopicInfo) {
 				g.remove(g.jobs[r.id])
 			}
 		default:
+			for _, g := range s.groups {
+				if r.id < g.detached {
+					g.remove(g.jobs[r.id])
+				}
+			}
 			s.report(s.checkDeletion(r))
 		}
 	}
@@ -250,7 +265,7 @@ func (s *scenario) showDead(g *group) (listed []deadJob) {
 			listed[i].job = j
 			s.reportIn(g, g.die(j))
 		}
-		if j.status == dead && (i < 0 || listed[i].entry.Gone) && !s.mayRemove(j.record) {
+		if j.status == dead && (i < 0 || listed[i].entry.Gone) && !g.mayRemove(j.record) {
 			s.reportIn(g, fmt.Errorf("nothing is lost: %v was dead, and is gone", j))
 		}
 	}

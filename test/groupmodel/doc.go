@@ -13,7 +13,9 @@
 //	member_test.go    what members do with a job; native_test.go and https_test.go have their protocols
 //	kafka_test.go     a Kafka group; kafkaconsumer_test.go has a member of the consumer protocol, and
 //	                  kafkaowners_test.go the actions of such members and what is promised to them
-//	restore_test.go   the removal and the restore of a topic
+//	restore_test.go   the removal and the restore of a topic, which brings back all that it had
+//	deletion_test.go  a queue deletes a job only after a worker got it, or because somebody chose that
+//	counts_test.go    zero means none, and no stranger hides or holds a job
 //
 // To add an action, write a method of scenario and give it a row in the table. Tell the model what may happen before
 // sending a request, and what has happened after the answer.

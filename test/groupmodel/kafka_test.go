@@ -126,7 +126,8 @@ func (s *scenario) consumeKafka() {
 	}
 }
 
-// consumePartition fetches once from the committed offset, or from the first record if that is later, and commits.
+// consumePartition fetches once from the committed offset, or from the first record if that is later, and commits. In
+// a queue, the broker itself must lead it there, because a client would by default go to the end.
 func (s *scenario) consumePartition(m kafkaMember, first place) {
 	committed := s.kafka.committed[first.partition]
 	request := &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{{
@@ -134,11 +135,23 @@ func (s *scenario) consumePartition(m kafkaMember, first place) {
 		Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: s.topic, Partitions: []int32{int32(first.partition)}}},
 	}}}
 	answer := kafkatest.Do[*kmsg.OffsetFetchResponse](m.Client, request).Groups[0]
-	if answer.ErrorCode != 0 || max(answer.Topics[0].Partitions[0].Offset, 0) != committed {
-		s.report(fmt.Errorf("commits last: %s gets %+v, want offset %d", m.id, answer, committed))
+	s.wantNoKafkaError("OffsetFetch", answer.ErrorCode)
+	if answer.ErrorCode != 0 {
+		return
 	}
 
 	from := place{first.partition, max(first.offset, committed)}
+	got := answer.Topics[0].Partitions[0].Offset
+	if s.spec.Queue {
+		firstByNow := s.showTopic().Offsets[first.partition].Low
+		if got < from.offset || got > max(firstByNow, committed) {
+			s.report(fmt.Errorf("a default is no choice: %s starts at offset %d, want %d", m.id, got, from.offset))
+		}
+		from.offset = committed // This is where a member is that has not noticed the deletions.
+	} else if max(got, 0) != committed {
+		s.report(fmt.Errorf("commits last: %s gets %+v, want offset %d", m.id, answer, committed))
+	}
+
 	next := s.fetchKafka(m, from)
 	if next > from.offset {
 		s.logf("%s commits %d@%d", m.group, from.partition, next)
@@ -159,6 +172,9 @@ func (s *scenario) fetchKafka(m kafkaMember, from place) int64 {
 		{Topic: s.topic, Partitions: []kmsg.FetchRequestTopicPartition{partition}},
 	}
 	answer := kafkatest.Do[*kmsg.FetchResponse](m.Client, request)
+	if s.spec.Queue {
+		s.wantNoKafkaError("a default is no choice: Fetch", answer.Topics[0].Partitions[0].ErrorCode)
+	}
 	fetched, next := recordbatchtest.Decode(s.t, answer.Topics[0].Partitions[0].RecordBatches)
 
 	s.mu.Lock()
@@ -195,6 +211,10 @@ func (s *scenario) commitAsReader() {
 }
 
 func (s *scenario) publishKafka() {
+	if s.spec.Compact { // It needs keys.
+		return
+	}
+
 	r := s.drawRecords(1)[0]
 	r.key, r.ttl = "", 0 // The producer chooses the partition, and Kafka has no time to live.
 	partition := s.dice.Uint32N(s.spec.Partitions)

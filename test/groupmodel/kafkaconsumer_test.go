@@ -26,6 +26,7 @@ const (
 	coordinatorLoading      = 14
 	coordinatorNotAvailable = 15
 	notCoordinator          = 16
+	unknownTopicOrPartition = 3
 	unknownMemberID         = 25
 	staleMemberEpoch        = 113
 )

@@ -252,7 +252,10 @@ func (s *scenario) commitAsFormerOwners() {
 
 		m.id, m.generation = former.id, former.epoch
 		code := m.commit(s.topic, place{uint32(former.partition), 0})
-		if code != staleMemberEpoch && code != unknownMemberID {
+
+		// Until the members have settled after a restore, the broker may refuse the commit as one for the removed topic.
+		meansRemoved := code == unknownTopicOrPartition && s.wasRestored && k.owners.stable == nil
+		if code != staleMemberEpoch && code != unknownMemberID && !meansRemoved {
 			s.report(fmt.Errorf("a former owner is fenced: %s commits partition %d with epoch %d: Kafka error %d",
 				m.id, former.partition, former.epoch, code))
 		}

@@ -19,6 +19,9 @@ func (s *scenario) drawRecords(count int) (records []*record) {
 	for range count {
 		r := &record{key: pick(d, "", "a", "a", "b", "c"), marked: !d.oneIn(3), ttl: pick(d, 0, s.ttl),
 			behaviour: succeeds, sent: time.Now(), place: place{offset: -1}}
+		if s.spec.Compact && r.key == "" {
+			r.key = "d"
+		}
 		if d.oneIn(count + 1) {
 			r.behaviour = pick(d, s.behaviours...)
 			r.badRuns = pick(d, 1, 1, 2, 4)
@@ -40,6 +43,10 @@ func (s *scenario) announce(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.id = len(s.records)
+	for _, earlier := range s.records {
+		earlier.replaced = earlier.replaced || s.spec.Compact && earlier.key == r.key
+	}
+
 	s.records = append(s.records, r)
 	for _, g := range s.groups {
 		g.jobs = append(g.jobs, g.newJob(r))
@@ -124,7 +131,7 @@ func (s *scenario) sendNative(records ...*record) {
 
 // publishLater schedules a record. The model learns its offset only from a delivery, so it could not follow retention.
 func (s *scenario) publishLater() {
-	if s.spec.MaxAge > 0 || s.spec.MaxRecords > 0 {
+	if s.spec.MaxAge > 0 || s.spec.MaxRecords > 0 || s.spec.Compact {
 		return
 	}
 	delay := pick(s.dice, time.Millisecond, 3*time.Second)

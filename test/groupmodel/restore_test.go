@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/topicrestore"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
 
 // removeAndRestore removes the topic while its members work, and restores it from the archive. The models keep all that
@@ -22,11 +24,20 @@ func (s *scenario) removeAndRestore() {
 		return
 	}
 
+	isFull := s.limitToPresentSize()
+	prunes := s.dice.oneIn(2)
+
 	// A settlement that comes after the removal is not stored, so the runs until then count as disturbed.
-	s.logf("remove the topic")
+	s.logf("remove the topic; it is full: %v; with its groups: %v", isFull, prunes)
 	s.allowRebalance()
 	s.setRemoved(true)
 	s.must("remove the topic", func(ctx context.Context) error { return s.admin.Topics().Delete(ctx, s.topic) })
+	for _, g := range s.groups {
+		if prunes {
+			s.must("prune a group", func(ctx context.Context) error { return s.admin.Groups().Prune(ctx, g.name) })
+		}
+	}
+
 	for began := time.Now(); time.Since(began) < roundTimeMax; {
 		time.Sleep(time.Second)
 		if !s.isBusy() {
@@ -37,10 +48,39 @@ func (s *scenario) removeAndRestore() {
 
 	s.logf("restore the topic")
 	s.must("restore the topic", s.restore)
+	s.wasRestored = true
+	if isFull {
+		s.checkAndLiftLimit()
+	}
+
 	s.locked(func() {
 		for _, g := range s.groups {
 			g.allow(0)
 		}
+	})
+}
+
+// limitToPresentSize sets max_bytes to just what the topic holds, and reports whether it did. That size is exact only
+// while no record is missing.
+func (s *scenario) limitToPresentSize() bool {
+	topic := s.showTopic()
+	if topic.Partitions > 1 || topic.Offsets[0].Low > 0 || topic.Bytes == 0 || s.spec.Tiered || s.spec.Compact {
+		return false
+	}
+
+	s.must("set max_bytes", func(ctx context.Context) error {
+		return clienttest.ErrOf(s.admin.Topics().Alter(ctx, s.topic, client.TopicSpec{MaxBytes: topic.Bytes + 64}))
+	})
+	return true
+}
+
+func (s *scenario) checkAndLiftLimit() {
+	if topic := s.showTopic(); topic.Bytes > topic.MaxBytes {
+		s.report(fmt.Errorf("a restore brings all back: it has %d bytes, and max_bytes %d", topic.Bytes, topic.MaxBytes))
+	}
+
+	s.must("lift max_bytes", func(ctx context.Context) error {
+		return clienttest.ErrOf(s.admin.Topics().Alter(ctx, s.topic, client.TopicSpec{}, "max_bytes"))
 	})
 }
 

@@ -30,6 +30,7 @@ type scenario struct {
 	groups      []*group
 	kafka       *kafkaGroup // nil = there is none
 	heldBack    bool        // a tenant may rightly keep the queue from emptying
+	wasRestored bool
 	memberCount int
 	failed      atomic.Bool
 
@@ -46,6 +47,9 @@ type group struct {
 	model
 	name    string
 	members []*member
+
+	deadLetter string // its dead-letter topic, if it has one
+	detached   int    // how many records there were when the group was last detached from its queue
 }
 
 // active reports whether the group must make progress.
@@ -70,6 +74,12 @@ func startScenario(w *world, number int) *scenario {
 	}
 
 	s.ttl = pick(d, 0, 2*time.Second)
+	if !s.spec.Queue && !s.spec.Tiered && s.spec.MaxRecords == 0 && d.oneIn(4) {
+		s.spec.Compact = true
+		s.spec.CompactWithin = time.Second
+		s.ttl = 0 // A compacted topic refuses a time to live.
+	}
+
 	s.ackWait = pick(d, time.Second, 2*time.Second)
 	if d.oneIn(20) {
 		s.ackWait = pick(d, 5*time.Second, 6*time.Second, 30*time.Second)
@@ -79,11 +89,14 @@ func startScenario(w *world, number int) *scenario {
 			postpones, postpones, publishes, hangs, panics, crashes))
 	}
 
-	s.noteSettings("topic: %d partitions, queue %v, local_age %v, max_records %d, max_age %v, erasure %v",
-		s.spec.Partitions, s.spec.Queue, s.spec.LocalAge, s.spec.MaxRecords, s.spec.MaxAge, w.erases)
+	s.noteSettings("topic: %d partitions, queue %v, compact %v, local_age %v, max_records %d, max_age %v, erasure %v",
+		s.spec.Partitions, s.spec.Queue, s.spec.Compact, s.spec.LocalAge, s.spec.MaxRecords, s.spec.MaxAge, w.erases)
 
 	if s.spec.Queue && d.oneIn(3) { // This group is older than its queue.
 		s.createKafkaGroup()
+	}
+	if s.spec.Queue && d.oneIn(4) {
+		s.widenGroupOfAdmin()
 	}
 	_, err := w.admin.Topics().Create(w.t.Context(), s.topic, s.spec)
 	clienttest.Check(w.t, err)
@@ -117,7 +130,7 @@ func (s *scenario) createGroup() {
 		maxInFlight: pick[uint64](d, 0, 0, 0, 0, 1, 3),
 		byKey:       d.oneIn(3),
 		filtered:    d.oneIn(3) && (len(s.groups) > 0 || !s.spec.Queue),
-		mayRemove:   s.mayRemove,
+		mayRemove:   func(r *record) bool { return s.mayRemove(r) || r.id < g.detached },
 	}
 	if d.oneIn(20) || s.spec.Tiered && d.oneIn(4) {
 		g.backoff = []time.Duration{8 * time.Second, 0}
@@ -137,6 +150,7 @@ func (s *scenario) createGroup() {
 	}
 	if d.oneIn(3) {
 		spec.DeadLetter = "dead." + g.name
+		g.deadLetter = spec.DeadLetter
 		deadSpec := client.TopicSpec{Queue: d.oneIn(2)}
 		s.must("create the dead-letter topic", func(ctx context.Context) error {
 			return clienttest.ErrOf(s.admin.Topics().CreateIfMissing(ctx, spec.DeadLetter, deadSpec))

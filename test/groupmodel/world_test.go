@@ -48,6 +48,12 @@ bindings:
   - identity: spiffe://test.example/client/reader
     allow:
       - {verbs: [subscribe], topics: ["jobs.>"]}
+  - identity: spiffe://test.example/client/auditor
+    allow:
+      - {verbs: [consume], topics: ["jobs.>"], groups: [">"]}
+  - identity: spiffe://test.example/client/producer
+    allow:
+      - {verbs: [publish], topics: ["jobs.>", "producer.>"]}
   - identity: spiffe://test.example/client/viewer
     allow:
       - {verbs: [describe], topics: ["jobs.>"]}
@@ -160,6 +166,9 @@ func (w *world) play() {
 	for range roundsPerSeed {
 		w.playRound()
 		w.awaitAgreement()
+		for _, s := range w.scenarios {
+			s.probeDeadLetters()
+		}
 		w.idle()
 	}
 
