@@ -39,6 +39,7 @@ auto_create:
 const (
 	committed        = "[]"
 	commitOutOfRange = "[1]"
+	commitNoMember   = "[25]"
 	commitDenied     = "[29]"
 )
 
@@ -105,12 +106,17 @@ func (q queueTest) work(group string, count int) {
 
 func (q queueTest) commit(by, group string, offset int64, want string) {
 	q.Helper()
-	answer := kafkatest.Do[kmsg.Response](kafkatest.Dial(q, q.cluster.Leader(), by),
+	q.commitOn(kafkatest.Dial(q, q.cluster.Leader(), by), group, offset, want)
+}
+
+func (q queueTest) commitOn(conn *kafkatest.Client, group string, offset int64, want string) {
+	q.Helper()
+	answer := kafkatest.Do[kmsg.Response](conn,
 		&kmsg.OffsetCommitRequest{Version: 2, Group: group, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
 			{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}})
 
 	if got := fmt.Sprint(kafkaCodes(answer)); got != want {
-		q.Errorf("%s commits %d: got the codes %s, want %s", by, offset, got, want)
+		q.Errorf("%s commits %d: got the codes %s, want %s", group, offset, got, want)
 	}
 }
 
@@ -294,5 +300,24 @@ func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 		q.denied(stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second}))
 		q.denied(nil, stranger.Topics().Delete(ctx, "g.letters"))
 		q.keeps(1)
+	})
+}
+
+func TestPositionInARemovedQueueDeletesNoNewJobs(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		conn := kafkatest.Dial(q, q.cluster.Leader(), "worker")
+		q.publish(3)
+		q.commitOn(conn, "g.assigned", 3, committed)
+
+		q.must(nil, q.as("admin").Topics().Delete(q.Context(), "secret"))
+		time.Sleep(time.Second)
+		q.publish(5)
+		q.commitOn(conn, "g.assigned", 5, commitNoMember)
+		q.keeps(5)
+
+		kafkatest.Do[kmsg.Response](conn, &kmsg.OffsetFetchRequest{Version: 2, Group: "g.assigned",
+			Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "secret", Partitions: []int32{0}}}})
+		q.commitOn(conn, "g.assigned", 5, committed)
 	})
 }

@@ -22,6 +22,9 @@ var (
 	errRemovedTopic = api.Errorf(api.UnknownTopicOrPartition,
 		"the offset may be from a removed topic of this name; commit once the new partition is assigned")
 
+	errReplacedQueue = api.Errorf(api.UnknownMemberID,
+		"the position is from a removed topic of this name, and would delete unread jobs; restart the consumer")
+
 	// Earlier versions cannot tell a member that its epoch is stale.
 	errCommitVersion = api.Errorf(api.UnsupportedVersion,
 		"a member of the consumer protocol must send version 9 of OffsetCommit; raise the client's Kafka version")
@@ -141,6 +144,7 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 	a *kmsg.OffsetCommitResponse) (offsets []state.CommittedOffset) {
 	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), state.DelayMsMax))
 	meansRemoved := g.MeansRemovedTopic(q.MemberID)
+	known := api.ConnState[kafkasession.KnownTopics](r)
 
 	for i, t := range q.Topics {
 		ids, fail := g.CommitPartitions(t.Topic)
@@ -154,10 +158,15 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 				answer.ErrorCode = explain(r, errNoPartition)
 			case meansRemoved(ids[p.Partition]):
 				answer.ErrorCode = explain(r, errRemovedTopic)
+			case q.Generation < 0 && known.MeansRemovedTopic(g, ids[p.Partition]):
+				answer.ErrorCode = explain(r, errReplacedQueue)
+				r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" was refused", errReplacedQueue.Error())
 			case len(text(p.Metadata)) > state.KafkaMetadataBytesMax:
 				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
 				id := ids[p.Partition]
+				known.Note(g, id)
+
 				offset := clampOffset(r, q.Group, id, &p)
 				if refusal := g.CheckOffset(id, offset); refusal != nil {
 					answer.ErrorCode = explain(r, refusal)

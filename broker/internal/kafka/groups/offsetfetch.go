@@ -131,6 +131,7 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 		var id topic.PartitionID
 		if int(p) < len(ids) {
 			id = ids[p]
+			api.ConnState[kafkasession.KnownTopics](r.size.request).Note(g, id)
 		}
 
 		answer := &t.Partitions[i]
