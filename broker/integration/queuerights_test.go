@@ -68,15 +68,25 @@ func TestPatternHasTheRightsOfItsAuthor(t *testing.T) {
 		q.joinAndLeaveTopic("worker", "g.kafka", "g.other")
 		q.joinAndLeave("stranger", "g.kafka")
 
+		// This worker has joined for the pattern that stays.
+		q.must(stranger.Create(ctx, "g.joined", topics("*"), client.Earliest()))
+		q.work("g.joined", 0)
+		q.must(stranger.Alter(ctx, "g.joined", topics("*", "g.>")))
+
+		q.createGroup("stranger", "g.tuned")
+		q.must(admin.Alter(ctx, "g.tuned", client.GroupSpec{MaxDeliver: 2}))
+
 		q.publish(1)
-		q.wantAttached("g.kept")
+		q.wantAttached("g.joined", "g.kept")
 
 		q.work("g.widened", 0)
+		q.work("g.own", 0)
 		q.must(admin.Alter(ctx, "g.widened", client.GroupSpec{MaxDeliver: 3}))
-		q.wantAttached("g.kept")
+		q.must(admin.Alter(ctx, "g.tuned", client.GroupSpec{MaxDeliver: 3}))
+		q.wantAttached("g.joined", "g.kept")
 
 		q.must(admin.Alter(ctx, "g.widened", topics(">")))
-		q.wantAttached("g.kept", "g.widened")
+		q.wantAttached("g.joined", "g.kept", "g.widened")
 	})
 }
 

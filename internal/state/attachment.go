@@ -66,7 +66,7 @@ type queueReview struct {
 // groupHistory is what queues need to know about the past of a group. It never changes.
 type groupHistory struct {
 	group       topic.Name
-	users       []string     // the identities that have joined or altered it, except its creator; the oldest first
+	users       []string     // who has joined it or named its topics, except its creator; the oldest first
 	topics      []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
 	regexes     []KafkaRegex // the regular expressions of those members
 	lastMembers []string     // their identities
@@ -185,7 +185,7 @@ func (v *View) GroupCreator(name topic.Name) (principal string, ok bool) {
 	return "", false
 }
 
-// GroupUsers returns the identities that have created, altered or joined a group of either kind.
+// GroupUsers returns the identities that have created or joined a group of either kind, or have named its topics.
 func (v *View) GroupUsers(name topic.Name) []string {
 	creator, ok := v.GroupCreator(name)
 	if !ok {

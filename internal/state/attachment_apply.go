@@ -19,6 +19,9 @@ type attachPlan struct {
 	seen    uint64        // QueueRights.Seen of the command
 	changed []*Attachment // the attachments to add or replace
 	bytes   int           // how much the state will grow
+
+	// onlyTunes says that the command alters a group without naming a topic. Its author does not become a user.
+	onlyTunes bool
 }
 
 // planAttach works out the attachments that an identity's rights add or change. spec is nil for a Kafka group. An
@@ -106,7 +109,9 @@ func (a attacher) apply(plan *attachPlan) {
 			a.makeLasting(plan.group)
 		}
 	}
-	a.rememberUser(plan.group, plan.by)
+	if !plan.onlyTunes {
+		a.rememberUser(plan.group, plan.by)
+	}
 
 	if plan.spec == nil {
 		return

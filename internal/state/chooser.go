@@ -7,8 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// patternChoice says that an identity other than the creator has given a native group a pattern, or its dead-letter
-// topic. The group's other users have not agreed to that, so their rights alone attach it to no queue.
+// patternChoice says that an identity has added a pattern or a dead-letter topic to a native group after its
+// creation. The group's other users have not agreed to that, so their rights alone attach it to no queue.
 type patternChoice struct {
 	pattern, by string
 }
@@ -94,24 +94,22 @@ func (v *View) historyAfter(g *Group, c *AlterGroup, next *GroupSpec) *groupHist
 	}
 
 	named := PatternsOf(&c.Spec)
-	byCreator := c.By == g.CreatedBy
 
-	// A pattern that the creator names becomes the creator's.
 	h := *old
 	h.choices = slices.DeleteFunc(slices.Clone(old.choices), func(choice patternChoice) bool {
-		isRenewed := slices.Contains(named, choice.pattern) && (byCreator || choice.by == c.By)
+		isRenewed := choice.by == c.By && slices.Contains(named, choice.pattern)
 		return isRenewed || !slices.Contains(PatternsOf(next), choice.pattern)
 	})
 
 	for _, pattern := range named {
-		wasCreators := slices.Contains(PatternsOf(&g.Spec), pattern) && len(old.choosersOf(pattern)) == 0
-		switch {
-		case wasCreators:
-		case byCreator && pattern == next.DeadLetter: // Choosing a queue for that needs a right on it anyway.
-		case byCreator:
-			// Past users have not seen this pattern. Running members make themselves known again at once.
-			h.users = nil
-		default:
+		hasChoosers := len(old.choosersOf(pattern)) > 0
+		isNew := !slices.Contains(PatternsOf(&g.Spec), pattern)
+
+		// A deployer may give its workers one more topic without having a right on it, as it could at the creation.
+		_, notLiteral := topic.ParseName(pattern)
+		isCreators := c.By == g.CreatedBy && notLiteral == nil
+
+		if hasChoosers || isNew && !isCreators {
 			h.choices = withNewest(h.choices, patternChoice{pattern, c.By})
 		}
 	}

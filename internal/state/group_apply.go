@@ -210,6 +210,7 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	g.Spec = spec
 	starts := m.addedStarts(old, &g)
 	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
+	plan.onlyTunes = len(PatternsOf(&c.Spec)) == 0
 	history := m.next.historyAfter(old, &c.AlterGroup, &g.Spec)
 	growth := m.newPositions(old, starts)*positionBytes + plan.bytes
 	growth += history.bytes() - m.next.attachments.history(c.Name).bytes()

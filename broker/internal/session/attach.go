@@ -26,18 +26,33 @@ func chosenWithRight(p *policy.Policy, view *state.View, group topic.Name, queue
 	_, isKafka := view.KafkaGroup(group)
 	choosers, anyUser := view.Choosers(group, queue)
 
-	return anyUser || slices.ContainsFunc(choosers, func(chooser string) bool {
-		attaches, _ := rightOnQueue(p.For(chooser), queue.Name, isKafka)
-		return attaches && !view.IdentityRevoked(chooser)
+	return anyUser || anyMayAttach(p, view, choosers, queue.Name, isKafka)
+}
+
+func anyMayAttach(p *policy.Policy, view *state.View, identities []string, queue topic.Name, isKafka bool) bool {
+	return slices.ContainsFunc(identities, func(who string) bool {
+		attaches, _ := rightOnQueue(p.For(who), queue, isKafka)
+		return attaches && !view.IdentityRevoked(who)
 	})
 }
 
 // QueueRights lists the queues to which the caller may attach a native group with the settings spec. named has the
-// topics that the caller's own request names.
+// topics that the caller's own request names. It is nil if the caller joins the group.
 func (c *Caller) QueueRights(view *state.View, group topic.Name, spec, named *state.GroupSpec) state.QueueRights {
-	queues := slices.DeleteFunc(view.QueuesOf(spec), func(queue *state.Topic) bool {
-		return !state.UsesTopic(named, queue.Name) && !chosenWithRight(c.Node.Authority.Policy(), view, group, queue)
-	})
+	p := c.Node.Authority.Policy()
+
+	var queues []*state.Topic
+	for _, queue := range view.QueuesOf(spec) {
+		switch {
+		case named != nil && state.UsesTopic(named, queue.Name):
+		case !chosenWithRight(p, view, group, queue):
+			continue
+		case named == nil || slices.Contains(state.PatternsOf(spec), string(queue.Name)):
+		case !anyMayAttach(p, view, view.GroupUsers(group), queue.Name, false):
+			continue // An admin who tunes a tenant's group does not lend any rights to its wildcards.
+		}
+		queues = append(queues, queue)
+	}
 
 	return c.QueueRightsAmong(view, queues, false)
 }
@@ -105,7 +120,7 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 	}
 
 	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal),
-		Rights: caller.QueueRights(view, g.Name, &g.Spec, &state.GroupSpec{})}
+		Rights: caller.QueueRights(view, g.Name, &g.Spec, nil)}
 	if cmd.Changes(view) {
 		_, _, fail = caller.Do(version, state.Encode(cmd))
 	}
