@@ -297,8 +297,13 @@ func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 		q.must(nil, job.Term(ctx, "wrong"))
 
 		q.denied(stranger.Topics().Purge(ctx, "g.letters"))
-		q.denied(stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second}))
 		q.denied(nil, stranger.Topics().Delete(ctx, "g.letters"))
+
+		q.must(q.as("admin").Topics().Alter(ctx, "secret", client.TopicSpec{Protected: true}))
+		_, err = stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second})
+		if !errors.Is(err, client.ErrConflict) || strings.Contains(err.Error(), "secret") {
+			q.Errorf("a shorter retention: got %v, want a conflict without the name of the queue", err)
+		}
 		q.keeps(1)
 	})
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"iter"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -49,20 +50,42 @@ func (v *View) CheckDeadLetters(name topic.Name, action string) error {
 	return v.checkDeadLetters(name, action, everyDeadLetter)
 }
 
+// CheckShortening is CheckDeadLetters for a shorter retention. That would also take the jobs that die later, so it is
+// refused even if there are none yet.
+func (v *View) CheckShortening(name topic.Name, action string) error {
+	for _, queue := range v.ProtectedSources(name) {
+		return fmt.Errorf("topic %s gets the dead jobs of the protected queue %s; to %s, first run: "+
+			"waxwing topic unprotect %[2]s", name, queue.Name, action)
+	}
+
+	return nil
+}
+
+// ProtectedSources yields the groups that put dead letters into a topic, each with its protected queues.
+func (v *View) ProtectedSources(deadLetters topic.Name) iter.Seq2[*Group, *Topic] {
+	return func(yield func(*Group, *Topic) bool) {
+		for g := range v.Groups("") {
+			if deadLetters == "" || g.Spec.DeadLetterTopic() != deadLetters {
+				continue
+			}
+
+			for _, queue := range v.CountingQueues(g.Name) {
+				if queue.Spec.Protected && !yield(g, queue) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func everyDeadLetter(*Group, deadLetterRef) bool { return true }
 
 // checkDeadLetters is CheckDeadLetters for the dead letters that a change would take from their groups.
 func (v *View) checkDeadLetters(name topic.Name, action string, takes func(*Group, deadLetterRef) bool) error {
-	for g := range v.Groups("") {
-		if name == "" || g.Spec.DeadLetterTopic() != name {
-			continue
-		}
-
-		for _, queue := range v.CountingQueues(g.Name) {
-			if queue.Spec.Protected && v.losesOriginals(queue, g, takes) {
-				return fmt.Errorf("topic %s has dead jobs of the protected queue %s; to %s, first replay them, or run: "+
-					"waxwing topic unprotect %[2]s", name, queue.Name, action)
-			}
+	for g, queue := range v.ProtectedSources(name) {
+		if v.losesOriginals(queue, g, takes) {
+			return fmt.Errorf("topic %s has dead jobs of the protected queue %s; to %s, first replay them, or run: "+
+				"waxwing topic unprotect %[2]s", name, queue.Name, action)
 		}
 	}
 
@@ -131,7 +154,7 @@ func (p protector) checkSettings(t *Topic, next *Spec) error {
 		return err
 	}
 	if action := setting.Shortening(&t.Spec, next); action != "" {
-		return p.checkDeadLetters(t.Name, action, everyDeadLetter)
+		return p.m.next.CheckShortening(t.Name, action)
 	}
 
 	return nil

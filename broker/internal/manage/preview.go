@@ -64,11 +64,8 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	if err := setting.CheckUnprotected(t.Name, &t.Spec, action); err != nil {
 		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
 	}
-	if fail := mayDeleteDeadLetters(c, t.Name); fail != nil {
+	if fail := checkDeadJobs(c, view, m, action); fail != nil {
 		return nil, fail
-	}
-	if err := view.CheckDeadLetters(t.Name, action); err != nil {
-		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
 	}
 
 	p := preview{caller: c, view: view, lag: c.Node.Groups.LagReader(view), topic: t, purge: m.Purge}
@@ -150,6 +147,9 @@ func (p *preview) groupLines() (lines []string) {
 	if hidden > 0 {
 		lines = append(lines, fmt.Sprintf("Groups that have not finished, and that you may not see: %d.", hidden))
 	}
+	if len(lines) == 0 && p.topic.Spec.Queue && p.view.Queue(p.topic).Unconsumed() > 0 {
+		return []string{"Some jobs wait that no group has consumed."}
+	}
 	if len(lines) == 0 {
 		return []string{"No group still needs them."}
 	}
@@ -162,7 +162,8 @@ func (p *preview) originalLines() []string {
 	for g := range p.view.Groups("") {
 		keeps := func(queue *state.Topic) bool { return p.view.KeepsOriginals(queue, g) }
 		if g.Spec.DeadLetterTopic() == p.topic.Name && slices.ContainsFunc(p.view.CountingQueues(g.Name), keeps) {
-			return []string{"Queues delete their dead jobs with these dead letters. No restore makes them replayable again."}
+			return []string{"Queues delete their dead jobs with these dead letters. " +
+				"A restore of only this topic does not undo that."}
 		}
 	}
 

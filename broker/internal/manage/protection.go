@@ -1,6 +1,8 @@
 package manage
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -20,4 +22,37 @@ func UnprotectTopic(c *session.Caller, auth cluster.AuthVersion,
 
 	c.Node.Logger.Info("topic unprotected", "topic", cmd.Name, "by", cmd.By)
 	return topicAnswer(c, index, false, r.Topic), nil
+}
+
+// checkShortening refuses to shorten the dead-letter topic of a protected queue that the caller may not see. The
+// refusal of the state machine would name that queue.
+func checkShortening(c *session.Caller, name topic.Name, action string) *apierror.Error {
+	for _, queue := range c.Node.Replica.View().ProtectedSources(name) {
+		if !session.MayUse(c.Subject(), queue.Name) {
+			return apierror.Rejected(protocol.CodeConflict, fmt.Sprintf(
+				"topic %s gets the dead jobs of a protected queue that you may not see; to %s, ask an admin", name, action))
+		}
+	}
+
+	return nil
+}
+
+// checkDeadJobs fails as the change of a preview would, if the topic keeps the dead jobs of a queue.
+func checkDeadJobs(c *session.Caller, view *state.View, m *protocol.TopicPreview, action string) *apierror.Error {
+	name := topic.Name(m.Name)
+
+	var fail *apierror.Error
+	var err error
+	if m.Alter {
+		fail = checkShortening(c, name, action)
+		err = view.CheckShortening(name, action)
+	} else {
+		fail = mayDeleteDeadLetters(c, name)
+		err = view.CheckDeadLetters(name, action)
+	}
+
+	if fail == nil && err != nil {
+		return apierror.Rejected(protocol.CodeConflict, err.Error())
+	}
+	return fail
 }

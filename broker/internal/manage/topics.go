@@ -123,8 +123,8 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Er
 	// The state machine refuses a missing topic, and invalid settings.
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		next, err := setting.Topic.Alter(&t.Spec, &m.Spec, reset, format.Latest)
-		if err == nil && setting.Shortening(&t.Spec, &next) != "" {
-			if fail := mayDeleteDeadLetters(c, name); fail != nil {
+		if action := setting.Shortening(&t.Spec, &next); err == nil && action != "" {
+			if fail := checkShortening(c, name, action); fail != nil {
 				return nil, fail
 			}
 		}

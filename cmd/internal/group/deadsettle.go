@@ -271,8 +271,8 @@ func (s *deadSelection) explainRest(ctx context.Context, missing uint64) error {
 		return nil
 	}
 
-	return fmt.Errorf("%s cannot be replayed, because the original is no longer in a topic of the group; get the "+
-		"copies with 'waxwing dlq peek %s -o jsonl', publish them again, and then run 'waxwing dlq purge %[2]s'",
+	return fmt.Errorf("%s cannot be replayed, because the original is no longer in a topic of the group; if it "+
+		"has a dead letter, 'waxwing dlq peek %s' prints that copy, whose key and body you can publish again",
 		cli.Plural(int(gone), "record"), s.group)
 }
 
