@@ -59,6 +59,11 @@ func TestPrunedGroupGoesOnInAllItsTopics(t *testing.T) {
 		s.Check(s.Client.Topics().Delete(ctx, "dead"))
 		s.Check(groups.Prune(ctx, "workers"))
 
+		s.wantRefused(topicrestore.Options{Confirm: func(plan *topicrestore.Result) error {
+			wantWarnings(t, plan, "earlier", "also returns to its other topics", "restore that first")
+			return errNo
+		}}, errNo.Error(), dropped)
+
 		s.wantRestored(topicrestore.Options{Topic: "dead"}, "bad")
 		wantWarnings(t, s.wantRestored(topicrestore.Options{}, "bad", "done", "open"), "do not return: earlier;")
 		s.Rotate()
@@ -82,7 +87,8 @@ func TestPrunedGroupGoesOnInAllItsTopics(t *testing.T) {
 func TestPrunedGroupThatWasCreatedAgainGetsItsPosition(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.publish("done")
-		s.createGroup("workers", "jobs")
+		spec := client.GroupSpec{Topics: []string{"jobs"}, DeadLetter: "dead"}
+		must(s.Client.Groups().Create(t.Context(), "workers", spec, client.Start{}))
 		s.work("done")
 		s.publish("open")
 
@@ -93,7 +99,7 @@ func TestPrunedGroupThatWasCreatedAgainGetsItsPosition(t *testing.T) {
 		s.createGroup("workers", "jobs")
 		s.remove()
 
-		s.wantRestored(topicrestore.Options{Removal: removal}, "done", "open")
+		wantWarnings(t, s.wantRestored(topicrestore.Options{Removal: removal}, "done", "open"), "will not list its dead")
 		s.work("open")
 	})
 }

@@ -1,10 +1,13 @@
 package topicrestore
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -52,5 +55,34 @@ func (r *restore) warnOfRemovedGroups() {
 	if len(names) > 0 {
 		r.warnf("groups that were removed in the hour before the topic do not return: %s; if one consumed it, reset it "+
 			"after you create it again, or it repeats or skips jobs", strings.Join(names, ", "))
+	}
+}
+
+// warnOfPlacedGroup says what a native group lacks, although it gets its positions back.
+func (r *restore) warnOfPlacedGroup(ctx context.Context, former *state.Group) {
+	// Other errors, such as a missing right, cost only a warning.
+	now, err := r.client.Groups().Get(ctx, string(former.Name))
+	isRevived := errors.Is(err, client.ErrNotFound)
+	isNew := err == nil && now.Created.UnixMilli() != former.CreatedMs
+
+	hasOtherTopics := false
+	r.source.View.TopicsOf(&former.Spec, func(t *state.Topic) bool {
+		hasOtherTopics = t.Name != r.source.Topic.Name
+		return !hasOtherTopics
+	})
+	if isRevived && hasOtherTopics {
+		r.warnf("group %s also returns to its other topics as it was at the removal; the jobs that these have deleted "+
+			"since then do not return, and 'group show' counts them as lost", former.Name)
+	}
+
+	deadLetters := former.Spec.DeadLetter
+	if deadLetters != "" && isNew {
+		r.warnf("group %s was created again, so it will not list its dead letters in %s; to get them back, remove the "+
+			"group first", former.Name, deadLetters)
+	}
+	if deadLetters != "" && deadLetters != r.name {
+		if _, err := r.client.Topics().Get(ctx, deadLetters); errors.Is(err, client.ErrNotFound) {
+			r.warnf("the dead-letter topic %s of group %s is gone, too; restore that first", deadLetters, former.Name)
+		}
 	}
 }

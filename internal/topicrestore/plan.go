@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Result describes a restore, both for the question before it and when it is done.
@@ -57,13 +58,19 @@ func otherGroups(plan *protocol.ImportPlanned) string {
 }
 
 // confirm shows the operator what the restore will do.
-func (r *restore) confirm(plan *protocol.ImportPlanned) error {
+func (r *restore) confirm(ctx context.Context, plan *protocol.ImportPlanned) error {
 	r.result.Queue = plan.Queue
 	r.result.Groups = plan.Placed
 	r.result.Warnings = nil
 	r.warnOfRecords()
 	r.warnOfRetention()
 	r.warnOfGroups(plan)
+
+	for _, name := range plan.Placed {
+		if former, isNative := r.source.View.Group(topic.Name(name)); isNative {
+			r.warnOfPlacedGroup(ctx, former)
+		}
+	}
 
 	if r.Confirm == nil {
 		return nil

@@ -205,7 +205,7 @@ func (r *restore) complete(ctx context.Context) error {
 	if err := r.fitLimits(ctx, plan); err != nil {
 		return err
 	}
-	if err := r.confirm(plan); err != nil {
+	if err := r.confirm(ctx, plan); err != nil {
 		return err
 	}
 
@@ -236,7 +236,7 @@ func (r *restore) end(ctx context.Context, confirmed *protocol.ImportPlanned) er
 			return refusal
 		}
 
-		if err := r.confirm(plan); err != nil {
+		if err := r.confirm(ctx, plan); err != nil {
 			return err
 		}
 		confirmed = plan

@@ -34,7 +34,7 @@ func (r *restore) fitLimits(ctx context.Context, plan *protocol.ImportPlanned) e
 	if needed := plan.QuotaUsed + unwritten; plan.QuotaBytes > 0 && unwritten > 0 && needed > plan.QuotaBytes {
 		return fmt.Errorf("%w: the records need %v, because restored batches are larger, and the storage quota of %s has "+
 			"%v of %v in use; raise it in the policy to at least %v", client.ErrLimit, units.Bytes(unwritten), r.name,
-			units.Bytes(plan.QuotaUsed), units.Bytes(plan.QuotaBytes), units.Bytes(roundUp(needed)))
+			units.Bytes(plan.QuotaUsed), units.Bytes(plan.QuotaBytes), asSetting(roundUp(needed)))
 	}
 
 	r.fitMaxBytes(sizes)
@@ -65,32 +65,40 @@ func (r *restore) measure(ctx context.Context) (sizes []partitionSize, unwritten
 	return sizes, unwritten, err
 }
 
-// fitMaxBytes raises max_bytes if it would delete restored records, unless the operator has set it. Each partition then
-// keeps the room that it had, or the next publishes would delete them.
+// fitMaxBytes raises max_bytes so that each partition keeps the room that it had, unless the operator has set it.
+// Otherwise the next publishes would delete restored records. Programs and files may declare the setting, so it stays
+// if no partition loses more than a tenth of its room.
 func (r *restore) fitMaxBytes(sizes []partitionSize) {
 	limit := r.spec.MaxBytes
 
+	isGiven := slices.Contains(r.Changed, "max_bytes")
+
 	var largest, wanted uint64
+	keepsRoom := true
 	for _, size := range sizes {
 		room := limit - min(limit, size.before)
 		largest = max(largest, size.after)
 		wanted = max(wanted, roundUp(size.after+room))
+		keepsRoom = keepsRoom && size.after <= size.before+room/10
 	}
 
 	switch {
 	case limit == 0:
-	case largest <= limit:
+	case largest <= limit && (keepsRoom || isGiven):
 		r.sizeWarning = fmt.Sprintf("restored batches are larger: a partition has up to %v of its max_bytes of %v; "+
 			"change that with --max-bytes", units.Bytes(largest), units.Bytes(limit))
-	case slices.Contains(r.Changed, "max_bytes"):
+	case isGiven:
 		r.sizeWarning = fmt.Sprintf("max_bytes deletes at once the oldest records beyond %v in a partition; to keep all, "+
-			"use --max-bytes %v", units.Bytes(limit), units.Bytes(roundUp(largest)))
+			"use --max-bytes %v", units.Bytes(limit), asSetting(roundUp(largest)))
 	default:
 		r.spec.MaxBytes = wanted
 		r.sizeWarning = fmt.Sprintf("max_bytes rises from %v to %v, because restored batches are larger; programs and "+
 			"files that declare the topic need that value until these records are gone", units.Bytes(limit),
-			units.Bytes(wanted))
+			asSetting(wanted))
 	}
 }
+
+// asSetting formats a result of roundUp exactly, as flags and files accept it.
+func asSetting(bytes uint64) string { return fmt.Sprintf("%dKiB", bytes>>10) }
 
 func roundUp(bytes uint64) uint64 { return (bytes/limitStepBytes + 1) * limitStepBytes }

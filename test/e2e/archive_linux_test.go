@@ -62,12 +62,17 @@ func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 	archived()
 	w.step("waxwing pub orders second && waxwing snapshot save backup.wsnap")
 	w.step("! grep -q orders backup.wsnap && waxwing snapshot verify backup.wsnap --decrypt-key archive.key")
-	w.step("waxwing topic rm orders -y && waxwing revoke add --identity spiffe://" + siteTrustDomain + "/client/thief")
+	w.step("waxwing group create orders pruned && waxwing group create unrelated --topic 'other.>'")
+	w.write("none.yaml", "{topics: {}, groups: {}}")
+	w.step("waxwing apply -f none.yaml --prune -y")
+	w.step("waxwing revoke add --identity spiffe://" + siteTrustDomain + "/client/thief")
 	archived()
 	s.kill()
 
 	w.step("waxwing archive verify " + source)
 	index := find(`(?m)^(\d+)\t.*delete a topic\torders`, w.step("waxwing archive ls "+source))
+	find(`(?s)delete a topic\torders.*prune a group\tpruned.*delete a group\tunrelated`,
+		w.step("waxwing archive ls "+source))
 	w.step("waxwing archive keygen other.key && ! waxwing archive ls " + url + " --decrypt-key other.key")
 	restore := "waxwing archive restore " + source + " --data-dir restored --node-id n1 --before " + index
 	w.write("keys", newDataKey())

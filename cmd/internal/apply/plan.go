@@ -306,7 +306,7 @@ func (p *plan) prune(pattern string) {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
 			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name,
-				do: func(ctx context.Context) error { return p.client.Groups().Prune(ctx, name) }})
+				do: func(ctx context.Context) error { return p.deleteGroup(ctx, &g) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -343,6 +343,17 @@ func (p *plan) prune(pattern string) {
 	}
 
 	p.changes = slices.Concat(p.changes, deadLetterTopics, groups)
+}
+
+// deleteGroup deletes a group. Only one that goes together with one of its topics may return with a restore.
+func (p *plan) deleteGroup(ctx context.Context, g *client.GroupInfo) error {
+	for _, c := range p.changes {
+		if c.Action == "delete" && c.Kind == "topic" && (g.Matches(topic.Name(c.Name)) || g.DeadLetter == c.Name) {
+			return p.client.Groups().Prune(ctx, g.Name)
+		}
+	}
+
+	return p.client.Groups().Delete(ctx, g.Name)
 }
 
 // previewDeletions adds to each change that deletes records what would be lost.
