@@ -27,7 +27,7 @@ bindings:
   - identity: "spiffe://test.example/client/*"
     allow: [{verbs: [manage, publish], topics: ["g.>"]}, {verbs: [consume], topics: ["g.>"], groups: ["g.>"]}]
   - identity: spiffe://test.example/client/admin
-    allow: [{verbs: [admin]}, {verbs: [publish, subscribe, manage], topics: [">"]}]
+    allow: [{verbs: [admin, observe]}, {verbs: [publish, subscribe, manage], topics: [">"]}]
   - {identity: spiffe://test.example/client/worker, allow: [{verbs: [subscribe, consume], topics: [secret]}]}
   - {identity: spiffe://test.example/client/subscriber, allow: [{verbs: [subscribe], topics: [secret]}]}
   - {identity: spiffe://test.example/client/monitor, allow: [{verbs: [describe], topics: [secret]}]}

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 func (q queueTest) wantAttached(want ...string) {
@@ -117,6 +119,9 @@ func TestOnlyTheGroupOfAMereReaderExpires(t *testing.T) {
 			if err != nil || info.Lag.Records != 3 || info.Lag.Seconds == 0 {
 				q.Errorf("group %s has the lag %+v, want 3 records with an age; %v", g.Name, info.Lag, err)
 			}
+
+			series := fmt.Sprintf("waxwing_group_pending_records{group=%q} 3\n", g.Name)
+			webtest.Dial(q, q.cluster.Leader(), "admin").Do("GET", "/metrics", "").Want(200, series)
 		}
 	})
 }

@@ -111,12 +111,15 @@ type removal struct {
 	id        topic.Incarnation // set by begin
 }
 
-func (l busyQueue) remove(name topic.Name) *removal {
+func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	t := l.topic(name)
 	partition, _ := l.m.View().Partition(t.Partitions[0])
-	pieces := l.m.View().ExportPositions(t)
+	pieces := l.m.View().ExportPositions(t, pruned...)
 
 	l.want(state.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
+	for _, group := range pruned {
+		l.want(state.StatusOK, state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: group}}))
+	}
 	l.at += 1_000
 
 	return &removal{l: l, topic: t, partition: partition, pieces: pieces, as: name}
@@ -368,8 +371,13 @@ func TestStagedPositionsAreOrderedLimitedAndFreed(t *testing.T) {
 
 // Whatever an importer sends, the end changes all or nothing, and leaves a state from which a node can start.
 func TestDamagedPositionsLeaveAValidState(t *testing.T) {
+	damagePositions(t)
+	damagePositions(t, "workers")
+}
+
+func damagePositions(t *testing.T, pruned ...topic.Name) {
 	l := newBusyQueue(t, state.Limits{})
-	r := l.remove("q")
+	r := l.remove("q", pruned...)
 	checkpoint := encoded(l.m.Checkpoint())
 	intact := r.pieces[1]
 	r.begin()

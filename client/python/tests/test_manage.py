@@ -150,3 +150,7 @@ def test_hidden_dead_records_are_reported(waxwing_isolated: Client, waxwing_isol
     assert next(records).topic == "open"
     with pytest.raises(DeniedError, match="may be more"):
         next(records)
+
+    assert not client.describe_group("both").incomplete
+    deny(waxwing_isolated_broker, "describe, publish, subscribe, consume, manage, import", "secret")
+    assert client.describe_group("both").incomplete

@@ -148,6 +148,7 @@ test("health needs no right, and a list of dead records says that it is incomple
 
   const worker = clientOf(t, own, await issue(own, "worker"));
   await assert.rejects(collect(worker.groups.listDead("open")), { code: "denied", message: /there may be more/ });
+  assert.equal((await worker.groups.describe("open")).lag.incomplete, true);
 });
 
 test("state and health follow the connection", async (t) => {
