@@ -167,7 +167,34 @@ func (s *scenario) resetGroup(g *group) {
 		return nil
 	})
 	s.startAtEarliest(g)
+	s.noteCleaned(g)
 	s.startMember(g)
+}
+
+// noteCleaned finds the settled records that a queue has removed behind a dead one, when it rewrote a sealed segment. A
+// reset cannot bring those back. The group still owes every record that is there, or that some group had not settled.
+func (s *scenario) noteCleaned(g *group) {
+	if !s.spec.Queue || s.erases {
+		return
+	}
+
+	all := client.SubscribeOptions{Topics: []string{s.topic}, From: client.Earliest(), StopAtEnd: true}
+	bodies := clienttest.ReadAll(s.t, clienttest.Subscribe(s.t, s.admin, all))
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	present := map[*record]bool{}
+	for _, body := range bodies {
+		present[s.recordOf([]byte(body))] = true
+	}
+
+	for _, j := range g.jobs {
+		if j.consumed && g.owes(j) && !present[j.record] {
+			s.t.Logf("seed %d, %s: the queue has cleaned %v", s.seed, s.name, j)
+			j.cleaned = true
+		}
+	}
 }
 
 func reset(ctx context.Context, c *client.Client, group string, to client.Start) error {
