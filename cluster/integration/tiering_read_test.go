@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -399,6 +400,9 @@ func TestQuotasAndPurgesHoldForTheBucketWithoutAskingIt(t *testing.T) {
 
 			_, err = s.native.Groups().Create(ctx, "late", client.GroupSpec{Topics: []string{"events"}}, client.Earliest())
 			s.must(err)
+
+			// The leader's own round may be due at this very moment, and its reads must not count.
+			synctest.Wait()
 			before := s.bucket.reads.Load()
 			webtest.Dial(s.t, s.node, "admin").Do("GET", "/metrics", "").Want(200, `group="late"`)
 			info, err := s.native.Topics().Purge(ctx, "events")
