@@ -23,37 +23,6 @@ func (o *Options) dial(ctx context.Context, a *attempt) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", a.address)
 }
 
-// tryAddresses calls try for each address of a server until one succeeds. A net.Dialer would not do: it stops at the
-// first address that accepts TCP, even if that broker then refuses the client. The address tryLast, if the server has
-// it, comes last.
-func tryAddresses[T any](ctx context.Context, o *Options, server, tryLast string,
-	try func(context.Context, *attempt) (*T, error)) (*T, error) {
-	addresses, err := o.addressesOf(ctx, server)
-	if err != nil {
-		return nil, &ConnectError{Server: server, Err: err}
-	}
-	addresses = moveToEnd(addresses, tryLast)
-
-	var errs []error
-	for i, address := range addresses {
-		share, cancel := splitDeadline(ctx, len(addresses)-i)
-		result, err := try(share, &attempt{server: server, address: address})
-		cancel()
-
-		// Another address would repeat a permanent refusal.
-		if endsSearch(err) || isPermanent(err) {
-			return result, err
-		}
-
-		errs = append(errs, err)
-		if ctx.Err() != nil {
-			break
-		}
-	}
-
-	return nil, joinErrors(errs)
-}
-
 // moveToEnd moves an element to the end of the list, if the list has it.
 func moveToEnd(list []string, element string) []string {
 	if i := slices.Index(list, element); i >= 0 {

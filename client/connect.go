@@ -19,16 +19,10 @@ const frameBytesMax = 64 << 20
 
 // connect returns a session with the first server that accepts the client. The session has not started. first is the
 // record of DialPublish, or nil. For pause, see search.
-func (c *Client) connect(ctx context.Context, first *firstRecord, pause func(int) time.Duration) (s *session,
-	err error) {
+func (c *Client) connect(ctx context.Context, first *firstRecord, pause func(int) time.Duration) (*session, error) {
 	// A client that publishes tries the leader first, which saves forwarding its records.
 	servers := c.servers.order(!c.opts.StayOnServer && c.producer.inUse())
-	learned := c.opts.learned()
-	if len(learned.Addresses) == 0 {
-		s, err = c.connectInTurn(ctx, servers, first)
-	} else {
-		s, err = c.connectToAny(ctx, servers, learned, first, pause)
-	}
+	s, err := c.connectToAny(ctx, servers, c.opts.learned(), first, pause)
 	if err != nil {
 		return nil, err
 	}
@@ -77,58 +71,6 @@ func (c *Client) connectToAny(ctx context.Context, servers []string, learned mem
 func isLastResort(s *session, first *firstRecord) bool {
 	carriedRecord := first != nil && !first.withheld
 	return s.welcome.ReplacedBy != "" && !carriedRecord
-}
-
-// connectInTurn tries one server after the other.
-func (c *Client) connectInTurn(ctx context.Context, servers []string, first *firstRecord) (*session, error) {
-	var errs []error
-	fenced := 0 // servers that were appended to the list for a second try
-	for i := 0; i < len(servers); i++ {
-		server := servers[i]
-		share, cancel := splitDeadline(ctx, len(servers)-i)
-		s, err := c.connectTo(share, server, first)
-		cancel()
-
-		// Try the other servers before a fenced one, and that one again at the end.
-		untriedLeft := i < len(servers)-1-fenced
-		if err == nil && isLastResort(s, first) && untriedLeft {
-			s.conn.Close()
-			servers = append(servers, server)
-			fenced++
-			continue
-		}
-
-		if endsSearch(err) {
-			return s, err
-		}
-
-		errs = append(errs, err)
-		if ctx.Err() != nil {
-			break
-		}
-	}
-
-	return nil, joinErrors(errs)
-}
-
-// attemptTimeMin is the minimum time for one attempt, if the deadline allows it.
-const attemptTimeMin = 2 * time.Second
-
-// splitDeadline returns the context for the first of n attempts, with an equal share of the time until the deadline of
-// ctx. So a server that accepts connections and stays silent does not use up the time of the others.
-func splitDeadline(ctx context.Context, n int) (context.Context, context.CancelFunc) {
-	end, ok := ctx.Deadline()
-	if !ok {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeout(ctx, max(time.Until(end)/time.Duration(n), attemptTimeMin))
-}
-
-// connectTo tries each address of a server.
-func (c *Client) connectTo(ctx context.Context, server string, first *firstRecord) (*session, error) {
-	_, lostAddress := c.servers.lastLost()
-	return tryAddresses(ctx, &c.opts, server, lostAddress,
-		func(ctx context.Context, a *attempt) (*session, error) { return c.connectAt(ctx, a, first) })
 }
 
 // connectAt connects to one address of a server. If the broker refuses a new certificate, it tries the last one that
@@ -203,8 +145,8 @@ func (c *Client) connectWith(ctx context.Context, source *identity.ClientSource,
 		}
 	}
 
-	// Once the first record is sent, no other server can say what became of it. So this attempt also gets the time that
-	// was reserved for the others.
+	// Once the first record is sent, no other server can say what became of it. So the search may not cut this attempt
+	// short.
 	if first != nil {
 		ctx, cancel = context.WithTimeout(first.dialing, c.opts.DialTimeout)
 		defer cancel()

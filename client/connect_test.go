@@ -47,7 +47,7 @@ func TestDialNoBroker(t *testing.T) {
 	})
 }
 
-// A server that accepts and says nothing costs DialTimeout, then the next one is tried.
+// A server that accepts and says nothing delays the next one by a quarter of a second.
 func TestDialNextServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
@@ -69,7 +69,7 @@ func TestDialNextServer(t *testing.T) {
 
 		start := time.Now()
 		c := w.dial(func(o *client.Options) { o.Servers = []string{"deaf.test", fakeAddr} })
-		if took := time.Since(start); took != client.DefaultDialTimeout {
+		if took := time.Since(start); took != 250*time.Millisecond {
 			t.Errorf("took %s", took)
 		}
 		if c.Welcome().Node != "fake" {

@@ -70,3 +70,16 @@ func sleep(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// attemptTimeMin is the minimum time for one attempt, if the deadline allows it.
+const attemptTimeMin = 2 * time.Second
+
+// splitDeadline returns the context for the first of n attempts, with an equal share of the time until the deadline of
+// ctx. So a server that accepts connections and stays silent does not use up the time of the others.
+func splitDeadline(ctx context.Context, n int) (context.Context, context.CancelFunc) {
+	end, ok := ctx.Deadline()
+	if !ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, max(time.Until(end)/time.Duration(n), attemptTimeMin))
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -197,27 +198,21 @@ func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 
 // askAny sends the request to one server at a time, until one answers or refuses permanently.
 func (r *certificateRequest) askAny(ctx context.Context, m *protocol.CertRequest) (*protocol.CertIssued, error) {
-	try := func(ctx context.Context, a *attempt) (*protocol.CertIssued, error) { return r.ask(ctx, a, m) }
-
-	learned := r.opts.learned()
-	if len(learned.Addresses) > 0 {
-		all := search[protocol.CertIssued]{opts: r.opts, configured: r.opts.Servers, learned: learned, try: try,
-			discard: func(*protocol.CertIssued) {}}
-		return all.run(ctx)
-	}
-
-	var errs []error
-	for i, server := range r.opts.Servers {
-		share, cancel := splitDeadline(ctx, len(r.opts.Servers)-i)
-		answer, err := tryAddresses(share, r.opts, server, "", try)
-		cancel()
-		if err == nil || isPermanent(err) {
-			return answer, err
+	try := func(ctx context.Context, a *attempt) (*protocol.CertIssued, error) {
+		// A server that takes the request and never answers must leave time for the later ones.
+		share := 1
+		if i := slices.Index(r.opts.Servers, a.server); i >= 0 {
+			share = len(r.opts.Servers) - i
 		}
-		errs = append(errs, err)
+		ctx, cancel := splitDeadline(ctx, share)
+		defer cancel()
+
+		return r.ask(ctx, a, m)
 	}
 
-	return nil, errors.Join(errs...)
+	all := search[protocol.CertIssued]{opts: r.opts, configured: r.opts.Servers, learned: r.opts.learned(), try: try,
+		discard: func(*protocol.CertIssued) {}, endsAtRefusal: true}
+	return all.run(ctx)
 }
 
 // ask sends the request to one address of a server, over a connection of its own.
@@ -266,6 +261,9 @@ func (r *certificateRequest) exchange(ctx context.Context, a *attempt, conn *tls
 	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
 		return nil, ErrNoIssuer
 	}
+	if err == nil {
+		err = a.takeTurn(ctx)
+	}
 	if err == nil && r.verified != nil {
 		err = r.verified(conn.ConnectionState().PeerCertificates)
 	}
@@ -273,9 +271,6 @@ func (r *certificateRequest) exchange(ctx context.Context, a *attempt, conn *tls
 		return nil, err
 	}
 
-	if err := a.takeTurn(ctx); err != nil {
-		return nil, err
-	}
 	if _, err := conn.Write(protocol.AppendFrame(nil, request, 0)); err != nil {
 		return nil, err
 	}

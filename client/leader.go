@@ -126,7 +126,7 @@ func (c *Client) target() (target, current string) {
 // follow connects to the leader, moves the producer there, and returns the new session. It returns neither a session
 // nor an error if the address turns out to reach the node of the main session.
 func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
-	s, err := c.connectTo(ctx, leader, nil)
+	s, err := c.connectToAny(ctx, []string{leader}, memberList{}, nil, nil)
 	if err != nil {
 		return nil, err
 	}

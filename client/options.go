@@ -28,10 +28,10 @@ const (
 // and reloaded when they change. The client then moves to a connection with the new certificate, without interrupting
 // the program. A certificate for another identity is used only from the next reconnect.
 type Options struct {
-	// Servers are broker addresses, "host:port" or "host" (port 7420). They are
-	// tried in order; the first that accepts the client is used, and after a lost
-	// connection the client tries the next. When another one of them leads, publishing
-	// moves there; see StayOnServer. Each address of a host name counts as a server, unless Dialer is set.
+	// Servers are broker addresses, "host:port" or "host" (port 7420). They are tried in order, and one that is silent
+	// delays the next by only 250 ms. The first that accepts the client is used, and after a lost connection the client
+	// tries the next. When another one of them leads, publishing moves there; see StayOnServer. Each address of a host
+	// name counts as a server, unless Dialer is set.
 	Servers []string
 
 	// DisableDiscovery keeps the client to Servers. Default: it learns the addresses of its cluster's voters, and uses

@@ -60,8 +60,7 @@ func (a *attempt) checkCluster(cluster string) error {
 	return nil
 }
 
-// search finds a node for a client that has learned addresses. Any configured or learned address may be silent for
-// good, so the attempts overlap.
+// search finds a node. Any configured or learned address may be silent for good, so the attempts overlap.
 type search[T any] struct {
 	opts       *Options
 	configured []string
@@ -74,6 +73,8 @@ type search[T any] struct {
 	// pause says when to try a server again while others have not answered yet. If it is nil, each is tried once.
 	pause func(retries int) time.Duration
 
+	endsAtRefusal bool // after a permanent refusal of one configured server, the others are not asked
+
 	turn    chan struct{}
 	refused atomic.Bool // a configured server has refused the client permanently
 }
@@ -84,7 +85,10 @@ var errNotUsed = errors.New("not used, because a configured server has refused t
 func (s *search[T]) run(ctx context.Context) (*T, error) {
 	s.turn = make(chan struct{}, 1)
 
-	r := race[T]{discard: s.discard, pause: s.pause}
+	ends := func(err error) bool {
+		return endsSearch(err) || s.endsAtRefusal && isPermanent(err) && s.refused.Load()
+	}
+	r := race[T]{ends: ends, discard: s.discard, pause: s.pause}
 	for _, server := range s.configured {
 		r.add(attemptDelay, func(ctx context.Context) (*T, error) { return s.tryServer(ctx, server, "") })
 	}
@@ -111,7 +115,9 @@ func (s *search[T]) tryServer(ctx context.Context, server, cluster string) (*T, 
 		return nil, &ConnectError{Server: server, Err: err}
 	}
 
-	r := race[T]{discard: s.discard}
+	// Another address of a configured name would repeat a permanent refusal.
+	ends := func(err error) bool { return endsSearch(err) || cluster == "" && isPermanent(err) }
+	r := race[T]{ends: ends, discard: s.discard}
 	for _, address := range moveToEnd(addresses, s.tryLast) {
 		r.add(attemptDelay, func(ctx context.Context) (*T, error) {
 			a := &attempt{server: server, address: address, cluster: cluster, turn: s.turn}
@@ -172,6 +178,7 @@ func endsSearch(err error) bool {
 type race[T any] struct {
 	tries   []func(context.Context) (*T, error)
 	delays  []time.Duration
+	ends    func(error) bool // whether a result ends the race
 	discard func(*T)
 	pause   func(retries int) time.Duration
 }
@@ -187,8 +194,12 @@ func (r *race[T]) add(delay time.Duration, try func(context.Context) (*T, error)
 	r.delays = append(r.delays, delay)
 }
 
-// run returns the first result that ends the search. If all functions fail, join gets the latest error of each.
+// run returns the first result that ends the race. If all functions fail, join gets the latest error of each.
 func (r *race[T]) run(ctx context.Context, join func([]error) error) (*T, error) {
+	if len(r.tries) == 1 {
+		return r.tries[0](ctx)
+	}
+
 	var running sync.WaitGroup
 	defer running.Wait()
 
@@ -223,7 +234,7 @@ func (r *race[T]) run(ctx context.Context, join func([]error) error) (*T, error)
 		case <-due:
 			startNext()
 		case result := <-results:
-			if endsSearch(result.err) {
+			if r.ends(result.err) {
 				return result.value, result.err
 			}
 			errs[result.index] = result.err
@@ -246,7 +257,7 @@ func (r *race[T]) tryLoop(ctx context.Context, index int, results chan<- raceRes
 			return
 		}
 
-		if endsSearch(err) || r.pause == nil {
+		if r.ends(err) || r.pause == nil {
 			return
 		}
 		if !tick.Pause(ctx, r.pause(retries)) {

@@ -41,8 +41,12 @@ func startFarCluster(t *testing.T, o brokertest.Options) *farCluster {
 	c.far = client.Options{Servers: []string{c.Leader().Addr}, CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
 		CAPEM: c.PKI.RootsPEM(), ServerName: "localhost",
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			time.Sleep(farTrip) // TCP's handshake
-			return c.Clients.From("far")(ctx, network, addr)
+			select {
+			case <-time.After(farTrip): // TCP's handshake
+				return c.Clients.From("far")(ctx, network, addr)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
 		}}
 	return c
 }

@@ -137,16 +137,25 @@ func giveHeadStart(s *site, l clients.Language) {
 	s.awaitAtLeast("the use of the learned address", &learned.used, 1)
 }
 
-// passSilentMembers returns to the configured address long before the program can have tried all learned ones.
-func passSilentMembers(s *site, l clients.Language) {
-	var silent []*standIn
-	for range 64 {
-		silent = append(silent, s.standIn(script{silent: true}))
+// passSilentServers has a new program whose servers are all silent. It must not wait for one before it tries the next.
+func passSilentServers(s *site, l clients.Language) {
+	silent := []*standIn{s.standIn(script{silent: true})}
+	o := s.optionsFor(silent[0])
+	for range 3 {
+		next := s.standIn(script{silent: true})
+		silent = append(silent, next)
+		o.Servers = append(o.Servers, next.address)
 	}
-	configured := s.standIn(script{cluster: "a", members: silent})
-	s.publishAt(l, configured)
 
-	configured.restart(script{down: true})
+	p, err := l.Start(o)
+	s.must(err)
+	s.Cleanup(p.Kill)
+
+	p.Begin(clients.Command{Op: clients.Connect})
+	s.awaitOverlap(silent)
+}
+
+func (s *site) awaitOverlap(silent []*standIn) {
 	s.await("attempts that overlap", func() error {
 		var open int64
 		for _, n := range silent {
@@ -157,6 +166,19 @@ func passSilentMembers(s *site, l clients.Language) {
 		}
 		return nil
 	})
+}
+
+// passSilentMembers returns to the configured address long before the program can have tried all learned ones.
+func passSilentMembers(s *site, l clients.Language) {
+	var silent []*standIn
+	for range 64 {
+		silent = append(silent, s.standIn(script{silent: true}))
+	}
+	configured := s.standIn(script{cluster: "a", members: silent})
+	s.publishAt(l, configured)
+
+	configured.restart(script{down: true})
+	s.awaitOverlap(silent)
 
 	configured.restart(script{cluster: "a"})
 	s.awaitAtLeast("the return to the configured address", &configured.used, 2)

@@ -52,6 +52,7 @@ func TestClients(t *testing.T) {
 		{"stopping-worker", stopWorkers},
 		{"flushing-handlers", flushInHandlers},
 		{"unseen-failure", closeAfterUnseenFailure},
+		{"silent-servers", atStandIns(passSilentServers)},
 		{"values", exchangeValues},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},

@@ -23,8 +23,8 @@ interface Candidate {
 }
 
 /**
- * Tries each address of the configured servers, and then of the learned ones, until one of them works. With learned
- * servers the attempts overlap, because the client's network may drop all packets to those. See MEMBERS in PROTOCOL.md.
+ * Tries each address of the configured servers, and then of the learned ones, until one of them works. The attempts
+ * overlap, because a frozen node or a firewall leaves an address silent. See MEMBERS in PROTOCOL.md.
  */
 export class Round {
   readonly #configured: Server[];
@@ -97,8 +97,6 @@ export class Round {
 
     const learned = this.#learned.includes(next.server);
     if (this.#firstAttempts > 0) {
-      if (this.#learned.length === 0) return;
-
       const delay = this.#startedAt + (learned && !this.#startedLearned ? headStartMs : staggerMs) - performance.now();
       if (delay > 0) {
         this.#timer = setTimeout(() => this.#startNext(), delay).unref();
@@ -123,7 +121,7 @@ export class Round {
     this.#firstAttempts--;
     this.#startNext();
 
-    if (this.#learned.length === 0 || this.#repeated.has(server)) return;
+    if (this.#repeated.has(server)) return;
     this.#repeated.add(server);
     await this.#repeat(server);
   }

@@ -20,7 +20,7 @@ _HEAD_START_SECONDS = 1
 class Round:
     """Tries each address of the configured servers, and then of the learned ones, until one of them works.
 
-    With learned servers the attempts overlap, because the client's network may drop all packets to those.
+    The attempts overlap, because a frozen node or a firewall leaves an address silent.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class Round:
         """Returns the seconds until the next address is due, or None if it must wait for a running attempt."""
         if not self._first_attempts:
             return 0
-        if not self._waiting or not self._learned:
+        if not self._waiting:
             return None
 
         begins_learned = previous in self._configured and self._waiting[0][0] in self._learned
@@ -115,7 +115,7 @@ class Round:
         self._first_attempts -= 1
         self._changed.set()
 
-        if self._learned and server not in self._repeated:
+        if server not in self._repeated:
             self._repeated.add(server)
             await self._repeat(server)
 
