@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -178,6 +179,7 @@ func (c *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClie
 	o.Servers = servers
 	o.StayOnServer = true // no second connection to the leader
 	o.Name = "waxwing bench"
+	o.Logger = slog.New(slog.DiscardHandler) // thousands of clients would warn of the same outage
 
 	o.OnEvent = func(e client.Event) {
 		if e, ok := e.(*client.ConnectedEvent); ok {

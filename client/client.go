@@ -133,7 +133,7 @@ func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error
 
 func newClient(opts Options, source *identity.ClientSource) *Client {
 	c := &Client{
-		opts: opts, log: cmp.Or(opts.Logger, slog.New(slog.DiscardHandler)), source: source,
+		opts: opts, log: cmp.Or(opts.Logger, defaultLogger()), source: source,
 		servers:        &serverList{addrs: opts.Servers},
 		events:         newEventQueue(opts.OnEvent),
 		changed:        make(chan struct{}),
@@ -149,7 +149,7 @@ func newClient(opts Options, source *identity.ClientSource) *Client {
 //	connectLoop ── session ┬─ readLoop   answers, deliveries, events
 //	            (one a time)└─ writeLoop  control frames, batches
 //	leaderLoop     a second session, to the leader, for publishing
-//	maintainLoop   keep-alive, publish timeouts
+//	maintainLoop   keep-alive, publish timeouts, warnings
 //	events.loop    OnEvent
 //	source.Run     certificate files
 //	renewLoop      Options.Renew
@@ -274,7 +274,7 @@ func (c *Client) detach(s *session, err error) {
 	}
 
 	if !closed {
-		c.log.Warn("disconnected", "server", s.server, "error", err)
+		c.log.Info("disconnected", "server", s.server, "error", err)
 		c.events.put(&DisconnectedEvent{Server: s.server, Err: err})
 	}
 }
@@ -282,7 +282,7 @@ func (c *Client) detach(s *session, err error) {
 // connectFailed notes a failed attempt. A permanent refusal fails all waiting calls. Attempts continue, because the
 // certificate files may be replaced.
 func (c *Client) connectFailed(err error, retry time.Duration) {
-	c.log.Warn("reconnect failed", "error", err, "retry", retry)
+	c.log.Info("reconnect failed", "error", err, "retry", retry)
 	c.events.put(&ConnectFailedEvent{Err: err, Retry: retry})
 
 	c.mu.Lock()
@@ -309,6 +309,7 @@ func (c *Client) changedLocked() {
 
 // maintainLoop runs the periodic checks.
 func (c *Client) maintainLoop(ctx context.Context) {
+	var disconnected outage
 	for now := range tick.Every(ctx, min(tickEvery, c.opts.KeepAlive/2)) {
 		c.mu.Lock()
 		sessions := []*session{c.sess, c.leaderSession}
@@ -319,6 +320,12 @@ func (c *Client) maintainLoop(ctx context.Context) {
 			if s != nil {
 				s.checkLiveness(now, c.opts.KeepAlive)
 			}
+		}
+
+		if lastErr != nil {
+			disconnected.lasts(c.log, now, lastErr)
+		} else {
+			disconnected.end(c.log, now)
 		}
 
 		c.producer.expire(now, lastErr)

@@ -170,9 +170,9 @@ func (w *workers) report(ctx context.Context, d *Delivery, failure error) error 
 	return withContextError(ctx, fmt.Errorf("%s: record %s/%d@%d: %w", w.describe(), d.Topic, d.Partition, d.Offset, err))
 }
 
-// loggerFor returns the logger for the failure of a delivery. Unlike the client's, it does not discard by default.
+// loggerFor returns the logger for the failure of a delivery.
 func (c *Consumer) loggerFor(d *Delivery) *slog.Logger {
-	return cmp.Or(c.client.opts.Logger, slog.Default()).With("group", c.group, "topic", d.Topic,
+	return c.client.log.With("group", c.group, "topic", d.Topic,
 		"partition", d.Partition, "offset", d.Offset, "attempt", d.Attempt)
 }
 

@@ -35,8 +35,8 @@ type ConsumeOptions struct {
 	Window int
 
 	// OnError gets each error of the handler of Consume, after the record was nacked. If it returns nil, Consume
-	// continues; otherwise Consume returns that error. With or without it, Consume logs a warning to Options.Logger, or
-	// else to slog.Default. Calls do not overlap. OpenConsumer does not use it.
+	// continues; otherwise Consume returns that error. With or without it, Consume logs a warning to Options.Logger.
+	// Calls do not overlap. OpenConsumer does not use it.
 	OnError func(*Delivery, error) error
 
 	// Grace is how long the handler of Consume may go on after the context of Consume has ended. The default is

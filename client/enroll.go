@@ -167,7 +167,11 @@ func (c *Client) watchCA(ctx context.Context) {
 	renew.Watch(ctx, c.opts.CheckCAInterval, nil, func(ctx context.Context) error {
 		_, err := CheckCA(ctx, c.renewalOptions())
 		return err
-	}, func(err error) { c.log.Warn("could not check for a new CA; trying again", "error", err) })
+	}, func(err error) {
+		if c.connectError() == nil { // an outage has its own warning
+			c.log.Warn("could not check for a new CA; trying again", "error", err)
+		}
+	})
 }
 
 // certificateRequest is an enrolment or a renewal.

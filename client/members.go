@@ -119,7 +119,7 @@ func (o *Options) learn(said *protocol.Members) {
 
 	err := o.MemberCache.update(said, o.Servers)
 	if err != nil && o.Logger != nil {
-		o.Logger.Warn("the addresses of the members are not saved for the next run", "error", err)
+		o.Logger.Info("the addresses of the members are not saved for the next run", "error", err)
 	}
 }
 

@@ -114,7 +114,9 @@ type Options struct {
 	// leader.
 	StayOnServer bool
 
-	// Logger gets a line per connect, disconnect and reload. Default: discard, but see ConsumeOptions.OnError.
+	// Logger gets a line for each connect and disconnect, and warnings of what no call reports: an outage of more than
+	// 5 s and its end, failed handlers, and failures that nobody has looked at. Default: slog.Default, for warnings and
+	// errors only.
 	Logger *slog.Logger
 	// OnEvent gets the events of the connection. It is called from one
 	// goroutine, in order; while it does not return, up to 64 events wait and the

@@ -174,7 +174,9 @@ func declaredCalls(t *testing.T) (names []string) {
 			if f.Recv != nil {
 				name = fmt.Sprint(strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*"), ".", name)
 			}
-			names = append(names, name)
+			if token.IsExported(name) {
+				names = append(names, name)
+			}
 		}
 	}
 

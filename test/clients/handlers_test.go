@@ -118,7 +118,7 @@ func limitHandlers(s *scene) {
 func failDeliveries(s *scene) {
 	const delay, reason = 1500 * time.Millisecond, "out of ink: 墨 🖋"
 	s.sideBySide(func(s *scene, l, other clients.Language) {
-		p, awaitLog := s.startLogging(l)
+		p, awaitLog := s.startLogging(l, s.options(l, "n1"))
 		reader := s.startOne(other)
 		dead := s.name + ".dead"
 		s.createTopic(s.name, 1)

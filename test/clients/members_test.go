@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -264,4 +265,28 @@ func learnOfRevocation(s *site, l clients.Language) {
 	if r.Code != "revoked" {
 		s.Errorf("the publish has ended with the code %q, want revoked: %v", r.Code, r.Err())
 	}
+}
+
+// logOutage has a broker that is gone, then not trusted, and then back. By default, each state gets one line.
+func logOutage(s *site, l clients.Language) {
+	broker := s.standIn(script{cluster: "a"})
+	p, awaitLog := s.startLogging(l, s.optionsFor(broker))
+	p.Begin(publish("t", ""))
+	s.awaitAtLeast("the first connection", &broker.used, 1)
+
+	broker.restart(script{down: true})
+	awaitLog("cannot connect")
+
+	broker.restart(script{cluster: "a", cert: s.mint(s.mint(nil, authority("other")), holder("/broker/n1"))})
+	s.awaitAtLeast("further attempts", &broker.dialed, broker.dialed.Load()+3)
+	s.await("the second warning", func() error {
+		warnings := strings.Split(awaitLog(""), "cannot connect")[1:]
+		if len(warnings) < 2 || !strings.Contains(warnings[1], "certificate") {
+			return fmt.Errorf("got %q", warnings)
+		}
+		return nil
+	})
+
+	broker.restart(script{cluster: "a"})
+	s.equal("warnings", strings.Count(awaitLog("connected again"), "cannot connect"), 2)
 }

@@ -79,7 +79,7 @@ func useOlderCluster(s *scene) {
 func refusePostponing(s *scene) {
 	const advice = "waxwing cluster finalize-upgrade 2"
 	s.sideBySide(func(s *scene, l, _ clients.Language) {
-		p, awaitLog := s.startLogging(l)
+		p, awaitLog := s.startLogging(l, s.options(l, "n1"))
 		s.fill(client.GroupSpec{MaxDeliver: 1, AckWait: time.Hour}, "job")
 
 		job := s.fetch(p, 1)[0]

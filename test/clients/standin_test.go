@@ -152,7 +152,7 @@ func (s *site) standIn(first script) *standIn {
 	return n
 }
 
-// restart ends all connections, and treats the next ones differently. The certificate stays.
+// restart ends all connections, and treats the next ones differently. By default, the certificate is the first one.
 func (n *standIn) restart(next script) {
 	n.mu.Lock()
 	conns := n.conns
@@ -178,6 +178,11 @@ func (n *standIn) serve(conn net.Conn, config *tls.Config) {
 
 	if script.down {
 		return
+	}
+	if script.cert != nil {
+		config = config.Clone()
+		config.Certificates = []tls.Certificate{*script.cert}
+		config.SessionTicketsDisabled = true
 	}
 	if !script.silent {
 		n.answer(tls.Server(conn, config), script)

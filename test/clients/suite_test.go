@@ -53,6 +53,7 @@ func TestClients(t *testing.T) {
 		{"flushing-handlers", flushInHandlers},
 		{"unseen-failure", closeAfterUnseenFailure},
 		{"silent-servers", atStandIns(passSilentServers)},
+		{"outage", atStandIns(logOutage)},
 		{"values", exchangeValues},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},
@@ -193,23 +194,24 @@ func (s *scene) start(l clients.Language, o clients.Options) *clients.Program {
 
 func (s *scene) startOne(l clients.Language) *clients.Program { return s.start(l, s.options(l, "n1")) }
 
-// startLogging starts a program, and returns a function that waits until its log contains a text.
-func (s *scene) startLogging(l clients.Language) (_ *clients.Program, awaitLog func(text string)) {
+// startLogging starts a program, and returns a function that waits until its log contains a text, and returns the log.
+func (s *scene) startLogging(l clients.Language, o clients.Options) (*clients.Program, func(text string) string) {
 	log, err := os.Create(filepath.Join(s.TempDir(), "log"))
 	s.must(err)
 	defer log.Close()
 
-	o := s.options(l, "n1")
 	o.Log = log
-	return s.start(l, o), func(text string) {
+	return s.start(l, o), func(text string) string {
 		s.Helper()
-		s.await(l.Name+" to log "+text, func() error {
-			got, err := os.ReadFile(log.Name())
+		var got []byte
+		s.await(l.Name+" to log "+text, func() (err error) {
+			got, err = os.ReadFile(log.Name())
 			if err == nil && !bytes.Contains(got, []byte(text)) {
 				err = fmt.Errorf("it has logged:\n%s", got)
 			}
 			return err
 		})
+		return string(got)
 	}
 }
 

@@ -5,6 +5,7 @@ import { outsideOfCalls } from "./context.js";
 import { type Credentials, loadCredentials } from "./credentials.js";
 import { type Code, failure, stackOf, WaxwingError } from "./errors.js";
 import { type ClientOptions, resolveTarget, type Server, type Target } from "./options.js";
+import { Outage } from "./outage.js";
 import { Round } from "./round.js";
 import { Servers } from "./servers.js";
 import type { Stream } from "./stream.js";
@@ -53,6 +54,7 @@ export class Link {
   readonly #connected = new Condition();
   readonly #fences = new Map<string, Fence>();
   readonly #dialing = new Set<Connection>();
+  readonly #outage = new Outage((warning) => this.warn(warning));
   #target: Target | undefined;
   #servers = new Servers([]);
   #credentials: Credentials | undefined;
@@ -248,8 +250,10 @@ export class Link {
       this.#refused = problem.code !== "connection" && !this.connection;
       if (this.#refused) {
         for (const user of [...this.#users]) user.end(problem);
-      } else {
+      } else if (this.connection) {
         this.#warnOnce(problem);
+      } else {
+        this.#outage.lasts(problem, this.#round?.hasRefusals ?? false);
       }
       if (!this.connection) this.reason = problem;
       this.#connected.wake();
@@ -338,6 +342,7 @@ export class Link {
     this.reason = undefined;
     this.#refused = false;
     this.#lastProblem = "";
+    this.#outage.end(connection.server);
     for (const user of this.#users) user.onConnected?.(connection);
     this.#connected.wake();
   }

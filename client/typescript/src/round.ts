@@ -70,6 +70,10 @@ export class Round {
     return !this.#ended && !(refused && this.#learned.includes(server));
   }
 
+  get hasRefusals(): boolean {
+    return [...this.#errors.values()].some(({ code }) => code === "tls" || code === "expired");
+  }
+
   /** Says why the round has failed. Unless the code is `connection`, another round cannot help. */
   problem(tlsIsFinal: boolean): WaxwingError {
     const configured = this.#configured.map((server) => this.#errors.get(server));

@@ -143,9 +143,11 @@ func (a *App) ClientOptions() (client.Options, error) {
 	namesNode := a.AsksOneNode && !target.Servers.FromContext()
 	o.DisableDiscovery = namesNode || target.Discovery.Value == clientconfig.DiscoveryOff
 
+	level := slog.LevelWarn
 	if a.Flags.Verbose {
-		o.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))
+		level = slog.LevelInfo
 	}
+	o.Logger = slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: level}))
 	return o, nil
 }
 

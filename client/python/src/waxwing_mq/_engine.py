@@ -20,6 +20,7 @@ from ._connection import TICK, Connection
 from ._log import LogThread, log
 from ._loop import Loop
 from ._native import Lock, is_held, monotonic, start_thread, thread_id
+from ._outage import Outage
 from ._pending import Pending
 from ._round import Round
 from ._servers import Servers
@@ -80,6 +81,7 @@ class Engine:
         self._fences: dict[str, Fields] = {}  # FENCE statements, by the ID of the replaced cluster.
         self._dialing: asyncio.Task[None] | None = None
         self._failures = 0
+        self._outage = Outage()
         self._connected_at: float | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
 
@@ -208,7 +210,7 @@ class Engine:
         if attempts.connected:
             return None
 
-        log.warning("cannot connect: %s", self.problem)
+        self._outage.lasts(self.problem, attempts.has_refusals)
 
         # If TLS has worked before, a renewed certificate may repair it.
         return attempts.refusal(tls_is_final=self._connected_at is None)
@@ -295,6 +297,7 @@ class Engine:
         self._connected_at = monotonic()
         self.problem = "the broker has not answered"
         log.info("connected to %s as %s", connection.session.node, connection.session.identity)
+        self._outage.end(connection.session.node)
 
         for stream in list(self.streams.values()):
             stream.attach()

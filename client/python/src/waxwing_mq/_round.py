@@ -67,6 +67,10 @@ class Round:
         finally:
             self._cancel_attempts()
 
+    @property
+    def has_refusals(self) -> bool:
+        return bool(self._refusals)
+
     def refusal(self, tls_is_final: bool) -> RefusedError | None:
         """Returns a refusal if another round cannot help."""
         refusal = self._configured_refusal()
