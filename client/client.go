@@ -46,12 +46,7 @@ type Client struct {
 	stop context.CancelFunc // ends the goroutines that run has started
 	wg   sync.WaitGroup     // waits for them
 
-	failuresMu sync.Mutex // taken after all other locks
-	// Guarded by failuresMu. These are the failures that no call has returned to the program yet.
-	failedRecords     failureSet
-	failedHandlers    map[*failureSet]bool            // handler runs with a failed record; some may have ended
-	unscoped          map[failureKind]unscopedFailure // the latest failure of each kind
-	failedSettlements failureSet
+	failedRecords, failedSettlements *ledger
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -134,11 +129,13 @@ func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error
 func newClient(opts Options, source *identity.ClientSource) *Client {
 	c := &Client{
 		opts: opts, log: cmp.Or(opts.Logger, defaultLogger()), source: source,
-		servers:        &serverList{addrs: opts.Servers},
-		events:         newEventQueue(opts.OnEvent),
-		changed:        make(chan struct{}),
-		wakeLeaderLoop: make(chan struct{}, 1),
-		streams:        make(map[uint64]stream),
+		servers:           &serverList{addrs: opts.Servers},
+		events:            newEventQueue(opts.OnEvent),
+		changed:           make(chan struct{}),
+		wakeLeaderLoop:    make(chan struct{}, 1),
+		streams:           make(map[uint64]stream),
+		failedRecords:     newLedger(),
+		failedSettlements: newLedger(),
 	}
 	c.producer = newProducer(c)
 	return c
@@ -330,6 +327,8 @@ func (c *Client) maintainLoop(ctx context.Context) {
 
 		c.producer.expire(now, lastErr)
 		c.producer.refreshTopics(now)
+		c.failedRecords.logUnseen(c.log, now)
+		c.failedSettlements.logUnseen(c.log, now)
 	}
 }
 
@@ -449,8 +448,10 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 // returned that failure.
 func (c *Client) Close(ctx context.Context) error {
 	// Begin the reports before waiting, so that a concurrent Flush cannot hide a failure from this call.
-	reportRecords := c.beginReport(&c.failedRecords)
-	reportSettlements := c.beginReport(&c.failedSettlements)
+	records := c.failedRecords.begin(nil)
+	defer records.end()
+	settlements := c.failedSettlements.begin(nil)
+	defer settlements.end()
 
 	// Refuse new records first, so that the wait covers all records of Publish and PublishAsync that were queued.
 	c.producer.refuseNew()
@@ -482,7 +483,14 @@ func (c *Client) Close(ctx context.Context) error {
 	if !first {
 		err = nil
 	}
-	err = errors.Join(err, reportRecords(), reportSettlements())
+
+	// A deferred Close drops its error, so these failures are logged, too.
+	unseen := errors.Join(records.report(), settlements.report())
+	if unseen != nil {
+		c.log.Error(unseenText, "error", unseen)
+	}
+
+	err = errors.Join(err, unseen)
 	if err != nil {
 		return fmt.Errorf("close: %w", err)
 	}

@@ -68,7 +68,7 @@ type Consumer struct {
 	opened      chan struct{} // closed when the first CONSUME is accepted or the consumer ends
 	wake        chan struct{} // closed and replaced when queue or err changed; guarded by mu
 
-	failures failureSet // failed settlements; guarded by Client.failuresMu
+	failures caller // its failed settlements in Client.failedSettlements
 
 	mu sync.Mutex
 	// All fields below are guarded by mu.
@@ -114,7 +114,7 @@ func (c *Client) openConsumer(ctx context.Context, group string, window, concurr
 	}
 
 	consumer := &Consumer{client: c, group: group, window: window, concurrency: concurrency, opened: make(chan struct{}),
-		wake: make(chan struct{}), failures: failureSet{parent: &c.failedSettlements}}
+		wake: make(chan struct{})}
 	rand.Read(consumer.member[:])
 	if _, err := c.register(consumer, &consumer.id); err != nil {
 		return nil, fmt.Errorf("%s: %w", consumer.describe(), err)
@@ -306,9 +306,11 @@ func (c *Consumer) Close() error {
 	ctx, cancel := c.client.bounded(context.Background())
 	defer cancel()
 
-	report := c.client.beginReport(&c.failures)
+	flush := c.client.failedSettlements.begin(&c.failures)
+	defer flush.end()
+
 	err := c.closeWithin(ctx)
-	return errors.Join(err, report())
+	return errors.Join(err, flush.report())
 }
 
 // closeWithin ends the membership, and waits for answers until ctx ends. The caller reports failed settlements.
@@ -329,11 +331,13 @@ func (c *Consumer) closeWithin(ctx context.Context) error {
 // It returns an error if the broker has refused an Ack or a Nack since the last Flush. If the consumer has ended and
 // one stayed unanswered, every call returns an *UnknownOutcomeError.
 func (c *Consumer) Flush(ctx context.Context) error {
-	report := c.client.beginReport(&c.failures)
+	flush := c.client.failedSettlements.begin(&c.failures)
+	defer flush.end()
+
 	if err := c.awaitAnswers(ctx); err != nil {
 		return err
 	}
-	if err := report(); err != nil {
+	if err := flush.report(); err != nil {
 		return err
 	}
 

@@ -61,9 +61,8 @@
 // A client notices new partitions of a topic within about five minutes. Keys then move to other partitions, so the
 // order of a key does not hold across that change.
 //
-// No failure of PublishAsync is dropped. [Future.Wait] or [Client.Flush] returns it, and otherwise [Client.Close]. With
-// the context of a handler, passed to both PublishAsync and Flush, Flush reports only the records of that run of the
-// handler.
+// No failure of PublishAsync is dropped. [Future.Wait] or [Client.Flush] returns it, and otherwise [Client.Close]. In a
+// server, wait for the futures: Flush may also report the failures of other callers.
 //
 // PublishAtomic stores records of several topics together or not at all. With ExpectOffset a record is stored only if
 // nobody else has written to the partition. Schedule publishes a record later. Publishing creates a missing topic if

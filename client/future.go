@@ -14,9 +14,9 @@ type Future struct {
 	index uint32 // the record's position in its part
 	part  uint16 // the index in batch.parts
 
-	// Guarded by Client.failuresMu once the batch is done. Both are false unless the record is from PublishAsync.
-	unseen        bool // no Wait has returned the record's failure
-	unseenInScope bool // no Wait in the scope that published the record has returned its failure
+	// unread says that the record is from PublishAsync, and that no Wait has returned its failure. Once the batch is done,
+	// it is guarded by ledger.mu.
+	unread bool
 }
 
 // Done is closed when the outcome is known; Wait then returns at once.
@@ -39,16 +39,16 @@ func (f *Future) Wait(ctx context.Context) (Ack, error) {
 	}
 
 	if b.err != nil {
-		f.markSeen(ctx)
+		f.markRead()
 	}
 	return f.outcome()
 }
 
 // failed returns a future that has already failed.
-func (p *producer) failed(topicName string, err error, scope *failureSet) *Future {
+func (p *producer) failed(topicName string, err error, caller callerID) *Future {
 	b := &pubBatch{producer: p, parts: []protocol.PublishBatch{{Topic: topicName}}, err: err}
 	f := &Future{batch: b}
-	f.assign(scope)
+	f.assign(caller)
 	b.complete()
 	return f
 }

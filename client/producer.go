@@ -94,9 +94,9 @@ func (p *producer) queues(yield func(*batchQueue) bool) {
 // known yet, the record waits in a batch without a queue while the broker is asked. add itself waits only for room in
 // the window.
 //
-// scope collects the failures that Flush and Close must report. It is nil if the caller waits for the outcome itself.
+// caller says whose Flush must report a failure. It is nil if the caller waits for the outcome itself.
 func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt PublishOption,
-	scope *failureSet) (*Future, error) {
+	caller callerID) (*Future, error) {
 	size := batch.MaxRecordLen(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -139,7 +139,7 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 
 	before := b.bytes()
 	f := b.add(0, r)
-	f.assign(scope)
+	f.assign(caller)
 	p.pendingBytes += b.bytes() - before
 
 	if b.queue == nil {

@@ -27,9 +27,9 @@ type pubBatch struct {
 	done completion
 
 	// Written before done completes, read after.
-	stored []protocol.PublishedBatch // one for each part
-	err    error
-	scopes []scopeRange // which scope has published which records of PublishAsync, in order
+	stored  []protocol.PublishedBatch // one for each part
+	err     error
+	callers []callerRange // which caller has published which records of PublishAsync, in order
 
 	// Guarded by producer.mu.
 	parts    []protocol.PublishBatch
@@ -52,7 +52,7 @@ type pubBatch struct {
 	onePart    [1]protocol.PublishBatch
 	oneStored  [1]protocol.PublishedBatch
 	twoFutures [2]Future
-	oneScope   [1]scopeRange
+	oneCaller  [1]callerRange
 }
 
 // newBatchLocked returns an empty batch of one part, with room for n bytes.
@@ -61,7 +61,7 @@ func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
 	b.parts = b.onePart[:]
 	b.stored = b.oneStored[:0]
 	b.futures = b.twoFutures[:0]
-	b.scopes = b.oneScope[:0]
+	b.callers = b.oneCaller[:0]
 	b.parts[0].Topic, b.parts[0].Records = topicName, p.blobLocked(n)
 	return b
 }

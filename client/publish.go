@@ -41,21 +41,21 @@ func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts .
 // only while Options.WindowBytes of records are unacknowledged; ctx bounds that wait and no later one. A new topic is
 // looked up in the background. The record's slices may be reused at once.
 //
-// Wait for every future or call Flush, because errors are reported there. Close reports those that nobody has seen. In
-// a handler, pass the handler's context to all three of PublishAsync, Wait and Flush. Records of one partition are
-// stored in the order of the calls. If one of them fails, later ones may still be stored.
+// Wait for every future or call Flush, because errors are reported there. Those that nobody has seen are logged, and
+// Close reports them. Pass the same context to PublishAsync and Flush, in a handler its own. Records of one partition
+// are stored in the order of the calls. If one of them fails, later ones may still be stored.
 func (c *Client) PublishAsync(ctx context.Context, topicName string, r Record, opts ...PublishOption) *Future {
-	scope := c.scopeOf(ctx)
-	f, err := c.enqueue(ctx, topicName, r, opts, scope)
+	caller := c.callerOf(ctx)
+	f, err := c.enqueue(ctx, topicName, r, opts, caller)
 	if err != nil {
-		return c.producer.failed(topicName, err, scope)
+		return c.producer.failed(topicName, err, caller)
 	}
 	return f
 }
 
-// enqueue gives a record to the producer. The scope is nil if the caller waits for the outcome.
+// enqueue gives a record to the producer. The caller is nil if it waits for the outcome.
 func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts []PublishOption,
-	scope *failureSet) (*Future, error) {
+	caller callerID) (*Future, error) {
 	if err := checkContext(ctx, "publish", topicName); err != nil {
 		return nil, err
 	}
@@ -66,33 +66,30 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 	}
 
 	rec := batch.Record(r)
-	return c.producer.add(ctx, topicName, &rec, opt, scope)
+	return c.producer.add(ctx, topicName, &rec, opt, caller)
 }
 
 // Flush waits until every record that was published before has its outcome, except those of running calls of
-// PublishAtomic, Schedule, or Publish with an expected offset, incarnation or idempotency key. It returns nil only if
-// each earlier record of PublishAsync in its scope is stored, or Future.Wait or Flush has already returned the failure
-// in that scope.
+// PublishAtomic, Schedule, or Publish with an expected offset, incarnation or idempotency key.
 //
-// If ctx is or derives from the context of a handler of Consume or Respond, the scope is that run of the handler: the
-// records that were published with such a context. Otherwise the scope is the whole client. A handler still gets its
-// failures after a Flush of the whole client has returned them.
+// It errs towards an error. Leaving out the failures that Future.Wait has returned, it fails for:
+//   - Each failed record of its caller, even if the Flush of another caller has reported it. If ctx is or derives from
+//     the context of a handler of Consume or Respond, the caller is that run of the handler. Otherwise it is the very
+//     same context; the client remembers the latest 10,000 that have failures.
+//   - Outside a handler, each failure that no Flush has reported yet, unless it is from a handler that has ended.
+//   - In a handler that has not passed its context to PublishAsync, each failure outside handlers during its run.
 //
-// If a handler passes its context to only one of PublishAsync and Flush, Flush rather reports too much than too little:
-//   - If the handler has never called PublishAsync with its context, its Flush returns the failures that happened
-//     during its run to any record published without a handler's context.
-//   - A Flush of the whole client fails for as long as a running handler has a failure that was not returned in that
-//     handler's scope.
+// So concurrent callers, such as the requests of a server, get an exact answer only from their own futures.
 //
-// One error stands for all failures, and is an *UnknownOutcomeError if one of them is. Concurrent calls in one scope
-// all return an error.
+// If several calls are waiting when a record fails, each that these rules name gets the error. A later call of the same
+// caller does not get it again. One error stands for all failures, and is an *UnknownOutcomeError if one of them is.
 func (c *Client) Flush(ctx context.Context) error {
-	scope := c.scopeOf(ctx)
-	report := c.beginReport(scope)
+	flush := c.failedRecords.begin(c.callerOf(ctx))
+	defer flush.end()
+
 	err := c.producer.awaitOutcomes(ctx)
 	if err == nil {
-		c.adoptFailures(scope)
-		err = report()
+		err = flush.report()
 	}
 
 	if err != nil {

@@ -198,9 +198,7 @@ func (c *Consumer) leaveUnansweredLocked() {
 }
 
 func (c *Consumer) addFailure(err error) {
-	c.client.failuresMu.Lock()
-	defer c.client.failuresMu.Unlock()
-	c.failures.add(err, 1)
+	c.client.failedSettlements.add(&c.failures, err, 1)
 }
 
 // markEndSeen is called with the error that Consume returns. If that error says why the membership has ended, it also
@@ -209,8 +207,9 @@ func (c *Consumer) markEndSeen(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil && errors.Is(err, c.err) {
-		report := c.client.beginReport(&c.failures)
-		_ = report()
+		flush := c.client.failedSettlements.begin(&c.failures)
+		defer flush.end()
+		_ = flush.report()
 	}
 }
 

@@ -117,8 +117,8 @@ func TestFlushOfAHandlerThatMixesContexts(t *testing.T) {
 				time.Sleep(pause)
 				wantRejected(t, "Flush of a record without the handler's context", c.Flush(ctx))
 			case d.Offset < 6:
+				time.Sleep(time.Duration(d.Offset) * time.Second)
 				c.PublishAsync(ctx, "small", tooLarge)
-				time.Sleep(pause)
 				wantRejected(t, "Flush without the handler's context", c.Flush(outside))
 				return nil
 			case d.Offset < 8:
@@ -158,7 +158,53 @@ func TestCloseReportsWhatAHandlerDidNotFlush(t *testing.T) {
 			_, err := c.Request(t.Context(), "prices", request)
 			check(t, err)
 		}
+		check(t, c.Flush(t.Context()))
 		wantRejected(t, "Close", c.Close(t.Context()))
+	})
+}
+
+// taggedContext cannot be compared with ==.
+type taggedContext struct {
+	context.Context
+	tags []string
+}
+
+func newRequestContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func TestEachContextGetsItsOwnFailureOnce(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		requests := []context.Context{context.Background(), newRequestContext(t), newRequestContext(t),
+			taggedContext{newRequestContext(t), []string{"a"}}, context.WithoutCancel(t.Context())}
+		for _, ctx := range requests {
+			c.PublishAsync(ctx, "small", tooLarge)
+			c.PublishAsync(ctx, "small", tooLarge)
+		}
+
+		wantRejected(t, "the first Flush of a bystander", c.Flush(newRequestContext(t)))
+		check(t, c.Flush(newRequestContext(t)))
+		for i, ctx := range requests {
+			wantRejected(t, fmt.Sprint("Flush of request ", i), c.Flush(ctx))
+			check(t, c.Flush(ctx))
+		}
+		check(t, c.Close(t.Context()))
+	})
+}
+
+func TestOnlyTheLatestContextsAreRemembered(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		requests := make([]context.Context, 10_001)
+		for i := range requests {
+			requests[i] = context.WithValue(t.Context(), t, i)
+			c.PublishAsync(requests[i], "not a name", client.Record{})
+		}
+
+		wantRejected(t, "Flush of a bystander", c.Flush(t.Context()))
+		check(t, c.Flush(requests[0]))
+		wantRejected(t, "Flush of the oldest context that is remembered", c.Flush(requests[1]))
 	})
 }
 
@@ -172,6 +218,7 @@ func TestConcurrentFlushesAllFail(t *testing.T) {
 		var flushes sync.WaitGroup
 		for range 4 {
 			flushes.Go(func() { wantRejected(t, "Flush", c.Flush(t.Context())) })
+			flushes.Go(func() { wantRejected(t, "Flush of another caller", c.Flush(newRequestContext(t))) })
 		}
 		flushes.Wait()
 		check(t, c.Flush(t.Context()))

@@ -58,13 +58,15 @@ func flushInHandlers(s *scene) {
 	})
 }
 
-// closeAfterUnseenFailure has a program that never looks at a record that has failed. It must not exit with 0.
+// closeAfterUnseenFailure has a program that never looks at a record that has failed. It must log that, and
+// must not exit with 0.
 func closeAfterUnseenFailure(s *scene) {
 	s.sideBySide(func(s *scene, l, _ clients.Language) {
-		p := s.startOne(l)
+		p, awaitLog := s.startLogging(l, s.options(l, "n1"))
 		refused := s.createSmallTopic(clients.Send)
 		s.mustDo(p, refused)
 		s.do(p, publish(refused.Name, "")) // The first record has its outcome before this one.
+		awaitLog(refused.Name)
 
 		if p.Close(s.ctx) == nil {
 			s.Error("the program exited with 0, want a failure")

@@ -5,14 +5,11 @@ import gc
 import inspect
 import logging
 import threading
-from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from functools import partial
 
-import anyio.to_thread
 import pytest
-import uvloop
 from support import PATIENCE, background, fill, responds, settled, until
 
 import waxwing_mq as mq
@@ -88,28 +85,36 @@ def test_what_a_handler_leaves_is_raised_by_close_and_not_in_the_next_run(
     until(lambda: responds(waxwing, name))
     waxwing.request(name, TOO_LARGE)
     waxwing.request(name, "")
+    client.flush()
 
     with pytest.raises(mq.RejectedError, match="too_large"):
         client.close()
 
 
 def test_no_other_thread_takes_a_failure_away(waxwing: Client, small: str) -> None:
-    receipt = waxwing.send(small, TOO_LARGE)
-    with ThreadPoolExecutor(1) as other:
-        other.submit(waxwing.send, small, "fits").result()
-        other.submit(waxwing.flush).result()
+    waxwing.send(small, TOO_LARGE)
+    assert isinstance(background(waxwing.flush).exception(PATIENCE), mq.RejectedError)
+    background(waxwing.flush).result(PATIENCE)
 
-    assert isinstance(background(waxwing.flush).exception(PATIENCE), mq.RejectedError)  # It has sent nothing.
-    assert isinstance(background(receipt.result).exception(PATIENCE), mq.RejectedError)
     with pytest.raises(mq.RejectedError):
         waxwing.flush()
     waxwing.flush()
 
 
+def test_a_flush_raises_what_a_thread_pool_has_sent(waxwing: Client, small: str) -> None:
+    waxwing.send(small, "fits")
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(partial(waxwing.send, small), [TOO_LARGE] * 100))
+
+        with pytest.raises(mq.RejectedError):
+            waxwing.flush()
+        waxwing.flush()
+
+
 def test_concurrent_flushes_of_a_task_all_fail(small: str) -> None:
     async def bystander(client: AsyncClient) -> None:
         await client.send(small, "fits")
-        await client.flush()
+        assert await flush_fails(client)
 
     async def main() -> None:
         async with AsyncClient() as client:
@@ -168,13 +173,14 @@ async def flush_fails(client: AsyncClient) -> bool:
 
 @pytest.mark.parametrize("outside", ["send", "flush"])
 def test_a_handler_may_use_a_thread_without_its_context(waxwing: Client, name: str, small: str, outside: str) -> None:
-    fill(waxwing, name, 8)
+    count = 8 if outside == "send" else 1  # Outside handlers, only the first flush gets the failures of others.
+    fill(waxwing, name, count)
     client = Client()
-    all_failed = threading.Barrier(8, timeout=PATIENCE)
+    all_failed = threading.Barrier(count, timeout=PATIENCE)
     flushed: set[int] = set()
 
     def handle(job: mq.Delivery) -> None:
-        if job.offset < 8:
+        if job.offset < count:
             send = partial(client.send, small, TOO_LARGE)
             receipt = pool.submit(send).result() if outside == "send" else send()
             until(receipt.done)
@@ -193,23 +199,16 @@ def test_a_handler_may_use_a_thread_without_its_context(waxwing: Client, name: s
         waxwing.publish(name, "after the failures")
         settled(waxwing, name)
 
-    with suppress(mq.RejectedError):
-        client.close()
-    assert flushed == {8}
+    client.close()
+    assert flushed == {count}
 
 
-@pytest.mark.parametrize("sends_too", [False, True])
-def test_each_task_learns_what_its_helper_has_left(small: str, sends_too: bool) -> None:
+def test_each_task_learns_of_its_own_failure_once(small: str) -> None:
     client = AsyncClient()
     all_sent, in_turn = asyncio.Barrier(8), asyncio.Lock()
 
-    async def helper() -> None:
-        await client.send(small, TOO_LARGE)
-
     async def request() -> list[bool]:
-        if sends_too:
-            await client.send(small, "fits")
-        await asyncio.create_task(helper())
+        await client.send(small, TOO_LARGE)
         await all_sent.wait()
 
         async with in_turn:
@@ -237,12 +236,9 @@ def test_a_helper_may_return_its_receipt(small: str) -> None:
     asyncio.run(main())
 
 
-def test_each_task_that_flushes_for_others_is_told_once(small: str) -> None:
-    in_turn = asyncio.Lock()
-
+def test_each_task_that_waits_in_a_flush_is_told_once(small: str) -> None:
     async def request(client: AsyncClient) -> list[bool]:
-        async with in_turn:
-            return [await flush_fails(client), await flush_fails(client)]
+        return [await flush_fails(client), await flush_fails(client)]
 
     async def main() -> None:
         async with AsyncClient() as client:
@@ -262,71 +258,6 @@ def test_a_thread_of_asyncio_keeps_no_failure_to_itself(small: str) -> None:
                 client.flush()
 
     asyncio.run(main())
-
-
-def in_executor(call: Callable[[], object]) -> Awaitable[object]:
-    return asyncio.get_running_loop().run_in_executor(None, call)
-
-
-IN_THREAD: dict[str, Callable[[Callable[[], object]], Awaitable[object]]] = {
-    "to_thread": asyncio.to_thread,
-    "anyio": anyio.to_thread.run_sync,
-    "executor": in_executor,
-    "gather": lambda call: asyncio.gather(in_executor(call)),
-    "own task": lambda call: asyncio.gather(asyncio.to_thread(call)),
-    "shield": lambda call: asyncio.shield(in_executor(call)),
-    "wait_for": lambda call: asyncio.wait_for(in_executor(call), PATIENCE),
-}
-
-
-@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
-@pytest.mark.parametrize("way", IN_THREAD)
-def test_a_pooled_thread_flushes_for_the_task_that_awaits_it(
-    small: str, way: str, new_loop: Callable[[], asyncio.AbstractEventLoop]
-) -> None:
-    in_thread = IN_THREAD[way]
-    bodies = ["fits", TOO_LARGE] * 10
-    all_have_sent = asyncio.Barrier(len(bodies))
-    in_turn = asyncio.Lock()
-
-    async def is_stored(body: str) -> bool:
-        await in_thread(partial(client.send, small, body))
-        await all_have_sent.wait()
-
-        async with in_turn:
-            with suppress(mq.RejectedError):
-                await in_thread(client.flush)
-                return True
-        return False
-
-    async def main() -> list[bool]:
-        return await asyncio.gather(*map(is_stored, bodies))
-
-    with Client() as client, asyncio.Runner(loop_factory=new_loop) as runner:
-        assert runner.run(main()) == [True, False] * 10
-
-
-def test_the_pooled_calls_of_one_task_take_no_failure_from_each_other(small: str) -> None:
-    turn = threading.Barrier(2, timeout=PATIENCE)
-
-    def fail() -> None:
-        client.send(small, TOO_LARGE)
-        turn.wait()
-        turn.wait()
-        with pytest.raises(mq.RejectedError):
-            client.flush()
-
-    def succeed() -> None:
-        turn.wait()
-        client.send(small, "fits")
-        client.flush()
-        turn.wait()
-
-    async def main() -> None:
-        await asyncio.gather(in_executor(fail), in_executor(succeed))
-
-    with Client() as client:
-        asyncio.run(main())
 
 
 def test_a_pooled_thread_that_outlives_its_task_still_gets_its_failure(small: str) -> None:
@@ -358,17 +289,13 @@ def test_a_pooled_thread_that_outlives_its_task_still_gets_its_failure(small: st
 
 
 @pytest.mark.parametrize("unread", [0, 1])
-def test_a_receipt_counts_as_seen_after_many_senders_have_ended(
-    small: str, unread: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("waxwing_mq._scope._SWEEP_SCOPES", 2)
+def test_a_receipt_counts_as_seen_after_many_senders_have_ended(small: str, unread: int) -> None:
     client = Client()
 
     def send_two() -> list[mq.Receipt]:
         return [client.send(small, TOO_LARGE) for _ in range(2)]
 
     async def main() -> list[mq.Receipt]:
-        # With this many, the client drops the scopes that have ended.
         pairs = await asyncio.gather(*(asyncio.to_thread(send_two) for _ in range(10)))
         return [receipt for pair in pairs for receipt in pair]
 

@@ -199,11 +199,10 @@ def test_calls_end_while_a_destructor_blocks_the_clients_thread(name: str, holdi
     assert output_of(source) == ["UnknownOutcomeError"] * 6
 
 
-@pytest.mark.parametrize("read_stacks", ["slot.stack()", "_pool._a_task_is_submitting()"])
-def test_a_collection_while_the_client_reads_another_threads_stack_does_not_crash(read_stacks: str) -> None:
-    source = f"""
+def test_a_collection_while_the_client_reads_another_threads_stack_does_not_crash() -> None:
+    source = """
         import gc, threading, time
-        from waxwing_mq import _pool, _worker
+        from waxwing_mq import _worker
 
         def let_others_run(*_):
             time.sleep(0)
@@ -226,7 +225,7 @@ def test_a_collection_while_the_client_reads_another_threads_stack_does_not_cras
         gc.callbacks.append(let_others_run)
         gc.set_threshold(5, 10**6, 10**6)
         for _ in range(300):
-            {read_stacks}
+            slot.stack()
             let_others_run()
 
         done.set()

@@ -117,21 +117,23 @@ def test_each_greenlet_is_a_scope_of_flush(name: str, start: str) -> None:
                 return "failed"
             return "stored"
 
+        sent = gevent.lock.Semaphore(0)
+        turn = gevent.lock.Semaphore(0)
         def request(partition):
             client.send("{name}", "", partition=partition)
-            return flush()
-
-        in_turn = gevent.lock.Semaphore()
-        def request_with_helper(partition):
-            green.spawn(client.send, "{name}", "", partition=partition).join()
-            with in_turn:
+            sent.release()
+            with turn:
                 return flush()
 
-        for work, partitions in (request, [0, 7, 0, 7]), (request_with_helper, [7, 7]):
-            requests = [green.spawn(work, partition) for partition in partitions]
-            print(*(one.get() for one in requests))
+        requests = [green.spawn(request, partition) for partition in (0, 7, 0, 7)]
+        for _ in requests:
+            sent.acquire()
+
+        print(flush())
+        turn.release()
+        print(*(one.get() for one in requests))
     """
-    assert output_of(source) == ["stored failed stored failed", "failed failed"]
+    assert output_of(source) == ["failed", "stored failed stored failed"]
 
 
 def test_the_hub_of_gevent_may_publish_and_a_signal_stops_its_worker(waxwing: Client, name: str) -> None:

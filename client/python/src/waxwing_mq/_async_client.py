@@ -17,7 +17,7 @@ from ._pending import Watchdog
 from ._process import CLOSE_SECONDS, BaseClient, Core
 from ._producer import Receipt
 from ._responder import Responder, request
-from ._scope import Failures, Scope, current_scope
+from ._scope import Scope, current_scope
 from ._single import Packed
 from ._spans import Spans
 from ._subscription import AsyncSubscription, Feed, SubscribeOptions
@@ -143,38 +143,37 @@ class AsyncClient(BaseClient):
         if not self._sent % 1024:  # A loop of sends must not starve the event loop.
             await asyncio.sleep(0)
 
-        failures = producer.failures_of(scope)
         if core.tracer:
             with Spans(core.tracer) as spans:
-                receipt = await self._add(topic, spans.start(topic, record), partition, failures)
+                receipt = await self._add(topic, spans.start(topic, record), partition, scope)
                 core.queued_spans.add(receipt, spans.detach())
                 return receipt
 
-        return producer.add(topic, record, partition, failures) or await self._add(topic, record, partition, failures)
+        return producer.add(topic, record, partition, scope) or await self._add(topic, record, partition, scope)
 
-    async def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
+    async def _add(self, topic: str, record: Fields, partition: int | None, scope: Scope | None) -> Receipt:
         """Queues a record, as soon as the topic is resolved and the buffer has room."""
         core = self._core()
         deadline = core.engine.deadline()
-        while not (receipt := core.producer.add(topic, record, partition, failures)):
+        while not (receipt := core.producer.add(topic, record, partition, scope)):
             await _run(core, core.producer.prepare(topic, deadline))
         return receipt
 
     @_coroutine_function
     def flush(self) -> Coroutine[Any, Any, None]:
-        """Waits for everything that `send` has queued. Raises a failure that the caller's scope has not been told of.
+        """Waits for everything that `send` has queued. Raises a failure that may be the caller's.
 
-        A scope is one run of a handler with the tasks that it starts, or else the calling task or thread.
+        The caller is one run of a handler with the tasks that it starts, or else the task or thread. Outside handlers,
+        it also raises what no flush has raised yet. So concurrent callers get an exact answer only from their receipts.
         """
         return self._flush(current_scope())
 
     async def _flush(self, scope: Scope) -> None:
         core = self._core()
-        report = core.producer.begin_flush(scope)
-        await asyncio.sleep(0)  # Flushes that were started together all begin before the first one reports.
-        await _run(core, core.producer.drain())
-        core.queued_spans.end_finished()
-        report()
+        with core.producer.flushing(scope):
+            await asyncio.sleep(0)  # Flushes that were started together all begin before the first one reports.
+            await _run(core, core.producer.drain())
+            core.queued_spans.end_finished()
 
     async def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
         """Stores all records or none. They may go to 128 partitions of any topics."""
@@ -367,10 +366,9 @@ class AsyncClient(BaseClient):
         Called from a handler, it returns at once, and closing continues in the background.
         """
         if core := self._begin_close(timeout):
-            report = core.producer.begin_close()
-            await Watchdog(core.engine, timeout).wait(core.signal, lambda: core.closed)
-            core.queued_spans.end_finished()
-            report()
+            with core.producer.flushing(None):
+                await Watchdog(core.engine, timeout).wait(core.signal, lambda: core.closed)
+                core.queued_spans.end_finished()
 
     async def __aenter__(self) -> Self:
         return self

@@ -14,7 +14,7 @@ from ._pending import Watchdog
 from ._process import CLOSE_SECONDS, BaseClient, Core
 from ._producer import Receipt
 from ._responder import Responder, request
-from ._scope import Failures, current_scope
+from ._scope import Scope, current_scope
 from ._single import Packed
 from ._spans import Spans
 from ._subscription import Feed, SubscribeOptions, Subscription
@@ -116,33 +116,33 @@ class Client(BaseClient):
         core = self._core()
         producer = core.producer
         record = fields_of(body, key, headers, ttl, event_time)
-        failures = producer.failures_of(current_scope())
+        scope = current_scope()
         if core.tracer:
             with Spans(core.tracer) as spans:
-                receipt = self._add(topic, spans.start(topic, record), partition, failures)
+                receipt = self._add(topic, spans.start(topic, record), partition, scope)
                 core.queued_spans.add(receipt, spans.detach())
                 return receipt
 
-        return producer.add(topic, record, partition, failures) or self._add(topic, record, partition, failures)
+        return producer.add(topic, record, partition, scope) or self._add(topic, record, partition, scope)
 
-    def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
+    def _add(self, topic: str, record: Fields, partition: int | None, scope: Scope | None) -> Receipt:
         """Queues a record, as soon as the topic is resolved and the buffer has room."""
         core = self._core()
         deadline = core.engine.deadline()
-        while not (receipt := core.producer.add(topic, record, partition, failures)):
+        while not (receipt := core.producer.add(topic, record, partition, scope)):
             _run(core, core.producer.prepare(topic, deadline))
         return receipt
 
     def flush(self) -> None:
-        """Waits for everything that `send` has queued. Raises a failure that the caller's scope has not been told of.
+        """Waits for everything that `send` has queued. Raises a failure that may be the caller's.
 
-        A scope is one run of a handler with the tasks that it starts, or else the calling task or thread.
+        The caller is one run of a handler with the tasks that it starts, or else the task or thread. Outside handlers,
+        it also raises what no flush has raised yet. So concurrent callers get an exact answer only from their receipts.
         """
         core = self._core()
-        report = core.producer.begin_flush(current_scope())
-        _run(core, core.producer.drain())
-        core.queued_spans.end_finished()
-        report()
+        with core.producer.flushing(current_scope()):
+            _run(core, core.producer.drain())
+            core.queued_spans.end_finished()
 
     def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
         """Stores all records or none. They may go to 128 partitions of any topics."""
@@ -332,10 +332,9 @@ class Client(BaseClient):
         Called from a handler, it returns at once, and closing continues in the background.
         """
         if core := self._begin_close(timeout):
-            report = core.producer.begin_close()
-            Watchdog(core.engine, timeout).block(core.signal, lambda: core.closed)
-            core.queued_spans.end_finished()
-            report()
+            with core.producer.flushing(None):
+                Watchdog(core.engine, timeout).block(core.signal, lambda: core.closed)
+                core.queued_spans.end_finished()
 
     def __enter__(self) -> Self:
         return self

@@ -44,7 +44,7 @@ class Settlement:
     def __init__(self, fetcher: Fetcher, op: int, job: Job) -> None:
         self._fetcher = fetcher
         self._op = op
-        self._scope = current_scope().outside_pool()
+        self._scope = current_scope()
         self._job = repr(job)  # A reference would be a cycle, which delays closing a consumer that nobody uses.
         self._answered = False
         self._error: WaxwingError | None = None
@@ -376,7 +376,7 @@ class Flush:
 
     def report(self) -> None:
         """Raises a failure. The thread or task that has settled the job still gets it from its own flush."""
-        scope = current_scope().outside_pool()
+        scope = current_scope()
         errors = []
         for settlement in self._all:
             is_final = settlement.done()

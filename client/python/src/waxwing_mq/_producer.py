@@ -11,7 +11,8 @@ import os
 import random
 import threading
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
 from functools import partial
 from math import inf
 from typing import Any, TypeVar
@@ -21,10 +22,11 @@ import msgpack
 from . import _wire as wire
 from ._connection import Answer
 from ._engine import Engine, backoff
+from ._ledger import Flush, Ledger, Tally
 from ._log import log
 from ._native import Lock, is_held, monotonic
 from ._pending import STALLED, Watchdog
-from ._scope import ClientFailures, FailedRecord, Failures, LogRun, Scope, Tally, current_scope
+from ._scope import LogRun, Run, Scope
 from ._signal import Signal
 from ._wire import Fields
 from .errors import ClosedError, Failure, UnavailableError, WaxwingError, shared_producer_error, unknown
@@ -81,7 +83,7 @@ class Batch:
         self.partition = partition
         self.deadline = deadline
         self.records: list[bytes] = []
-        self.scopes: list[Failures | None] = []  # One for each record; None if its caller waits for it.
+        self.scopes: list[Scope | None] = []  # One for each record; None if its caller waits for it.
         self.size = 0
         self.open = True  # Records may still be added.
 
@@ -98,7 +100,7 @@ class Batch:
         self.offset = self.time_ms = 0
         self.error: WaxwingError | None = None
         self.moved: list[Receipt] = []  # The new place of each record, after a split or in a recreated topic.
-        self.failed: dict[int, FailedRecord] = {}  # With an error: the records of `send`, by index.
+        self.unread: dict[int, tuple[Tally, Tally]] = {}  # With an error: what counts each record of `send`, by index.
 
     @property
     def what(self) -> str:
@@ -136,8 +138,8 @@ class Receipt:
 
         batch = self._batch
         if error := batch.error:
-            if record := batch.failed.get(self._index):
-                self._producer.mark_seen(record)
+            if self._index in batch.unread:
+                self._producer.mark_read(batch, self._index)
             raise _copy_of(error)
 
         partition = batch.partition
@@ -169,7 +171,7 @@ class Producer:
         self.closing = False
         self.auto_create = True  # Whether the broker may create a missing topic, if its policy has such a rule.
         self.kept: set[str] = set()  # These topics are never forgotten, so that `add` needs no lookup in an outage.
-        self._failures = ClientFailures()
+        self._ledger = Ledger()
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
         self._limit = engine.config.buffer_bytes
@@ -209,12 +211,12 @@ class Producer:
             except RuntimeError:  # It was not acquired.
                 pass
 
-    def add(self, name: str, record: Fields, number: int | None, scope: Failures | None) -> Receipt | None:
+    def add(self, name: str, record: Fields, number: int | None, scope: Scope | None) -> Receipt | None:
         """Queues a record, from any thread. If it returns None, the caller must await `prepare` and try again."""
         return self._with_lock(self._add_locked, name, record, number, scope, is_held(self._lock))
 
     def _add_locked(
-        self, name: str, record: Fields, number: int | None, scope: Failures | None, nested: bool
+        self, name: str, record: Fields, number: int | None, scope: Scope | None, nested: bool
     ) -> Receipt | None:
         """`nested` says that a signal handler or a destructor has interrupted code that holds the lock."""
         topic = self._topics.get(name)
@@ -230,7 +232,7 @@ class Producer:
         append = self._append_later if nested else self._append_locked
         return append(topic, topic.choose(record[0], number), blob, scope)
 
-    def _append_later(self, topic: Topic, number: int, blob: bytes, scope: Failures | None) -> Receipt:
+    def _append_later(self, topic: Topic, number: int, blob: bytes, scope: Scope | None) -> Receipt:
         """Lets the engine's thread append a record, because the batches are in the middle of a change."""
         placeholder = Batch(Partition(topic, number), inf)
 
@@ -243,7 +245,7 @@ class Producer:
         self.engine.soon(append)
         return Receipt(self, placeholder, 0)
 
-    def _append_locked(self, topic: Topic, number: int, blob: bytes, scope: Failures | None) -> Receipt:
+    def _append_locked(self, topic: Topic, number: int, blob: bytes, scope: Scope | None) -> Receipt:
         size = len(blob) + _RECORD_OVERHEAD
         partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
 
@@ -273,8 +275,8 @@ class Producer:
         batch.size += size
         self._size += size
         batch.scopes.append(scope)
-        if scope:
-            (scope.task or scope).has_sent = True
+        if isinstance(scope, Run):
+            self._ledger.senders.add(scope)
         return Receipt(self, batch, len(batch.records) - 1)
 
     @staticmethod
@@ -528,7 +530,7 @@ class Producer:
             partition.producer = b""
             for index, scope in enumerate(batch.scopes):
                 if scope:
-                    batch.failed[index] = self._failures.add(error, scope)
+                    batch.unread[index] = self._ledger.add(scope, error)
             if any(map(_is_worth_a_line, batch.records, batch.scopes)):
                 log.error(f"%d {_FAILED}: %s", len(batch.records), error)
 
@@ -587,38 +589,36 @@ class Producer:
         for batch in batches:
             await self.room.wait(batch.has_outcomes)
 
-    def failures_of(self, scope: Scope) -> Failures:
-        return scope.failures_in(self._failures.unseen)
+    def mark_read(self, batch: Batch, index: int) -> None:
+        """Notes that a receipt is raising the failure of a record, so that `flush` and `close` need not."""
+        if self.engine.pid == os.getpid():  # A fork may have copied the lock while it was held.
+            self._with_lock(self._mark_read_locked, batch, index)
 
-    def mark_seen(self, record: FailedRecord) -> None:
-        if self.engine.pid != os.getpid():  # A fork may have copied the lock while it was held.
-            return
+    def _mark_read_locked(self, batch: Batch, index: int) -> None:
+        for tally in batch.unread.pop(index, ()):
+            tally.add(-1)
 
-        self._with_lock(record.mark_seen, self.failures_of(current_scope()))
+    @contextmanager
+    def flushing(self, scope: Scope | None) -> Iterator[None]:
+        """The block waits for outcomes. Then this raises a failure for the scope, or with None, any unseen one."""
+        flush = Flush(scope)
+        self._ledger.waiting.add(flush)
+        try:
+            yield
+            error = self._with_lock(self._ledger.report, flush)
+        finally:
+            self._ledger.waiting.discard(flush)
 
-    def begin_flush(self, scope: Scope) -> Callable[[], None]:
-        """Returns the function that raises a failure once the records have their outcomes."""
-        failures = self.failures_of(scope)
-        return partial(self._with_lock, self._report_locked, failures, failures.reported)
-
-    def begin_close(self) -> Callable[[], None]:
-        """Like `begin_flush`, but for all failures of the client that no caller has seen."""
-        return partial(self._with_lock, self._report_locked, self._failures.unseen, self._failures.unseen.reported)
-
-    def _report_locked(self, failures: Failures, before: Tally | None) -> None:
-        if failures.owner:
-            self._failures.adopt(failures)
-        error = failures.report(before)
         if error:
             raise _copy_of(error)
 
 
-def _is_worth_a_line(record: bytes, scope: Failures | None) -> bool:
+def _is_worth_a_line(record: bytes, scope: Scope | None) -> bool:
     """Whether to log a failed record. Not if it is a line of the client's log, or each line would cause another.
 
     Behind a QueueHandler, a thread of the program sends the line, so only its text gives it away.
     """
-    return scope is not None and not isinstance(scope.owner, LogRun) and _FAILED.encode() not in record
+    return scope is not None and not isinstance(scope, LogRun) and _FAILED.encode() not in record
 
 
 def _copy_of(error: WaxwingError) -> WaxwingError:
