@@ -13,6 +13,7 @@ type verdict uint8
 const (
 	sendAgain   verdict = iota // the batch may be in the log: send it again with the same sequences
 	renumber                   // the batch is not in the log: send it again under a higher epoch
+	halve                      // the batch is not in the log, perhaps because of one record: send each half alone
 	failKnown                  // the batch is not in the log and never will be: fail it
 	failUnknown                // the client cannot find out whether the batch is in the log: report that
 )
@@ -49,6 +50,8 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 		return failKnown
 	case b.unknown:
 		return q.classifyUnknown(b, kind)
+	case blamesRecord(m) && !q.atomic && b.parts[0].Count > 1:
+		return halve
 	case kind == refusedPermanently, kind == refusedStale && q.atomic:
 		// An atomic batch was built for the old incarnation of its topics, so publishAtomic has to build a new one.
 		return failKnown
@@ -205,6 +208,9 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		if kind != refusedSequence || b.parts[0].Sequence == 0 {
 			p.pauseLocked(q)
 		}
+	case halve:
+		q.leaveGap(b)
+		q.halve(b)
 	case failKnown:
 		b.outdated = kind == refusedStale // publishAtomic may then build a new batch
 		q.leaveGap(b)

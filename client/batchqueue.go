@@ -49,6 +49,8 @@ type batchQueue struct {
 	paused bool // the queue backs off after an error, until timer fires
 	retry  backoff
 	timer  *time.Timer
+
+	halvedAt time.Time // when a batch was last halved
 }
 
 func newBatchQueue(t *topicState, num uint32, producerID [16]byte, epoch uint64) *batchQueue {
@@ -73,6 +75,8 @@ func (q *batchQueue) sendable() bool {
 		return true // even if renumbering is due, which waits for the outcome of these batches
 	case q.renumber || q.numbered == len(q.batches) || q.sent >= inFlightMax:
 		return false
+	case q.sent > 0 && q.batches[0].whole != nil:
+		return false // a half is likely to be refused, and then all batches behind it would be sent in vain
 	}
 	return q.sent < eagerBatches+q.topic.producer.trip.steps() || q.urgent()
 }

@@ -38,10 +38,11 @@ func (f *Future) Wait(ctx context.Context) (Ack, error) {
 		}
 	}
 
-	if b.err != nil {
+	ack, err := f.outcome()
+	if err != nil {
 		f.markRead()
 	}
-	return f.outcome()
+	return ack, err
 }
 
 // failed returns a future that has already failed.
@@ -56,13 +57,15 @@ func (p *producer) failed(topicName string, err error, caller callerID) *Future 
 // outcome returns the record's result. The batch must be done.
 func (f *Future) outcome() (Ack, error) {
 	b := f.batch
-	if b.err != nil {
-		return Ack{}, b.err
+	outcome := b.outcomeOf(f.part, f.index)
+	if outcome.err != nil {
+		return Ack{}, outcome.err
 	}
+
 	p := &b.parts[f.part]
-	stored := &b.stored[f.part]
+	stored := &outcome.stored
 	return Ack{
-		Topic: p.Topic, Partition: p.Partition, Offset: stored.Offset + int64(f.index),
+		Topic: p.Topic, Partition: p.Partition, Offset: stored.Offset,
 		Time: timeOf(stored.TimeMs), Duplicate: stored.Duplicate,
 	}, nil
 }

@@ -88,7 +88,8 @@ type Options struct {
 	DialTimeout time.Duration
 	// RequestTimeout bounds how long a record, or a request whose context has no deadline, may stay without an answer,
 	// over all retries and reconnects. Default 1 min; negative means no limit.
-	// Records do not time out while the broker slows the client down for its publish quota.
+	// Records do not time out while the broker slows the client down for its publish quota, or while the client
+	// looks for the bad records in a refused batch.
 	RequestTimeout time.Duration
 	// KeepAlive is how long an idle connection may be silent before it is probed. One with an unanswered request is
 	// probed after a second, one with a subscription or a group member after 5 s. If the broker does not answer the

@@ -1,10 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -240,6 +240,9 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 
 	b.futures = nil
 	b.completeWithMerged()
+	if b.whole != nil {
+		b.whole.finishHalf(b)
+	}
 	p.wakeAllLocked()
 }
 
@@ -419,7 +422,9 @@ func (p *producer) pendingBatches() []*pubBatch {
 	p.deactivateLocked()
 	var all []*pubBatch
 	for t := range p.active {
-		all = slices.AppendSeq(all, t.pendingBatches)
+		for b := range t.pendingBatches {
+			all = append(all, cmp.Or(b.whole, b)) // a half never completes if it is halved again
+		}
 		for _, q := range t.parts {
 			q.open = nil // later records start a new batch, which this flush does not wait for
 		}
@@ -471,6 +476,12 @@ func (p *producer) expire(now time.Time, lastErr error) {
 
 func (p *producer) expireLocked(q *batchQueue, now time.Time, lastErr error) {
 	limit := p.client.opts.RequestTimeout
+
+	// Finding many bad records takes many round trips. The broker is answering, so the good ones must not time out.
+	if now.Sub(q.halvedAt) <= limit {
+		return
+	}
+
 	for len(q.batches) > 0 && now.Sub(q.batches[0].created) > limit {
 		b := q.batches[0]
 		if b.lastErr == nil {

@@ -30,8 +30,11 @@ type pubBatch struct {
 	stored  []protocol.PublishedBatch // one for each part
 	err     error
 	callers []callerRange // which caller has published which records of PublishAsync, in order
+	split   *split        // replaces stored and err if the batch was halved
 
 	// Guarded by producer.mu.
+	whole    *pubBatch // if this is a half: the original batch, which has the futures
+	first    uint32    // the index of its first record there
 	parts    []protocol.PublishBatch
 	schedule *protocol.Schedule // set if the batch is one scheduled record
 	keyed    *keyedRecord       // set if the batch is one record with an idempotency key

@@ -96,10 +96,14 @@ func (f *Future) assign(id callerID) {
 
 // complete wakes the callers that wait for the batch. It counts failures first, so that no flush misses them.
 func (b *pubBatch) complete() {
+	if b.split != nil {
+		b.callers = oneRangePerRecord(b.callers)
+	}
+
 	for i := range b.callers {
 		r := &b.callers[i]
-		if b.err != nil {
-			r.own, r.unreported = b.producer.client.failedRecords.add(r.caller, b.err, int(r.end-r.first))
+		if err := b.outcomeOf(0, r.first).err; err != nil {
+			r.own, r.unreported = b.producer.client.failedRecords.add(r.caller, err, int(r.end-r.first))
 		}
 		r.caller = nil
 	}

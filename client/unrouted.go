@@ -79,7 +79,9 @@ func (b *pubBatch) completeWithMerged() {
 	b.complete()
 	for _, other := range b.merged {
 		other.err = b.err
-		if b.err == nil {
+		if b.split != nil {
+			other.split = &split{outcomes: b.split.outcomes[other.stored[0].Offset:]}
+		} else if b.err == nil {
 			stored := b.stored[0]
 			stored.Offset += other.stored[0].Offset
 			other.stored[0] = stored

@@ -304,3 +304,32 @@ func TestFlushFailsIfTheConsumerEndsMeanwhile(t *testing.T) {
 		closing.Wait()
 	})
 }
+
+func TestOnlyTheBadRecordsOfABatchFail(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		good, bad := newRequestContext(t), newRequestContext(t)
+		var next int64
+
+		// In the first round the topic is new, so its batches are merged. In the second, several are in flight.
+		for range 2 {
+			var futures []*client.Future
+			for i := range 2000 {
+				futures = append(futures, c.PublishAsync(good, "small", client.Record{Key: body(i), Body: make([]byte, 500)}))
+				if i%150 == 0 {
+					c.PublishAsync(bad, "small", tooLarge)
+				}
+			}
+			wantRejected(t, "Flush", c.Flush(bad))
+			check(t, c.Flush(good))
+
+			for i, future := range futures {
+				ack, err := future.Wait(good)
+				if err != nil || ack.Offset != next {
+					t.Fatalf("record %d: got offset %d and %v, want offset %d", i, ack.Offset, err, next)
+				}
+				next++
+			}
+		}
+	})
+}

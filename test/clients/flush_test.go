@@ -74,3 +74,40 @@ func closeAfterUnseenFailure(s *scene) {
 		s.must(s.ctx.Err())
 	})
 }
+
+// failOnlyBadRecords publishes a burst in which some records are too large, or lack the key that compaction needs.
+func failOnlyBadRecords(s *scene) {
+	s.sideBySide(func(s *scene, l, _ clients.Language) {
+		p := s.startOne(l)
+		_, err := s.admin.Topics().Create(s.ctx, s.name, client.TopicSpec{MaxMessageBytes: 1000, Compact: true})
+		s.must(err)
+
+		calls := make([]*clients.Call, 300)
+		codes := make([]string, len(calls))
+		for i := range calls {
+			c := publish(s.name, "")
+			c.Key = fmt.Append(nil, i)
+			switch i % 50 {
+			case 10:
+				c.Body = make([]byte, 2000)
+				codes[i] = "too_large"
+			case 30:
+				c.Key = nil
+				codes[i] = "invalid"
+			}
+			calls[i] = p.Begin(c)
+		}
+
+		var next int64
+		for i, call := range calls {
+			r := call.Wait(s.ctx)
+			s.equal(fmt.Sprint("the code of record ", i), r.Code, codes[i])
+			if codes[i] == "" {
+				s.equal(fmt.Sprint("the offset of record ", i), r.Offset, next)
+				next++
+			}
+		}
+		s.equal("stored records", len(s.stored(s.name)), int(next))
+		s.must(p.Close(s.ctx))
+	})
+}

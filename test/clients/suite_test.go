@@ -54,6 +54,7 @@ func TestClients(t *testing.T) {
 		{"unseen-failure", closeAfterUnseenFailure},
 		{"silent-servers", atStandIns(passSilentServers)},
 		{"outage", atStandIns(logOutage)},
+		{"bad-records", failOnlyBadRecords},
 		{"values", exchangeValues},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},
