@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -37,8 +38,8 @@ const (
 // the end of ctx, if it ignores the end of its own context for a second, or if Client.Close is called meanwhile.
 //
 // Consume returns with the error of ctx, with an error of OnError or one that ends the membership, or with nil after
-// Client.Close. It first waits for all calls of fn, and then up to 5 s until their acknowledgements are durable. If
-// they are not, Client.Close returns an error.
+// Client.Close. It first waits for all calls of fn that are within their time limit, and then up to 5 s until their
+// acknowledgements are durable. If they are not, Client.Close returns an error.
 func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	fn func(context.Context, *Delivery) error) error {
 	setDefault(&o.Concurrency, 1)
@@ -57,7 +58,8 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	}
 	defer consumer.leave()
 
-	w := &workers{Consumer: consumer, fn: fn, onError: o.OnError, timeout: o.Timeout}
+	w := &workers{Consumer: consumer, fn: fn, onError: o.OnError, timeout: o.Timeout,
+		stuckMax: max(stuckAllowed, o.Concurrency)}
 
 	// The end of ctx stops the workers from taking new records. handlerCtx lasts longer, so that running handlers can
 	// finish.
@@ -86,6 +88,9 @@ type workers struct {
 	onError func(*Delivery, error) error // may be nil
 	timeout time.Duration                // 0 means no limit
 	stop    context.CancelFunc
+
+	stuck    atomic.Int64 // the handlers that still run, although their deliveries have failed
+	stuckMax int
 
 	onErrorMu sync.Mutex // keeps calls of onError from overlapping
 	once      sync.Once
@@ -116,12 +121,14 @@ func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) {
 	leaseCtx, stop := d.keepAlive(handlerCtx, true)
 	defer stop() // also after a panic, which is a failed delivery
 
-	w.callWithin(leaseCtx, d, func(outcome error) {
-		err := w.settle(ctx, leaseCtx, d, outcome)
-		if err != nil {
-			w.stopWith(err)
-		}
-	})
+	outcome := w.callWithin(leaseCtx, d)
+	err := w.settle(ctx, leaseCtx, d, outcome)
+	if err == nil {
+		err = w.checkStuck()
+	}
+	if err != nil {
+		w.stopWith(err)
+	}
 }
 
 // settle settles a record whose handler has ended with err. It returns an error only if OnError wants Consume to end.

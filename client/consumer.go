@@ -45,7 +45,9 @@ type ConsumeOptions struct {
 
 	// Timeout limits each run of the handler of Consume; 0 means no limit. The handler's context then ends with the cause
 	// ErrHandlerTimeout. If the handler has not returned a second later, the delivery fails without it, and the record
-	// may run elsewhere. The handler counts against Concurrency until it returns. OpenConsumer does not use it.
+	// may run elsewhere. Such a handler is left behind: the next record starts beside it, even with a Concurrency of 1.
+	// If more than 100 are still running, and more than Concurrency, Consume returns an error that matches
+	// ErrHandlerTimeout. OpenConsumer does not use it.
 	Timeout time.Duration
 }
 

@@ -12,37 +12,78 @@ import (
 // the failed delivery matches it, too.
 var ErrHandlerTimeout = errors.New("the handler has exceeded its time limit")
 
-// callWithin runs the handler under its time limit, and calls finish with the outcome. If the handler ignores the end
-// of its context, finish is called without waiting for it. callWithin still waits for both, so that stuck handlers
-// cannot pile up.
-func (w *workers) callWithin(ctx context.Context, d *Delivery, finish func(error)) {
+// stuckAllowed is how many handlers may ignore their time limit before Consume ends, if Concurrency is not larger.
+const stuckAllowed = 100
+
+// callWithin runs the handler under its time limit. A handler that ignores the end of its context is left behind,
+// because nothing can end a goroutine.
+func (w *workers) callWithin(ctx context.Context, d *Delivery) error {
 	if w.timeout == 0 {
-		finish(w.call(ctx, d))
-		return
+		return w.call(ctx, d)
 	}
 
 	exceeded := fmt.Errorf("%w of %v (ConsumeOptions.Timeout)", ErrHandlerTimeout, w.timeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, w.timeout, exceeded)
 	defer cancel()
 
+	results := make(chan handlerResult)
 	givenUp := make(chan struct{})
-	giveUp := time.AfterFunc(max(w.timeout+interruptTimeout, w.timeout), func() { // The sum may overflow.
-		defer close(givenUp)
-		finish(fmt.Errorf("%w, and ignores the end of its context", exceeded))
-	})
-	defer giveUp.Stop()
+	go w.callApart(ctx, d, results, givenUp)
 
-	err := w.call(ctx, d)
-	inTime := giveUp.Stop()
-	if !inTime {
-		<-givenUp
-		return
+	var result handlerResult
+	select {
+	case result = <-results:
+	case <-time.After(max(w.timeout+interruptTimeout, w.timeout)): // The sum may overflow.
+		w.stuck.Add(1)
+		close(givenUp)
+		return fmt.Errorf("%w, and ignores the end of its context", exceeded)
 	}
 
-	if err != nil && errors.Is(context.Cause(ctx), exceeded) && !errors.Is(err, exceeded) {
-		err = fmt.Errorf("%w: %w", exceeded, err)
+	result.continuePanic()
+	if result.err != nil && errors.Is(context.Cause(ctx), exceeded) && !errors.Is(result.err, exceeded) {
+		return fmt.Errorf("%w: %w", exceeded, result.err)
 	}
-	finish(err)
+	return result.err
+}
+
+// handlerResult is how a handler has ended in a goroutine of its own.
+type handlerResult struct {
+	err   error
+	panic any
+}
+
+func (r handlerResult) continuePanic() {
+	if r.panic != nil {
+		panic(r.panic)
+	}
+}
+
+var errGoexit = errors.New("the handler has called runtime.Goexit")
+
+// callApart runs the handler, and passes the result to its worker, unless that has given up.
+func (w *workers) callApart(ctx context.Context, d *Delivery, results chan<- handlerResult, givenUp <-chan struct{}) {
+	result := handlerResult{err: errGoexit}
+	defer func() {
+		result.panic = recover()
+		select {
+		case results <- result:
+		case <-givenUp:
+			w.stuck.Add(-1)
+			result.continuePanic()
+		}
+	}()
+
+	result.err = w.call(ctx, d)
+}
+
+// checkStuck returns an error if so many handlers were left behind that they would use up the process.
+func (w *workers) checkStuck() error {
+	stuck := int(w.stuck.Load())
+	if stuck <= w.stuckMax {
+		return nil
+	}
+	return fmt.Errorf("%s: %w, and %d of its runs have not returned; make it stop when its context ends", w.describe(),
+		ErrHandlerTimeout, stuck)
 }
 
 // call runs the handler. A panic is logged with its record, and then continues.

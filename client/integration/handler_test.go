@@ -42,13 +42,31 @@ func TestHandlerTimeoutFailsOnlyTheSlowJob(t *testing.T) {
 					t.Errorf("dead records: got %+v, want one that names the limit", dead)
 				}
 
-				q.after(4*time.Minute, 2)
+				q.after(time.Minute, 2)
+				q.after(3*time.Minute, 2)
 				if dead := deadOf(t, q.admin); len(dead) != 1 {
 					t.Errorf("%d records are dead, want 1", len(dead))
 				}
 			})
 		})
 	}
+}
+
+func TestConsumeEndsIfStuckHandlersPileUp(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
+		q.add(200, 0)
+		w := q.connect("a", func(o *client.Options) { o.Logger = slog.New(slog.DiscardHandler) })
+
+		o := client.ConsumeOptions{Concurrency: 8, Timeout: time.Second}
+		err := w.Consume(t.Context(), "billing", o, func(context.Context, *client.Delivery) error {
+			<-t.Context().Done()
+			return nil
+		})
+		if !errors.Is(err, client.ErrHandlerTimeout) {
+			t.Errorf("Consume returned %v, want ErrHandlerTimeout", err)
+		}
+	})
 }
 
 // TestAbortIsNoFailedDelivery lets the library abort a job that has only one attempt.

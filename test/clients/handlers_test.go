@@ -1,6 +1,7 @@
 package clients_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -111,6 +112,31 @@ func limitHandlers(s *scene) {
 			return clients.Command{Op: clients.Return}
 		}))
 		s.awaitAcknowledged(s.name)
+	})
+}
+
+// outlastStuckHandlers has a worker whose only handler ignores its time limit. Work must go on, or the worker fail.
+func outlastStuckHandlers(s *scene) {
+	s.sideBySide(func(s *scene, l, _ clients.Language) {
+		p := s.startOne(l)
+		s.fill(client.GroupSpec{Backoff: []time.Duration{time.Millisecond}}, "hangs")
+
+		stuck, goOn := context.WithCancel(s.ctx)
+		defer goOn()
+
+		worker := clients.Command{Op: clients.Consume, Name: s.name, Concurrency: 1, TimeLimit: 1000}
+		end := p.Work(worker, func(job clients.Result) clients.Command {
+			if job.Attempt == 1 {
+				return clients.Command{Op: clients.Hang}
+			}
+			goOn()
+			return clients.Command{Op: clients.Return}
+		}).Wait(stuck)
+
+		s.must(s.ctx.Err())
+		if stuck.Err() == nil && !strings.Contains(end.Error, "no handler has returned") {
+			s.Errorf("the worker has ended with %v, want an error about its handler", end.Err())
+		}
 	})
 }
 

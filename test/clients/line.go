@@ -57,6 +57,7 @@ const (
 	Retry    Op = "retry"  // after the delay
 	Reject   Op = "reject"
 	Postpone Op = "postpone" // by the delay
+	Hang     Op = "hang"     // never returns, and ignores every interruption
 	Release  Op = "release"  // only as the Action of Settle
 
 	// Forward sends the record and flushes, and fails if that does. TypeScript has no flush, and awaits the record.

@@ -55,6 +55,7 @@ func TestClients(t *testing.T) {
 		{"silent-servers", atStandIns(passSilentServers)},
 		{"outage", atStandIns(logOutage)},
 		{"bad-records", failOnlyBadRecords},
+		{"stuck-handler", outlastStuckHandlers},
 		{"values", exchangeValues},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},

@@ -5,10 +5,11 @@ import asyncio
 import itertools
 import json
 import sys
+import threading
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from concurrent import futures
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any
@@ -115,6 +116,9 @@ def end_handler(end: Line) -> mq.Response:
 
 async def handle(command: Line, message: mq.Delivery | mq.Request) -> mq.Response:
     end = await ask(command, message)
+    while end["op"] == "hang":
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
     if end["op"] == "forward":
         await client.send(end["name"], **record_of(end))
         await client.flush()
@@ -128,6 +132,8 @@ def handle_blocking(loop: asyncio.AbstractEventLoop, command: Line, message: mq.
             raise RuntimeError("the lease is lost")
 
     end = asked.result()
+    if end["op"] == "hang":
+        threading.Event().wait()
     if end["op"] == "forward":
         client.send(end["name"], **record_of(end))
         client.flush()
@@ -272,7 +278,7 @@ async def main() -> None:
     async with asyncio.TaskGroup() as group:
         async for line in lines:
             command = json.loads(line)
-            if command["op"] in ("return", "fail", "retry", "reject", "postpone", "forward"):
+            if command["op"] in ("return", "fail", "retry", "reject", "postpone", "forward", "hang"):
                 if not (handler := handlers.pop(command["id"])).cancelled():
                     handler.set_result(command)
             elif command["op"] != "stop":

@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 import { Client, Postpone, Reject, Retry, WaxwingError } from "waxwing-mq";
 
 const client = new Client(process.argv[2] ? { timeout: Number(process.argv[2]) } : {});
-const handlerEnds = ["return", "fail", "retry", "reject", "postpone", "forward"];
+const handlerEnds = ["return", "fail", "retry", "reject", "postpone", "forward", "hang"];
 const stops = new Map();
 const handlers = new Map();
 const consumers = new Map();
@@ -45,6 +45,7 @@ async function handle(command, message) {
     message.signal.addEventListener("abort", () => reject(message.signal.reason));
     write(command, { ...received(message), handler });
   }).finally(() => handlers.delete(handler));
+  if (end.op === "hang") await new Promise(() => {});
   if (end.op === "fail") throw new Error(end.reason);
   if (end.op === "retry") throw new Retry(end.reason, { delay: end.delay });
   if (end.op === "reject") throw new Reject(end.reason);

@@ -89,7 +89,7 @@ func (p *program) begin(c clients.Command) {
 		}()
 	case clients.Stop:
 		p.stops[c.ID]()
-	case clients.Return, clients.Fail, clients.Retry, clients.Reject, clients.Postpone, clients.Forward:
+	case clients.Return, clients.Fail, clients.Retry, clients.Reject, clients.Postpone, clients.Forward, clients.Hang:
 		if handler, waits := p.handlers.Load(c.ID); waits {
 			handler.(chan clients.Command) <- c
 		}
@@ -188,6 +188,8 @@ func (p *program) handle(ctx context.Context, c clients.Command, r clients.Resul
 		switch end.Op {
 		case clients.Fail:
 			return end, errors.New(end.Reason)
+		case clients.Hang:
+			select {}
 		case clients.Forward:
 			p.client.PublishAsync(ctx, end.Name, recordOf(end))
 			return end, p.client.Flush(ctx)
