@@ -111,3 +111,12 @@ func failOnlyBadRecords(s *scene) {
 		s.must(p.Close(s.ctx))
 	})
 }
+
+// runEagerTasks has handlers in an event loop whose tasks begin to run while they are created.
+func runEagerTasks(s *scene) {
+	eager := *s.suite
+	eager.languages = []clients.Language{clients.EagerPython(s)}
+	s.suite = &eager
+
+	flushInHandlers(s)
+}

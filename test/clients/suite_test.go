@@ -56,6 +56,7 @@ func TestClients(t *testing.T) {
 		{"outage", atStandIns(logOutage)},
 		{"bad-records", failOnlyBadRecords},
 		{"stuck-handler", outlastStuckHandlers},
+		{"eager-tasks", runEagerTasks},
 		{"values", exchangeValues},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},

@@ -23,6 +23,7 @@ EPOCH, MS = datetime(1970, 1, 1, tzinfo=UTC), timedelta(milliseconds=1)
 
 parser = argparse.ArgumentParser()
 parser.add_argument("--blocking", action="store_true")
+parser.add_argument("--eager", action="store_true")
 parser.add_argument("timeout", nargs="?", type=lambda text: int(text) / 1000)
 flags = parser.parse_args()
 BLOCKING: bool = flags.blocking
@@ -265,13 +266,16 @@ async def run(command: Line) -> None:
     except mq.WaxwingError as error:
         outcome = "rejected" if isinstance(error, mq.RejectedError) else "unknown"
         result = {"outcome": outcome, "code": error.code, "error": str(error)}
-    del tasks[command["id"]]
+    tasks.pop(command["id"], None)  # An eager task may end before it is listed.
     write(command, result)
 
 
 async def main() -> None:
     # Each open call of the blocking client needs a thread.
     asyncio.get_running_loop().set_default_executor(futures.ThreadPoolExecutor(1000))
+
+    if sys.version_info >= (3, 12) and flags.eager:
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
 
     lines = asyncio.StreamReader(limit=64 << 20)
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)

@@ -202,3 +202,22 @@ def test_a_signal_also_stops_a_responder_after_the_last_job(waxwing: Client, nam
         waxwing.publish(name, "")
         assert line(process) == "answer"
         assert process.wait(PATIENCE) == 0
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+def test_a_worker_that_dies_inside_the_library_raises_and_logs(
+    waxwing: Client, name: str, in_thread: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    fill(waxwing, name, 1)
+    monkeypatch.setattr("waxwing_mq._worker.Worker._take", lambda *_: 1 / 0)
+
+    async def handle(job: object) -> None:
+        pass
+
+    async def main() -> None:
+        async with AsyncClient() as client:
+            await client.consume(name, print if in_thread else handle)
+
+    with pytest.raises(ZeroDivisionError):
+        asyncio.run(main())
+    assert "the worker has failed" in caplog.text

@@ -13,6 +13,7 @@ from abc import abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import partial
 from typing import Any, Generic, TypedDict, TypeVar
 
 from ._engine import Engine
@@ -23,7 +24,7 @@ from ._pending import Watchdog
 from ._scope import Run
 from ._stream import Stream
 from ._termination import stopped_by_signals, wake_for_signals
-from .errors import Postpone, Reject, Retry
+from .errors import ClosedError, Postpone, Reject, Retry
 from .records import Duration, Message, Request
 
 Job = TypeVar("Job", bound=Message | Request)
@@ -234,6 +235,7 @@ class Worker(Stream, Generic[Job]):
     async def _task(self, slot: Slot[Job], handler: Callable[[Job], Awaitable[Any]]) -> None:
         """Runs jobs in one slot's task until the worker ends."""
         handling.set(self.engine)
+        slot.task = asyncio.current_task()  # An eager task runs before `create_task` has returned it.
         assert slot.task
         slot.thread_id = thread_id()
         yield_at = 0.0
@@ -265,6 +267,7 @@ class Worker(Stream, Generic[Job]):
             loop_ends = self._stop_if_loop_ends(slot, job, error)
             self._fail(slot, job, error)
             if loop_ends:
+                slot.exited = True
                 raise
         else:
             self.finish(slot, job, result, None)
@@ -292,9 +295,29 @@ class Worker(Stream, Generic[Job]):
             self.error = error
             self.request_stop()
 
+    def _on_task_done(self, slot: Slot[Job], task: asyncio.Task[None]) -> None:
+        assert self._caller
+        if self.ended or slot.exited or self._caller.cancelling():
+            return
+
+        cause = None if task.cancelled() else task.exception()
+        self._die(cause or ClosedError(f"{self.what}: its task was cancelled; cancel only the task that has called it"))
+
+    def _die(self, error: BaseException) -> None:
+        """Ends a worker that has lost a slot outside its handler. Otherwise it would look alive, and do nothing."""
+        log.error("%s: the worker has failed: %s", self.what, reason_of(error), exc_info=error)
+        self.error = self.error or error
+        self.request_stop()
+
     def _start_threads(self, handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
+        def run(slot: Slot[Job]) -> None:
+            try:
+                self._thread(slot, handler, loop)
+            except BaseException as error:
+                self._die(error)
+
         for slot in self.slots:
-            arguments = self._thread, slot, handler, loop
+            arguments = run, slot
             threading.Thread(target=contextvars.copy_context().run, args=arguments, name=self.what, daemon=True).start()
 
     def run(self, handler: Callable[[Job], Any]) -> None:
@@ -324,6 +347,7 @@ class Worker(Stream, Generic[Job]):
                 if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__):
                     for slot in self.slots:
                         slot.task = asyncio.create_task(self._task(slot, handler), name=self.what)
+                        slot.task.add_done_callback(partial(self._on_task_done, slot))
                 else:
                     self._start_threads(handler, asyncio.get_running_loop())
 
