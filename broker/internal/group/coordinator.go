@@ -375,7 +375,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 
 	// A suspect is a record that may have crashed its member. Other members may have died together with that one, so they
 	// must show that they are alive by answering a recall.
-	if slices.ContainsFunc(slices.Concat(lost, expired), func(e lease.Ended) bool { return e.Suspect }) {
+	if len(lost) > 0 || slices.ContainsFunc(expired, func(e lease.Ended) bool { return e.Suspect }) {
 		c.recallAllLocked(now)
 	}
 

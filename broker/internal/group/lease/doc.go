@@ -28,7 +28,8 @@
 // # Suspects
 //
 // If a member falls silent or leaves while it holds several records, nobody knows which record was the cause. They
-// become suspects: each is next leased to a member that works on nothing else. See Table.blame.
+// become suspects: each is next leased to a member that works on nothing else. See Table.blame, and Table.isSpared
+// for first deliveries.
 //
 // # Scanning
 //

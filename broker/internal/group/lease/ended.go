@@ -46,10 +46,7 @@ func (t *Table) Expire(now time.Time) []Ended {
 func (t *Table) Leave(now time.Time, m Member) []Ended {
 	ofMember := func(h *heldRecord) bool { return h.holder.name == m }
 	return t.endDeliveries(now, ofMember, func(h *heldRecord, attempt uint64) bool {
-		// Delivering records alone is slow. Without MaxDeliver no record can become dead, so it is worth the time only from a
-		// record's second delivery on.
-		harmless := t.MaxDeliver == 0 && attempt == 1
-		if !h.suspect && (harmless || h.isOnly()) {
+		if t.isSpared(h, attempt) || !h.suspect && h.isOnly() {
 			return true
 		}
 		return t.blame(h, attempt, true)
@@ -58,8 +55,20 @@ func (t *Table) Leave(now time.Time, m Member) []Ended {
 
 // Crash is like Leave, for a member that has lost its connection and has not come back.
 func (t *Table) Crash(now time.Time, m Member) []Ended {
-	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m },
-		func(h *heldRecord, attempt uint64) bool { return t.blame(h, attempt, true) })
+	ofMember := func(h *heldRecord) bool { return h.holder.name == m }
+	return t.endDeliveries(now, ofMember, func(h *heldRecord, attempt uint64) bool {
+		if t.isSpared(h, attempt) && !h.isOnly() {
+			return true
+		}
+		return t.blame(h, attempt, true)
+	})
+}
+
+// isSpared reports whether a delivery simply counts as failed, without making its record a suspect. Delivering records
+// alone is slow, and most members die for another reason than a record. So it begins only after the second delivery,
+// provided that a third one is left to find the cause.
+func (t *Table) isSpared(h *heldRecord, attempt uint64) bool {
+	return !h.suspect && attempt == 1 && (t.MaxDeliver == 0 || t.MaxDeliver > 2)
 }
 
 // isOnly reports whether the member cannot have been working on another record.

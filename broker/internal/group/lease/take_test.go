@@ -32,3 +32,22 @@ func TestDeletedRetryDoesNotDelayNewRecords(t *testing.T) {
 		t.Errorf("got %+v, want the record at offset 1", got)
 	}
 }
+
+func TestRecordsAreDeliveredAloneOnlyAfterTheSecondCrash(t *testing.T) {
+	for maxDeliver, want := range map[uint64][2]bool{0: {false, true}, 3: {false, true}, 2: {true, true}} {
+		for i, wantSuspect := range want {
+			table := lease.New(ackWait, 0)
+			table.MaxDeliver = maxDeliver
+
+			now := time.Unix(1000, 0)
+			for offset := range topic.Offset(2) {
+				table.Register(now, lease.Member{1}, lease.Record{Partition: 1, Offset: offset}, uint64(i+1), true)
+			}
+
+			ended := table.Crash(now, lease.Member{1})
+			if len(ended) != 2 || ended[0].Suspect != wantSuspect {
+				t.Errorf("delivery %d of %d: got %+v, want suspects: %t", i+1, maxDeliver, ended, wantSuspect)
+			}
+		}
+	}
+}
