@@ -6,6 +6,7 @@
 set -eu
 
 retry_seconds=300 # less than the ten minutes for which the broker knows an Idempotency-Key
+stopping=
 nodes="${WAXWING_API:-https://localhost:7422},"
 : "${WAXWING_CA:?}" "${WAXWING_CERT:?}" "${WAXWING_KEY:?}"
 
@@ -23,6 +24,7 @@ post() {
       *000 | *429 | *503 | *504) printf 'trying again: %s\n' "$answer" >&2 ;;
       *) break ;;
     esac
+    [ -z "$stopping" ] || exit 0 # a record that is not settled comes again
     nodes="${nodes#*,}${nodes%%,*},"
     sleep 1
   done
@@ -45,8 +47,10 @@ handle() {
 }
 
 consume() {
-  while :; do
-    post "/v1/groups/$1/take?max=1&wait=20s"
+  # The shell runs a trap only after its current command, so a record in work is still handled and settled.
+  trap 'stopping=yes' TERM INT
+  while [ -z "$stopping" ]; do
+    post "/v1/groups/$1/take?max=1&wait=5s"
     record=$(printf '%s' "$answer" | jq -c '.records[]')
     [ -n "$record" ] || continue
     if printf '%s' "$record" | handle; then action=ack; else action=nack; fi

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"bufio"
-	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -330,8 +328,8 @@ func TestReadmeWorker(t *testing.T) {
 	suite.Need(t, suite.Full, "the Go compiler")
 	w := newPageCommands(t)
 	w.write("main.go", `package main
-		import ("context"; "fmt"; "github.com/waxwing-mq/waxwing/client")
-		func main() { panic(work(context.Background())) }
+		import ("context"; "fmt"; "os"; "os/signal"; "syscall"; "github.com/waxwing-mq/waxwing/client")
+		func main() { if err := work(context.Background()); err != nil { panic(err) } }
 		func work(ctx context.Context) error {`+blockWith(t, "README.md", "c.Consume(").text+"}")
 
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", w.path("worker"), w.path("main.go"))
@@ -344,17 +342,8 @@ func TestReadmeWorker(t *testing.T) {
 		w.step(line)
 	}
 
-	worker := w.command(w.path("worker"))
-	worker.Stderr = t.Output()
-	out, err := worker.StdoutPipe()
-	if err = cmp.Or(err, worker.Start()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { worker.Wait() })
-
-	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "billing 3 apples for spiffe://") {
-		t.Errorf("the worker printed %q, %v", line, err)
-	}
+	check := w.startService(w.command(w.path("worker")), "billing 3 apples for spiffe://dev.waxwing.local/client/me\n")
+	check()
 }
 
 // readmeStep is step for the README, where some commands keep running in another terminal.

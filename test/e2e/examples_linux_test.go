@@ -76,9 +76,14 @@ func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
 	}
 
 	awaitSettled(t, c, name)
-	consumer.kill()
+	if err := consumer.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
 	for consumer.out.Scan() {
 		consumed[consumer.out.Text()] = true
+	}
+	if err := consumer.cmd.Wait(); err != nil {
+		t.Errorf("after SIGTERM the consumer has ended with %v, want 0", err)
 	}
 
 	for i := range records {
@@ -116,10 +121,10 @@ func awaitSettled(t *testing.T, c *client.Client, name string) {
 
 // exampleService is a running example.
 type exampleService struct {
-	t    *testing.T
-	in   io.Writer
-	out  *bufio.Scanner
-	kill func()
+	t   *testing.T
+	in  io.Writer
+	out *bufio.Scanner
+	cmd *exec.Cmd
 }
 
 // startService starts the example, which knows all nodes, and begins with the node first.
@@ -150,7 +155,7 @@ func startService(t *testing.T, s *threeNodes, first int, args ...string) *examp
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cmd.Wait() })
-	return &exampleService{t, in, bufio.NewScanner(out), cancel}
+	return &exampleService{t, in, bufio.NewScanner(out), cmd}
 }
 
 func (e *exampleService) line() string {

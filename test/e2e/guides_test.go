@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -16,7 +17,7 @@ import (
 // guidesProgram is one program for all Go examples of the guides. Its argument is the text of the example to run.
 const guidesProgram = `package main
 
-import ("context"; "fmt"; "os"; "strings"; "time"; "github.com/waxwing-mq/waxwing/client")
+import ("context"; "fmt"; "os"; "os/signal"; "strings"; "syscall"; "time"; "github.com/waxwing-mq/waxwing/client")
 
 func main() {
 	if err := examples[os.Args[1]](context.Background()); err != nil {
@@ -125,7 +126,7 @@ func (c *pageCommands) followGuide(page, program string) {
 	}
 }
 
-// startService starts an example that runs until the test ends. check waits for the first lines of its output.
+// startService starts an example that runs until SIGTERM. check waits for the first lines of its output, and stops it.
 func (c *pageCommands) startService(service *exec.Cmd, want string) (check func()) {
 	service.Stderr = c.t.Output()
 	pipe, err := service.StdoutPipe()
@@ -140,6 +141,10 @@ func (c *pageCommands) startService(service *exec.Cmd, want string) (check func(
 			if got, err := out.ReadString('\n'); got != line {
 				c.t.Fatalf("the service printed %q (%v), but the page shows %q", got, err, line)
 			}
+		}
+
+		if err := cmp.Or(service.Process.Signal(syscall.SIGTERM), service.Wait()); err != nil {
+			c.t.Errorf("after SIGTERM the service has ended with %v, want 0", err)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	report.Node = welcome.Node
 	report.Resumed = welcome.Resumed
 
-	closeErr := c.Close(ctx)
+	closeErr := c.Close(context.WithoutCancel(ctx))
 	if err == nil {
 		err = closeErr
 	}
