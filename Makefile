@@ -181,9 +181,9 @@ clients: report ## the Python and TypeScript libraries: lint, types, their own t
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step typescript client/typescript/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(TEST) -timeout 1h -parallel 4 ./test/clients -clients
 
-celery: ## Celery's workers on three nodes under faults, and kombu's own tests; ONLY=words selects tests
+celery: ## Celery's workers on three nodes under faults, beside RabbitMQ, and kombu's own tests; ONLY=words selects tests
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
-	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check tests/celery_system -k '$(ONLY)'
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/rabbitmq client/python/check tests/celery_system -k '$(ONLY)'
 
 tls: report ## rustls, OpenSSL, GnuTLS, Java, Node and Chromium connect with the certificates of pki init
 	$(TEST) -timeout 30m ./test/tlslibraries -tls

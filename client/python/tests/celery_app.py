@@ -2,11 +2,13 @@
 
 import json
 import os
+import signal
 from pathlib import Path
 from typing import Any
 
 from celery import Celery
 from celery.exceptions import Reject
+from celery.signals import task_postrun
 from kombu.common import Broadcast
 from kombu.entity import Exchange, Queue
 from support import until
@@ -38,6 +40,15 @@ def create(folder: Path) -> Celery:
             raise task.retry(countdown=0.1)
         return task.request.retries, task.request.delivery_info["routing_key"]
 
+    def retry_once(task: Any, text: str) -> str:
+        hold(text)
+        if not task.request.retries:
+            raise task.retry(countdown=0.1)
+        return text
+
+    def crash() -> None:
+        os.kill(os.getpid(), signal.SIGKILL)
+
     def refuse(task: Any) -> None:
         raise Reject(requeue=not task.request.delivery_info["redelivered"])
 
@@ -48,12 +59,15 @@ def create(folder: Path) -> Celery:
     app.task(hold, name="hold_late", acks_late=True, shared=False)
     app.task(flaky, name="flaky", bind=True, shared=False)
     app.task(refuse, name="refuse", bind=True, acks_late=True, shared=False)
+    app.task(retry_once, name="retry_late", bind=True, acks_late=True, shared=False)
+    app.task(crash, name="crash", shared=False)
     return app
 
 
 if "CELERY_TEST_FOLDER" in os.environ:  # This is a worker.
     application = create(Path(os.environ["CELERY_TEST_FOLDER"]))
     application.set_default()
+    task_postrun.connect(lambda **_: Path("ended").touch(), weak=False)
 
     # Only the workers know these bindings.
     application.conf.task_queues = [

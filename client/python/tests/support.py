@@ -22,11 +22,16 @@ T = TypeVar("T")
 PATIENCE = 60
 
 
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
+def until(condition: Callable[[], object], seconds: float = PATIENCE) -> None:
+    deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, "the condition has not come true"
         time.sleep(0.02)
+
+
+def listens(address: str) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
 
 
 def background(work: Callable[[], T]) -> Future[T]:
@@ -208,7 +213,7 @@ class Cluster(Broker):
         for name in names:
             os.kill(self.node(name)["pid"], signal.SIGKILL)
         try:
-            until(lambda: not any(self._listens(name) for name in names))
+            until(lambda: not any(listens(self.node(name)["client"]) for name in names))
             yield
         finally:
             for name in names:
@@ -219,10 +224,6 @@ class Cluster(Broker):
             for name in names:
                 with self.client(servers=self.node(name)["client"], timeout=PATIENCE) as client:
                     client.publish("ready", name)
-
-    def _listens(self, name: str) -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", int(self.node(name)["client"].rpartition(":")[2]))) == 0
 
     def close(self) -> None:
         for process in self._restarted:

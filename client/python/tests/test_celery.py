@@ -18,6 +18,7 @@ import pytest
 from celery import Celery, chord
 from celery.exceptions import TaskRevokedError
 from kombu.common import Broadcast
+from kombu.exceptions import OperationalError
 from support import PATIENCE, Proxy, cli, issue, numbers, program, running, settled, until
 from test_guides import blocks_of
 
@@ -44,7 +45,8 @@ class Site:
         self.app = celery_app.create(self.folder)
 
     def start(self, *arguments: str) -> subprocess.Popen[bytes]:
-        env = os.environ | {"CELERY_TEST_FOLDER": str(self.folder), "PYTHONPATH": str(Path(__file__).parent)}
+        path = f"{Path(__file__).parent}:{os.environ.get('PYTHONPATH', '')}"  # It may choose an older Celery.
+        env = os.environ | {"CELERY_TEST_FOLDER": str(self.folder), "PYTHONPATH": path}
         command = [sys.executable, "-m", "celery", "--app", "celery_app", "--quiet", *arguments]
         process = subprocess.Popen(command, env=env, cwd=self.folder, start_new_session=True)
         self._stack.callback(kill, process)
@@ -297,6 +299,85 @@ def test_prefetched_tasks_wait_for_the_end_of_an_outage(site: Site, waxwing: Cli
     settled(waxwing, site.queue)
     result_of(site.send("add", 1, 1))
     assert sorted(site.notes()) == sorted(["long", *names])
+
+
+@pytest.mark.parametrize("task", ["hold_late", "retry_late"])
+@pytest.mark.parametrize("pool", [*POOLS, "solo"])
+def test_a_late_task_that_cannot_send_in_an_outage_runs_again(site: Site, proxy: Proxy, pool: str, task: str) -> None:
+    (site.app.tasks[task].s("first") | site.app.tasks["note"].si("last")).delay()
+    options = {"discovery": False, "timeout": 3, "max_retries": 0}
+    url = f"waxwing://{proxy.address}/{site.name}"
+    site.configure(broker_url=url, broker_transport_options=options, task_publish_retry=False)
+    site.worker(pool)
+    until(site.notes)
+
+    proxy.down = True
+    proxy.cut()
+    (site.folder / "go").touch()
+    until((site.folder / "ended").exists)
+
+    proxy.down = False
+    until(lambda: "last" in site.notes())
+
+
+@pytest.mark.parametrize(("timeout", "runs"), [(4, 2), (600, 1)])
+def test_only_a_long_outage_drops_a_late_outcome(
+    site: Site, waxwing: Client, proxy: Proxy, timeout: int, runs: int
+) -> None:
+    task = site.send("hold_late", "one")
+    options = {"discovery": False, "timeout": timeout}
+    site.configure(broker_url=f"waxwing://{proxy.address}/{site.name}", broker_transport_options=options)
+    site.worker("threads")
+    until(site.notes)
+
+    # The broker takes the task back after 5 s.
+    proxy.down = True
+    proxy.cut()
+    until(lambda: waxwing.describe_group(site.queue).in_flight == 0)
+    (site.folder / "go").touch()
+    result_of(task)
+    until((site.folder / "ended").exists)
+
+    proxy.down = False
+    settled(waxwing, site.queue)
+    assert len(site.notes()) == runs
+
+
+@pytest.mark.parametrize("acks_late", [False, True])
+def test_solo_acknowledges_a_task_before_the_next(site: Site, waxwing: Client, acks_late: bool) -> None:
+    site.configure(task_acks_late=acks_late)
+    for name in "abc":
+        site.send("note", name)
+    site.send("crash")
+
+    site.worker("solo").wait(PATIENCE)
+    assert (site.notes(), waxwing.describe_group(site.queue).pending) == (["a", "b", "c"], 1)
+
+
+def test_solo_starts_no_task_after_sigterm(site: Site, waxwing: Client) -> None:
+    for name in "abcd":
+        site.send("hold", name)
+    worker = site.worker("solo")
+    until(site.notes)
+
+    worker.terminate()
+    (site.folder / "go").touch()
+    assert worker.wait(PATIENCE) == 0
+    assert (site.notes(), waxwing.describe_group(site.queue).pending) == (["a"], 3)
+
+
+def test_a_sender_does_not_wait_for_its_timeout_at_closed_ports(
+    site: Site, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    options = {"discovery": False, "timeout": 3600}
+    site.configure(broker_url=f"waxwing://{proxy.address}/{site.name}", broker_transport_options=options)
+    site.send("add", 1, 1)
+
+    proxy.close()
+    until(lambda: "cannot connect" in caplog.text)
+    for countdown in None, 10:
+        with pytest.raises(OperationalError, match=proxy.address):
+            site.send("add", 1, 1, countdown=countdown)
 
 
 def test_a_cold_shutdown_gives_the_running_task_back(site: Site, waxwing: Client) -> None:

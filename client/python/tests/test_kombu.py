@@ -136,6 +136,8 @@ def test_a_message_arrives_as_it_was_sent(connection: Connection) -> None:
     inbox = Inbox(connection, Queue("q"))
     message = inbox.next()
     assert (message.body, message.headers, message.properties["correlation_id"]) == (b"\x00\xff", headers, "7")
+    assert message.properties["priority"] == 0
+    assert message.delivery_info.keys() == {"consumer_tag", "delivery_tag", "exchange", "redelivered", "routing_key"}
     assert inbox.next().payload == {"text": "ü"}
 
 

@@ -81,6 +81,8 @@ class Engine:
         self._fences: dict[str, Fields] = {}  # FENCE statements, by the ID of the replaced cluster.
         self._dialing: asyncio.Task[None] | None = None
         self._failures = 0
+        self._skip_pause = False  # A caller waits for the result of the next round.
+        self._closed_rounds = 0  # How many rounds have found all ports closed.
         self._outage = Outage()
         self._connected_at: float | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -190,7 +192,9 @@ class Engine:
         while not self._is_current():
             # The first pauses are short, because a member of a group has only 5 s to come back.
             if self._failures:
-                await asyncio.sleep(backoff(self._failures, 1 if self._failures < 12 else 5))
+                pause = backoff(self._failures, 1 if self._failures < 12 else 5)
+                await self.changed.wait(lambda: self._skip_pause, pause)
+            self._skip_pause = False
             self._failures += 1
 
             self._reload()
@@ -211,6 +215,9 @@ class Engine:
             return None
 
         self._outage.lasts(self.problem, attempts.has_refusals)
+        if attempts.all_ports_closed:
+            self._closed_rounds += 1
+            self.changed.notify()
 
         # If TLS has worked before, a renewed certificate may repair it.
         return attempts.refusal(tls_is_final=self._connected_at is None)
@@ -394,6 +401,24 @@ class Engine:
             self.dial()
             await self.changed.wait(lambda: self.connection or self.refusal or self.closed, deadline - monotonic())
         return self.connection if monotonic() < deadline else None
+
+    async def require_connection(self, timeout: float, closed_timeout: float) -> None:
+        """Raises unless there is a connection in time. `closed_timeout` applies while all ports are closed."""
+        deadline = self.deadline(timeout)
+        await self.connected(min(deadline, self.deadline(closed_timeout)))
+        if self.connection:
+            return
+
+        # Only a new round counts, because a broker may have come back during the pause.
+        before = self._closed_rounds
+        self._skip_pause = True
+        self.changed.notify()
+        await self.changed.wait(
+            lambda: self.connection or self.refusal or self.closed or self._closed_rounds > before,
+            deadline - monotonic(),
+        )
+        if not self.connection:
+            raise self.give_up("connect")
 
     async def call(
         self,

@@ -1,6 +1,7 @@
 """One round of attempts to connect. See MEMBERS in PROTOCOL.md."""
 
 import asyncio
+import errno
 import itertools
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
@@ -15,6 +16,9 @@ _STAGGER_SECONDS = 0.25
 
 # After a failover, the configured names lead to the new cluster, while the learned ones still lead to the old one.
 _HEAD_START_SECONDS = 1
+
+# Nothing listens at such an address. The last ones come from IPv6 addresses on a machine that has only IPv4.
+_CLOSED_ERRORS = errno.ECONNREFUSED, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENETUNREACH
 
 
 class Round:
@@ -33,6 +37,7 @@ class Round:
         on_problem: Callable[[str], None],
     ) -> None:
         self.connected = False
+        self.all_ports_closed = True  # No attempt has failed for another reason.
         self._configured = configured
         self._learned = learned
         self._look_up = look_up
@@ -153,6 +158,8 @@ class Round:
         self._changed.set()
 
     def _note(self, server: Server, error: Exception) -> None:
+        self.all_ports_closed &= isinstance(error, OSError) and error.errno in _CLOSED_ERRORS
+
         problem = f"{server[0]}:{server[1]}: {str(error) or 'no answer'}"
         if isinstance(error, RefusedError) and not error.retryable:
             self._refusals[server] = RefusedError(problem, error.code)

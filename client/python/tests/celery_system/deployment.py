@@ -1,10 +1,12 @@
 """Three nodes with the topics and the policy of the guide, and real workers that have only the rights shown there."""
 
+import json
 import os
 import re
 import signal
 import subprocess
 import sys
+from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -14,13 +16,6 @@ from support import PATIENCE, Cluster, cli, issue, settled, until
 
 GUIDE = Path(__file__).parents[4] / "docs/guides/celery.md"
 QUEUE = "celery.queue.celery"
-
-SECOND_QUEUE = """
-topics:
-  celery.queue.mail: {queue: true}
-groups:
-  celery.queue.mail: {topics: [celery.queue.mail], dead_letter: celery.dead}
-"""
 
 # The test itself watches the cluster with the identity of 'waxwing dev'. Celery never gets that certificate.
 OBSERVER = """  - identity: %s
@@ -42,7 +37,7 @@ class Run(NamedTuple):
 class Deployment:
     """`web` and `monitor` are the application with these identities. Closing the stack ends all processes."""
 
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, queues: Iterable[str] = ("mail",)) -> None:
         self._stack = stack
         self._folder = folder
         self._workers: dict[str, subprocess.Popen[bytes]] = {}
@@ -52,15 +47,15 @@ class Deployment:
         self.cluster = stack.enter_context(Cluster())
         self.observer = stack.enter_context(self.cluster.client(timeout=PATIENCE))
         self.observer.create_topic("ready")  # Cluster.killed publishes to it.
-        self._follow_guide()
+        self._follow_guide([f"celery.queue.{queue}" for queue in queues])
 
-        self._url = ";".join(f"waxwing://{node['client']}" for node in self.cluster.nodes)
-        self.web = stack.enter_context(shop.create(folder, self._url, "web"))
-        self.monitor = stack.enter_context(shop.create(folder, self._url, "monitor"))
+        self.url = ";".join(f"waxwing://{node['client']}" for node in self.cluster.nodes)
+        self.web = stack.enter_context(shop.create(folder, self.url, "web"))
+        self.monitor = stack.enter_context(shop.create(folder, self.url, "monitor"))
         stack.callback(self.web.pool.force_close_all)
         stack.callback(self.monitor.pool.force_close_all)
 
-    def _follow_guide(self) -> None:
+    def _follow_guide(self, queues: list[str]) -> None:
         topics, policy = re.findall(r"```yaml\n(.*?)```", GUIDE.read_text(), re.DOTALL)
         observer = self.observer.connect().identity
         domain = observer.split("/")[2]
@@ -69,20 +64,31 @@ class Deployment:
         file.write_text(policy.replace("example.org", domain) + OBSERVER % observer)
         cli(self.cluster, "policy", "apply", "-f", file, "--yes")
 
-        ops = issue(self.cluster, "ops", self._folder, "--id", f"spiffe://{domain}/ops/ada")
-        for document in topics, SECOND_QUEUE:
+        further = {
+            "topics": {queue: {"queue": True} for queue in queues},
+            "groups": {queue: {"topics": [queue], "dead_letter": "celery.dead"} for queue in queues},
+        }
+        issue(self.cluster, "ops", self._folder, "--id", f"spiffe://{domain}/ops/ada")
+        for document in topics, json.dumps(further):
             file.write_text(document)
-            cli(self.cluster, "apply", "-f", file, "--yes", f"--cert={ops['cert']!s}", f"--key={ops['key']!s}")
+            self.operate("apply", "-f", file, "--yes")
 
         for identity in "web", "worker", "monitor":
             issue(self.cluster, identity, self._folder)
+
+    def operate(self, *arguments: str | Path) -> str:
+        """Runs a command as the guide's operator."""
+        return cli(self.cluster, *arguments, f"--cert={self._folder}/ops.crt", f"--key={self._folder}/ops.key")
+
+    def settings_of(self, identity: str) -> dict[str, Any]:
+        return shop.broker_settings(self._folder, self.url, identity)
 
     def start_worker(self, name: str, pool: str, concurrency: int, prefetch: int = 4) -> subprocess.Popen[bytes]:
         """Starts a worker, and waits until it answers. `prefetch` is for each of its processes or threads."""
         command = [sys.executable, "-m", "celery", "--quiet", "--app=shop:application", "worker", "--task-events"]
         command += [f"--hostname=celery@{name}", "--queues=celery,mail"]
         command += [f"--pool={pool}", f"--concurrency={concurrency}", f"--prefetch-multiplier={prefetch}"]
-        env = os.environ | {"SHOP_FOLDER": str(self._folder), "SHOP_URL": self._url}
+        env = os.environ | {"SHOP_FOLDER": str(self._folder), "SHOP_URL": self.url}
 
         worker = subprocess.Popen(command, cwd=Path(__file__).parent, env=env, start_new_session=True)
         self._stack.callback(kill, worker)

@@ -8,16 +8,15 @@ from typing import Any
 from celery import Celery
 
 
+def broker_settings(folder: Path, url: str, identity: str) -> dict[str, Any]:
+    files = {"cert": f"{folder}/{identity}.crt", "key": f"{folder}/{identity}.key", "ca": f"{folder}/roots.crt"}
+    return {"broker_transport": "waxwing_mq.kombu:Transport", "broker_url": url, "broker_transport_options": files}
+
+
 def create(folder: Path, url: str, identity: str) -> Celery:
     """Returns the application for an identity. The folder has the certificates, the journal and the results."""
     app = Celery("shop", backend=f"file://{folder}/results", set_as_current=False)
-    app.conf.broker_transport = "waxwing_mq.kombu:Transport"
-    app.conf.broker_url = url
-    app.conf.broker_transport_options = {
-        "cert": f"{folder}/{identity}.crt",
-        "key": f"{folder}/{identity}.key",
-        "ca": f"{folder}/roots.crt",
-    }
+    app.conf.update(broker_settings(folder, url, identity))
     app.conf.task_routes = {"mail": {"queue": "mail"}}
 
     def note(task: Any, name: str) -> str:

@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 from celery import chord
 from deployment import QUEUE, Deployment, kill
+from kombu.connection import Connection
 from kombu.exceptions import OperationalError
-from support import PATIENCE, background, until
+from support import PATIENCE, background, output_of, until
 
 from waxwing_mq import DeniedError
 
@@ -133,6 +134,32 @@ def test_the_task_of_a_killed_pool_process_returns(site: Deployment) -> None:
     assert result.get(PATIENCE) == "victim"
     site.await_empty_queue()
     assert site.started() == ["bystander", "victim", "victim"]
+
+
+def test_new_processes_send_at_their_first_attempt_beside_a_frozen_follower(site: Deployment) -> None:
+    follower = min({node["id"] for node in site.cluster.nodes} - {site.cluster.leader()})
+    source = f"""
+        import celery
+        app = celery.Celery()
+        app.conf.update({site.settings_of("web")})
+        app.send_task("note", retry=False)
+    """
+
+    # Each process begins with a random address.
+    with site.cluster.frozen(follower):
+        for _ in range(8):
+            output_of(source)
+
+
+def test_the_operator_replays_a_dead_task(site: Deployment) -> None:
+    result = site.send("note", "revived")
+    with Connection(site.url, transport_options=site.settings_of("worker")["broker_transport_options"]) as connection:
+        connection.channel().basic_get("celery").reject()
+    until(lambda: site.observer.describe_topic("celery.dead").records)
+
+    site.operate("dlq", "replay", QUEUE)
+    site.start_worker("only", "solo", concurrency=1)
+    assert result.get(PATIENCE) == "revived"
 
 
 def test_a_worker_and_its_job_outlast_a_lost_majority(site: Deployment) -> None:

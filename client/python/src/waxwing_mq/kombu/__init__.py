@@ -6,13 +6,17 @@
 Once this package is imported, kombu also knows the scheme `waxwing://` by itself.
 """
 
-from celery.signals import task_received
+from celery.signals import beat_init, task_received, worker_init, worker_process_init
 from kombu.transport import TRANSPORT_ALIASES
 
 from ._guard import guard_request
+from ._patience import note_worker
 from ._transport import Transport
 
 __all__ = ["Transport"]
 
 TRANSPORT_ALIASES["waxwing"] = "waxwing_mq.kombu:Transport"
 task_received.connect(guard_request)
+worker_init.connect(note_worker)
+worker_process_init.connect(note_worker)
+beat_init.connect(note_worker)

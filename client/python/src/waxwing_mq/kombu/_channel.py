@@ -9,6 +9,7 @@ import re
 import time
 import uuid
 from collections import deque
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from kombu.exceptions import ChannelError
@@ -52,12 +53,13 @@ class Reader:
     """What AMQP calls a consumer: it passes the messages of one queue to a callback."""
 
     def __init__(
-        self, channel: Channel, name: str, queue: SharedQueue | PrivateQueue, callback: Any, no_ack: bool
+        self, channel: Channel, tag: str, name: str, queue: SharedQueue | PrivateQueue, callback: Any, no_ack: bool
     ) -> None:
         self.channel = channel
         self.name = name
         self.queue = queue
         self._served_at = 0.0
+        self._tag = tag
         self._callback = callback
         self._no_ack = no_ack
         self._waiting: deque[tuple[Received, float]] = deque()  # With the value for `peek`.
@@ -91,7 +93,7 @@ class Reader:
             return
 
         self._served_at = monotonic()
-        message = self.channel.message_of(received, self._no_ack)
+        message = self.channel.message_of(received, self._no_ack, consumer_tag=self._tag)
         if message:
             self._callback(message)
 
@@ -110,6 +112,7 @@ class Channel(base.StdChannel):
         self.channel_id = channel_id
         self.readers: dict[str, Reader] = {}  # By consumer tag.
         self.wake = transport.wake
+        self.runs_tasks = False  # A delivery runs a whole task, as with Celery's solo pool.
         self._transport = transport
         self._pid = os.getpid()
         self._prefetch = Prefetch(self.wake)
@@ -255,8 +258,12 @@ class Channel(base.StdChannel):
         if priority:
             raise unsupported(f"priorities, such as {priority!r}", "give urgent tasks a queue of their own")
 
+        properties = dict(properties or {})
+        if priority is not None:
+            properties["priority"] = priority
+
         data = body.encode() if isinstance(body, str) else body
-        return Envelope(data, content_type, content_encoding, headers or {}, properties or {})
+        return Envelope(data, content_type, content_encoding, headers or {}, properties)
 
     def basic_publish(
         self,
@@ -299,7 +306,7 @@ class Channel(base.StdChannel):
             source.engine.submit(source.open()).result()
 
         tag = consumer_tag or str(uuid.uuid4())
-        self.readers[tag] = Reader(self, queue, source, callback, no_ack)
+        self.readers[tag] = Reader(self, tag, queue, source, callback, no_ack)
         self.wake()
         return tag
 
@@ -313,26 +320,27 @@ class Channel(base.StdChannel):
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Message | None:
         private = self._transport.private.get(queue)
         while True:
-            received = private.take() if private else self._fetch(queue)
+            received, left = (private.take(), private.size()) if private else self._fetch(queue)
             if not received:
                 return None
 
-            message = self.message_of(received, no_ack)
+            message = self.message_of(received, no_ack, message_count=left)
             if message:
                 return message
 
-    def _fetch(self, queue: str) -> Received | None:
+    def _fetch(self, queue: str) -> tuple[Received | None, int]:
+        """Returns the next message, and about how many wait behind it."""
         if queue in self._getters:
             self._getters[queue].flush()  # A message that was just requeued must count as waiting.
-        wait = _GET_SECONDS if self._describe(queue).message_count else 0
+        waiting = self._describe(queue).message_count
 
         if queue not in self._getters:
             group = self._namespace.queue_topic(queue)
             self._getters[queue] = self._namespace.client.open_consumer(group, time_limit=math.inf)
-        jobs = self._getters[queue].fetch(1, wait)
-        return received_of(jobs[0]) if jobs else None
+        jobs = self._getters[queue].fetch(1, _GET_SECONDS if waiting else 0)
+        return received_of(jobs[0]) if jobs else None, max(waiting - 1, 0)
 
-    def message_of(self, received: Received, no_ack: bool) -> Message | None:
+    def message_of(self, received: Received, no_ack: bool, **delivery_info: Any) -> Message | None:
         """Returns the message for the program. A record of another format is rejected, so that it stops no worker."""
         envelope = received.envelope
         if not envelope:
@@ -352,7 +360,7 @@ class Channel(base.StdChannel):
             envelope.body,
             channel=self,
             delivery_tag=tag,
-            delivery_info={**route, "redelivered": received.redelivered},
+            delivery_info={**delivery_info, **route, "delivery_tag": tag, "redelivered": received.redelivered},
             content_type=envelope.content_type,
             content_encoding=envelope.content_encoding,
             headers=envelope.headers,
@@ -380,6 +388,19 @@ class Channel(base.StdChannel):
             received = self._unacked.pop(tag, None)
             if received:
                 received.settle(outcome)
+
+    def received(self, delivery_tag: int) -> Received | None:
+        """Returns a message that is not settled yet."""
+        return self._unacked.get(delivery_tag)
+
+    def settle_if_open(self, delivery_tag: int, outcome: Outcome) -> None:
+        """Only the first outcome of a message counts."""
+        with suppress(ConnectionError):
+            self._settle([delivery_tag], outcome)
+
+    def await_outcomes(self) -> None:
+        for member in self._prefetch.members.copy():
+            member.await_outcomes()
 
     def release_if_lost(self, delivery_tag: int) -> bool:
         """Gives a message back if it may have gone to another consumer. Returns whether the caller must drop it."""

@@ -1,23 +1,29 @@
-"""Keeps a Celery worker from starting a prefetched task that another worker may have by now.
+"""Does for a Celery worker what a connection error does with RabbitMQ, and passes its outcomes on without delay.
 
-Celery discards such tasks after a connection error. It sees none here, because it would also give up the running ones.
+After such an error, Celery discards its prefetched tasks, and its outcomes are lost. It sees none here, because it
+would also give up the running tasks.
 """
 
 import os
 import weakref
 from typing import Any
 
-from celery.exceptions import TaskRevokedError
+from celery.concurrency import solo
+from celery.exceptions import Reject, TaskRevokedError
+from kombu.exceptions import OperationalError
 
 from ._channel import Channel
 
 
 def guard_request(sender: Any, request: Any, **_: Any) -> None:
-    """Handles Celery's signal `task_received`. It puts a check before the two methods that start a task."""
+    """Handles Celery's signal `task_received`. It wraps the methods that start and end a task."""
     if isinstance(request.message.channel, Channel):
         guard = _Guard(sender, request)
         request.execute_using_pool = guard.execute_using_pool
         request.on_accepted = guard.on_accepted
+        request.on_failure = guard.on_failure
+        request.acknowledge = guard.acknowledge
+        request.reject = guard.reject
 
 
 class _Guard:
@@ -25,18 +31,31 @@ class _Guard:
         self._consumer = consumer
         self._request: Any = weakref.ref(request)  # A cycle would keep the task's arguments in memory.
         self._class = type(request)
+        self._tag: int = request.message.delivery_tag
+
+        self._channel: Channel = request.message.channel
+        self._channel.runs_tasks = isinstance(consumer.pool, solo.TaskPool)
+
+        received = self._channel.received(self._tag)
+        self._slot = received.slot if received else None
+        if self._slot:
+            self._slot.acks_late = request.task.acks_late
 
     def execute_using_pool(self, pool: Any, **options: Any) -> Any:
-        """With prefork, a task waits before this call."""
+        """With prefork, a task waits before this call. With solo, it runs within it."""
         discarded = self._discard_if_lost()
         if not discarded:
-            return self._class.execute_using_pool(self._request(), pool, **options)
+            result = self._class.execute_using_pool(self._request(), pool, **options)
+            if self._channel.runs_tasks:
+                self._pass_ack_on()
+                self._channel.await_outcomes()
+            return result
 
         # Releasing starts the next task. If that happened at once, many lost tasks would overflow the stack.
         semaphore = self._consumer.controller.semaphore
         if semaphore:
             self._consumer.call_soon(semaphore.release)
-            self._request().message.channel.wake()  # Otherwise the event loop would sleep first.
+            self._channel.wake()  # Otherwise the event loop would sleep first.
         return None
 
     def on_accepted(self, pid: int, time_accepted: float) -> None:
@@ -48,9 +67,39 @@ class _Guard:
 
         self._class.on_accepted(self._request(), pid, time_accepted)
 
+    def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
+        """Gives back a task whose send has failed in an outage, even if the worker has reconnected since."""
+        error = getattr(exc_info.exception, "exc", exc_info.exception)  # The pool wraps it with its traceback.
+        if isinstance(error, Reject):  # That is how `retry` fails.
+            error = error.reason
+
+        if isinstance(error, OperationalError) and self._slot and self._slot.saw_outage:
+            self._channel.settle_if_open(self._tag, "release")
+        return self._class.on_failure(self._request(), exc_info, *arguments, **options)
+
+    def acknowledge(self) -> None:
+        """Celery leaves outcomes to its event loop, which sleeps on for seconds before release 5.7."""
+        self._class.acknowledge(self._request())
+
+        # As with RabbitMQ, solo acknowledges every task only after it has run.
+        if not self._channel.runs_tasks:
+            self._pass_ack_on()
+
+    def reject(self, requeue: bool = False) -> None:
+        request = self._request()
+        was_open = not request.acknowledged
+        self._class.reject(request, requeue)
+
+        if was_open and request.acknowledged:
+            self._channel.settle_if_open(self._tag, "requeue" if requeue else "reject")
+
+    def _pass_ack_on(self) -> None:
+        if self._request().acknowledged:
+            self._channel.settle_if_open(self._tag, "ack")
+
     def _discard_if_lost(self) -> bool:
         request = self._request()
-        released: bool = request.message.channel.release_if_lost(request.message.delivery_tag)
+        released = self._channel.release_if_lost(self._tag)
         if released:
             self._consumer.controller.state.task_ready(request)
         return released

@@ -17,6 +17,7 @@ from .._process import Core
 from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError, WaxwingError
 from ..records import Record
 from ._envelope import Envelope
+from ._patience import require_open_port
 from ._settings import unsupported
 from ._table import Table
 
@@ -91,6 +92,7 @@ class Namespace:
 
     def _exists(self, topic: str) -> bool:
         if topic not in self._existing:
+            require_open_port(self.engine)
             with suppress(NotFoundError):
                 self.client.describe_topic(topic)
                 self._existing.add(topic)
@@ -155,6 +157,7 @@ class Namespace:
 
     def bindings(self) -> set[Binding]:
         """Returns the bindings of all shared queues. It asks the cluster, so that no new binding misses a message."""
+        require_open_port(self.engine)
         self.engine.submit(self._bindings.refresh(self.engine)).result()
         rows = (key.split("\t", 3) for key in list(self._bindings.entries))
         stored = {Binding(*row) for row in rows if len(row) == 4}
@@ -201,6 +204,7 @@ class Namespace:
             self._send_unconfirmed(envelope)
             return
 
+        require_open_port(self.engine)
         topics = self._route(envelope)
         if not topics:
             text = f"no queue takes routing key {envelope.routing_key!r} of exchange {envelope.exchange!r}"

@@ -12,9 +12,12 @@ from typing import Literal, NamedTuple
 from .. import _wire as wire
 from .._consumer import Job
 from .._engine import Engine
+from .._log import log
 from .._member import _ACK, _NACK, _REJECT, _RELEASE, ConsumeOptions, Member
+from .._native import monotonic
 from .._wire import Fields
 from .._worker import LEAVE_SECONDS, Slot
+from ..errors import Failure
 from ..records import Delivery, Message
 from ._envelope import Envelope
 
@@ -27,6 +30,13 @@ _PREFETCH_MAX = 10_000  # The protocol's limit for the records of one member.
 _TURN_SECONDS = 0.25  # How long a free place waits for the queue whose turn it is.
 
 
+class Prefetched(Slot[Delivery]):
+    """The slot of a record that counts against the prefetch limit."""
+
+    acks_late = False  # It is a task whose outcome also says that it has sent its next steps.
+    saw_outage = False  # The member was without its group at some time since the delivery.
+
+
 class Received(NamedTuple):
     """A record from a shared or a private queue."""
 
@@ -35,6 +45,7 @@ class Received(NamedTuple):
     redelivered: bool
     settle: Callable[[Outcome], None]  # Any thread may call it, once. It does not wait.
     may_be_lost: Callable[[], bool] = lambda: False  # Whether the broker may give the record to another consumer.
+    slot: Prefetched | None = None
 
 
 def received_of(job: Job) -> Received:
@@ -98,19 +109,21 @@ class Prefetch:
 class SharedQueue(Member):
     """A member without handlers. Each record that counts as prefetched has a slot, so its lease is extended.
 
-    Only `take`, `_may_be_lost`, `cancel` and `close` are for other threads than the engine's.
+    Only `take`, `_may_be_lost`, `await_outcomes`, `cancel` and `close` are for other threads than the engine's.
     """
 
     def __init__(self, engine: Engine, group: str, prefetch: Prefetch) -> None:
         super().__init__(engine, group, ConsumeOptions(time_limit=math.inf, window=_PREFETCH_MAX))
-        self.taken: set[Slot[Delivery]] = set()
+        self.taken: set[Prefetched] = set()
         self.cancelled = False
         self.passed_over = False  # It had to give records back, so more are probably waiting in the broker.
         self._prefetch = prefetch
-        self._started: deque[tuple[Slot[Delivery], Delivery]] = deque()  # The records that wait for `take`.
+        self._started: deque[tuple[Prefetched, Delivery]] = deque()  # The records that wait for `take`.
         self._turn: asyncio.TimerHandle | None = None
         self._in_doubt: set[Delivery] = set()  # These were delivered before the last rejoin.
         self._demand = 0  # What the broker was told last.
+        self._detached_at: float | None = None  # When the current outage was noticed.
+        self._deferred: dict[Prefetched, Outcome] = {}  # The outcomes of late tasks that have ended during it.
 
     async def open(self) -> None:
         self._prefetch.members.append(self)
@@ -127,16 +140,45 @@ class SharedQueue(Member):
             return None
 
         settle = partial(self.engine.soon, self._settle, slot)
-        return Received(job, Envelope.of(job), job.attempt > 1, settle, partial(self._may_be_lost, slot))
+        return Received(job, Envelope.of(job), job.attempt > 1, settle, partial(self._may_be_lost, slot), slot)
 
-    def _may_be_lost(self, slot: Slot[Delivery]) -> bool:
+    def _may_be_lost(self, slot: Prefetched) -> bool:
         job = slot.job
         return not self.accepted or not job or job in self._in_doubt or job.lease_lost
 
     def detach(self) -> None:
         # Only a new delivery ends the doubt. Release 0.1.0 also extends a record that another member has finished.
         self._in_doubt = {slot.job for slot in self.taken if slot.job}
+        for slot in self.taken:
+            slot.saw_outage = True
+        self._detached_at = self._detached_at or monotonic()
+
         super().detach()
+        self.signal.notify()
+
+    def on_accepted(self, answer: Fields) -> None:
+        """Drops the deferred outcomes if their tasks may have failed to send something. These tasks then run again."""
+        # A send fails after the whole timeout, but the member may have noticed the outage later than the sender.
+        was_long = self._detached_at and monotonic() - self._detached_at >= self.engine.config.timeout / 2
+        self._detached_at = None
+        if was_long and self._deferred:
+            log.warning("%s: %d tasks have ended during the outage, and run again", self.what, len(self._deferred))
+
+        while self._deferred:
+            slot, outcome = self._deferred.popitem()
+            self._settle(slot, "release" if was_long else outcome)
+        super().on_accepted(answer)
+
+    def await_outcomes(self) -> None:
+        """Waits until the outcomes so far are stored, or the connection is lost. No task starts without that anyway."""
+        stored = self.signal.wait(lambda: not self.accepted or not self._has_outcomes(), self.engine.config.timeout)
+        self.engine.submit(stored).result()
+
+    def _has_outcomes(self) -> bool:
+        return bool(self._deferred or self._outbox or self._in_flight)
+
+    def on_final_answer(self, items: list[Fields], answer: Fields | Failure) -> None:
+        self.signal.notify()
 
     def cancel(self) -> None:
         """Takes no more records. Those that the program has keep their leases, as during a warm shutdown."""
@@ -159,7 +201,7 @@ class SharedQueue(Member):
             self.request_stop()
 
     def start_next(self) -> None:
-        slot: Slot[Delivery] = Slot()
+        slot = Prefetched()
         job = self._take(slot)
         assert job
         self.slots.append(slot)
@@ -180,9 +222,12 @@ class SharedQueue(Member):
         self._turn = None
         self.passed_over = False
 
-    def _settle(self, slot: Slot[Delivery], outcome: Outcome) -> None:
+    def _settle(self, slot: Prefetched, outcome: Outcome) -> None:
         job = slot.job
         if not job:
+            return
+        if slot.acks_late and not self.accepted and outcome != "release":
+            self._deferred[slot] = outcome
             return
 
         with self.lock:
@@ -200,7 +245,7 @@ class SharedQueue(Member):
         self._prefetch.fill()
         self._stop_if_done()
 
-    def _drop_locked(self, slot: Slot[Delivery]) -> None:
+    def _drop_locked(self, slot: Prefetched) -> None:
         if slot.job:
             self._in_doubt.discard(slot.job)
         slot.job = None
@@ -268,11 +313,11 @@ class SharedQueue(Member):
         self.cancelled = True
         with self.lock:
             self.queue.clear()
-            for slot in list(self.taken):
+            for slot in self.taken - self._deferred.keys():
                 self._drop_locked(slot)
 
         # A task whose ack is lost runs again, so it is worth waiting for the end of an election.
-        await self.signal.wait(lambda: self.ended or not (self._outbox or self._in_flight), self.engine.config.timeout)
+        await self.signal.wait(lambda: self.ended or not self._has_outcomes(), self.engine.config.timeout)
 
     def end(self, error: BaseException | None) -> None:
         super().end(error)

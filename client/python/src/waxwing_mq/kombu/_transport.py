@@ -21,6 +21,7 @@ from .._signal import Signal
 from ..errors import RefusedError, UnavailableError, UnknownOutcomeError
 from ._channel import EXCHANGE_TYPES, Channel, Reader
 from ._namespace import Namespace
+from ._patience import connect
 from ._private import PrivateQueue
 from ._settings import settings_of, with_paths_as_text
 
@@ -96,13 +97,11 @@ class Transport(base.Transport):
         name, options = settings_of(settings)
         namespace = _namespaces.acquire(self, name, options)
 
-        engine = namespace.engine
-        deadline = engine.deadline(min(settings.connect_timeout or engine.config.timeout, engine.config.timeout))
-        connection = engine.submit(engine.connected(deadline)).result()
-        if not connection:
-            error = engine.give_up("connect")
+        try:
+            connect(namespace.engine, settings.connect_timeout)
+        except BaseException:
             _namespaces.release(self)
-            raise error
+            raise
 
         self._namespace = namespace
         return self
@@ -204,7 +203,10 @@ class Transport(base.Transport):
                 if not reader:
                     has_more = False
                     break
+
                 reader.deliver()
+                if reader.channel.runs_tasks:  # The worker must look for a shutdown before each task.
+                    break
         finally:
             if has_more:
                 self.wake()

@@ -1,0 +1,39 @@
+"""The application that runs on both brokers. Each workflow stops at a gate, and must send tasks after it."""
+
+import json
+import os
+import time
+from pathlib import Path
+from typing import Any
+
+from celery import Celery
+
+
+def create(folder: Path, settings: dict[str, Any]) -> Celery:
+    """Tasks report their progress by files in the folder, such as `NAME.finished`."""
+    app = Celery("workflows", backend=f"file://{folder}/results", set_as_current=False)
+    app.conf.update(settings)
+
+    def step(name: str) -> None:
+        (folder / f"{name}.started").touch()
+        while not (folder / "gate").exists():
+            time.sleep(0.2)
+
+    def mark(task: Any, file: str) -> None:
+        (folder / file).write_text(json.dumps(task.request.delivery_info))
+
+    def retry(task: Any, name: str) -> None:
+        step(name)
+        if task.request.retries < 2:
+            raise task.retry(countdown=0.5)
+        mark(task, f"{name}.finished")
+
+    app.task(step, name="step", shared=False)
+    app.task(mark, name="mark", bind=True, shared=False)
+    app.task(retry, name="retry", bind=True, shared=False)
+    return app
+
+
+if "WORKFLOWS_FOLDER" in os.environ:  # This is a worker.
+    application = create(Path(os.environ["WORKFLOWS_FOLDER"]), json.loads(os.environ["WORKFLOWS_SETTINGS"]))
+    application.set_default()
