@@ -83,6 +83,7 @@ class Engine:
         self._failures = 0
         self._skip_pause = False  # A caller waits for the result of the next round.
         self._closed_rounds = 0  # How many rounds have found all ports closed.
+        self._closed_since: float | None = None
         self._outage = Outage()
         self._connected_at: float | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -210,12 +211,16 @@ class Engine:
         """Tries each address. Returns a refusal if waiting cannot help."""
         servers = self._servers
         attempts = Round(servers.configured, servers.learned(), servers.look_up, self._connect, backoff, self._note)
+        began = monotonic()
         await attempts.run()
+
+        is_closed = attempts.all_ports_closed and not attempts.connected
+        self._closed_since = (self._closed_since or began) if is_closed else None
         if attempts.connected:
             return None
 
         self._outage.lasts(self.problem, attempts.has_refusals)
-        if attempts.all_ports_closed:
+        if is_closed:
             self._closed_rounds += 1
             self.changed.notify()
 
@@ -403,9 +408,9 @@ class Engine:
         return self.connection if monotonic() < deadline else None
 
     async def require_connection(self, timeout: float, closed_timeout: float) -> None:
-        """Raises unless there is a connection in time. `closed_timeout` applies while all ports are closed."""
+        """Raises unless there is a connection in time, or once all ports have been closed for `closed_timeout`."""
         deadline = self.deadline(timeout)
-        await self.connected(min(deadline, self.deadline(closed_timeout)))
+        await self.connected(min(deadline, (self._closed_since or monotonic()) + closed_timeout))
         if self.connection:
             return
 

@@ -239,3 +239,27 @@ def test_a_long_job_runs_once(site: Deployment) -> None:
     site.await_empty_queue()
     assert [result.get(PATIENCE) for result in results.values()] == list(results)
     assert site.started() == sorted(results)
+
+
+@pytest.mark.parametrize("module", ["celery.apps.beat", "celery.bin.celery"])
+def test_a_new_process_waits_for_a_restart_and_warns_once(site: Deployment, module: str) -> None:
+    source = f"""
+        import logging, time, celery, {module}
+        from kombu.exceptions import OperationalError
+
+        warnings = []
+        logging.getLogger("waxwing_mq").addFilter(warnings.append)
+        app = celery.Celery()
+        app.conf.update({site.settings_of("web")})
+        app.conf.broker_url = "waxwing://127.0.0.1:1"
+        app.conf.broker_connection_timeout = 8
+
+        began = time.monotonic()
+        try:
+            app.send_task("note")
+        except OperationalError:
+            print(len(warnings), time.monotonic() - began)
+    """
+    warnings, waited = " ".join(output_of(source)).split()
+    assert warnings == "1"
+    assert float(waited) >= (8 if module == "celery.apps.beat" else 3)

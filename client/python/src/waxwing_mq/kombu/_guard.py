@@ -73,7 +73,8 @@ class _Guard:
         if isinstance(error, Reject):  # That is how `retry` fails.
             error = error.reason
 
-        if isinstance(error, OperationalError) and self._slot and self._slot.saw_outage:
+        causes = (error, getattr(error, "__cause__", None), getattr(error, "__context__", None))
+        if any(isinstance(cause, OperationalError) for cause in causes) and self._slot and self._slot.saw_outage:
             self._channel.settle_if_open(self._tag, "release")
         return self._class.on_failure(self._request(), exc_info, *arguments, **options)
 

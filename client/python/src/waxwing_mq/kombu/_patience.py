@@ -1,5 +1,7 @@
 """How long a process waits for the brokers. A web request must fail soon, but a worker that gives up loses work."""
 
+import math
+import sys
 from typing import Any
 
 from celery import current_task
@@ -8,7 +10,8 @@ from .._engine import Engine
 
 _CLOSED_SECONDS = 3  # This covers a quick restart, and leaves time for kombu's own retries.
 
-_is_worker = False
+# With --quiet, Celery may send its signals before it imports the transport.
+_is_worker = "celery.apps.beat" in sys.modules or "celery.apps.worker" in sys.modules
 
 
 def note_worker(**_: Any) -> None:
@@ -25,7 +28,7 @@ def connect(engine: Engine, connect_timeout: float | None) -> None:
     if connect_timeout and not (_is_worker and current_task):
         timeout = min(timeout, connect_timeout)
 
-    engine.submit(engine.require_connection(timeout, timeout if _is_worker else 0)).result()
+    engine.submit(engine.require_connection(timeout, math.inf if _is_worker else _CLOSED_SECONDS)).result()
 
 
 def require_open_port(engine: Engine) -> None:

@@ -34,18 +34,24 @@ class _Namespaces:
     def __init__(self) -> None:
         self._users: weakref.WeakKeyDictionary[Transport, Namespace] = weakref.WeakKeyDictionary()
         self._locks: dict[int, Lock] = {}  # One for each process ID, since a fork may copy a lock that is held.
+        self._unreachable: Namespace | None = None  # It is kept, so that the next attempt continues its outage.
 
     def acquire(self, user: Transport, name: str, options: Options) -> Namespace:
         with self._locks.setdefault(os.getpid(), Lock()):
-            equal = [namespace for namespace in self._users.values() if namespace.settings == (name, options)]
+            known = [*self._users.values(), self._unreachable]
+            equal = [namespace for namespace in known if namespace and namespace.settings == (name, options)]
             self._users[user] = equal[0] if equal else Namespace(name, options)
             return self._users[user]
 
-    def release(self, user: Transport) -> None:
+    def release(self, user: Transport, unreachable: bool = False) -> None:
         """After its last user, a client sends the events that are left, and closes in the background."""
         with self._locks.setdefault(os.getpid(), Lock()):
             namespace = self._users.pop(user, None)
-            is_used = namespace in list(self._users.values())
+            if unreachable:
+                namespace, self._unreachable = self._unreachable, namespace
+            elif namespace is self._unreachable:
+                self._unreachable = None
+            is_used = namespace in [*self._users.values(), self._unreachable]
 
         if namespace and not is_used:
             namespace.client._begin_close(CLOSE_SECONDS)
@@ -99,8 +105,8 @@ class Transport(base.Transport):
 
         try:
             connect(namespace.engine, settings.connect_timeout)
-        except BaseException:
-            _namespaces.release(self)
+        except BaseException as error:
+            _namespaces.release(self, unreachable=isinstance(error, UnavailableError))
             raise
 
         self._namespace = namespace
