@@ -214,6 +214,7 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 	case failKnown:
 		b.outdated = kind == refusedStale // publishAtomic may then build a new batch
 		q.leaveGap(b)
+		q.noteBadRecord(b, m)
 		p.finishLocked(b, b.lastErr)
 	case failUnknown:
 		// The client no longer knows which sequence the broker expects, so the next batches need a new epoch.

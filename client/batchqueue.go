@@ -51,6 +51,7 @@ type batchQueue struct {
 	timer  *time.Timer
 
 	halvedAt time.Time // when a batch was last halved
+	bad      badRecord
 }
 
 func newBatchQueue(t *topicState, num uint32, producerID [16]byte, epoch uint64) *batchQueue {

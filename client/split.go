@@ -29,6 +29,64 @@ func blamesRecord(m *protocol.Error) bool {
 	return m != &errClonedProducer && (m.Code == protocol.CodeInvalid || m.Code == protocol.CodeTooLarge)
 }
 
+// badRecord is the latest record that the broker has refused alone. The broker slows down an identity with many
+// failures, so in a refused batch, the records with the same defect fail without a try of their own.
+type badRecord struct {
+	hasDefect func(r *batch.Record, size int) bool
+	err       error
+	at        time.Time
+}
+
+// badRecordAge is how long a badRecord counts. The topic's settings may change.
+const badRecordAge = time.Second
+
+// noteBadRecord remembers a refused half, if its defect is certain.
+func (q *batchQueue) noteBadRecord(b *pubBatch, m *protocol.Error) {
+	if b.whole == nil || !blamesRecord(m) {
+		return
+	}
+
+	var bad batch.Record
+	records := batch.Records(b.parts[0].Records)
+	records.Next(&bad)
+	badSize := len(b.parts[0].Records)
+
+	switch {
+	case m.Code == protocol.CodeTooLarge:
+		q.bad = badRecord{func(_ *batch.Record, size int) bool { return size >= badSize }, b.lastErr, time.Now()}
+	case bad.Key == nil && bad.TTL == 0 && bad.EventTime.IsZero():
+		q.bad = badRecord{func(r *batch.Record, _ int) bool { return r.Key == nil }, b.lastErr, time.Now()}
+	}
+}
+
+// piece is a range of records in a refused batch.
+type piece struct {
+	count uint32
+	bytes int
+	isBad bool
+}
+
+// piecesOf divides a batch in the middle, and around the records that are known to be bad.
+func (q *batchQueue) piecesOf(part *protocol.PublishBatch) (pieces []piece) {
+	knowsDefect := time.Since(q.bad.at) < badRecordAge
+	records := batch.Records(part.Records)
+
+	var r batch.Record
+	for i := range part.Count {
+		before := len(records.Rest())
+		records.Next(&r)
+		size := before - len(records.Rest())
+
+		isBad := knowsDefect && q.bad.hasDefect(&r, size)
+		if i == 0 || i == part.Count/2 || isBad != pieces[len(pieces)-1].isBad {
+			pieces = append(pieces, piece{isBad: isBad})
+		}
+		pieces[len(pieces)-1].count++
+		pieces[len(pieces)-1].bytes += size
+	}
+	return pieces
+}
+
 // halve replaces a batch that the broker has just refused by its halves, which wait for new sequences.
 func (q *batchQueue) halve(b *pubBatch) {
 	part := &b.parts[0]
@@ -39,28 +97,28 @@ func (q *batchQueue) halve(b *pubBatch) {
 		b.lastErr = nil // it does not apply to every record
 	}
 
-	count := part.Count / 2
-	records := batch.Records(part.Records)
-	var skipped batch.Record
-	for range count {
-		records.Next(&skipped)
-	}
-	middle := len(part.Records) - len(records.Rest())
-
-	newHalf := func(first, count uint32, records []byte) *pubBatch {
-		half := &pubBatch{producer: b.producer, queue: q, created: b.created, whole: whole, first: b.first + first}
+	var halves []*pubBatch
+	var first uint32
+	for _, p := range q.piecesOf(part) {
+		half := &pubBatch{producer: b.producer, created: b.created, whole: whole, first: b.first + first}
 		half.parts = []protocol.PublishBatch{{Topic: part.Topic, Partition: part.Partition,
-			Sequence: part.Sequence + uint64(first), Count: count, Records: bytes.Clone(records)}}
+			Sequence: part.Sequence + uint64(first), Count: p.count, Records: bytes.Clone(part.Records[:p.bytes])}}
+		part.Records = part.Records[p.bytes:]
+		first += p.count
+
+		if p.isBad {
+			b.producer.finishLocked(half, q.bad.err)
+			continue
+		}
+		half.queue = q
 		q.setState(half, rejected)
-		return half
+		halves = append(halves, half)
 	}
-	front := newHalf(0, count, part.Records[:middle])
-	back := newHalf(count, part.Count-count, part.Records[middle:])
 
 	i := slices.Index(q.batches, b)
-	q.batches = slices.Replace(q.batches, i, i+1, front, back)
+	q.batches = slices.Replace(q.batches, i, i+1, halves...)
 	q.count(b.state, -1)
-	q.numbered++
+	q.numbered += len(halves) - 1
 	q.halvedAt = time.Now()
 	part.Records = nil
 }
