@@ -448,9 +448,9 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 // returned that failure.
 func (c *Client) Close(ctx context.Context) error {
 	// Begin the reports before waiting, so that a concurrent Flush cannot hide a failure from this call.
-	records := c.failedRecords.begin(nil)
+	records := c.failedRecords.begin(nil, nil)
 	defer records.end()
-	settlements := c.failedSettlements.begin(nil)
+	settlements := c.failedSettlements.begin(nil, nil)
 	defer settlements.end()
 
 	// Refuse new records first, so that the wait covers all records of Publish and PublishAsync that were queued.

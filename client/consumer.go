@@ -308,7 +308,7 @@ func (c *Consumer) Close() error {
 	ctx, cancel := c.client.bounded(context.Background())
 	defer cancel()
 
-	flush := c.client.failedSettlements.begin(&c.failures)
+	flush := c.client.failedSettlements.begin(&c.failures, nil)
 	defer flush.end()
 
 	err := c.closeWithin(ctx)
@@ -333,7 +333,7 @@ func (c *Consumer) closeWithin(ctx context.Context) error {
 // It returns an error if the broker has refused an Ack or a Nack since the last Flush. If the consumer has ended and
 // one stayed unanswered, every call returns an *UnknownOutcomeError.
 func (c *Consumer) Flush(ctx context.Context) error {
-	flush := c.client.failedSettlements.begin(&c.failures)
+	flush := c.client.failedSettlements.begin(&c.failures, nil)
 	defer flush.end()
 
 	if err := c.awaitAnswers(ctx); err != nil {

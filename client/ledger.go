@@ -17,7 +17,7 @@ const callersMax = 10_000
 const (
 	unseenLogAfter = time.Second // the time that the program has to look at them
 	unseenLogEvery = 10 * time.Second
-	unseenText     = "Waxwing has not stored everything, and the program has not looked at the error"
+	unseenText     = "Waxwing has not stored everything, and the program has not looked at the error yet"
 )
 
 // failureEpoch rises whenever a handler begins or is told of failures, so that it can tell later ones from earlier
@@ -143,14 +143,24 @@ type flush struct {
 	ledger *ledger
 	id     callerID // nil for Client.Close
 	err    error    // what concerns it among the failures that were reported while it waited
+
+	outlived *caller // the handler that the caller was part of, or nil
+}
+
+func (f *flush) failuresLocked() []*tally {
+	failures := f.ledger.concerningLocked(f.id)
+	if f.outlived != nil {
+		failures = append(failures, f.ledger.concerningLocked(f.outlived)...)
+	}
+	return failures
 }
 
 // begin must be called before a flush starts to wait. The caller must also end the flush.
-func (l *ledger) begin(id callerID) *flush {
+func (l *ledger) begin(id callerID, outlived *caller) *flush {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	f := &flush{ledger: l, id: id}
+	f := &flush{ledger: l, id: id, outlived: outlived}
 	l.waiting[f] = true
 	return f
 }
@@ -167,7 +177,7 @@ func (f *flush) report() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	failures := l.concerningLocked(f.id)
+	failures := f.failuresLocked()
 	if len(failures) == 0 {
 		return f.err
 	}
@@ -175,7 +185,7 @@ func (f *flush) report() error {
 	// This flush takes failures away, so first the other waiting ones note those that concern them.
 	f.err = worstOf(f.err, failures)
 	for waiting := range l.waiting {
-		waiting.err = worstOf(waiting.err, l.concerningLocked(waiting.id))
+		waiting.err = worstOf(waiting.err, waiting.failuresLocked())
 	}
 	for _, t := range failures {
 		t.markReported()

@@ -7,13 +7,28 @@ import (
 	"time"
 )
 
-// defaultLogger passes warnings and errors to slog.Default.
-func defaultLogger() *slog.Logger { return slog.New(warningsOnly{slog.Default().Handler()}) }
+// defaultLogger passes warnings and errors to slog.Default, which a program may also set after it has connected.
+func defaultLogger() *slog.Logger {
+	return slog.New(warningsOnly(func() slog.Handler { return slog.Default().Handler() }))
+}
 
-type warningsOnly struct{ slog.Handler }
+// warningsOnly is a slog.Handler. The function returns the handler that gets its warnings and errors.
+type warningsOnly func() slog.Handler
 
-func (h warningsOnly) Enabled(ctx context.Context, level slog.Level) bool {
-	return level >= slog.LevelWarn && h.Handler.Enabled(ctx, level)
+func (next warningsOnly) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= slog.LevelWarn && next().Enabled(ctx, level)
+}
+
+func (next warningsOnly) Handle(ctx context.Context, r slog.Record) error {
+	return next().Handle(ctx, r)
+}
+
+func (next warningsOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return warningsOnly(func() slog.Handler { return next().WithAttrs(attrs) })
+}
+
+func (next warningsOnly) WithGroup(name string) slog.Handler {
+	return warningsOnly(func() slog.Handler { return next().WithGroup(name) })
 }
 
 // When an outage is logged. A shorter one is an election or a restart.

@@ -84,7 +84,7 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 // If several calls are waiting when a record fails, each that these rules name gets the error. A later call of the same
 // caller does not get it again. One error stands for all failures, and is an *UnknownOutcomeError if one of them is.
 func (c *Client) Flush(ctx context.Context) error {
-	flush := c.failedRecords.begin(c.callerOf(ctx))
+	flush := c.failedRecords.begin(c.callerOf(ctx), c.outlivedBy(ctx))
 	defer flush.end()
 
 	err := c.producer.awaitOutcomes(ctx)

@@ -35,10 +35,10 @@ func (s *handlerScope) Value(key any) any {
 // callerID says whose a record is: the *caller of a handler or a consumer, or else a context. It can be compared.
 type callerID any
 
-// callerOf returns the caller that ctx stands for.
+// callerOf returns the caller that ctx stands for. A goroutine that outlives its handler is outside handlers.
 func (c *Client) callerOf(ctx context.Context) callerID {
 	s, ok := ctx.Value(scopeKey{}).(*handlerScope)
-	if !ok {
+	if !ok || s.ended.Load() {
 		return contextID(ctx)
 	}
 
@@ -51,6 +51,21 @@ func (c *Client) callerOf(ctx context.Context) callerID {
 		s.callers[c] = &caller{handler: s, since: s.began}
 	}
 	return s.callers[c]
+}
+
+// outlivedBy returns the handler that ctx derives from, if that has published and has ended.
+func (c *Client) outlivedBy(ctx context.Context) *caller {
+	s, ok := ctx.Value(scopeKey{}).(*handlerScope)
+	if !ok || !s.ended.Load() {
+		return nil
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if handler := s.callers[c]; handler != nil && handler.hasSent.Load() {
+		return handler
+	}
+	return nil
 }
 
 // contextID returns the context itself, unless comparing it would panic, as with a struct that has a map.

@@ -207,7 +207,7 @@ func (c *Consumer) markEndSeen(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil && errors.Is(err, c.err) {
-		flush := c.client.failedSettlements.begin(&c.failures)
+		flush := c.client.failedSettlements.begin(&c.failures, nil)
 		defer flush.end()
 		_ = flush.report()
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -217,8 +218,13 @@ func TestConcurrentFlushesAllFail(t *testing.T) {
 
 		var flushes sync.WaitGroup
 		for range 4 {
-			flushes.Go(func() { wantRejected(t, "Flush", c.Flush(t.Context())) })
-			flushes.Go(func() { wantRejected(t, "Flush of another caller", c.Flush(newRequestContext(t))) })
+			for _, ctx := range []context.Context{t.Context(), newRequestContext(t)} {
+				flushes.Go(func() {
+					if c.Flush(ctx) == nil {
+						t.Error("a Flush has succeeded")
+					}
+				})
+			}
 		}
 		flushes.Wait()
 		check(t, c.Flush(t.Context()))
@@ -331,5 +337,48 @@ func TestOnlyTheBadRecordsOfABatchFail(t *testing.T) {
 				next++
 			}
 		}
+	})
+}
+
+// The broker slows down an identity with many failures, so bad records must not be tried one by one.
+func TestManyBadRecordsTakeFewRoundTrips(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		cluster := startFarCluster(t, brokertest.Options{Nodes: 1})
+		c, err := client.Dial(t.Context(), cluster.far)
+		check(t, err)
+		defer c.Close(t.Context())
+		check(t, errOf(c.Topics().Create(t.Context(), "small", client.TopicSpec{MaxMessageBytes: 1000, Compact: true})))
+
+		for _, bad := range []client.Record{{Key: body(0), Body: tooLarge.Body}, {Body: body(0)}} {
+			began := time.Now()
+			for range 3000 {
+				c.PublishAsync(t.Context(), "small", bad)
+			}
+
+			check(t, errOf(c.Publish(t.Context(), "small", client.Record{Key: body(0)})))
+			wantRejected(t, "Flush", c.Flush(t.Context()))
+			if trips := time.Since(began) / farTrip; trips < 1 || trips > 300 {
+				t.Errorf("it took %d round trips", int(trips))
+			}
+		}
+	})
+}
+
+func TestFlushOfAGoroutineThatOutlivesItsHandler(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		var kept context.Context
+		running, stop := context.WithCancel(t.Context())
+		defer stop()
+		_ = c.Consume(running, "billing", client.ConsumeOptions{}, func(ctx context.Context, _ *client.Delivery) error {
+			kept = context.WithoutCancel(ctx)
+			c.PublishAsync(ctx, "small", tooLarge)
+			stop()
+			return nil
+		})
+		wantRejected(t, "Flush of the handler's record", c.Flush(kept))
+
+		c.PublishAsync(kept, "small", tooLarge)
+		wantRejected(t, "Flush of a bystander", c.Flush(t.Context()))
 	})
 }

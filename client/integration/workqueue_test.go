@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -403,7 +404,9 @@ func TestHandlerEndsWithItsLease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWorkQueue(t, 0, client.GroupSpec{AckWait: 3 * time.Second}, func(t *testing.T, q *workQueue) {
 				a, causes := q.connect("a", nil), make(chan error, 2)
+				var runs atomic.Int32 // After a reset, either worker may get the job.
 				q.work(a, client.ConsumeOptions{}, func(ctx context.Context, _ *client.Delivery) error {
+					runs.Add(1)
 					<-ctx.Done()
 					causes <- context.Cause(ctx)
 					return ctx.Err()
@@ -414,7 +417,8 @@ func TestHandlerEndsWithItsLease(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				c.lose(q, a)
 				done := q.doneAfter(c.within)
-				if len(causes) == 0 || !errors.Is(<-causes, client.ErrLeaseLost) || done != 1 {
+				cameBack := name == "reset" && runs.Load() == 2
+				if len(causes) == 0 || !errors.Is(<-causes, client.ErrLeaseLost) || done != 1 && !cameBack {
 					t.Errorf("the first handler goes on, or the other worker has done %d jobs", done)
 				}
 				q.Clients.Release("a", "n1.client")

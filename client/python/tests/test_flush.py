@@ -1,6 +1,7 @@
 """Who learns of a record of `send` that has failed."""
 
 import asyncio
+import contextvars
 import gc
 import inspect
 import logging
@@ -308,3 +309,21 @@ def test_a_receipt_counts_as_seen_after_many_senders_have_ended(small: str, unre
 
     with pytest.raises(mq.RejectedError) if unread else nullcontext():
         client.close()
+
+
+def test_a_task_that_outlives_its_handler_is_outside_handlers(waxwing: Client, name: str, small: str) -> None:
+    fill(waxwing, name, 1)
+    kept: list[contextvars.Context] = []
+
+    def handle(_: mq.Delivery) -> None:
+        kept.append(contextvars.copy_context())
+        client.send(small, TOO_LARGE)
+
+    with Client() as client:
+        background(lambda: client.consume(name, handle))
+        settled(waxwing, name)
+        with pytest.raises(mq.RejectedError):
+            kept[0].run(client.flush)
+
+        kept[0].run(client.send, small, TOO_LARGE)
+        assert isinstance(background(client.flush).exception(PATIENCE), mq.RejectedError)

@@ -158,6 +158,8 @@ class Ledger:
 
         caller = self._callers.get(scope) or Caller()
         failures = caller.own.open() + caller.unreported.open()
+        if scope.outlived and scope.outlived in self.senders:
+            failures += self._concerning(scope.outlived)
 
         if not isinstance(scope, Run):
             # The caller may be flushing for anybody, even for a handler whose context it lacks.

@@ -16,7 +16,10 @@ clock = itertools.count()  # Orders failures and the starts of handlers, in all 
 class Scope:
     """A task, thread or greenlet outside handlers. The scope lives as long as that does."""
 
-    __slots__ = ("__weakref__",)
+    __slots__ = ("__weakref__", "outlived")
+
+    def __init__(self) -> None:
+        self.outlived: Run | None = None  # The handler that has started it, and has ended since.
 
 
 class Run(Scope):
@@ -25,6 +28,7 @@ class Run(Scope):
     __slots__ = ("began", "ended")
 
     def __init__(self) -> None:
+        super().__init__()
         self.began = next(clock)
         self.ended = False
 
@@ -39,14 +43,14 @@ class LogRun(Run):
     """The writing of one line of the client's own log. If a logging handler sends it, a failure is not logged again."""
 
 
-# The tasks that a handler starts inherit its context, and so its scope.
+# The tasks that a handler starts inherit its context, and so its scope while it runs.
 _current_run: contextvars.ContextVar[Run | None] = contextvars.ContextVar("waxwing_run", default=None)
 _scopes: WeakKeyDictionary[object, Scope] = WeakKeyDictionary()  # By task, thread or greenlet.
 
 
 def current_scope() -> Scope:
     run = _current_run.get()
-    if run:
+    if run and (not run.ended or isinstance(run, LogRun)):
         return run
 
     caller: object = _current_task()
@@ -54,7 +58,10 @@ def current_scope() -> Scope:
         caller = current_greenlet()
     if caller is None:
         caller = threading.current_thread()
-    return _scopes.get(caller) or _scopes.setdefault(caller, Scope())
+
+    scope = _scopes.get(caller) or _scopes.setdefault(caller, Scope())
+    scope.outlived = run
+    return scope
 
 
 def _current_task() -> asyncio.Task[object] | None:
