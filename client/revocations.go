@@ -26,7 +26,9 @@ func (r *Revocations) Local() *Revocations { return &Revocations{r.c, true} }
 
 // RevokeOptions are the options of Revocations.Add.
 type RevokeOptions struct {
-	Force bool // allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout
+	// Force allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout. It also allows an
+	// issuer that no node knows, and an identity that the node gives to no certificate.
+	Force bool
 
 	// Descendants also removes the tokens that the revoked party has created, and revokes the certificates that were
 	// enrolled with its tokens. The same then applies to these certificates. If Since is set, only the revoked party's

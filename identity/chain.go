@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/dname"
 )
 
 // validChains holds every chain from a certificate to a trusted root. There is nearly always just one.
@@ -23,9 +25,10 @@ type validChain struct {
 
 // chainCert identifies a certificate of a chain in the ways in which it can be revoked.
 type chainCert struct {
-	serial SerialKey
-	spki   [32]byte
-	listed bool // on a revocation list of its issuer
+	serial    SerialKey
+	issuerKey string // the dname.Key of its issuer
+	spki      [32]byte
+	listed    bool // on a revocation list of its issuer
 }
 
 // chainCache remembers verified chains for one set of roots and revocation lists, so that a resumed connection or a
@@ -194,7 +197,7 @@ func (t *trust) newValidChain(chain []*x509.Certificate) validChain {
 
 		listed, end := lookUp(t.lists, c, issuer)
 		serial := SerialKey{c.Issuer.String(), SerialText(c.SerialNumber)}
-		valid.certs = append(valid.certs, chainCert{serial, SPKIHash(c), listed})
+		valid.certs = append(valid.certs, chainCert{serial, dname.Key(serial.Issuer), SPKIHash(c), listed})
 		valid.listsEnd = earlier(valid.listsEnd, end)
 	}
 

@@ -7,11 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
-// SerialKey identifies a certificate by issuer (RFC 2253) and serial number (lower-case hex).
+// SerialKey identifies a certificate by issuer (RFC 2253) and serial number (lower-case hex). Revocations.Add also
+// takes other notations of the issuer.
 type SerialKey struct {
 	Issuer string
 	Serial string
@@ -39,7 +43,7 @@ func (r *Revocations) Add(identity, spki, issuer, serial string) {
 	case len(hash) == sha256.Size:
 		r.SPKI[[32]byte(hash)] = struct{}{}
 	case serial != "":
-		r.Serials[SerialKey{lineage.Issuer(issuer, serial), lineage.ID(serial)}] = struct{}{}
+		r.Serials[SerialKey{dname.Key(lineage.Issuer(issuer, serial)), lineage.ID(serial)}] = struct{}{}
 	}
 }
 
@@ -50,7 +54,7 @@ func (r *Revocations) whyRevoked(c chainCert) string {
 	}
 
 	// A serial number from Waxwing's CA may be listed under the issuer "", which stands for every issuer.
-	for _, issuer := range []string{c.serial.Issuer, lineage.Issuer(c.serial.Issuer, c.serial.Serial)} {
+	for _, issuer := range []string{c.serial.Issuer, c.issuerKey, lineage.Issuer(c.serial.Issuer, c.serial.Serial)} {
 		if _, ok := r.Serials[SerialKey{issuer, lineage.ID(c.serial.Serial)}]; ok {
 			return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
 		}
@@ -121,4 +125,63 @@ func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
 	})
 
 	return keys
+}
+
+// CheckRevocable returns an error if a revocation with this identity or issuer could match no certificate anywhere.
+// Either may be empty.
+func CheckRevocable(identity, issuer string) error {
+	if err := dname.Check(issuer); err != nil && issuer != "" {
+		return fmt.Errorf("issuer %.300q: %w; copy it from 'waxwing cert inspect', or use 'waxwing cert revoke FILE'",
+			issuer, err)
+	}
+	if identity == "" {
+		return nil
+	}
+
+	var err error
+	switch scheme, segments := principal.Split(identity); scheme {
+	case "":
+		err = errors.New("it must begin with spiffe://, dns:, cn: or email:, and be given in full")
+	case principal.SPIFFE:
+		_, err = ParseID(identity, segments[0])
+	default:
+		err = principal.CheckName(principal.Fold(identity))
+	}
+	if err != nil {
+		return fmt.Errorf("identity %.300q: %w; copy it from 'waxwing clients'", identity, err)
+	}
+	return nil
+}
+
+// CheckAssignable returns an error if this node gives a well-formed identity to no certificate.
+func (s *Source) CheckAssignable(identity string) error {
+	if strings.HasPrefix(identity, principal.SPIFFE) {
+		_, err := ParseID(identity, s.options.TrustDomain)
+		return err
+	}
+
+	from, name, _ := strings.Cut(identity, ":")
+	for _, r := range s.options.Rules {
+		star, matches := r.matches(name)
+		switch {
+		case r.From != from || !matches:
+			continue
+		case r.Node == "":
+			return nil
+		}
+		return fmt.Errorf("it names the node %s", BrokerID(s.options.TrustDomain, strings.Replace(r.Node, "*", star, 1)))
+	}
+	return errors.New("no identity rule matches it")
+}
+
+// Issuers returns the names of the CAs in this node's files, and of their issuers.
+func (s *Source) Issuers() (names []string) {
+	files := s.current.Load().files
+	for _, c := range files.cas {
+		names = append(names, c.Subject.String(), c.Issuer.String())
+	}
+	for _, c := range files.chain {
+		names = append(names, c.Issuer.String())
+	}
+	return names
 }

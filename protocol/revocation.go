@@ -1,9 +1,9 @@
 package protocol
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -43,7 +43,7 @@ type Revocation struct {
 	Identity string `json:"identity,omitempty" max:"2048" doc:"Such as spiffe://example.org/client/orders."`
 	SPKI     string `json:"spki_sha256,omitempty" max:"128" doc:"SHA-256 of a public key, in hexadecimal."`
 	Serial   string `json:"serial,omitempty" max:"2048" doc:"Of a certificate, in hexadecimal; it needs issuer."`
-	Issuer   string `json:"issuer,omitempty" max:"4096" doc:"As in RFC 2253."`
+	Issuer   string `json:"issuer,omitempty" max:"4096" doc:"As in RFC 4514, or as OpenSSL prints it."`
 	Reason   string `json:"reason,omitempty" max:"512"`
 
 	By string    `json:"by,omitempty" max:"2048" doc:"Who added the entry. The broker sets it."`
@@ -53,22 +53,40 @@ type Revocation struct {
 // Target returns what the entry names. It writes numbers as the list has them: in lower case, without colons, and a
 // serial number without leading zeros. It fails unless the entry names exactly one thing.
 func (r *Revocation) Target() (kind RevocationKind, value string, err error) {
-	digits := strings.ToLower(strings.ReplaceAll(r.SPKI+r.Serial, ":", ""))
 	switch {
 	case r.Identity != "" && r.SPKI+r.Serial+r.Issuer == "":
 		return RevokeIdentity, principal.Fold(r.Identity), nil
 	case r.SPKI != "" && r.Identity+r.Serial+r.Issuer == "":
-		return RevokeSPKI, digits, nil
+		return RevokeSPKI, hexDigits(r.SPKI), nil
 	case r.Serial != "" && r.Issuer != "" && r.Identity+r.SPKI == "":
-		return RevokeSerial, cmp.Or(strings.TrimLeft(digits, "0"), "0"), nil
+		return RevokeSerial, SerialDigits(r.Serial), nil
 	}
 	return 0, "", errors.New("give exactly one of identity, spki_sha256, or serial with issuer")
+}
+
+// printedSerial matches the output of OpenSSL, such as "serial=1000" and "Serial Number: 4096 (0x1000)", after
+// hexDigits.
+var printedSerial = regexp.MustCompile(`^(?:serial=|serialnumber)?(?:(?:0x)?0*([0-9a-f]+)|\d+\(0x0*([0-9a-f]+)\))$`)
+
+// SerialDigits returns a hexadecimal serial number as the revocation list has it, or "" if text is none. The text may
+// have colons, spaces, 0x, and the labels that OpenSSL prints.
+func SerialDigits(text string) string {
+	match := printedSerial.FindStringSubmatch(hexDigits(text))
+	if match == nil {
+		return ""
+	}
+	return match[1] + match[2]
+}
+
+func hexDigits(text string) string {
+	groups := strings.Fields(strings.ReplaceAll(text, ":", " "))
+	return strings.ToLower(strings.Join(groups, ""))
 }
 
 // Revoke adds or removes an entry; both are idempotent.
 type Revoke struct {
 	Remove bool       `json:"remove"`
-	Force  bool       `json:"force"` // allow cutting off the caller or a majority of the nodes
+	Force  bool       `json:"force"` // allow cutting off the caller or a majority, and names that no node knows
 	Entry  Revocation `json:"entry"`
 
 	Descendants bool      `json:"descendants"` // also revoke the certificates enrolled with Entry's tokens, and so on
@@ -122,6 +140,8 @@ type Revoked struct {
 	Certificates []CertInfo     `json:"certificates,omitempty" doc:"Descendants: the latest renewal of each."`
 	Tokens       []PendingToken `json:"tokens,omitempty" doc:"Unused tokens of the entry and of its descendants."`
 	Omitted      uint32         `json:"omitted,omitempty" doc:"Descendants that do not fit into these lists."`
+
+	Issuer string `json:"issuer,omitempty" doc:"The entry's issuer as certificates name it, if a node knows it."`
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }

@@ -59,7 +59,7 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 		&protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "n9", Broker: true, Hosts: []string{"n9"}}},
 		&protocol.Revoke{Entry: protocol.Revocation{
 			Identity: "spiffe://test.example/client/x", Reason: "lost"}},
-		&protocol.Revoke{Entry: protocol.Revocation{Serial: "0a", Issuer: "CN=x",
+		&protocol.Revoke{Force: true, Entry: protocol.Revocation{Serial: "0a", Issuer: "CN=x",
 			Reason: "lost"}},
 		&protocol.PolicyApply{Expect: 1, Document: []byte(brokertest.Policy)},
 		&protocol.ScheduleCancel{ID: first},

@@ -173,8 +173,8 @@ func TestP10LoggedFieldsAreEscaped(t *testing.T) {
 	r.Request(&protocol.TopicDelete{Name: "some.topic"}) // a denial is logged
 	r.Request(&protocol.TopicGet{Name: evil[:200]})
 	admin := n.Dial(t, "admin")
-	admin.Request(&protocol.Revoke{Entry: protocol.Revocation{
-		Identity: "spiffe://x/" + evil[:100], Reason: evil[:300]}})
+	admin.Request(&protocol.Revoke{Force: true, Entry: protocol.Revocation{
+		Serial: "1", Issuer: "CN=" + strings.ReplaceAll(evil[:100], "\x00", ""), Reason: evil[:300]}})
 	text := log.String()
 	if !strings.Contains(text, "denied") || !strings.Contains(text, "revocation list changed") {
 		t.Fatalf("the log lacks what it should hold: %s", text)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -24,6 +25,9 @@ func ResetPolicy(path, node string, keys *keyring.Ring, document []byte) error {
 // ResetRevocations is like ResetPolicy, for the revocation list.
 func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
 	if _, err := state.RevocationOf(&r.Revoke); err != nil && r.Revoke != (protocol.Revocation{}) {
+		return err
+	}
+	if err := identity.CheckRevocable(r.Revoke.Identity, r.Revoke.Issuer); err != nil {
 		return err
 	}
 	return withStoppedNode(path, node, func(dir *datadir.Dir) error { return dir.SetRevocationReset(r) })

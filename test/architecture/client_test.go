@@ -15,7 +15,8 @@ func TestClientDependencies(t *testing.T) {
 	ours := []string{"protocol/batch", "client", "identity", "internal/lineage", "internal/renew", "internal/clientconfig",
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
 		"internal/snapshot", "protocol/topic", "internal/units", "internal/recordjson", "internal/principal",
-		"internal/guard", "internal/toolchain", "internal/idempotency"}
+		"internal/guard", "internal/toolchain", "internal/idempotency", "internal/dname",
+		"internal/safefile", "internal/secret"}
 
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
 		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}

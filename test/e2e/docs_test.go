@@ -255,7 +255,8 @@ func (c *pageCommands) filled(line string) string {
 
 	line = strings.NewReplacer("localhost:7420", server, "tail -f ", "cat ", " [--expect VERSION] [--force]", "",
 		"DATA", "data", "/var/lib/waxwing", "data",
-		"HASH", strings.Repeat("ab", 32), "55c3ef43...", "55c3ef43", "CN=...", "CN=x").Replace(line)
+		"HASH", strings.Repeat("ab", 32), "55c3ef43...", "55c3ef43",
+		"'CN=...,O=Waxwing'", `"$(waxwing cert inspect orders/orders.crt | sed -n 's/^issuer.//p')"`).Replace(line)
 	if strings.Contains(line, "policy reset") {
 		command, comment, _ := strings.Cut(line, "#")
 		line = command + " -y #" + comment // nobody is there to answer

@@ -1,6 +1,8 @@
 package manage
 
 import (
+	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -8,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -32,7 +36,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 
 	// Removing an entry cannot lock anybody out.
 	if m.Remove {
-		index, fail := changeRevocations(c, auth, m, entry, 0)
+		index, fail := changeRevocations(c, auth, m, asListed(c.Node.Replica.View(), entry), 0)
 		if fail != nil {
 			return nil, fail
 		}
@@ -43,9 +47,13 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		return nil, fail
 	}
 
+	if fail := resolveTarget(c, &entry, m.Force); fail != nil {
+		return nil, fail
+	}
+
 	before := c.Node.Replica.View()
 	voters := c.Node.Replica.Voters()
-	question := &protocol.PeerSeen{Entry: m.Entry, Descendants: m.Descendants, Since: m.Since}
+	question := &protocol.PeerSeen{Entry: entry.Entry(), Descendants: m.Descendants, Since: m.Since}
 
 	// Each call of next adds the reply of another node to answer. It returns false when none is left.
 	answer, next := c.Node.Seen(c.Context(), question)
@@ -74,6 +82,51 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		return nil, fail
 	}
 	return withDescendants(answer, before, c.Node.Replica.View(), &entry, sinceMs), nil
+}
+
+// resolveTarget refuses an entry that would revoke nobody, and writes its issuer as certificates do. With force, it
+// only needs to be well-formed, because the settings of the nodes may change.
+func resolveTarget(c *session.Caller, entry *state.Revocation, force bool) *apierror.Error {
+	target := entry.Entry()
+	if err := identity.CheckRevocable(target.Identity, target.Issuer); err != nil {
+		return apierror.Invalid("%v", err)
+	}
+
+	var doubt error
+	if target.Identity != "" {
+		doubt = c.Node.Identity.CheckAssignable(target.Identity)
+	}
+	if target.Issuer != "" {
+		answer, next := c.Node.Seen(c.Context(), &protocol.PeerSeen{Entry: target})
+		for answer.Issuer == "" && next() {
+		}
+
+		entry.Issuer = cmp.Or(answer.Issuer, entry.Issuer)
+		if answer.Issuer == "" {
+			doubt = errors.New("no node has this issuer in its files, or has seen it since it started " +
+				"('waxwing cert inspect' shows the exact name)")
+		}
+	}
+
+	if doubt == nil || force {
+		return nil
+	}
+	return apierror.Invalid("%.300q: %v; nothing was revoked; correct it, or use --force to add it nevertheless",
+		target.Identity+target.Issuer, doubt)
+}
+
+// asListed returns an entry with its issuer in the notation that the list has.
+func asListed(view *state.View, entry state.Revocation) state.Revocation {
+	given := entry.Issuer
+	for _, r := range view.Revocations() {
+		if r.Kind == entry.Kind && r.Value == entry.Value && dname.Key(r.Issuer) == dname.Key(given) {
+			entry.Issuer = r.Issuer
+			if r.Issuer == given {
+				break
+			}
+		}
+	}
+	return entry
 }
 
 // changeRevocations commits the change that m asks for, and puts the new list in force on this node.

@@ -36,6 +36,7 @@ type Router struct {
 func NewRouter(n *session.Node) *Router {
 	rt := &Router{node: n, clients: map[*Client]struct{}{}, peers: map[string]*peerRequester{},
 		peerLinks: map[*peerResponder]struct{}{}}
+	rt.seen.issuers = map[string]string{}
 	rt.seen.hashes = map[uint64]struct{}{}
 	return rt
 }

@@ -1,6 +1,7 @@
 package reqreply
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"hash/maphash"
@@ -8,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -17,10 +19,17 @@ import (
 // seenMax is how many hashes a node keeps, at 8 bytes each. Beyond that, it treats everything as seen.
 const seenMax = 200_000
 
+// issuersMax is how many names of issuers a node keeps, and issuerBytesMax the longest that a revocation can have.
+const (
+	issuersMax     = 1000
+	issuerBytesMax = 4096
+)
+
 // seenIdentities are the identities, keys and certificates that have connected to this node.
 type seenIdentities struct {
-	mu     sync.Mutex
-	hashes map[uint64]struct{} // Guarded by mu. It is nil once there were too many.
+	mu      sync.Mutex
+	hashes  map[uint64]struct{} // Guarded by mu. It is nil once there were too many.
+	issuers map[string]string   // Guarded by mu. It has the dname.Key of each name.
 }
 
 var seenSeed = maphash.MakeSeed()
@@ -40,6 +49,12 @@ func (s *seenIdentities) add(p *identity.Peer) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// Only the first certificate is known to be verified. A client can send any others along.
+	name := p.Leaf.Issuer.String()
+	if s.issuers[name] == "" && len(s.issuers) < issuersMax && len(name) <= issuerBytesMax {
+		s.issuers[name] = dname.Key(name)
+	}
 
 	if len(s.hashes)+len(list) > seenMax {
 		s.hashes = nil
@@ -66,12 +81,50 @@ func (s *seenIdentities) has(e *protocol.Revocation) bool {
 	return ok
 }
 
+// issuer returns the name of a client's issuer that has this dname.Key, or "".
+func (s *seenIdentities) issuer(key string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, k := range s.issuers {
+		if k == key {
+			return name
+		}
+	}
+	return ""
+}
+
+// knownIssuer returns an issuer as certificates name it, or "" if this node does not know it.
+func (rt *Router) knownIssuer(given string) string {
+	names := rt.node.Identity.Issuers()
+	if rt.node.Issuer != nil {
+		for _, c := range rt.node.Issuer.KnownCAs() {
+			names = append(names, c.Subject.String())
+		}
+	}
+	for l := range rt.node.Replica.View().Lineages("") {
+		if name := l[len(l)-1].Issuer; !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+
+	key := dname.Key(given)
+	for _, name := range names {
+		if dname.Key(name) == key {
+			return name
+		}
+	}
+	return rt.seen.issuer(key)
+}
+
 // AddSeen notes a client that has connected to this node.
 func (rt *Router) AddSeen(p *identity.Peer) { rt.seen.add(p) }
 
 // seenHere answers for this node.
 func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
 	answer := &protocol.Revoked{Seen: rt.seen.has(&m.Entry)}
+	if m.Entry.Issuer != "" {
+		answer.Issuer = rt.knownIssuer(m.Entry.Issuer)
+	}
 	if rt.node.Authority.CutsOff(m, nil) {
 		answer.Seen = true
 		answer.CutsNodes = []string{rt.node.ID}
@@ -81,7 +134,7 @@ func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
 
 // Seen asks all nodes whether they have seen the target of a revocation, and whether it would cut them off. It returns
 // at once, with this node's answer and all other nodes listed as silent. Each call of next waits for one more node, and
-// adds its answer to all. Call next until it returns false.
+// adds its answer to all. It returns false when no node is left.
 func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol.Revoked, next func() bool) {
 	all = rt.seenHere(m)
 	others := rt.node.Replica.OtherNodes()
@@ -98,6 +151,7 @@ func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol
 					return
 				}
 				all.Seen = all.Seen || answer.Seen
+				all.Issuer = cmp.Or(all.Issuer, answer.Issuer)
 				all.Silent = slices.DeleteFunc(all.Silent, func(id string) bool { return id == node.ID })
 				if len(answer.CutsNodes) > 0 {
 					all.CutsNodes = append(all.CutsNodes, node.ID)

@@ -221,7 +221,10 @@ func policyAndRevocations(h *webtest.Client) {
 	h.Do("GET", "/v1/policy/explain?action=manage&resource=locked", "").Want(200, `"allow":false`, `"line":4`)
 
 	h.Do("POST", "/v1/revocations", `{"identity":"spiffe://test.example/client/root"}`).Want(409, "lockout")
-	h.Do("POST", "/v1/revocations", `{"serial":"0A:BC","issuer":"CN=x","reason":"lost"}`).Want(200, `"seen":false`)
+
+	const unknownIssuer = `{"serial":"0A:BC","issuer":"CN=x","reason":"lost"`
+	h.Do("POST", "/v1/revocations", unknownIssuer+"}").Want(400, "nothing was revoked")
+	h.Do("POST", "/v1/revocations", unknownIssuer+`,"force":true}`).Want(200, `"seen":false`)
 	h.Do("GET", "/v1/revocations", "").Want(200, `"serial":"abc","issuer":"CN=x","reason":"lost"`)
 	h.Do("POST", "/v1/revocations/remove", `{"serial":"abc","issuer":"CN=x"}`).Want(200)
 	h.Do("GET", "/v1/revocations", "").Want(200, `"items":[]`)

@@ -60,6 +60,7 @@ func TestHTTPPage(t *testing.T) {
 	shell := exec.CommandContext(t.Context(), "bash", "-exo", "pipefail", "-c", strings.NewReplacer(
 		"https://localhost:7422", "https://"+c.Nodes["n1"].HTTPSAddr(),
 		pki+"me.crt", f.Cert, pki+"me.key", f.Key, pki+"roots.crt", f.CA,
+		"spiffe://dev.waxwing.local/", "spiffe://test.example/",
 	).Replace(script.String()))
 
 	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir()}

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func newCertList(a *cli.App) *cobra.Command {
@@ -90,7 +91,7 @@ func serialOf(files []string, serial string) (number *big.Int, issuer string, er
 	}
 
 	if serial != "" {
-		if number, ok := new(big.Int).SetString(serial, 16); ok {
+		if number, ok := new(big.Int).SetString(protocol.SerialDigits(serial), 16); ok {
 			return number, "", nil
 		}
 		return nil, "", fmt.Errorf("--serial %q is not a hexadecimal number", serial)
@@ -115,6 +116,9 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 	if slices.ContainsFunc(authority.Former(), former) {
 		return cli.UsageError("cert revoke: the list cannot revoke certificates of a replaced CA; name the file of one " +
 			"from the new CA, or leave out --pki")
+	}
+	if issuer != "" && issuer != authority.Issuer().Subject.String() {
+		return cli.UsageError("cert revoke: the certificate is from %s, not from the CA in %s; leave out --pki", issuer, pki)
 	}
 	if err := authority.Revoke(number); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/dname"
 )
 
 // NewRevokeCommand returns `waxwing revoke`.
@@ -26,7 +27,7 @@ func (f *revokeFlags) add(c *cobra.Command) {
 	flags.StringVar(&f.entry.Identity, "identity", "", "identity, such as spiffe://example.org/client/orders")
 	flags.StringVar(&f.entry.SPKI, "spki", "", "SHA-256 of a public key in hexadecimal, from 'waxwing cert inspect'")
 	flags.StringVar(&f.entry.Serial, "serial", "", "serial number of a certificate in hexadecimal; requires --issuer")
-	flags.StringVar(&f.entry.Issuer, "issuer", "", "name of the certificate's issuer, from 'waxwing cert inspect'")
+	flags.StringVar(&f.entry.Issuer, "issuer", "", "the certificate's issuer, from 'waxwing cert inspect' or openssl")
 }
 
 // revocation returns the entry that the flags name. They must name exactly one.
@@ -67,7 +68,8 @@ type revokeOptions struct {
 
 func addRevokeOptions(c *cobra.Command) *revokeOptions {
 	o, flags := &revokeOptions{}, c.Flags()
-	flags.BoolVar(&o.Force, "force", false, "revoke it even if that cuts off you or a majority of the nodes")
+	flags.BoolVar(&o.Force, "force", false,
+		"revoke it even if that cuts off you or a majority of the nodes, or no node knows its issuer")
 	flags.BoolVar(&o.Descendants, "descendants", false,
 		"also list and revoke the tokens and certificates that it has authorised, and theirs in turn")
 	flags.StringVar(&o.since, "since", "", "only descendants that it has authorised since "+sinceHelp)
@@ -196,7 +198,7 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 	kind, value, _ := e.Target()
 	there := func(r client.Revocation) bool {
 		k, v, _ := r.Target()
-		return k == kind && v == value && r.Issuer == e.Issuer
+		return k == kind && v == value && dname.Key(r.Issuer) == dname.Key(e.Issuer)
 	}
 	if !slices.ContainsFunc(list, there) {
 		return &cli.ExitError{Code: cli.ExitNotFound, Err: errors.New("there is no such entry; see: waxwing revoke ls")}
