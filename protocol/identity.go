@@ -48,6 +48,7 @@ type Identity struct {
 	RemoteAddr    string        `json:"remote_addr"`
 	Rights        []Right       `json:"rights" doc:"At most 2000."`
 	Require       []Requirement `json:"require"`
+	TrustDomain   string        `json:"trust_domain,omitempty" doc:"Of the cluster."`
 }
 
 func (*Identity) Kind() Kind { return KindIdentity }

@@ -15,7 +15,8 @@ const rightsMax = 2_000
 func WhoAmI(c *session.Caller, _ *protocol.WhoAmI) (protocol.Message, *apierror.Error) {
 	p := &c.Peer
 	m := &protocol.Identity{
-		Principal: string(p.Principal), Serial: p.Serial, Issuer: p.Issuer, SPKI: hex.EncodeToString(p.SPKI[:]),
+		TrustDomain: c.Node.Identity.TrustDomain(),
+		Principal:   string(p.Principal), Serial: p.Serial, Issuer: p.Issuer, SPKI: hex.EncodeToString(p.SPKI[:]),
 		NotAfter:   p.NotAfter,
 		TLSVersion: p.TLSVersion, Cipher: p.Cipher, Group: p.Group, PostQuantum: p.PostQuantum, Resumed: p.Resumed,
 		PolicyVersion: c.Node.Authority.Policy().Version(), Node: c.Node.ID, RemoteAddr: c.RemoteAddr,

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -14,6 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/principal"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -328,8 +329,8 @@ func newClusterRemove(a *cli.App) *cobra.Command {
 ID can join again with an empty one. If it is running, it exits with code 76. If it is the leader,
 it transfers leadership first. No acknowledged record is lost.
 
-Its certificate stays valid. If its key may be in other hands, add --revoke, which revokes the
-node's identity; then the ID can join again only after 'waxwing revoke rm'.
+Its certificate stays valid, but is not renewed. If its key may be in other hands, add --revoke, which
+revokes its identity; then the ID can join again only after 'waxwing revoke rm'.
 
 --all-but removes every member that the list does not name, one at a time. It succeeds if there is
 none. Otherwise each name must be a member. It also needs the right "observe".
@@ -368,15 +369,7 @@ removed. It also takes --force to remove the last voter that issues certificates
 				}
 
 				for _, node := range nodes {
-					request, cancel := a.SlowRequest(ctx)
-					err := c.Cluster().Remove(request, node, client.RemoveOptions{Force: force})
-					cancel()
-					if err != nil {
-						return err
-					}
-
-					// With --revoke, this revokes the node's identity.
-					if err := afterRemoval(ctx, a, c, node, revoke); err != nil {
+					if err := removeNode(ctx, a, c, node, client.RemoveOptions{Force: force}, revoke); err != nil {
 						return err
 					}
 				}
@@ -392,25 +385,59 @@ removed. It also takes --force to remove the last voter that issues certificates
 	return c
 }
 
-// afterRemoval revokes a node that was removed, or says that its certificate is still valid.
-func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string, revoke bool) error {
+// removeNode removes a node. It revokes it, or says that its certificate is still valid.
+func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, o client.RemoveOptions,
+	revoke bool) error {
+	remove := func() error {
+		request, cancel := a.SlowRequest(ctx)
+		defer cancel()
+		return c.Cluster().Remove(request, node, o)
+	}
+
 	if !revoke {
+		if err := remove(); err != nil {
+			return err
+		}
 		a.Infof("node %[1]s is removed, but not revoked; for that, run: waxwing cluster remove %[1]s --revoke", node)
 		return nil
 	}
 
-	// The node's identity is formed with the trust domain of the caller's own.
-	own, err := url.Parse(c.Welcome().Identity)
-	if err == nil {
-		entry := client.Revocation{Identity: "spiffe://" + own.Host + "/broker/" + node, Reason: "removed from the cluster"}
-		_, err = c.Revocations().Add(ctx, entry, client.RevokeOptions{})
-	}
+	domain, err := trustDomainOf(ctx, c)
 	if err != nil {
+		return err
+	}
+	if err := remove(); err != nil {
+		return err
+	}
+
+	entry := client.Revocation{Identity: identity.BrokerID(domain, node), Reason: "removed from the cluster"}
+	if _, err := c.Revocations().Add(ctx, entry, client.RevokeOptions{}); err != nil {
 		return fmt.Errorf("node %s is removed, but not revoked: %w", node, err)
+	}
+
+	// With cluster.accept_new_nodes, the node may have added itself again before its revocation.
+	if err := remove(); err != nil {
+		return fmt.Errorf("node %s is revoked; repeat the command to be sure that it is removed: %w", node, err)
 	}
 
 	a.Infof("node %s is removed and revoked", node)
 	return nil
+}
+
+// trustDomainOf returns the trust domain of the cluster. Nodes have their identity in it, whatever their certificate
+// is.
+func trustDomainOf(ctx context.Context, c *client.Client) (string, error) {
+	own, err := c.WhoAmI(ctx)
+	if err != nil || own.TrustDomain != "" {
+		return own.TrustDomain, err
+	}
+
+	// Release 0.1.0 does not tell, but accepts only SPIFFE IDs of its own domain.
+	if scheme, segments := principal.Split(own.Principal); scheme == principal.SPIFFE {
+		return segments[0], nil
+	}
+	return "", errors.New("this broker is too old to name its trust domain, so nothing was removed; leave out --revoke, " +
+		"and then run: waxwing revoke add --identity spiffe://TRUST-DOMAIN/broker/NODE")
 }
 
 // allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them
