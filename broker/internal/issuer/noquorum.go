@@ -23,8 +23,8 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 	if err != nil {
 		return apierror.From(i.options.Logger, err)
 	}
-	if member, _ := view.Member(node); member.Removed {
-		return apierror.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join it again first")
+	if fail := checkNotRemoved(view, node); fail != nil {
+		return fail
 	}
 	if view.Revoked(&c.Previous) {
 		return apierror.New(protocol.CodeRevoked, state.RevokedLineage)

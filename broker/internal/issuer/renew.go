@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -66,6 +67,9 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 		if _, err := i.options.Identity.Renewable(presented); err != nil {
 			return nil, apierror.FromIdentity(err)
 		}
+		if fail := checkNotRemoved(i.options.Replica.View(), id.Node); fail != nil {
+			return nil, fail
+		}
 
 		// The majority may have been out of reach at the first check.
 		if fail := i.checkClock(ctx); fail != nil {
@@ -77,6 +81,14 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	}
 
 	return nil, fail
+}
+
+// checkNotRemoved refuses a node that was removed. For a client, node is empty.
+func checkNotRemoved(view *state.View, node string) *apierror.Error {
+	if member, _ := view.Member(node); member.Removed {
+		return apierror.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join it again first")
+	}
+	return nil
 }
 
 // mayRenew checks what the policy says about the renewal of a client.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 )
@@ -35,7 +37,8 @@ brokers' current roots, and loses those that are retired.
 
 With --pki, the CA in that folder renews it instead. The command then checks the CA's revocation
 list. If a context is selected or a server is named, it also checks the revocations of the brokers,
-which needs the right 'admin'. A revoked certificate is not renewed.`,
+which needs the right 'admin'. A revoked certificate, or that of a removed node, is not renewed. If the
+brokers cannot be asked, it warns and renews, because an outage may need that.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, files []string) error { return renewCert(c.Context(), a, files, pki, ttl) },
 	}
@@ -141,7 +144,7 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 
 	// The CA knows only its own revocation list. The new certificate is still only in memory, and is dropped if the
 	// brokers have revoked the old one.
-	if err := checkNotRevoked(ctx, a, r.files.Cert, old); err != nil {
+	if err := r.checkNotRevoked(ctx, a, old); err != nil {
 		return err
 	}
 
@@ -153,41 +156,78 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 	return r.files.Write(issued.CertPEM, issued.KeyPEM)
 }
 
-// checkNotRevoked fails if a certificate is in the brokers' revocation list. If the list cannot be read, it prints a
-// note and succeeds: the caller has the CA's key and may be offline.
-func checkNotRevoked(ctx context.Context, a *cli.App, file string, text []byte) error {
-	if r, err := a.ResolveTarget(); err != nil || r.Servers.Value == "" {
+// checkNotRevoked fails if the brokers have taken access away from a certificate. If they cannot be asked, it warns and
+// succeeds: the caller has the CA's key, and may be repairing an outage.
+func (r *renewal) checkNotRevoked(ctx context.Context, a *cli.App, text []byte) error {
+	if target, err := a.ResolveTarget(); err != nil || target.Servers.Value == "" {
 		return err
 	}
 
-	certs, err := identity.ParseCertificates(file, text)
+	chain, err := identity.ParseCertificates(r.files.Cert, text)
 	if err != nil {
 		return cli.UsageError("cert renew: %w", err)
 	}
 
-	var list []client.Revocation
+	var refusal error
 	err = a.WithClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		list, err = client.Collect(c.Revocations().List(ctx))
+		refusal, err = findRefusal(ctx, c, chain)
 		return err
 	})
-	if err != nil {
-		a.Infof("note: could not check whether %s is revoked at the brokers: %v", file, err)
-		return nil
+
+	// A caller who may not read the list can still try the certificate.
+	_, unreachable := errors.AsType[*client.ConnectError](err)
+	if err != nil && !unreachable && r.isRefusedAsRevoked(ctx) {
+		refusal = ca.ErrRevoked
 	}
 
-	for _, r := range list {
-		if revokes(&r, certs[0]) {
-			return &cli.ExitError{Code: cli.ExitDenied,
-				Err: fmt.Errorf("renew certificate: %w: by %s at %s, %q; see: waxwing revoke ls", ca.ErrRevoked, r.By,
-					cli.FormatTime(r.At), r.Reason)}
-		}
+	if refusal != nil {
+		return &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("renew certificate: %w", refusal)}
+	}
+	if err != nil {
+		a.Warnf("note: could not check whether %s is revoked at the brokers: %v", r.files.Cert, err)
 	}
 	return nil
+}
+
+func (r *renewal) isRefusedAsRevoked(ctx context.Context) bool {
+	c, err := client.Dial(ctx, r.brokers)
+	if err == nil {
+		_ = c.Close(ctx) // Nothing was sent.
+	}
+	return errors.Is(err, client.ErrRevoked)
+}
+
+// findRefusal returns why a chain may not be renewed, or nil.
+func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificate) (refusal, err error) {
+	list, err := client.Collect(c.Revocations().List(ctx))
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range list {
+		if slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return revokes(&r, c) }) {
+			return fmt.Errorf("%w: by %s at %s, %q; see: waxwing revoke ls", ca.ErrRevoked, r.By, cli.FormatTime(r.At),
+				r.Reason), nil
+		}
+	}
+
+	uri := chain[0].URIs[0] // The CA renews no certificate without one.
+	id, err := identity.ParseID(uri.String(), uri.Host)
+	if err != nil || id.Role != identity.RoleBroker {
+		return nil, err
+	}
+
+	info, err := c.Cluster().Status(ctx)
+	for _, removed := range info.Removed {
+		if removed.ID == id.Node {
+			return fmt.Errorf("node %s was removed from the cluster; join it again first", id.Node), nil
+		}
+	}
+	return nil, err
 }
 
 // revokes reports whether a revocation covers a certificate.
 func revokes(r *client.Revocation, c *x509.Certificate) bool {
 	key := identity.SPKIHash(c)
 	return len(c.URIs) == 1 && r.Identity == c.URIs[0].String() || r.SPKI == hex.EncodeToString(key[:]) ||
-		lineage.Same(r.Issuer, r.Serial, c.Issuer.String(), identity.SerialText(c.SerialNumber))
+		lineage.Same(dname.Key(r.Issuer), r.Serial, dname.Key(c.Issuer.String()), identity.SerialText(c.SerialNumber))
 }
