@@ -148,6 +148,13 @@ func (l *Links) Run(ctx context.Context) error {
 
 // Recheck ends the links whose certificate or membership no longer holds. Call it when members change.
 func (l *Links) Recheck() {
+	// The clock may have been set, which the timers do not notice.
+	l.mu.Lock()
+	for c := range l.conns {
+		c.expiry.Reset(time.Until(c.peer.NotAfter))
+	}
+	l.mu.Unlock()
+
 	for _, c := range l.list() {
 		err := l.options.Identity.Recheck(&c.peer)
 		if err == nil && c.key.Purpose != protocol.PeerFence {

@@ -112,6 +112,8 @@ func (n *Node) Recheck() {
 	for _, c := range n.Callers() {
 		if refused, ok := errors.AsType[*identity.RefusedError](n.Identity.Recheck(&c.Peer)); ok {
 			c.Lifetime.refuse(apierror.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
+		} else {
+			c.Lifetime.enforceRequirements() // The clock may have been set, which its timer does not notice.
 		}
 	}
 	n.KafkaGroups.Recheck()
