@@ -67,7 +67,7 @@ type NodeInfo struct {
 	CertSerial, CertIssuer, CertRoot, IssuingCA string
 	IssuerHosts, CAHosts                        []string
 	NeedsIssuer                                 bool
-	RenewalError, ReloadError                   string
+	RenewalError, ReloadError, PolicyWarning    string
 }
 
 // nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
@@ -124,6 +124,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.NeedsIssuer = facts.NeedsIssuer
 		f.RenewalError = facts.RenewalError
 		f.ReloadError = facts.ReloadError
+		f.PolicyWarning = facts.PolicyWarning
 	}
 
 	return f

@@ -139,6 +139,8 @@ type NodeFigures struct {
 	RenewalError string   `json:"renewal_error,omitempty" doc:"Why its certificate will not be renewed."`
 	ReloadError  string   `json:"reload_error,omitempty" doc:"Why its last reload has failed."`
 
+	PolicyWarning string `json:"policy_warning,omitempty" doc:"That an edit of its policy.file is not in force."`
+
 	DiskFree     uint64 `json:"disk_free_bytes"`
 	DiskTotal    uint64 `json:"disk_total_bytes"`
 	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"With less free space the node takes no publishes."`

@@ -97,6 +97,7 @@ func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 	info.NeedsIssuer = n.options.renews() && n.options.Issuer == nil
 	info.RenewalError = n.renewalProblem()
 	info.ReloadError = n.reloadErr.get()
+	info.PolicyWarning = n.policyWarning.get()
 	return info
 }
 

@@ -57,6 +57,8 @@ type Node struct {
 
 	renewErr, checkErr, reloadErr lastError // of the last renewal, check for a new CA, and reload
 
+	policyWarning lastError // of the last look at policy.file
+
 	// HTTPS serves before store and broker exist, so it reads them through these pointers.
 	opened  atomic.Pointer[cluster.Store]
 	serving atomic.Pointer[broker.Server]
@@ -163,6 +165,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.broker.Authority().Ready(ctx); err != nil {
 		return nil, err
 	}
+
+	n.warnOfPolicy()
+	n.run("policy.file", func() error { return n.watchPolicyFile(background) })
 
 	tick.Wake(n.checkCA) // If the node renews its certificate, it now checks for a new CA.
 

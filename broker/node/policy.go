@@ -19,6 +19,9 @@ const (
 	policyRetry   = 100 * time.Millisecond // the pause between two attempts of the leader
 )
 
+// byPolicyFile and a node's ID are the author of the first policy.
+const byPolicyFile = "policy.file of "
+
 // ensurePolicy sets the first policy. In a cluster only the leader can; the other nodes wait for it up to
 // policyTimeout, because the leader may have no document.
 func (n *Node) ensurePolicy(ctx context.Context) error {
@@ -68,7 +71,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 		}
 	}
 
-	set := &state.SetPolicy{Document: doc, By: "policy.file of " + n.options.ID}
+	set := &state.SetPolicy{Document: doc, By: byPolicyFile + n.options.ID}
 	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.Encode(set))
 	if err == nil && !r.Status.Done() {
 		err = errors.New(r.Text)

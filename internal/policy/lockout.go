@@ -12,7 +12,7 @@ import (
 // admin from the caller, or would refuse the caller's connection. The error wraps ErrLockout. old is nil if there was
 // no policy, and caller is empty for an operator's tool.
 func (p *Policy) LocksOut(old *Policy, caller string, c Connection) error {
-	if !p.hasAdmin() {
+	if !p.HasAdmin() {
 		return fmt.Errorf("%w: no identity would have the right 'admin'", ErrLockout)
 	}
 
@@ -26,9 +26,13 @@ func (p *Policy) LocksOut(old *Policy, caller string, c Connection) error {
 	return nil
 }
 
-// hasAdmin reports whether some identity has admin. It looks only at bindings that allow admin. For a binding with
+// NoAdminWarning is for a policy without Policy.HasAdmin.
+const NoAdminWarning = "no identity has the right 'admin', so nobody can change this policy or revoke a certificate; " +
+	"add an admin before the first start, or afterwards follow docs/runbooks/no-admin.md"
+
+// HasAdmin reports whether some identity has admin. It looks only at bindings that allow admin. For a binding with
 // wildcards it tests a sample identity that no rule names: if that is denied, so is every identity that matches.
-func (p *Policy) hasAdmin() bool {
+func (p *Policy) HasAdmin() bool {
 	for id, bs := range p.literal {
 		if slices.ContainsFunc(bs, allowsAdmin) && p.For(id).Has(Admin).Allow {
 			return true

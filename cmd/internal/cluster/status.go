@@ -85,6 +85,13 @@ func printStatus(a *cli.App, info *client.ClusterInfo, problems []string, wide b
 			return err
 		}
 	}
+
+	// This does not make --check fail, because a rolling restart waits for that before the policy is applied.
+	for _, m := range info.Members {
+		if m.PolicyWarning != "" {
+			a.Warnf("warning: node %s: %s", m.ID, cli.Printable(m.PolicyWarning))
+		}
+	}
 	return nil
 }
 

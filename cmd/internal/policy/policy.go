@@ -36,11 +36,16 @@ func readDocument(a *cli.App, name string) ([]byte, error) {
 	return doc, nil
 }
 
-// ReadChecked reads a policy document, compiles it and runs its tests.
+// ReadChecked reads a policy document, compiles it and runs its tests. It warns if the policy has no admin.
 func ReadChecked(a *cli.App, name string) ([]byte, error) {
 	doc, err := readDocument(a, name)
-	if err == nil {
-		_, err = Compile(name, doc)
+	if err != nil {
+		return nil, err
+	}
+
+	p, err := Compile(name, doc)
+	if err == nil && !p.HasAdmin() {
+		a.Warnf("warning: %s: %s", name, policy.NoAdminWarning)
 	}
 	return doc, err
 }

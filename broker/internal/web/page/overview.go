@@ -128,6 +128,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "No renewal"
 	case f.ReloadError != "":
 		return "Reload failed"
+	case f.PolicyWarning != "":
+		return "Policy not applied"
 	case f.Tier != nil && f.Tier.Error != "":
 		return "Tier fails"
 	case f.ToFetch > 0 || f.Lag > behindEntries:
