@@ -13,7 +13,7 @@ import (
 // OptionsFromEnv returns the servers and certificates that the command waxwing would use. It reads WAXWING_SERVER
 // (separated by commas), WAXWING_CERT, WAXWING_KEY, WAXWING_CA, WAXWING_SERVER_NAME, WAXWING_SERVER_TRUST_DOMAIN,
 // WAXWING_KEY_MODE and WAXWING_DISCOVERY. Missing values come from the CLI context that WAXWING_CONTEXT names, or from
-// the selected one.
+// the selected one. The certificate, the key and the CA are each the name of a file, or PEM text.
 //
 // If the settings name the SPIFFE Workload API, Dial fails until the program links it:
 //
@@ -45,8 +45,10 @@ func loadOptions(name string, getenv func(string) string) (Options, error) {
 			"WAXWING_SERVER for OptionsFromEnv", ErrOptions)
 	}
 
-	o := Options{Servers: clientconfig.SplitServers(t.Servers.Value), CertFile: t.Cert.Value, KeyFile: t.Key.Value,
-		CAFile: t.CA.Value, ServerName: t.ServerName.Value, TrustDomain: t.TrustDomain.Value,
+	o := Options{Servers: clientconfig.SplitServers(t.Servers.Value),
+		CertFile: t.Cert.File(), KeyFile: t.Key.File(), CAFile: t.CA.File(),
+		CertPEM: t.Cert.PEM(), KeyPEM: t.Key.PEM(), CAPEM: t.CA.PEM(),
+		ServerName: t.ServerName.Value, TrustDomain: t.TrustDomain.Value,
 		AnyKeyMode: t.KeyMode.Value == clientconfig.KeyModeAny}
 	o.DisableDiscovery = t.Discovery.Value == clientconfig.DiscoveryOff
 	if t.WorkloadAPI.Value != "" {

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // Defaults of Options.
@@ -150,6 +152,10 @@ func (o Options) withDefaults() (Options, error) {
 	}
 
 	o.Servers = servers
+	if slices.ContainsFunc([]string{o.CertFile, o.KeyFile, o.CAFile}, secret.Recognised) {
+		return o, fmt.Errorf("%w: CertFile, KeyFile or CAFile: %w; PEM text belongs into KeyPEM", ErrOptions,
+			secret.ErrMisplaced)
+	}
 	if o.Renew && (o.CertFile == "" || o.KeyFile == "" || len(o.CertPEM)+len(o.KeyPEM) > 0) {
 		return o, fmt.Errorf("%w: enrolment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)
 	}

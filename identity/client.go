@@ -142,7 +142,10 @@ func (o *ClientOptions) ownPair(texts *Credentials) (certPEM, keyPEM []byte, err
 		return nil, nil, err
 	}
 	keyPEM, err = textOf("private key", texts.KeyPEM, o.KeyFile)
-	return certPEM, keyPEM, err
+	if err != nil {
+		return nil, nil, withoutKey(o.KeyFile, err)
+	}
+	return certPEM, keyPEM, nil
 }
 
 // readIdentity takes the client's identity from its SPIFFE ID, if it has one. Unless the options name a trust domain,

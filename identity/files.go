@@ -13,6 +13,8 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // fileBytesMax limits the size of certificate, key and CRL files.
@@ -20,6 +22,10 @@ const fileBytesMax = 8 << 20
 
 // readFile reads a file of limited size.
 func readFile(name string) ([]byte, error) {
+	if secret.Recognised(name) {
+		return nil, secret.ErrMisplaced
+	}
+
 	info, err := os.Stat(name)
 	if err != nil {
 		return nil, err
@@ -28,6 +34,23 @@ func readFile(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: the file has %d bytes; at most %d are allowed", name, info.Size(), fileBytesMax)
 	}
 	return os.ReadFile(name)
+}
+
+// readKeyFile is readFile for a private key.
+func readKeyFile(name string) ([]byte, error) {
+	text, err := readFile(name)
+	if err != nil {
+		return nil, withoutKey(name, err)
+	}
+	return text, nil
+}
+
+// withoutKey replaces an error about a key file if the file's name may be the key itself.
+func withoutKey(name string, err error) error {
+	if hidden := secret.CheckFile(name); hidden != nil {
+		return fmt.Errorf("private key: %w", hidden)
+	}
+	return err
 }
 
 // CheckKeyMode refuses a key that every user can read. The group may read it, because Kubernetes and Docker provide
@@ -40,7 +63,7 @@ func CheckKeyMode(name string) error {
 		info, err = pending, nil
 	}
 	if err != nil {
-		return err
+		return withoutKey(name, err)
 	}
 
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0 {

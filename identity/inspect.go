@@ -76,7 +76,7 @@ func (r *Report) addError(err error) {
 
 // checkKeyFile adds the errors of the private key.
 func (r *Report) checkKeyFile(where string, text []byte, o *Options) {
-	key, err := readFile(o.KeyFile)
+	key, err := readKeyFile(o.KeyFile)
 	if err != nil {
 		r.addError(err)
 		return

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/internal/guard"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // NewKeyFile returns the name under which package renew keeps a new key until the certificate is replaced.
@@ -30,7 +31,7 @@ func readPair(certFile, keyFile string) (certPEM, keyPEM []byte, err error) {
 		if certPEM, err = readFile(certFile); err != nil {
 			break
 		}
-		if keyPEM, err = readFile(name); err == nil && IsPair(certPEM, keyPEM) {
+		if keyPEM, err = readKeyFile(name); err == nil && IsPair(certPEM, keyPEM) {
 			break
 		}
 	}
@@ -43,8 +44,12 @@ func IsPair(chainPEM, keyPEM []byte) bool {
 	return err == nil
 }
 
-// ReadCertificates reads the certificates of a PEM file. There is at least one.
+// ReadCertificates reads the certificates of a PEM file, or of name itself if that is PEM text. There is at least one.
 func ReadCertificates(name string) ([]*x509.Certificate, error) {
+	if secret.IsPEM(name) {
+		return ParseCertificates("PEM text", []byte(name))
+	}
+
 	text, err := readFile(name)
 	if err != nil {
 		return nil, err

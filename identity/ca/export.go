@@ -19,6 +19,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // An issuer file is PEM: the encrypted key of the issuing CA, then the text of ca.crt. The first block is
@@ -149,6 +150,10 @@ func newCipher(passphrase, head []byte) (_ cipher.AEAD, err error) {
 
 // ReadPassphrase reads a file without its final line break. A passphrase has at least 12 bytes.
 func ReadPassphrase(file string) ([]byte, error) {
+	if err := secret.CheckFile(file); err != nil {
+		return nil, fmt.Errorf("passphrase: %w", err)
+	}
+
 	text, err := os.ReadFile(file)
 	text = bytes.TrimRight(text, "\r\n")
 	if err == nil && len(text) < passphraseBytesMin {

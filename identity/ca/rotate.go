@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // Former is an issuing CA that Rotate has replaced, until Retire.
@@ -288,6 +289,7 @@ type signer struct {
 func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 	roots, rootsErr := identity.ReadCertificates(rootsFile)
 	keys, err := os.ReadFile(keyFile)
+	err = cmp.Or(secret.CheckFile(keyFile), err)
 	if errors.Is(err, os.ErrNotExist) {
 		err = fmt.Errorf("%w; this needs the root's key: name its file with --root-key", err)
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // RecipientsMax is the most public keys that an object is encrypted for.
@@ -73,6 +75,10 @@ func ReadKeys(files ...string) (keys Keys, err error) {
 	}
 
 	for _, name := range files {
+		if err := secret.CheckFile(name); err != nil {
+			return nil, err
+		}
+
 		f, err := os.Open(name)
 		if err != nil {
 			return nil, err

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // Entry is one context: a set of servers and certificates. Relative paths start at the folder of contexts.json.
@@ -101,7 +102,7 @@ func Load(getenv func(string) string) (*Contexts, error) {
 
 // path returns where a file of an Entry is.
 func (c *Contexts) path(name string) string {
-	if name == "" || filepath.IsAbs(name) {
+	if name == "" || filepath.IsAbs(name) || secret.IsPEM(name) || secret.Recognised(name) {
 		return name
 	}
 	return filepath.Join(c.dir, name)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // Port is the default port of brokers for clients.
@@ -29,6 +31,22 @@ type Value struct {
 
 // FromContext reports whether the value comes from a context, and not from a flag or the environment.
 func (v Value) FromContext() bool { return v.rank == rankContext }
+
+// File returns the value of a certificate, key or CA, unless it is PEM text.
+func (v Value) File() string {
+	if secret.IsPEM(v.Value) {
+		return ""
+	}
+	return v.Value
+}
+
+// PEM returns the value of a certificate, key or CA if it is PEM text, or nil.
+func (v Value) PEM() []byte {
+	if secret.IsPEM(v.Value) {
+		return []byte(v.Value)
+	}
+	return nil
+}
 
 // Target holds the settings with which a client reaches brokers, and where each one comes from.
 type Target struct {
@@ -84,6 +102,9 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 		WorkloadAPI: resolve(flags.WorkloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
 		Discovery:   resolve(flags.Discovery, "--discovery", "WAXWING_DISCOVERY", e.Discovery),
 	}
+	if err := t.checkForSecrets(); err != nil {
+		return nil, err
+	}
 	if mode := t.KeyMode; !slices.Contains([]string{"", KeyModePrivate, KeyModeAny}, mode.Value) {
 		return nil, fmt.Errorf("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
 	}
@@ -103,6 +124,28 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 	// A renewal rewrites all three files. The context's consent does not cover files that were named elsewhere.
 	t.Renew = e.Renew && t.Cert.rank == rankContext && t.Key.rank == rankContext && t.CA.rank == rankContext
 	return t, nil
+}
+
+// checkForSecrets refuses a key or token that later errors would show.
+func (t *Target) checkForSecrets() error {
+	shown := t.WithoutPEM()
+	for _, v := range []Value{shown.Cert, shown.Key, shown.CA, t.Servers, t.ServerName, t.TrustDomain, t.KeyMode,
+		t.WorkloadAPI, t.Discovery} {
+		if secret.Recognised(v.Value) {
+			return fmt.Errorf("%s: %w", v.Origin, secret.ErrMisplaced)
+		}
+	}
+	return nil
+}
+
+// WithoutPEM returns a copy that can be shown.
+func (t Target) WithoutPEM() *Target {
+	for _, v := range []*Value{&t.Cert, &t.Key, &t.CA} {
+		if secret.IsPEM(v.Value) {
+			v.Value = "(PEM text)"
+		}
+	}
+	return &t
 }
 
 // chooseSource decides between certificate files and the Workload API, which exclude each other. It clears the one with

@@ -216,11 +216,14 @@ def test_complete_arguments_take_nothing_from_other_brokers(
         client.connect()
 
 
-def test_a_key_that_is_not_pem_stays_out_of_errors(waxwing_broker: Broker) -> None:
-    key = base64.b64encode(Path(waxwing_broker.env["WAXWING_KEY"]).read_bytes()).decode()
-    with pytest.raises(mq.ConfigError) as error:
-        Client(key=key).connect()
-    assert key[60:90] not in "".join(traceback.format_exception(error.value))
+@pytest.mark.parametrize("variable", ["WAXWING_CERT", "WAXWING_KEY", "WAXWING_CA"])
+def test_a_secret_stays_out_of_errors(waxwing_broker: Broker, monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
+    key = Path(waxwing_broker.env["WAXWING_KEY"]).read_text()
+    for secret in (base64.b64encode(key.encode()).decode(), key.replace("\n", "\\n"), "wxt1_" + "marked_" * 12):
+        monkeypatch.setenv(variable, secret)
+        with pytest.raises(mq.ConfigError) as error:
+            Client().connect()
+        assert secret[60:80] not in "".join(traceback.format_exception(error.value))
 
 
 def test_a_renewal_that_could_not_be_read_is_tried_again(

@@ -76,16 +76,22 @@ export function resolveTarget(options: ClientOptions): Target {
     throw optionsError("this client cannot use the SPIFFE Workload API; let spiffe-helper write files, and name those");
   }
 
-  // A private key in base64 would be taken for a file name, and the error about that file would reveal the key.
-  const keyFile = options.keyFile || setting("key");
-  if (!options.key && keyFile && /^[A-Za-z0-9+/=\s]{64,}$/.test(keyFile) && !existsSync(keyFile)) {
-    throw optionsError("the key is neither a file nor PEM text; if it is base64, decode it");
-  }
-
   // A setting for a file may hold the PEM text itself.
+  const keyFile = options.keyFile || setting("key");
   const certFile = options.certFile || setting("cert");
   const caFile = options.caFile || setting("ca");
   const pem = (name: string | undefined) => (name?.includes("-----BEGIN") ? name : undefined);
+
+  // Any other secret would be taken for a file name, and the error about that file would reveal it.
+  const files = { cert: certFile, key: keyFile, ca: caFile };
+  for (const name of ["cert", "key", "ca"] as const) {
+    const file = files[name];
+    const mayBeSecret = file && file.length >= 12 && !pem(file) && !/\.(key|pem|crt)$/.test(file);
+    if (!options[name] && mayBeSecret && !existsSync(file)) {
+      throw optionsError(`the ${name} is neither a file nor PEM text; if it is base64, decode it`);
+    }
+  }
+
   return {
     ...options,
     servers: servers.split(",").map(configuredServer),

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 func newCertRenew(a *cli.App) *cobra.Command {
@@ -73,10 +74,15 @@ type renewal struct {
 	brokers client.Options // how to reach the brokers, without pki
 }
 
+var errRenewsFiles = cli.UsageError("a renewal replaces the certificate and the key; give their files, not their text")
+
 // renewals checks the arguments of cert renew and cert agent. Without files it selects the caller's own certificate.
 func renewals(a *cli.App, files []string, pki string, life time.Duration) (list []renewal, err error) {
 	if len(files) == 0 {
 		o, err := a.ClientOptions()
+		if len(o.CertPEM)+len(o.KeyPEM) > 0 {
+			return nil, errRenewsFiles
+		}
 		return []renewal{{renew.Files{Cert: o.CertFile, Key: o.KeyFile}, pki, life, o}}, err
 	}
 
@@ -93,6 +99,10 @@ func renewals(a *cli.App, files []string, pki string, life time.Duration) (list 
 			r.files.Key = cmp.Or(a.Flags.Key, r.files.Key)
 			a.Flags.Cert = ""
 			a.Flags.Key = ""
+		}
+
+		if secret.IsPEM(file) || secret.Recognised(r.files.Key) {
+			return nil, errRenewsFiles
 		}
 
 		roots := filepath.Join(filepath.Dir(file), ca.RootsFile)

@@ -125,9 +125,12 @@ func (a *App) ClientOptions() (client.Options, error) {
 
 	o := client.Options{
 		Servers:        clientconfig.SplitServers(target.Servers.Value),
-		CertFile:       target.Cert.Value,
-		KeyFile:        target.Key.Value,
-		CAFile:         target.CA.Value,
+		CertFile:       target.Cert.File(),
+		KeyFile:        target.Key.File(),
+		CAFile:         target.CA.File(),
+		CertPEM:        target.Cert.PEM(),
+		KeyPEM:         target.Key.PEM(),
+		CAPEM:          target.CA.PEM(),
 		ServerName:     target.ServerName.Value,
 		TrustDomain:    target.TrustDomain.Value,
 		AnyKeyMode:     target.KeyMode.Value == KeyModeAny,

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // The settings of a connection. The Go client reads them, too.
@@ -154,6 +155,10 @@ func (a *App) contextAdd(name string, renews bool) error {
 		return a.SaveContext(name, e)
 	}
 
+	if err := secret.CheckFile(f.Key); err != nil {
+		return UsageError("context add: --key: %w", err)
+	}
+
 	// Store absolute paths, so that the context works from any folder.
 	for _, file := range []struct {
 		from string
@@ -237,6 +242,7 @@ func (a *App) contextShow() error {
 		return err
 	}
 
+	target = target.WithoutPEM()
 	t := &Table{Head: []string{"SETTING", "VALUE", "ORIGIN"}}
 	for _, row := range []struct {
 		name string

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // keyCommandTimeout limits encryption.key_command.
@@ -31,9 +32,17 @@ func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool,
 	var from string
 	switch {
 	case s.File != "":
+		if err := secret.CheckFile(s.File); err != nil {
+			return false, UsageError("encryption.key_file: %w", err)
+		}
 		from = "encryption.key_file " + s.File
 		text, err = readKeyFile(s.File)
 	case len(s.Command) > 0:
+		_, notFound := exec.LookPath(s.Command[0])
+		if notFound != nil && secret.CheckFile(s.Command[0]) != nil {
+			return false, UsageError("encryption.key_command: its program is not on the PATH; the name is not shown, " +
+				"because it may be a key")
+		}
 		from = "the output of encryption.key_command " + s.Command[0]
 		text, err = runKeyCommand(ctx, s.Command)
 	case len(ring.IDs()) > 0:

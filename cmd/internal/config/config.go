@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -144,6 +145,8 @@ func (s *setting) get() string {
 // set parses and stores a value. Commas separate the items of a list.
 func (s *setting) set(c *Config, text string, from cli.Origin) error {
 	switch {
+	case secret.Recognised(text):
+		return &cli.ValueError{At: from, Text: fmt.Sprintf("%s: %v", s.key, secret.ErrMisplaced)}
 	case s.number != nil && strings.Contains(s.key, "_bytes") && !strings.HasPrefix(text, "-"):
 		// A size may have a unit. A negative one is parsed as a number below, and left to the check of its key.
 		if err := (*units.Size)(s.number).Set(text); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // issuer checks the settings for issuing and renewing certificates.
@@ -64,6 +65,10 @@ func (c *Config) Issuer(before *ca.Authority) (*ca.Authority, error) {
 	}
 	if err != nil {
 		return nil, cli.UsageError("issuer.passphrase_file: %w", err)
+	}
+
+	if err := secret.CheckFile(c.IssuerFile); err != nil {
+		return nil, cli.UsageError("issuer.file: %w", err)
 	}
 
 	text, err := os.ReadFile(c.IssuerFile)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // bytesMax bounds a configuration file.
@@ -195,6 +196,11 @@ func (r *configReader) list(s *setting, value *yaml.Node) {
 		if item.Kind != yaml.ScalarNode || item.Value == "" {
 			r.unreadable[s.key] = true
 			r.problem(item, "%s: expected a list of values", s.key)
+			continue
+		}
+		if secret.Recognised(item.Value) {
+			r.unreadable[s.key] = true
+			r.problem(item, "%s: %v", s.key, secret.ErrMisplaced)
 			continue
 		}
 		s.add(r.config, item.Value, r.origin(item))

@@ -32,7 +32,7 @@ func (e *examination) settings(context.Context) (string, *problem) {
 	if o.Provider != nil {
 		return fmt.Sprintf("server %s, certificate from %v", strings.Join(o.Servers, ", "), o.Provider), nil
 	}
-	return "server " + strings.Join(o.Servers, ", ") + ", certificate " + o.CertFile, nil
+	return "server " + strings.Join(o.Servers, ", ") + ", certificate " + cmp.Or(o.CertFile, "not from a file"), nil
 }
 
 // certificate loads the client's certificate, and finds the mistakes that show without a broker. A failed handshake

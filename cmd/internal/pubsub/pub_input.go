@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -39,9 +40,8 @@ type input struct {
 // newInput checks the flags and opens the input.
 func newInput(a *cli.App, o *pubOptions, body []string) (*input, error) {
 	// The global flag --key is easily mistaken for the key of the record.
-	if _, err := os.Stat(a.Flags.Key); a.Flags.Key != "" && errors.Is(err, os.ErrNotExist) {
-		return nil, cli.UsageError("--key %s: there is no such file of a private key; the key of a record is -k %s",
-			a.Flags.Key, a.Flags.Key)
+	if _, err := os.Stat(a.Flags.Key); a.Flags.Key != "" && !secret.IsPEM(a.Flags.Key) && errors.Is(err, os.ErrNotExist) {
+		return nil, cli.UsageError("--key: there is no such file of a private key; the key of a record is -k")
 	}
 	if err := o.check(body); err != nil {
 		return nil, err

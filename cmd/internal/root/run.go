@@ -4,10 +4,12 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // Main runs the command line of this process, and returns its exit code. linkedVersion is the version that the linker
@@ -41,7 +43,7 @@ func Run(ctx context.Context, a *cli.App, args []string) int {
 	c.SetErr(a.Stderr)
 
 	c, err := c.ExecuteContextC(ctx)
-	code := a.Report(ctx, err)
+	code := a.Report(ctx, withoutSecrets(err, args))
 
 	// A Go panic also exits with code 2. A service manager should restart a broker after a crash, but not after a mistake
 	// in its configuration, so that gets a code of its own.
@@ -49,4 +51,19 @@ func Run(ctx context.Context, a *cli.App, args []string) int {
 		return cli.ExitConfig
 	}
 	return code
+}
+
+// withoutSecrets replaces an error that repeats a key or a token. Any error may do that, even one of the flag parser.
+func withoutSecrets(err error, args []string) error {
+	if err == nil {
+		return nil
+	}
+
+	for i, arg := range args {
+		_, afterFlag, _ := strings.Cut(arg, "=")
+		if secret.Shows(err.Error(), arg) || secret.Shows(err.Error(), afterFlag) {
+			return cli.UsageError("argument %d: %w", i+1, secret.ErrMisplaced)
+		}
+	}
+	return err
 }

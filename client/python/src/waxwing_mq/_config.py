@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -57,7 +56,7 @@ class Config:
     tracer: Tracing | None
 
 
-_BASE64 = re.compile(r"[A-Za-z0-9+/=\s]{64,}")
+_SECRET_MIN = 12  # No key, token or passphrase has fewer characters.
 _SECONDS = "timeout", "grace", "time_limit"
 
 
@@ -80,6 +79,16 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
     return given
 
 
+def _may_be_secret(value: Pem) -> bool:
+    """A secret that is not PEM text would be taken for a file name, and the error about that file would reveal it."""
+    if isinstance(value, bytes) or (isinstance(value, str) and "-----BEGIN" in value):
+        return False
+
+    folder, name = os.path.split(value)
+    unknown = name if os.path.isdir(folder) else str(value)
+    return len(unknown) >= _SECRET_MIN and not os.path.exists(value) and not name.endswith((".key", ".pem", ".crt"))
+
+
 def resolve(options: Options) -> Config:
     """Fills in missing options from the environment and the context, and checks the result."""
     # Complete arguments are not mixed with settings that were meant for other brokers.
@@ -100,11 +109,8 @@ def resolve(options: Options) -> Config:
     for name in ("cert", "key", "ca"):
         if not setting(name):
             raise ConfigError(f"no {name}: pass {name}=, set WAXWING_{name.upper()}, or select a context with files")
-
-    # A private key in base64 would be taken for a file name, and the error about that file would reveal the key.
-    key = setting("key")
-    if isinstance(key, str) and _BASE64.fullmatch(key) and not os.path.exists(key):
-        raise ConfigError("the key is neither a file nor PEM text; if it is base64, decode it")
+        if _may_be_secret(setting(name)):
+            raise ConfigError(f"the {name} is neither a file nor PEM text; if it is base64, decode it")
 
     if (mode := setting("key_mode")) not in ("", "private", "any"):
         raise ConfigError(f"key mode {mode!r}: use private or any")
@@ -118,7 +124,7 @@ def resolve(options: Options) -> Config:
     return Config(
         servers=[parse_server(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
         cert=setting("cert"),
-        key=key,
+        key=setting("key"),
         ca=setting("ca"),
         server_name=setting("server_name"),
         trust_domain=setting("server_trust_domain"),
