@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // WriteGobench writes one line for each row and run in the format of Go benchmarks, for benchstat.
@@ -109,7 +110,7 @@ func (r *Result) WriteHistograms(file string) (files []string, err error) {
 			name = strings.TrimSuffix(file, ext) + "-" + hyphenated(what) + ext
 		}
 
-		f, err := os.Create(name)
+		f, err := safefile.Create(name)
 		if err != nil {
 			return files, err
 		}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/waxwing-mq/waxwing/internal/chart"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // WritePlot draws the latencies by percentile into an SVG file.
@@ -20,7 +20,7 @@ func (r *Result) WritePlot(file string) error {
 	if len(c.Lines) == 0 {
 		return errors.New("plot: there are no latencies")
 	}
-	return os.WriteFile(file, []byte(c.SVG()), 0o644)
+	return safefile.WriteFile(file, []byte(c.SVG()), 0o644)
 }
 
 // plotLatency draws one line for each histogram. Each step of the horizontal axis is ten times as rare.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"html/template"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/waxwing-mq/waxwing/internal/chart"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Files of a report.
@@ -116,8 +116,8 @@ func WriteReport(dir string, results []*Result) error {
 		return err
 	}
 
-	return errors.Join(os.WriteFile(filepath.Join(dir, ReportPage), b.Bytes(), 0o644),
-		os.WriteFile(filepath.Join(dir, ReportRaw), append(raw, '\n'), 0o644))
+	return errors.Join(safefile.WriteFile(filepath.Join(dir, ReportPage), b.Bytes(), 0o644),
+		safefile.WriteFile(filepath.Join(dir, ReportRaw), append(raw, '\n'), 0o644))
 }
 
 // draw draws the plots for which there are results.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -39,6 +39,10 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	// The brokers are verified against the root that the token names. An existing CA file is never overwritten, so it must
 	// have that root, or Dial would fail later.
 	roots, err := identity.ReadCertificates(opts.CAFile)
+	if errors.Is(err, safefile.ErrLink) {
+		return fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+
 	exists := !errors.Is(err, os.ErrNotExist)
 	if opts.CAFile == "" || exists && t.FindRoot(roots) == nil {
 		return fmt.Errorf("%w: the CA file %q must be a new file, or have the root that the token names; if "+
@@ -53,13 +57,7 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 		// The token has only the root's hash; the certificate comes with the handshake. It is saved before the request is
 		// sent, so a failure to write it does not use up the token.
 		r.verified = func(presented []*x509.Certificate) error {
-			root := identity.CertificatesPEM(t.FindRoot(presented))
-			err := durable.ReplaceFile(opts.CAFile, root)
-			if err != nil {
-				return err
-			}
-
-			return os.Chmod(opts.CAFile, 0o644)
+			return renew.UpdateRoots(opts.CAFile, []*x509.Certificate{t.FindRoot(presented)}, nil)
 		}
 	}
 
@@ -69,7 +67,7 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	// Roots without a certificate are of no use, and would block a later token that names another root.
 	_, certErr := os.Stat(opts.CertFile)
 	if err != nil && !exists && errors.Is(certErr, os.ErrNotExist) {
-		os.Remove(opts.CAFile)
+		safefile.Remove(opts.CAFile)
 	}
 	return err
 }

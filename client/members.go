@@ -5,11 +5,11 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -46,7 +46,7 @@ func (m *MemberCache) loadLocked() {
 	}
 	m.loaded = true
 
-	text, err := os.ReadFile(m.File)
+	text, err := safefile.ReadFile(m.File)
 	if err != nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (m *MemberCache) update(said *protocol.Members, configured []string) error 
 
 	err := m.saveLocked()
 	if err != nil && old.Cluster != said.Cluster {
-		_ = os.Remove(m.File) // Even on a full disk, the file must not lead the next run to the old cluster.
+		_ = safefile.Remove(m.File) // Even on a full disk, the file must not lead the next run to the old cluster.
 	}
 	return err
 }
@@ -93,22 +93,22 @@ func (m *MemberCache) update(said *protocol.Members, configured []string) error 
 // saveLocked replaces the file. Several processes may do so at once, so each writes a temporary file of its own.
 func (m *MemberCache) saveLocked() error {
 	dir := filepath.Dir(m.File)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 
-	f, err := os.CreateTemp(dir, ".members-*")
+	f, err := safefile.CreateTemp(dir, ".members-*")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
+	defer safefile.Remove(f.Name())
 
 	// The owner of the folder must be able to read a file that root has written.
 	err = errors.Join(json.NewEncoder(f).Encode(m.list), f.Chmod(0o644), f.Close())
 	if err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), m.File)
+	return safefile.Rename(f.Name(), m.File)
 }
 
 // learn remembers what a node has said about its cluster.

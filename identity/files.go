@@ -14,6 +14,7 @@ import (
 	"os"
 	"runtime"
 
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -33,7 +34,7 @@ func readFile(name string) ([]byte, error) {
 	if info.Size() > fileBytesMax {
 		return nil, fmt.Errorf("%s: the file has %d bytes; at most %d are allowed", name, info.Size(), fileBytesMax)
 	}
-	return os.ReadFile(name)
+	return safefile.ReadFile(name)
 }
 
 // readKeyFile is readFile for a private key.

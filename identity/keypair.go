@@ -5,18 +5,19 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
-	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/internal/guard"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // NewKeyFile returns the name under which package renew keeps a new key until the certificate is replaced.
 func NewKeyFile(keyFile string) string { return ResolveLinks(keyFile) + ".new" }
 
-// ResolveLinks returns the file behind symbolic links, or name if there is none.
+// ResolveLinks returns the file behind symbolic links, or name if there is none. It also returns name if root runs the
+// process and another user controls such a link.
 func ResolveLinks(name string) string {
-	if target, err := filepath.EvalSymlinks(name); err == nil {
+	if target, err := safefile.EvalSymlinks(name); err == nil {
 		return target
 	}
 	return name

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // temporarySuffix is appended to the name of a file until the file is complete.
@@ -30,17 +31,17 @@ func WriteBackup(name string, replace bool, fill func(io.Writer) error, verify f
 	temporary := name + temporarySuffix
 	steps := failpoint.Sequence{Err: writeBackupFile(temporary, fill)}
 	steps.Step("snapshot.prove", func() error {
-		f, err := os.Open(temporary)
+		f, err := safefile.Open(temporary)
 		if err != nil {
 			return err
 		}
 		return errors.Join(verify(f), f.Close())
 	})
 
-	steps.Step("snapshot.rename", func() error { return os.Rename(temporary, name) })
+	steps.Step("snapshot.rename", func() error { return safefile.Rename(temporary, name) })
 	steps.Step("snapshot.syncdir", func() error { return durable.SyncDir(filepath.Dir(name)) })
 	if steps.Err != nil {
-		_ = os.Remove(temporary)
+		_ = safefile.Remove(temporary)
 		return fmt.Errorf("write %s: %w", name, steps.Err)
 	}
 	return nil
@@ -52,10 +53,10 @@ func writeBackupFile(name string, fill func(io.Writer) error) error {
 	var steps failpoint.Sequence
 	steps.Step("snapshot.create", func() (err error) {
 		// A crash may have left the file behind.
-		if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := safefile.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
-		f, err = os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		f, err = safefile.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		return err
 	})
 	if f == nil {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Files that keep a node from starting on the folder.
@@ -60,7 +61,7 @@ func (d *Dir) CheckRemoved() error {
 // checkOutdated is an error if the folder is outdated or has diverged.
 func (d *Dir) checkOutdated() error {
 	for name, reason := range map[string]error{outdatedFile: ErrOutdated, divergedFile: ErrDiverged} {
-		if text, err := os.ReadFile(filepath.Join(d.path, name)); !errors.Is(err, os.ErrNotExist) {
+		if text, err := safefile.ReadFile(filepath.Join(d.path, name)); !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("data folder %s: %w: %s", d.path, errors.Join(reason, err), text)
 		}
 	}
@@ -70,7 +71,7 @@ func (d *Dir) checkOutdated() error {
 // AcceptOutdated deletes the files that MarkOutdated and MarkDiverged have written.
 func (d *Dir) AcceptOutdated() error {
 	for _, name := range []string{outdatedFile, divergedFile} {
-		if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := safefile.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}

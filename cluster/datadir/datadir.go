@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Names in a data folder.
@@ -75,7 +76,7 @@ func (d *Dir) Store() string { return filepath.Join(d.path, StoreFolder) }
 // Lock locks the folder of a node that starts, and creates the folder if it is missing. It checks that the folder is
 // whole and belongs to the node, and counts the start. Call it before anything in the folder is touched.
 func Lock(path, node string) (*Dir, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := safefile.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
 	d, err := LockOnly(path)
@@ -91,7 +92,7 @@ func Lock(path, node string) (*Dir, error) {
 // CheckVersion fails if a newer program has upgraded the folder. Nothing in it may be touched then.
 func CheckVersion(path string) error {
 	name := filepath.Join(path, NodeFile)
-	text, _ := os.ReadFile(name) // readNode reports all other faults
+	text, _ := safefile.ReadFile(name) // readNode reports all other faults
 	return checkVersion(name, text)
 }
 
@@ -118,7 +119,7 @@ func lock(path string, flag, kind int, inUse string) (*Dir, error) {
 		return nil, err
 	}
 
-	f, err := os.OpenFile(filepath.Join(path, LockFile), flag, 0o600)
+	f, err := safefile.OpenFile(filepath.Join(path, LockFile), flag, 0o600)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s is no data folder of a node: it has no file %s", path, LockFile)
 	}
@@ -228,7 +229,7 @@ func (d *Dir) CreateRestored(node string, v format.ClusterVersion) error {
 
 // readNode reads node.json.
 func readNode(name string) (m nodeInfo, err error) {
-	text, err := os.ReadFile(name)
+	text, err := safefile.ReadFile(name)
 	if err != nil {
 		return m, err
 	}
@@ -270,7 +271,7 @@ func writeNode(name string, m nodeInfo) error {
 	temporary, dir := name+".tmp", filepath.Dir(name)
 	var steps failpoint.Sequence
 	steps.Step("node.write", func() error { return durable.WriteFile(temporary, append(text, '\n')) })
-	steps.Step("node.rename", func() error { return os.Rename(temporary, name) })
+	steps.Step("node.rename", func() error { return safefile.Rename(temporary, name) })
 	steps.Step("node.syncdir", func() error { return errors.Join(SyncParent(dir), durable.SyncDir(dir)) })
 	return steps.Err
 }

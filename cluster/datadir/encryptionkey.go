@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // encryptionKeyFile holds the node's private encryption key, which no backup contains. If the file is damaged, the node
@@ -69,7 +70,7 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 }
 
 func readEncryptionKey(name string) (*identity.EncryptionKey, error) {
-	b, err := os.ReadFile(name)
+	b, err := safefile.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}

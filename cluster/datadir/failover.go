@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -28,15 +29,15 @@ const (
 func OfferFailover(path string, offer bool) {
 	name := filepath.Join(path, failoverFile)
 	if offer {
-		_ = os.WriteFile(name, nil, 0o600)
+		_ = safefile.WriteFile(name, nil, 0o600)
 	} else {
-		_ = os.Remove(name)
+		_ = safefile.Remove(name)
 	}
 }
 
 // FailoverRuns says whether a recovery has taken the offer, and has not ended.
 func FailoverRuns(path string) bool {
-	f, err := os.OpenFile(filepath.Join(path, failoverFile), os.O_RDWR, 0)
+	f, err := safefile.OpenFile(filepath.Join(path, failoverFile), os.O_RDWR, 0)
 	if err != nil {
 		return false
 	}
@@ -47,7 +48,7 @@ func FailoverRuns(path string) bool {
 // LockForRecovery is like LockStopped. If a running standby offers its folder, it takes the offer and waits until the
 // node has stopped.
 func LockForRecovery(ctx context.Context, path string) (d *Dir, err error) {
-	offer, err := os.Open(filepath.Join(path, failoverFile))
+	offer, err := safefile.Open(filepath.Join(path, failoverFile))
 	if err != nil {
 		return LockStopped(path)
 	}

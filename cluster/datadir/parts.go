@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Each part of a data folder may be a volume of its own: raft/, storage/ and the file seal.key. node.json lists the
@@ -68,7 +69,7 @@ func parseStart(b []byte) (s start, err error) {
 // readStart reads the file START of a part.
 func (d *Dir) readStart(name string) (start, error) {
 	file := filepath.Join(d.path, name, startFile)
-	b, err := os.ReadFile(file)
+	b, err := safefile.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return start{}, fmt.Errorf("%s is missing, so %s is not the folder that was there: %w", file, name, errPart)
 	}
@@ -105,7 +106,7 @@ func (d *Dir) makeParts() error {
 
 	for _, name := range folders {
 		folder := filepath.Join(d.path, name)
-		if err := errors.Join(os.MkdirAll(folder, 0o700), os.Chmod(folder, 0o700)); err != nil {
+		if err := errors.Join(safefile.MkdirAll(folder, 0o700), os.Chmod(folder, 0o700)); err != nil {
 			return err
 		}
 		if _, err := os.Lstat(filepath.Join(folder, startFile)); err == nil {
@@ -190,7 +191,7 @@ func (d *Dir) writeStart(name string, starts uint64) error {
 		text := start{d.info.Disk, starts}.text()
 		err := durable.ReplaceFile(file, text)
 		if durable.IsDiskFull(err) {
-			os.Remove(file + ".tmp")
+			safefile.Remove(file + ".tmp")
 			err = overwrite(file, text)
 		}
 		return err
@@ -199,7 +200,7 @@ func (d *Dir) writeStart(name string, starts uint64) error {
 
 // overwrite overwrites an existing file. b is at least as long as its contents.
 func overwrite(name string, b []byte) error {
-	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	f, err := safefile.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

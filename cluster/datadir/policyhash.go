@@ -1,17 +1,17 @@
 package datadir
 
 import (
-	"os"
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 const policyHashFile = "policy-file.sha256"
 
 // PolicyFileHash returns what SetPolicyFileHash has stored in a data folder, or "".
 func PolicyFileHash(path string) string {
-	hash, _ := os.ReadFile(filepath.Join(path, policyHashFile)) // It only serves a warning.
+	hash, _ := safefile.ReadFile(filepath.Join(path, policyHashFile)) // It only serves a warning.
 	return string(hash)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 const policyResetFile = "policy-reset.json"
@@ -31,7 +32,7 @@ func (d *Dir) PolicyReset() (*PolicyReset, error) {
 // readReset reads the file that a command has left, or returns nil if there is none.
 func readReset[R any](d *Dir, file, command string, complete func(*R) bool) (r *R, err error) {
 	name := filepath.Join(d.path, file)
-	text, err := os.ReadFile(name)
+	text, err := safefile.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -69,5 +70,6 @@ func (d *Dir) writeReset(file string, reset any) error {
 
 // RemovePolicyReset deletes a reset that was answered. A crash may bring it back, which Replaces makes harmless.
 func (d *Dir) RemovePolicyReset() error {
-	return failpoint.Step("policyreset.remove", func() error { return os.Remove(filepath.Join(d.path, policyResetFile)) })
+	name := filepath.Join(d.path, policyResetFile)
+	return failpoint.Step("policyreset.remove", func() error { return safefile.Remove(name) })
 }

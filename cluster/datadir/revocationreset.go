@@ -1,9 +1,9 @@
 package datadir
 
 import (
-	"os"
 	"path/filepath"
 
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -38,5 +38,5 @@ func (d *Dir) SetRevocationReset(r *RevocationReset) error {
 
 // RemoveRevocationReset deletes a reset that was answered.
 func (d *Dir) RemoveRevocationReset() error {
-	return os.Remove(filepath.Join(d.path, revocationResetFile))
+	return safefile.Remove(filepath.Join(d.path, revocationResetFile))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // An entry that no node can apply stops all nodes, and does so again at each start. The file skip.json lists the
@@ -44,7 +45,7 @@ type SkippedEntry struct {
 // SkippedEntries reads skip.json.
 func (d *Dir) SkippedEntries() (s SkippedEntries, err error) {
 	name := filepath.Join(d.path, skipFile)
-	text, err := os.ReadFile(name)
+	text, err := safefile.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return SkippedEntries{Version: skipVersion}, nil
 	}

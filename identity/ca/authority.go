@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Files of a CA folder.
@@ -195,7 +196,7 @@ func InitWith(dir string, o Options) (*Authority, error) {
 	if _, err := os.Stat(filepath.Join(dir, MetaFile)); err == nil {
 		return nil, fmt.Errorf("init CA: %s holds a CA already; use it, or choose another folder", dir)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
 	}
 
@@ -272,7 +273,7 @@ func OpenPublic(dir string) (*Authority, error) {
 }
 
 func (a *Authority) load() error {
-	text, err := os.ReadFile(filepath.Join(a.dir, MetaFile))
+	text, err := safefile.ReadFile(filepath.Join(a.dir, MetaFile))
 	if err != nil {
 		return err
 	}
@@ -292,7 +293,7 @@ func (a *Authority) load() error {
 // loadChain reads ca.crt, and finds its roots.
 func (a *Authority) loadChain() error {
 	roots, rootsErr := identity.ReadCertificates(a.path(RootsFile))
-	text, err := os.ReadFile(a.path(CertFile))
+	text, err := safefile.ReadFile(a.path(CertFile))
 	if err := cmp.Or(rootsErr, err); err != nil {
 		return err
 	}
@@ -328,11 +329,11 @@ func (a *Authority) Issuer() *x509.Certificate { return a.issuing }
 
 // WriteFile replaces a file atomically. The file has its mode before it appears under its name.
 func WriteFile(name string, text []byte, mode os.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(name), ".new-*")
+	f, err := safefile.CreateTemp(filepath.Dir(name), ".new-*")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
+	defer safefile.Remove(f.Name())
 
 	if _, err = f.Write(text); err == nil {
 		err = f.Chmod(mode)

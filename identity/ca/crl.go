@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // crlLife is the time until the next update of a revocation list. Brokers continue to use an expired list, because
@@ -45,7 +46,7 @@ func (a *Authority) Revoke(numbers ...*big.Int) error {
 
 	// Keep the lists of former CAs after the new one: a list applies only to certificates of the CA that signed it.
 	// readCRL has already reported any error of reading the file.
-	old, _ := os.ReadFile(a.path(CRLFile))
+	old, _ := safefile.ReadFile(a.path(CRLFile))
 	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
 		if list, err := x509.ParseRevocationList(block.Bytes); err == nil && a.signedByFormer(list) {
 			text = append(text, pem.EncodeToMemory(block)...)
@@ -92,7 +93,7 @@ func (a *Authority) checkRevoked(c *x509.Certificate) error {
 // readCRL returns the entries and the sequence number of the first list in crl.pem, which is the newest. Without the
 // file there are no entries.
 func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
-	text, err := os.ReadFile(filepath.Join(a.dir, CRLFile))
+	text, err := safefile.ReadFile(filepath.Join(a.dir, CRLFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, 0, nil
 	}

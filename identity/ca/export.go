@@ -19,6 +19,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -154,7 +155,7 @@ func ReadPassphrase(file string) ([]byte, error) {
 		return nil, fmt.Errorf("passphrase: %w", err)
 	}
 
-	text, err := os.ReadFile(file)
+	text, err := safefile.ReadFile(file)
 	text = bytes.TrimRight(text, "\r\n")
 	if err == nil && len(text) < passphraseBytesMin {
 		err = fmt.Errorf("%s: the passphrase must have at least %d characters", file, passphraseBytesMin)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -288,7 +289,7 @@ type signer struct {
 // readSigners returns the roots whose keys are in keyFile, the oldest first. There is at least one.
 func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 	roots, rootsErr := identity.ReadCertificates(rootsFile)
-	keys, err := os.ReadFile(keyFile)
+	keys, err := safefile.ReadFile(keyFile)
 	err = cmp.Or(secret.CheckFile(keyFile), err)
 	if errors.Is(err, os.ErrNotExist) {
 		err = fmt.Errorf("%w; this needs the root's key: name its file with --root-key", err)
@@ -313,7 +314,7 @@ func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 }
 
 func appendFile(name string, more []byte, mode os.FileMode) error {
-	text, err := os.ReadFile(name)
+	text, err := safefile.ReadFile(name)
 	if err != nil {
 		return err
 	}

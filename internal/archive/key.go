@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
 	"filippo.io/age"
 
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -79,7 +79,7 @@ func ReadKeys(files ...string) (keys Keys, err error) {
 			return nil, err
 		}
 
-		f, err := os.Open(name)
+		f, err := safefile.Open(name)
 		if err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // tailBytes is how much of a file's end is read to find its last line. No line is that long.
@@ -101,7 +102,7 @@ func (c *chain) flush() error {
 // open finds the end of the chain. It repairs nothing but a torn last line: if somebody has changed the files while the
 // node was stopped, Verify must still find that.
 func (c *chain) open() error {
-	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
 
@@ -144,7 +145,7 @@ func (c *chain) open() error {
 // lastLine returns the last whole line of a file, or nil. If a crash has left a partial line after it, lastLine
 // truncates the file there.
 func lastLine(name string) ([]byte, error) {
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	f, err := safefile.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -253,7 +254,7 @@ func (c *chain) writeHead() error {
 
 	// Stop at the first error: deleting a file while an older one remains would leave a gap in the chain.
 	for _, name := range names[:old] {
-		err = os.Remove(filepath.Join(c.dir, name))
+		err = safefile.Remove(filepath.Join(c.dir, name))
 		if err != nil {
 			return err
 		}

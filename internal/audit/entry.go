@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // The log of changes is a folder with one file for each day that has lines, and the head:
@@ -95,7 +96,7 @@ func (e *entry) signedBy(signer *identity.Signer, line []byte) bool {
 
 // readHead reads the head and checks its signature. It does not check whether the signer is trusted.
 func readHead(dir string) (e entry, signer *identity.Signer, err error) {
-	line, err := os.ReadFile(filepath.Join(dir, headFile))
+	line, err := safefile.ReadFile(filepath.Join(dir, headFile))
 	if err != nil {
 		return e, nil, err
 	}

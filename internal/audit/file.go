@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // file is the audit file. After an error the next line opens it again.
@@ -46,7 +48,7 @@ func (f *file) write(line []byte) error {
 // open opens the file if necessary, and rotates it if more bytes would exceed the limit.
 func (f *file) open(more int64) (err error) {
 	if f.f != nil && f.bytesMax > 0 && f.size > 0 && f.size+more > f.bytesMax {
-		if err := errors.Join(f.close(), os.Rename(f.name, f.name+".1")); err != nil {
+		if err := errors.Join(f.close(), safefile.Rename(f.name, f.name+".1")); err != nil {
 			return fmt.Errorf("rotate: %w", err)
 		}
 	}
@@ -54,7 +56,7 @@ func (f *file) open(more int64) (err error) {
 	if f.f != nil {
 		return nil
 	}
-	if f.f, err = os.OpenFile(f.name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
+	if f.f, err = safefile.OpenFile(f.name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 		return err
 	}
 

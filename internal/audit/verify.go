@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // problemsMax is how many problems a Report lists.
@@ -101,7 +101,7 @@ func (v *verifier) problem(format string, values ...any) {
 
 // file checks each line of a day's file. Only the newest file may end with a partial line.
 func (v *verifier) file(name string, newest bool) error {
-	f, err := os.Open(name)
+	f, err := safefile.Open(name)
 	if err != nil {
 		return err
 	}

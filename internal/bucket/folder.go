@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 const (
@@ -56,11 +57,11 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 	f.used.Store(true)
 	f.sweep()
 
-	file, err := os.CreateTemp(f.path(incoming), "")
+	file, err := safefile.CreateTemp(f.path(incoming), "")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(file.Name())
+	defer safefile.Remove(file.Name())
 
 	if _, err = io.Copy(file, reader(ctx, body, -1)); err == nil {
 		err = file.Sync()
@@ -70,7 +71,7 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 	}
 
 	// Unlike a rename, a link fails if the name is taken.
-	err = os.Link(file.Name(), f.path(name))
+	err = safefile.Link(file.Name(), f.path(name))
 	if errors.Is(err, fs.ErrExist) {
 		// The caller may rely on the existing object, whose writer may have crashed before it synced the folder.
 		return cmp.Or(durable.SyncDir(dir), ErrExists)
@@ -86,7 +87,7 @@ func makeDir(dir string) error {
 	if err := makeDir(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	return cmp.Or(os.MkdirAll(dir, 0o700), durable.SyncDir(filepath.Dir(dir)))
+	return cmp.Or(safefile.MkdirAll(dir, 0o700), durable.SyncDir(filepath.Dir(dir)))
 }
 
 // sweep removes the temporary files that crashes have left. It ignores errors, because the next Put tries again.
@@ -94,7 +95,7 @@ func (f *folder) sweep() {
 	entries, _ := os.ReadDir(f.path(incoming))
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
-			os.Remove(f.path(incoming + "/" + e.Name()))
+			safefile.Remove(f.path(incoming + "/" + e.Name()))
 		}
 	}
 }
@@ -105,7 +106,7 @@ func (f *folder) Get(ctx context.Context, name string, offset, length int64) (_ 
 		return nil, err
 	}
 
-	file, err := os.Open(f.path(name))
+	file, err := safefile.Open(f.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotFound
 	} else if err != nil {
@@ -173,7 +174,7 @@ func (f *folder) Delete(ctx context.Context, name string) (err error) {
 
 	// The sync keeps deletions in order, so that a crash cannot bring back an object without the objects that it refers
 	// to.
-	return ignoreMissing(cmp.Or(os.Remove(f.path(name)), durable.SyncDir(filepath.Dir(f.path(name)))))
+	return ignoreMissing(cmp.Or(safefile.Remove(f.path(name)), durable.SyncDir(filepath.Dir(f.path(name)))))
 }
 
 func ignoreMissing(err error) error {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -74,7 +75,7 @@ func Load(getenv func(string) string) (*Contexts, error) {
 	}
 
 	c.dir = filepath.Dir(name)
-	text, err := os.ReadFile(name)
+	text, err := safefile.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return c, nil
 	}

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"syscall"
+
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // WriteFile writes a file and syncs its contents. A crash may leave it missing or half written: write a temporary file
 // and rename it, or use ReplaceFile.
 func WriteFile(name string, b []byte) error {
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := safefile.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -31,7 +33,7 @@ func ReplaceFile(name string, b []byte) error {
 
 // Rename renames a file within its folder, durably.
 func Rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil || runtime.GOOS == "windows" { // Windows cannot sync folders
+	if err := safefile.Rename(from, to); err != nil || runtime.GOOS == "windows" { // Windows cannot sync folders
 		return err
 	}
 	return SyncDir(filepath.Dir(to))
@@ -39,7 +41,7 @@ func Rename(from, to string) error {
 
 // SyncDir makes the names in a folder durable: files that were created, renamed or removed.
 func SyncDir(name string) error {
-	d, err := os.Open(name)
+	d, err := safefile.Open(name)
 	if err != nil {
 		return err
 	}

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Site is a folder with the files of temporary brokers and their clients: certificates, policy and configurations.
@@ -43,11 +43,11 @@ func NewSite(dir, trustDomain string) (*Site, error) {
 		return nil, err
 	}
 	s := &Site{Dir: dir, Authority: authority}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return s, err
 	}
 
-	return s, os.WriteFile(s.File(ca.RootsFile), authority.RootsPEM(), 0o644)
+	return s, safefile.WriteFile(s.File(ca.RootsFile), authority.RootsPEM(), 0o644)
 }
 
 // File returns a path in the site's folder.
@@ -65,7 +65,7 @@ func (s *Site) Issue(r ca.Request) error {
 		return err
 	}
 	f := s.FilesOf(r.Name)
-	return errors.Join(os.WriteFile(f.Cert, issued.CertPEM, 0o644), os.WriteFile(f.Key, issued.KeyPEM, 0o600))
+	return errors.Join(safefile.WriteFile(f.Cert, issued.CertPEM, 0o644), safefile.WriteFile(f.Key, issued.KeyPEM, 0o600))
 }
 
 // Configure writes the policy, and a certificate and a configuration for each node. Several nodes form a cluster. The
@@ -75,7 +75,7 @@ func (s *Site) Configure(nodes []Node, more map[string]string) error {
 	if document == nil {
 		document = policy.Dev(s.Authority.TrustDomain)
 	}
-	errs := []error{os.WriteFile(s.File("policy.yaml"), document, 0o600)}
+	errs := []error{safefile.WriteFile(s.File("policy.yaml"), document, 0o600)}
 	for _, n := range nodes {
 		errs = append(errs, s.ConfigureNode(n, nodes, more))
 	}
@@ -94,7 +94,7 @@ func (s *Site) ConfigureNode(n Node, all []Node, more map[string]string) error {
 	settings["node.data_dir"] = s.File(n.ID)
 	maps.Copy(settings, more)
 
-	return errors.Join(s.IssueNode(n), os.WriteFile(s.File(n.ID+".yaml"), FormatSettings(settings), 0o600))
+	return errors.Join(s.IssueNode(n), safefile.WriteFile(s.File(n.ID+".yaml"), FormatSettings(settings), 0o600))
 }
 
 // IssueNode writes a broker's certificate for localhost and for the IP address of the node's client port.

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 const root = 0
@@ -77,24 +79,8 @@ func find(dir, sample string) (account, error) {
 			"to the user who runs the broker: chown -R USER: %[1]s", dir, owner.uid, sample, accountOf(info).uid)
 	}
 
-	return owner, checkLinks(dir, owner)
-}
-
-// checkLinks refuses a path on which one user's link leads to the folder of another. Otherwise that user could choose
-// whose rights the command gets.
-func checkLinks(dir string, owner account) error {
-	for path := dir; path != filepath.Dir(path); path = filepath.Dir(path) {
-		info, err := os.Lstat(path)
-		if err != nil || info.Mode()&os.ModeSymlink == 0 {
-			continue
-		}
-
-		if uid := accountOf(info).uid; uid != root && uid != owner.uid {
-			return fmt.Errorf("%s is a link of user %d, but leads to a folder of user %d; if you mean that folder, give "+
-				"its own path", path, uid, owner.uid)
-		}
-	}
-	return nil
+	// With a link, a user could choose whose rights the command gets.
+	return owner, safefile.Check(dir)
 }
 
 // assume changes only the effective IDs. So the audit log still names root, and the user cannot trace the process to

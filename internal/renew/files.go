@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Files are the names of a certificate file and its key file.
@@ -31,7 +32,7 @@ func (f Files) Create(sign Sign) error { return f.replace(newKey, sign.forKey) }
 // one renewal.
 func (f Files) Renew(sign Sign) error {
 	return f.replace(func() ([]byte, error) {
-		keyPEM, _ := os.ReadFile(identity.NewKeyFile(f.Key))
+		keyPEM, _ := safefile.ReadFile(identity.NewKeyFile(f.Key))
 		if _, err := identity.SigningRequest(keyPEM); err != nil {
 			return newKey() // no usable key was left
 		}
@@ -67,6 +68,10 @@ func (f Files) replace(key func() ([]byte, error), chain func(keyPEM []byte) ([]
 	f = Files{identity.ResolveLinks(f.Cert), identity.ResolveLinks(f.Key)}
 	if f.Cert == f.Key {
 		return fmt.Errorf("%s holds both the certificate and the key; put them into two files", f.Cert)
+	}
+
+	if err := cmp.Or(safefile.Check(f.Cert), safefile.Check(f.Key)); err != nil {
+		return err
 	}
 
 	unlock, err := lock(filepath.Dir(f.Key))
@@ -110,7 +115,7 @@ func (f Files) begin(keyPEM []byte, chain func(keyPEM []byte) ([]byte, error)) e
 // finish moves the pending key into place if it belongs to the current certificate, and otherwise does nothing.
 func (f Files) finish() error {
 	pending := identity.NewKeyFile(f.Key)
-	keyPEM, err := os.ReadFile(pending)
+	keyPEM, err := safefile.ReadFile(pending)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -118,7 +123,7 @@ func (f Files) finish() error {
 		return err
 	}
 
-	chainPEM, err := os.ReadFile(f.Cert)
+	chainPEM, err := safefile.ReadFile(f.Cert)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -136,15 +141,15 @@ func writeLike(name string, text []byte, model string, mode os.FileMode) error {
 
 // writeVia is writeLike with a given name for the temporary file.
 func writeVia(temporary, name string, text []byte, model string, mode os.FileMode) error {
-	os.Remove(temporary) // a crash may have left one
-	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	safefile.Remove(temporary) // a crash may have left one
+	file, err := safefile.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(temporary)
+	defer safefile.Remove(temporary)
 
 	_, err = file.Write(text)
-	if old, statErr := os.Stat(model); statErr == nil {
+	if old, statErr := os.Lstat(identity.ResolveLinks(model)); statErr == nil && old.Mode().IsRegular() {
 		mode = old.Mode().Perm()
 		err = errors.Join(err, copyOwner(file, old))
 	}

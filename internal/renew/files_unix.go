@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // CheckWritable returns an error if this process could not replace the files. It writes nothing.
@@ -26,7 +27,7 @@ func (f Files) CheckWritable() error {
 
 // lock keeps other processes from replacing keys in a folder. It ends with the process at the latest.
 func lock(dir string) (unlock func(), err error) {
-	d, err := os.Open(dir)
+	d, err := safefile.Open(dir)
 	if err != nil {
 		return nil, err
 	}

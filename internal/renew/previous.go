@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // PreviousFile names the file with the key and the chain from before a node's last renewal.
@@ -17,7 +18,7 @@ func (f Files) PreviousFile() string { return identity.ResolveLinks(f.Key) + ".p
 
 // FallBack exchanges the present pair and the previous one, if there is one and better accepts its chain.
 func (f Files) FallBack(better func(previous []*x509.Certificate) bool) (done bool, err error) {
-	text, err := os.ReadFile(f.PreviousFile())
+	text, err := safefile.ReadFile(f.PreviousFile())
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
@@ -59,8 +60,8 @@ func interchangeable(a, b *x509.Certificate) bool {
 
 // combined returns the key, followed by the chain.
 func (f Files) combined() ([]byte, error) {
-	key, keyErr := os.ReadFile(f.Key)
-	chain, chainErr := os.ReadFile(f.Cert)
+	key, keyErr := safefile.ReadFile(f.Key)
+	chain, chainErr := safefile.ReadFile(f.Cert)
 	if err := errors.Join(keyErr, chainErr); err != nil {
 		return nil, err
 	}

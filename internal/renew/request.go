@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -103,7 +104,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 // keeps all other text.
 func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
 	file = identity.ResolveLinks(file)
-	old, err := os.ReadFile(file)
+	old, err := safefile.ReadFile(file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -170,8 +171,8 @@ func (f Files) Combine(file string) error {
 	if err != nil {
 		return err
 	}
-	if old, _ := os.ReadFile(file); bytes.Equal(old, text) {
-		return nil
+	if old, err := safefile.ReadFile(file); bytes.Equal(old, text) || errors.Is(err, safefile.ErrLink) {
+		return err
 	}
 	return writeLike(identity.ResolveLinks(file), text, f.Key, 0o600)
 }

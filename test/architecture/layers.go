@@ -18,7 +18,7 @@ type component struct {
 // layers lists the components of each layer, from the bottom to the top.
 var layers = [][]string{
 	// Small libraries.
-	{"internal/dname", "internal/secret"},
+	{"internal/dname", "internal/safefile", "internal/secret"},
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/keyring", "internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap",
 		"internal/coalesce", "internal/owner", "internal/stdlog", "internal/tick", "internal/toolchain", "internal/units"},

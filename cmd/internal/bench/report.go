@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -93,7 +93,7 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 	if _, err := plan(base, 3, only); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(report, 0o755); err != nil {
+	if err := safefile.MkdirAll(report, 0o755); err != nil {
 		return cli.UsageError("--report: %w", err)
 	}
 

@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -258,7 +259,7 @@ func notesOf(dir string) []string {
 
 // fileSystem returns the file system type of a folder, or "" if that is not known.
 func fileSystem(dir string) (kind string) {
-	text, err := os.ReadFile("/proc/self/mounts")
+	text, err := safefile.ReadFile("/proc/self/mounts")
 	if err != nil {
 		return ""
 	}

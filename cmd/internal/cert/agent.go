@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 type agentFlags struct {
@@ -133,8 +134,8 @@ func (r *renewal) check(ctx context.Context, a *cli.App) error {
 
 // contents returns the certificate and the roots, to notice a change.
 func (r *renewal) contents() []byte {
-	chain, _ := os.ReadFile(r.files.Cert)
-	roots, _ := os.ReadFile(r.brokers.CAFile)
+	chain, _ := safefile.ReadFile(r.files.Cert)
+	roots, _ := safefile.ReadFile(r.brokers.CAFile)
 	return append(chain, roots...)
 }
 

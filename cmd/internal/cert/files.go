@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // destination says where a new certificate is written.
@@ -50,7 +51,7 @@ func (d *destination) prepare(name string) (f renew.Files, keep bool, err error)
 	}
 
 	cli.SetUmask()
-	return f, keep, os.MkdirAll(d.dir, 0o700)
+	return f, keep, safefile.MkdirAll(d.dir, 0o700)
 }
 
 func missing(file string) bool {

@@ -2,7 +2,6 @@ package cert
 
 import (
 	"cmp"
-	"os"
 	"strings"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 func newCertInspect(a *cli.App) *cobra.Command {
@@ -78,7 +78,7 @@ func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options
 
 // inspect reports on a certificate. Without a trust domain it takes the one in the certificate.
 func inspect(file string, o identity.Options) (identity.Report, error) {
-	text, err := os.ReadFile(file)
+	text, err := safefile.ReadFile(file)
 	if err != nil {
 		return identity.Report{}, err
 	}

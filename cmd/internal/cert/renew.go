@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -134,7 +134,7 @@ func (r *renewal) run(ctx context.Context, a *cli.App) (err error) {
 
 // atCA renews the certificate with the CA in the folder r.pki, and replaces its files.
 func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
-	old, err := os.ReadFile(r.files.Cert)
+	old, err := safefile.ReadFile(r.files.Cert)
 	if err != nil {
 		return cli.UsageError("cert renew: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -64,7 +65,7 @@ func (a *App) changeContexts(change func(*Contexts) error) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+	if err := safefile.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		return fmt.Errorf("save contexts: %w", err)
 	}
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Origin says where a value comes from.
@@ -34,7 +36,7 @@ func (e *ValueError) Error() string {
 
 // ReadBounded reads a file, and fails if it is larger than limit.
 func ReadBounded(file string, limit int64) ([]byte, error) {
-	f, err := os.Open(file)
+	f, err := safefile.Open(file)
 	if err != nil {
 		return nil, err
 	}

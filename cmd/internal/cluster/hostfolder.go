@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 const (
@@ -48,7 +49,7 @@ func defaultSettings() hostSettings {
 func loadSettings(dir string) (hostSettings, error) {
 	s := defaultSettings()
 	file := filepath.Join(dir, settingsFile)
-	text, err := os.ReadFile(file)
+	text, err := safefile.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = os.Stat(dir)
 		return s, err
@@ -210,7 +211,7 @@ func writeIssuer(dir string, authority *ca.Authority) error {
 
 // copyRoots copies the roots of a CA's folder into dir. They include those of other CAs that an operator has added.
 func copyRoots(dir, pki string) error {
-	roots, err := os.ReadFile(filepath.Join(pki, ca.RootsFile))
+	roots, err := safefile.ReadFile(filepath.Join(pki, ca.RootsFile))
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -125,7 +126,7 @@ func createFolder(dir, advice string, fill func(dir string) error) error {
 
 	cli.SetUmask()
 	parent := filepath.Dir(dir)
-	if err := os.MkdirAll(parent, 0o700); err != nil {
+	if err := safefile.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}
 
@@ -214,7 +215,7 @@ func writeIdentity(dir string, authority *ca.Authority, r ca.Request) error {
 	}
 
 	files := renew.Files{Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key")}
-	err = os.MkdirAll(dir, 0o700)
+	err = safefile.MkdirAll(dir, 0o700)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // newClusterUpdateHosts returns `waxwing cluster update-hosts`. Like add-host, it only writes local files.
@@ -132,7 +133,7 @@ func membersAt(all []client.MemberInfo, hosts []string, authority *ca.Authority)
 
 // writeUpdate creates a folder with the files of a member that a rotation changes.
 func (s *hostSettings) writeUpdate(dir string, authority *ca.Authority, pki string, m *client.MemberInfo) error {
-	err := os.Mkdir(dir, 0o700)
+	err := safefile.Mkdir(dir, 0o700)
 	if err != nil {
 		return err
 	}

@@ -1,13 +1,13 @@
 package config
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -71,7 +71,7 @@ func (c *Config) Issuer(before *ca.Authority) (*ca.Authority, error) {
 		return nil, cli.UsageError("issuer.file: %w", err)
 	}
 
-	text, err := os.ReadFile(c.IssuerFile)
+	text, err := safefile.ReadFile(c.IssuerFile)
 	if err != nil {
 		return nil, cli.UsageError("issuer.file: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // nodesMax is the largest cluster that dev starts.
@@ -149,7 +150,7 @@ func introduceCluster(a *cli.App, o options, nodes *nodeList, running []*launch.
 func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, error) {
 	name := filepath.Join(dir, nodesFile)
 	nodes := &nodeList{}
-	text, err := os.ReadFile(name)
+	text, err := safefile.ReadFile(name)
 	switch {
 	case err == nil:
 		if err := json.Unmarshal(text, nodes); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Names and sizes in the demo.
@@ -105,7 +106,7 @@ func (d *Demo) makeCertificates(context.Context) error {
 // checkCertificates checks each certificate as a broker would.
 func (d *Demo) checkCertificates() error {
 	for _, name := range []string{"orders", "billing", "intruder"} {
-		text, err := os.ReadFile(d.File(name + ".crt"))
+		text, err := safefile.ReadFile(d.File(name + ".crt"))
 		if err != nil {
 			return err
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -131,7 +132,7 @@ func folder(dir string, nodes int) (string, error) {
 	if nodes > 1 {
 		dir += "-" + strconv.Itoa(nodes)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("%w; choose another folder with --dir", err)
 	}
 	if err := writeOnce(filepath.Join(dir, ".gitignore"), []byte("*\n")); err != nil {
@@ -280,7 +281,7 @@ func NodeNames(count int) []string {
 // but replaces certificates that expire soon.
 func Prepare(dir string, names []string) (*Files, error) {
 	pki := filepath.Join(dir, "pki")
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 

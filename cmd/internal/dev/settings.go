@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // Settings returns the configuration of node n by key. all are the nodes of its cluster, if it has one.
@@ -55,7 +56,7 @@ func (f *Files) prepareArchive(dir string, wanted bool) error {
 		return err
 	}
 
-	err = os.MkdirAll(folder, 0o700)
+	err = safefile.MkdirAll(folder, 0o700)
 	if err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (f *Files) prepareArchive(dir string, wanted bool) error {
 	}
 
 	// Read the file back, because writeOnce keeps the key of an earlier start. The file also names the public key.
-	key, err = os.ReadFile(keyFile)
+	key, err = safefile.ReadFile(keyFile)
 	public := regexp.MustCompile(`age1\w+`).Find(key)
 	if public == nil {
 		return cmp.Or(err, fmt.Errorf("%s names no public key; delete it, and dev makes a new one", keyFile))

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/tlstrace"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 const publicHint = "if the server is not a Waxwing broker, add --public"
@@ -165,7 +166,7 @@ func (o *options) save(c *tlstrace.Capture) error {
 	}
 
 	// Only the owner may read the file, because it has the keys that decrypt the connection.
-	f, err := os.OpenFile(o.pcap, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := safefile.OpenFile(o.pcap, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

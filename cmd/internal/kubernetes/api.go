@@ -10,12 +10,12 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // accountDir is where Kubernetes mounts the service account of a pod.
@@ -30,8 +30,8 @@ type api struct {
 }
 
 func openAPI(env func(string) string) (*api, error) {
-	token, tokenErr := os.ReadFile(filepath.Join(accountDir, "token"))
-	namespace, namespaceErr := os.ReadFile(filepath.Join(accountDir, "namespace"))
+	token, tokenErr := safefile.ReadFile(filepath.Join(accountDir, "token"))
+	namespace, namespaceErr := safefile.ReadFile(filepath.Join(accountDir, "namespace"))
 	roots, err := identity.ReadCertificates(filepath.Join(accountDir, "ca.crt"))
 	if err = cmp.Or(tokenErr, namespaceErr, err); err != nil {
 		return nil, cli.UsageError("this command runs only in a pod with a service account: %w", err)

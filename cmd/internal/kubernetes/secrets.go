@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // The files that `waxwing pki export` writes for issuing nodes.
@@ -71,7 +72,7 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 	}
 
 	for file, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600); err != nil {
+		if err := safefile.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -97,7 +98,7 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 func (s secrets) store(ctx context.Context, suffix, dir string, names ...string) (err error) {
 	files := map[string][]byte{}
 	for _, name := range append(names, ca.RootsFile, ca.CertFile, ca.KeyFile, ca.MetaFile) {
-		if files[name], err = os.ReadFile(filepath.Join(dir, name)); err != nil {
+		if files[name], err = safefile.ReadFile(filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -60,7 +61,7 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 	in := &input{}
 	var r io.Reader = a.Stdin
 	if o.file != "" && o.file != "-" {
-		f, err := os.Open(o.file)
+		f, err := safefile.Open(o.file)
 		if err != nil {
 			return nil, cli.UsageError("pub: %w", err)
 		}

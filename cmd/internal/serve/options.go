@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -85,7 +86,7 @@ func auditOptions(c *config.Config) *audit.Options {
 
 // readPolicy reads and checks the policy for the first start.
 func readPolicy(file string) ([]byte, error) {
-	doc, err := os.ReadFile(file)
+	doc, err := safefile.ReadFile(file)
 	if err != nil {
 		return nil, cli.UsageError("policy.file: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"runtime/pprof"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // ProfileEnv is the environment variable with the folder for a broker's profiles, which it writes when it stops. There
@@ -32,12 +33,12 @@ func BeginProfiles(dir, name string) (_ *Profiles, err error) {
 	if dir == "" {
 		return nil, nil
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return nil, cli.UsageError("folder for profiles: %w", err)
 	}
 
 	p := &Profiles{name: filepath.Join(dir, name)}
-	if p.cpu, err = os.Create(p.file("cpu")); err != nil {
+	if p.cpu, err = safefile.Create(p.file("cpu")); err != nil {
 		return nil, cli.UsageError("folder for profiles: %w", err)
 	}
 	if err := pprof.StartCPUProfile(p.cpu); err != nil {
@@ -74,7 +75,7 @@ func (p *Profiles) End() error {
 
 // write writes a profile that the runtime keeps. allocs also contains the memory in use.
 func (p *Profiles) write(kind string) error {
-	f, err := os.Create(p.file(kind))
+	f, err := safefile.Create(p.file(kind))
 	if err != nil {
 		return err
 	}

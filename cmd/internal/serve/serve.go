@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
@@ -111,6 +112,9 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	stdlog.SetOutput(stdLogWriter{log, fail})
 
 	if owner.Differs(c.DataDir) {
+		if err := safefile.CheckTree(c.DataDir); err != nil {
+			return cli.UsageError("node.data_dir: %w", err)
+		}
 		log.Warn("root runs this broker on the data folder of another user, who cannot open the new files; before that "+
 			"user runs it, give them back with chown -R", "folder", c.DataDir)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // keyFlags say how the archive, or an encrypted backup, is decrypted and who may have signed it.
@@ -137,7 +138,7 @@ nothing can be restored. The keys are those of age (age-encryption.org).`,
 				return err
 			}
 
-			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+			f, err := safefile.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
@@ -145,7 +146,7 @@ nothing can be restored. The keys are those of age (age-encryption.org).`,
 			// The private key must be on disk before the public key is printed and anything is encrypted for it.
 			_, err = f.Write(text)
 			if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(args[0]))); err != nil {
-				return errors.Join(err, os.Remove(args[0]))
+				return errors.Join(err, safefile.Remove(args[0]))
 			}
 
 			t := &cli.Table{}

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -294,7 +295,7 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 		Short: "Show the header of a backup without reading all of it",
 		Args:  cli.Args(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
-			f, err := os.Open(args[0])
+			f, err := safefile.Open(args[0])
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
@@ -331,7 +332,7 @@ tiered records that the backup lacks. It does not check that the bucket still ha
 		RunE: func(c *cobra.Command, args []string) error {
 			in := a.Stdin
 			if args[0] != "-" {
-				f, err := os.Open(args[0])
+				f, err := safefile.Open(args[0])
 				if err != nil {
 					return cli.UsageError("%w", err)
 				}
@@ -403,7 +404,7 @@ If root runs the command, the files belong to the owner of DIR or, if DIR is mis
 // restoreSnapshot creates the data folder and prints a summary.
 func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, to recovery.RestoreOptions) error {
 	cli.SetUmask()
-	f, err := os.Open(name)
+	f, err := safefile.Open(name)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}

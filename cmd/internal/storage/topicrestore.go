@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/topicrestore"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -183,7 +183,7 @@ func (r *topicRestore) fromSnapshot(ctx context.Context, c *client.Client, name 
 		r.options.Bucket = callersBucket{b}
 	}
 
-	file, err := os.Open(name)
+	file, err := safefile.Open(name)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}

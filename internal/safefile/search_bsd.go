@@ -1,0 +1,7 @@
+//go:build darwin || freebsd
+
+package safefile
+
+import "os"
+
+const searchOnly = os.O_RDONLY
