@@ -26,12 +26,13 @@ import (
 
 // Files of a CA folder.
 const (
-	RootsFile   = "roots.crt" // hand this to clients and brokers
-	RootKeyFile = "root.key"
-	CertFile    = "ca.crt"
-	KeyFile     = "ca.key"
-	MetaFile    = "ca.json"
-	CRLFile     = "crl.pem"
+	RootsFile        = "roots.crt"         // hand this to clients and brokers
+	RetiredRootsFile = "retired-roots.crt" // only for verifying older backups
+	RootKeyFile      = "root.key"
+	CertFile         = "ca.crt"
+	KeyFile          = "ca.key"
+	MetaFile         = "ca.json"
+	CRLFile          = "crl.pem"
 )
 
 // Lifetimes.

@@ -353,10 +353,15 @@ func (a *Authority) newIssuing(template x509.Certificate, hosts Hosts, roots []s
 // RetiredPrefix and the subject of a CA are the reason with which its key is revoked before Retire.
 const RetiredPrefix = "retired CA "
 
-// Retire removes the former issuing CAs and the old roots from the folder. Revoke their keys at the brokers first.
+// Retire removes the former issuing CAs and the old roots from the folder, and keeps the roots in RetiredRootsFile.
+// Revoke their keys at the brokers first.
 func (a *Authority) Retire() error {
 	roots, err := identity.ReadCertificates(a.path(RootsFile))
 	if err != nil {
+		return err
+	}
+
+	if err := a.keepOldRoots(); err != nil {
 		return err
 	}
 
@@ -372,3 +377,22 @@ func (a *Authority) Retire() error {
 }
 
 func (a *Authority) path(name string) string { return filepath.Join(a.dir, name) }
+
+// keepOldRoots adds the old roots to RetiredRootsFile.
+func (a *Authority) keepOldRoots() error {
+	if len(a.oldRoots) == 0 {
+		return nil
+	}
+
+	kept, err := identity.ReadCertificates(a.path(RetiredRootsFile))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+
+	for _, root := range a.oldRoots {
+		if !slices.ContainsFunc(kept, root.Equal) {
+			kept = append(kept, root)
+		}
+	}
+	return WriteFile(a.path(RetiredRootsFile), identity.CertificatesPEM(kept...), 0o644)
+}

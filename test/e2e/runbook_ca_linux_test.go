@@ -22,6 +22,8 @@ func changeRoot(s *runbookSite) {
 	th.act()
 	s.admin.sh("waxwing cert revoke stolen/tls.crt --descendants")
 
+	s.admin.sh("waxwing snapshot save old.snap --recipient $(waxwing archive keygen old.key | grep -o 'age1[a-z0-9]*')")
+
 	s.underLoad(sectionOf(s.t, s.page, ""), func(line string) string {
 		th.act()
 		s.wantAccepted(sleeper)
@@ -37,6 +39,10 @@ func changeRoot(s *runbookSite) {
 		}
 		return line
 	})
+
+	const verify = "waxwing snapshot verify old.snap --decrypt-key old.key --ca cluster/pki/"
+	s.find("retired-roots.crt", s.admin.sh("! "+verify+"roots.crt 2>&1"))
+	s.admin.sh(verify + "retired-roots.crt")
 
 	s.awaitRefused(sleeper)
 	s.wantAccepted(laggard)

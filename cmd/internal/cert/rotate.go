@@ -140,7 +140,9 @@ func newPKIRetire(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "retire DIR", Short: "Revoke the CAs that 'pki rotate' has replaced, unless they are in use",
 		Long: `Revoke the keys of the issuing CAs and roots that 'waxwing pki rotate' has replaced, and remove them
 from DIR. Nodes and clients that renew their certificates then remove those roots from their files.
-The command is refused while 'waxwing pki status' shows anybody.`,
+The command is refused while 'waxwing pki status' shows anybody.
+
+DIR/retired-roots.crt keeps the old roots, only for verifying older backups.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: withCA(a, func(ctx context.Context, c *client.Client, authority *ca.Authority) error {
 			return retire(ctx, a, c, authority, force)

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/durable"
@@ -101,7 +102,8 @@ func withAdvice(err error) error {
 	case errors.Is(err, archive.ErrWrongKey):
 		return fmt.Errorf("%w; give one of its private keys with --decrypt-key", err)
 	case errors.Is(err, archive.ErrUntrusted):
-		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one",
+		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one: 'pki retire' "+
+			"keeps the old one as "+ca.RetiredRootsFile+" in the CA's folder",
 			"if the nodes need identity.rules, give their configuration with -c")
 	}
 
