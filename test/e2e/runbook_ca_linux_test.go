@@ -34,6 +34,7 @@ func changeRoot(s *runbookSite) {
 
 		if strings.HasPrefix(line, "waxwing pki status") {
 			s.wantRetireRefused("certificate\tspiffe://example.org/client/laggard")
+			s.admin.sh("! waxwing pki status cluster/pki --wait 1ms")
 			s.check(client.Renew(s.t.Context(), laggard))
 			s.check(client.Enroll(s.t.Context(), s.options("."), early))
 		}
@@ -114,7 +115,7 @@ func stolenIssuingKey(s *runbookSite) {
 			for strings.Contains(s.admin.sh("waxwing pki status cluster/pki"), "client/billing") {
 				s.awaitTraffic()
 			}
-			line = strings.Replace(line, "2m", "1s", 1)
+			line = strings.Replace(line, "2m", "1s || test $? = 1", 1)
 		}
 		return strings.ReplaceAll(line, "TIME", theft)
 	})

@@ -123,15 +123,18 @@ The command needs the rights 'admin' and 'observe', and reads no key from DIR.`,
 				if err != nil {
 					return err
 				}
-				if len(users) == 0 || time.Now().After(end) {
+				if len(users) == 0 || wait == 0 {
 					return printUsers(a, users)
+				}
+				if time.Now().After(end) {
+					return errors.Join(printUsers(a, users), fmt.Errorf("pki status: an old CA is still in use after %v", wait))
 				}
 				if !tick.Pause(ctx, time.Second) {
 					return errors.Join(printUsers(a, users), context.Cause(ctx))
 				}
 			}
 		})}
-	c.Flags().DurationVar(&wait, "wait", 0, "first wait at most this long until nobody does")
+	c.Flags().DurationVar(&wait, "wait", 0, "wait this long until nobody does, or else exit with code 1")
 	return c
 }
 
