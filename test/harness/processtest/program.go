@@ -68,9 +68,17 @@ func Go(t testing.TB, env []string, args ...string) string {
 // the test ends.
 func Launch(t testing.TB, o launch.Options) *launch.Process {
 	t.Helper()
+	p := Spawn(t, o)
+	must(t, p.AwaitReady(t.Context()))
+	return p
+}
+
+// Spawn is Launch without the wait.
+func Spawn(t testing.TB, o launch.Options) *launch.Process {
+	t.Helper()
 	suite.StartsProcess(t)
 	o.Stderr = logtest.PanicWriter(t, o.Stderr)
-	p, err := launch.Start(t.Context(), o)
+	p, err := launch.Spawn(o)
 	must(t, err)
 	t.Cleanup(func() { end(t, strings.Join(o.Args, " "), p) })
 	return p
