@@ -400,3 +400,10 @@ func TestConnectionsEndAfterTheClockIsSet(t *testing.T) {
 		ways.closeBy(t, "the step", func() { clock.Set(time.Hour - left) })
 	}
 }
+
+func TestAllButRevokesEveryOtherNode(t *testing.T) {
+	s := startForRunbook(t, 3)
+	s.admin.sh("waxwing cluster remove node-3 -y -s n1.example.org")
+	s.admin.sh("waxwing cluster remove --all-but node-2 --revoke -y -s n1.example.org")
+	s.find(`(?s)broker/node-1.*broker/node-3`, s.admin.await("waxwing revoke ls -s n2.example.org"))
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/principal"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -333,7 +335,8 @@ Its certificate stays valid, but is not renewed. If its key may be in other hand
 revokes its identity; then the ID can join again only after 'waxwing revoke rm'.
 
 --all-but removes every member that the list does not name, one at a time. It succeeds if there is
-none. Otherwise each name must be a member. It also needs the right "observe".
+none. Otherwise each name must be a member. It also needs the right "observe". With --revoke, the
+nodes that were removed earlier are revoked, too.
 
 The command fails if the leader is not in contact with a majority of the remaining voters, because
 the cluster would stop. With --force, the node is removed nevertheless, and the cluster continues,
@@ -362,6 +365,13 @@ removed. It also takes --force to remove the last voter that issues certificates
 					if !force && removesAllIssuers(info.Members, keep) {
 						return cli.UsageError("cluster remove: --all-but names no voter that issues certificates, so nothing " +
 							"was removed; keep one, or use --force")
+					}
+
+					// An earlier run may have ended between a removal and its revocation.
+					for _, removed := range info.Removed {
+						if revoke && !slices.Contains(keep, removed.ID) {
+							nodes = slices.Insert(nodes, 0, removed.ID)
+						}
 					}
 				}
 				if len(nodes) == 0 {
@@ -411,8 +421,8 @@ func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, 
 	}
 
 	entry := client.Revocation{Identity: identity.BrokerID(domain, node), Reason: "removed from the cluster"}
-	if _, err := c.Revocations().Add(ctx, entry, client.RevokeOptions{}); err != nil {
-		return fmt.Errorf("node %s is removed, but not revoked: %w", node, err)
+	if err := revokeRemoved(ctx, a, c, node, entry); err != nil {
+		return fmt.Errorf("node %s is removed, but not revoked; repeat the command at another node: %w", node, err)
 	}
 
 	// With cluster.accept_new_nodes, the node may have added itself again before its revocation.
@@ -422,6 +432,21 @@ func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, 
 
 	a.Infof("node %s is removed and revoked", node)
 	return nil
+}
+
+// revokeRemoved adds the revocation of a removed node. If the client is connected to that node, it is refused there
+// until the node exits, and the client moves to another one.
+func revokeRemoved(ctx context.Context, a *cli.App, c *client.Client, node string, entry client.Revocation) error {
+	ctx, cancel := a.SlowRequest(ctx)
+	defer cancel()
+
+	for {
+		asked := c.Welcome().Node
+		_, err := c.Revocations().Add(ctx, entry, client.RevokeOptions{})
+		if err == nil || asked != node || !tick.Pause(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
 }
 
 // trustDomainOf returns the trust domain of the cluster. Nodes have their identity in it, whatever their certificate
