@@ -30,7 +30,14 @@ func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
 	if err := identity.CheckRevocable(r.Revoke.Identity, r.Revoke.Issuer); err != nil {
 		return err
 	}
-	return withStoppedNode(path, node, func(dir *datadir.Dir) error { return dir.SetRevocationReset(r) })
+	return withStoppedNode(path, node, func(dir *datadir.Dir) error {
+		pending, _ := dir.RevocationReset() // A damaged one may be replaced.
+		if pending != nil && pending.Revoke != (protocol.Revocation{}) && pending.Revoke != r.Revoke {
+			return errors.New("an earlier reset names something else to revoke, and a reset has room for one entry; " +
+				"start the nodes first, or delete revocation-reset.json in the data folder to give that one up")
+		}
+		return dir.SetRevocationReset(r)
+	})
 }
 
 // withStoppedNode locks the folder of a stopped node, checks that it belongs to that node, and calls write.

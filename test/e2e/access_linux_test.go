@@ -371,6 +371,7 @@ func TestRevocationsThatNameNobody(t *testing.T) {
 		"waxwing revoke add --identity spiffe://example.com/client/a",
 		"waxwing revoke add --identity dns:n2.nodes.example.com",
 		victim.fill("waxwing cert revoke NAME.crt --pki pki"),
+		"waxwing cert revoke --serial 1000 --pki pki",
 	} {
 		admin.must("! " + line)
 	}
@@ -379,6 +380,19 @@ func TestRevocationsThatNameNobody(t *testing.T) {
 	victim.must("! waxwing whoami")
 	admin.must(strings.Replace(victim.fill(bySerial+`-nameopt compat)" -y`), " add ", " rm ", 1))
 	victim.must("waxwing whoami")
+}
+
+func TestRevokeResetDropsNothing(t *testing.T) {
+	suite.Need(t, suite.Full)
+	w := withOwnCA(t)
+	w.serve()
+	w.broker.Kill()
+
+	const reset = "waxwing revoke reset --data-dir node --node-id n1 --since 1h -y "
+	w.step("! " + reset + "--serial 1000 --issuer CN=x")
+	w.step(reset + "--identity cn:first")
+	w.step(reset + "--identity cn:first")
+	w.step("! " + reset + "--identity cn:second")
 }
 
 func TestConnectionsEndAfterTheClockIsSet(t *testing.T) {

@@ -11,7 +11,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // newRevokeReset returns `waxwing revoke reset`. It works on the data folder of a stopped node, because the revocations
@@ -19,6 +21,7 @@ import (
 func newRevokeReset(a *cli.App) *cobra.Command {
 	var f revokeFlags
 	var dir, id, since string
+	var force bool
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID --since TIME",
 		Short: "Take back recent revocations on stopped nodes, after they have locked out admins or nodes",
@@ -45,6 +48,10 @@ step, with all that it has authorised since that time.`,
 					return err
 				}
 			}
+			if f.entry.Serial != "" && !lineage.IsWaxwingSerial(protocol.SerialDigits(f.entry.Serial)) && !force {
+				return cli.UsageError("revoke reset: a stopped node cannot check the issuer; use --spki or --identity, or " +
+					"copy the issuer from 'waxwing cert inspect' and add --force")
+			}
 			if err := a.Confirm("Take back all revocations since " + cli.FormatTime(from) + " in " + dir + "?"); err != nil {
 				return err
 			}
@@ -64,11 +71,15 @@ step, with all that it has authorised since that time.`,
 			if err == nil {
 				a.Infof("do the same on the other nodes; then start all of them")
 			}
+			if err == nil && f.value() != "" {
+				a.Warnf("a stopped node cannot check %s; after the start, confirm it with 'waxwing revoke add'", f.value())
+			}
 			return err
 		},
 	}
 
 	f.add(c)
+	c.Flags().BoolVar(&force, "force", false, "accept --issuer, although a stopped node cannot check it")
 	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	c.Flags().StringVar(&id, "node-id", "", "name of the node (node.id)")
 	c.Flags().StringVar(&since, "since", "", sinceHelp)

@@ -126,7 +126,7 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 
 	// Any name can be revoked, so a typo would otherwise look like success.
 	if !r.Seen && count == 0 {
-		a.Infof("%s, but no node has seen this identity or key since it started; check the spelling%s", outcome,
+		a.Warnf("%s, but no node has seen this identity or key since it started; check the spelling%s", outcome,
 			silentNodes(r.Silent))
 	}
 
