@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -32,12 +33,42 @@ func (f Files) Create(sign Sign) error { return f.replace(newKey, sign.forKey) }
 // one renewal.
 func (f Files) Renew(sign Sign) error {
 	return f.replace(func() ([]byte, error) {
-		keyPEM, _ := safefile.ReadFile(identity.NewKeyFile(f.Key))
+		keyPEM := readOwnKey(identity.NewKeyFile(f.Key))
 		if _, err := identity.SigningRequest(keyPEM); err != nil {
 			return newKey() // no usable key was left
 		}
 		return keyPEM, nil
 	}, sign.forKey)
+}
+
+// readOwnKey returns the content of a file, or nil if it is root's in the folder of another user. That user could have
+// renamed it, to get a copy of it.
+func readOwnKey(name string) []byte {
+	text, info, err := readWithInfo(name)
+	folder, folderErr := os.Stat(filepath.Dir(name))
+	if err != nil || folderErr != nil || isOfRoot(info) && !isOfRoot(folder) {
+		return nil
+	}
+	return text
+}
+
+// readWithInfo returns the content of a file and the description of that same file.
+func readWithInfo(name string) ([]byte, os.FileInfo, error) {
+	file, err := safefile.Open(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer file.Close()
+
+	text, readErr := io.ReadAll(file)
+	info, err := file.Stat()
+	return text, info, errors.Join(readErr, err)
+}
+
+// HasKeyOf reports whether the key, or that of an interrupted replacement, belongs to a chain.
+func (f Files) HasKeyOf(chainPEM []byte) bool {
+	keyPEM, _ := safefile.ReadFile(f.Key)
+	return identity.IsPair(chainPEM, keyPEM) || identity.IsPair(chainPEM, readOwnKey(identity.NewKeyFile(f.Key)))
 }
 
 // Write is Create for a certificate and a key that exist already.
@@ -136,11 +167,20 @@ func (f Files) finish() error {
 // writeLike replaces a file atomically. The file gets the owner and mode of the file model, or the given mode if model
 // does not exist.
 func writeLike(name string, text []byte, model string, mode os.FileMode) error {
-	return writeVia(name+".tmp", name, text, model, mode)
+	return writeVia(name+".tmp", name, text, modelOf(model), mode)
+}
+
+// modelOf describes a regular file, or returns nil.
+func modelOf(name string) os.FileInfo {
+	info, err := os.Lstat(identity.ResolveLinks(name))
+	if err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	return info
 }
 
 // writeVia is writeLike with a given name for the temporary file.
-func writeVia(temporary, name string, text []byte, model string, mode os.FileMode) error {
+func writeVia(temporary, name string, text []byte, model os.FileInfo, mode os.FileMode) error {
 	safefile.Remove(temporary) // a crash may have left one
 	file, err := safefile.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -149,9 +189,9 @@ func writeVia(temporary, name string, text []byte, model string, mode os.FileMod
 	defer safefile.Remove(temporary)
 
 	_, err = file.Write(text)
-	if old, statErr := os.Lstat(identity.ResolveLinks(model)); statErr == nil && old.Mode().IsRegular() {
-		mode = old.Mode().Perm()
-		err = errors.Join(err, copyOwner(file, old))
+	if model != nil {
+		mode = model.Mode().Perm()
+		err = errors.Join(err, copyOwner(file, model))
 	}
 	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
 		return err

@@ -11,3 +11,5 @@ func copyOwner(*os.File, os.FileInfo) error { return nil }
 
 // CheckWritable finds no fault on this system.
 func (Files) CheckWritable() error { return nil }
+
+func isOfRoot(os.FileInfo) bool { return false }

@@ -55,3 +55,5 @@ func copyOwner(file *os.File, model os.FileInfo) error {
 	_ = file.Chown(-1, int(owner.Gid))
 	return nil
 }
+
+func isOfRoot(file os.FileInfo) bool { return file.Sys().(*syscall.Stat_t).Uid == 0 }

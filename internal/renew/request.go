@@ -110,7 +110,7 @@ func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
 	}
 	if text := withRoots(old, roots, retired); !bytes.Equal(text, old) {
 		// Several processes may share the file and hold no common lock, so the temporary name is random.
-		return writeVia(file+"."+rand.Text()+".tmp", file, text, file, 0o644)
+		return writeVia(file+"."+rand.Text()+".tmp", file, text, modelOf(file), 0o644)
 	}
 	return nil
 }
@@ -174,5 +174,13 @@ func (f Files) Combine(file string) error {
 	if old, err := safefile.ReadFile(file); bytes.Equal(old, text) || errors.Is(err, safefile.ErrLink) {
 		return err
 	}
-	return writeLike(identity.ResolveLinks(file), text, f.Key, 0o600)
+
+	// The owner must be that of the key which was read, even if somebody exchanges the file meanwhile.
+	key, model, err := readWithInfo(f.Key)
+	if err != nil || !identity.IsPair(text, key) {
+		return cmp.Or(err, ErrBusy)
+	}
+
+	file = identity.ResolveLinks(file)
+	return writeVia(file+".tmp", file, text, model, 0o600)
 }

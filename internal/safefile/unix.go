@@ -3,6 +3,7 @@
 package safefile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -28,7 +29,7 @@ func OpenFile(name string, flags int, mode fs.FileMode) (*os.File, error) {
 
 	var fd int
 	err := walkTo(name, flags&os.O_EXCL == 0, func(w *walk, last string) (err error) {
-		fd, err = unix.Openat(w.dir, last, flags|w.noFollow()|unix.O_CLOEXEC, uint32(mode.Perm()))
+		fd, err = w.open(last, flags, mode)
 		return err
 	})
 	if err != nil {
@@ -107,10 +108,11 @@ func pathError(operation, name string, err error) error {
 
 // walk is a position on the way along a path.
 type walk struct {
-	dir    int    // an open folder
-	path   string // of that folder, without links
-	shared bool   // another user can rename something in this folder, or in one on the way to it
-	links  int
+	dir         int    // an open folder
+	path        string // of that folder, without links
+	shared      bool   // another user can rename something in this folder, or in one on the way to it
+	othersWrite bool   // another user can move something into this folder
+	links       int
 }
 
 // walkTo opens the folder that has the last part of a name, and calls use. With followLast, that part is no link.
@@ -131,7 +133,7 @@ func walkTo(name string, followLast bool, use func(w *walk, last string) error) 
 
 func (w *walk) close() {
 	if w.dir != unix.AT_FDCWD {
-		unix.Close(w.dir)
+		_ = unix.Close(w.dir)
 	}
 }
 
@@ -170,6 +172,29 @@ func partsOf(path string) []string {
 	return append([]string{start}, strings.FieldsFunc(path, func(r rune) bool { return r == '/' })...)
 }
 
+var errPipe = errors.New("it is a named pipe in a folder that another user controls; remove it")
+
+// open opens the last part of a path.
+func (w *walk) open(last string, flags int, mode fs.FileMode) (int, error) {
+	flags |= w.noFollow() | unix.O_CLOEXEC
+	if !w.shared {
+		return unix.Openat(w.dir, last, flags, uint32(mode.Perm()))
+	}
+
+	// With a named pipe, one user could stop an agent that serves many. Files ignore O_NONBLOCK.
+	fd, err := unix.Openat(w.dir, last, flags|unix.O_NONBLOCK, uint32(mode.Perm()))
+	if err != nil {
+		return fd, err
+	}
+
+	var stat unix.Stat_t
+	if err := unix.Fstat(fd, &stat); err != nil || stat.Mode&unix.S_IFMT == unix.S_IFIFO {
+		_ = unix.Close(fd)
+		return -1, cmp.Or(err, errPipe)
+	}
+	return fd, nil
+}
+
 func (w *walk) enter(part string) error {
 	dir, err := unix.Openat(w.dir, part, folderFlags|w.noFollow(), 0)
 	if err != nil {
@@ -188,9 +213,9 @@ func (w *walk) enter(part string) error {
 		return err
 	}
 
-	othersWrite := stat.Mode&unix.S_IWOTH != 0 || stat.Mode&unix.S_IWGRP != 0 && stat.Gid != root
+	w.othersWrite = stat.Mode&unix.S_IWOTH != 0 || stat.Mode&unix.S_IWGRP != 0 && stat.Gid != root
 	isSticky := stat.Mode&unix.S_ISVTX != 0
-	w.shared = w.shared || !isTrusted(stat.Uid) || othersWrite && !isSticky
+	w.shared = w.shared || !isTrusted(stat.Uid) || w.othersWrite && !isSticky
 	return nil
 }
 
@@ -220,7 +245,7 @@ func (w *walk) readLink(part string) (string, error) {
 		return w.readLink(part)
 	}
 
-	if !isTrusted(before.Uid) || w.shared && !filepath.IsLocal(target) {
+	if !isTrusted(before.Uid) || (w.shared || w.othersWrite) && !filepath.IsLocal(target) {
 		return "", fmt.Errorf("%s is a link: %w", filepath.Join(w.path, part), ErrLink)
 	}
 	return target, nil

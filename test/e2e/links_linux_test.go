@@ -20,9 +20,8 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 	w.serve()
 	w.step("waxwing context add c -s localhost:7420 --cert c/c.crt --key c/c.key --ca c/roots.crt")
 
-	const enroll = `waxwing cert enroll --force --token "$(waxwing token create --identity $ID)" --dir `
+	const enroll = `waxwing cert enroll --force --token "$(waxwing token create --identity tls)" --dir `
 	pair := []string{"", "/tls.key", "/tls.crt", "/roots.crt", "/tls.key.new"}
-	runs := 0
 
 	for line, links := range map[string][]string{
 		enroll + "home/svc":                                                pair,
@@ -37,22 +36,28 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 		"waxwing policy check home/svc/out":                                {"/out"},
 	} {
 		for _, link := range links {
-			runs++
-			w.step(fmt.Sprintf(`set -e; ID=a%d; rm -rf home precious; %s precious
+			w.step(fmt.Sprintf(`set -e; rm -rf home precious; waxwing cert issue tls --pki pki -o precious
 				echo precious >precious/out; cp precious/tls.key precious/tls.key.new
 				mkdir home; cp -r precious home/svc
-				rm -r home/svc%[3]s; ln -s $PWD/precious%[3]s home/svc%[3]s; chown -Rh 65534 home`, runs, enroll, link))
+				rm -r home/svc%[1]s; ln -s $PWD/precious%[1]s home/svc%[1]s; chown -Rh 65534 home`, link))
 
 			// The agent goes on after an error, so each command is ended once it has spoken of the link.
 			before := w.step("sha256sum precious/*")
-			said := w.step(fmt.Sprintf(`ID=b%d; rm -f said; mkfifo said; timeout 30 %s >said 2>&1 &
-				sed '/follows no link/q' said; kill $! 2>&-; wait`, runs, line))
+			said := w.step(fmt.Sprintf(`rm -f said; mkfifo said; timeout 30 %s >said 2>&1 &
+				sed '/follows no link/q' said; kill $! 2>&-; wait`, line))
 
 			if w.step("sha256sum precious/*") != before || !strings.Contains(said, "follows no link") {
 				t.Errorf("%s has followed home/svc%s: %s", line, link, said)
 			}
 		}
 	}
+
+	// Other planted things: the certificate of another identity, a key of root, a pipe, and a readable file.
+	const fresh = "set -e; rm -rf home; waxwing cert issue tls --pki pki -o home; chown -R 65534 home; "
+	w.step(fresh + "cp c/c.crt home/tls.crt; ! waxwing cert renew home/tls.crt --pki pki")
+	w.step(fresh + "cp c/c.key home/tls.key.new; waxwing cert renew home/tls.crt; ! cmp c/c.key home/tls.key")
+	w.step(fresh + "mkfifo home/tls.key.new; waxwing cert renew home/tls.crt 2>&1 | grep 'named pipe'")
+	w.step(fresh + "waxwing handshake --pcap home/tls.crt; test $(stat -c %u,%a home/tls.crt) = 0,600")
 
 	// This is how Kubernetes mounts a secret.
 	w.step(`set -e; mkdir -m 2777 volume; cp -r c volume/..2027_01_01; ln -s ..2027_01_01 volume/..data

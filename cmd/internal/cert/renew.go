@@ -135,8 +135,14 @@ func (r *renewal) run(ctx context.Context, a *cli.App) (err error) {
 // atCA renews the certificate with the CA in the folder r.pki, and replaces its files.
 func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 	old, err := safefile.ReadFile(r.files.Cert)
-	if err != nil {
+	if err := cmp.Or(err, safefile.Check(r.files.Key)); err != nil {
 		return cli.UsageError("cert renew: %w", err)
+	}
+
+	// Certificates are public. The owner of the folder could put any there, and would get a key for its identity.
+	if !r.files.HasKeyOf(old) {
+		return cli.UsageError("cert renew: the key of %s is missing or wrong; if it is lost, use 'waxwing cert issue'",
+			r.files.Cert)
 	}
 
 	authority, err := ca.Open(r.pki)

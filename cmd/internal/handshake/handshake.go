@@ -166,7 +166,14 @@ func (o *options) save(c *tlstrace.Capture) error {
 	}
 
 	// Only the owner may read the file, because it has the keys that decrypt the connection.
-	f, err := safefile.OpenFile(o.pcap, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	// An old file would keep its owner and mode. A device or a pipe is used as it is.
+	flags := os.O_WRONLY | os.O_TRUNC
+	if old, err := os.Lstat(o.pcap); err != nil || old.Mode().IsRegular() {
+		_ = safefile.Remove(o.pcap)
+		flags |= os.O_CREATE | os.O_EXCL
+	}
+
+	f, err := safefile.OpenFile(o.pcap, flags, 0o600)
 	if err != nil {
 		return err
 	}
