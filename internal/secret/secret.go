@@ -23,6 +23,7 @@ var (
 var (
 	marker    = regexp.MustCompile(`PRIVATE KEY|-----BEGIN WAXWING|AGE-SECRET-KEY-|wxt1_[\w-]{20}`)
 	extension = regexp.MustCompile(`^[\w./\\:~-]+\.(keys?|pem|crt|txt|pass|new)$`)
+	inBase64  = regexp.MustCompile(`[[:alnum:]+/]{32,}=*`)
 	piece     = regexp.MustCompile(`[[:alnum:]]{12}`)
 )
 
@@ -31,9 +32,14 @@ func IsPEM(value string) bool { return strings.Contains(value, "-----BEGIN") }
 
 // Recognised reports whether a value has a private key or a token, also in base64.
 func Recognised(value string) bool {
-	// A damaged end does not matter, because the bytes before it are returned.
-	decoded, _ := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(value), ""))
-	return marker.MatchString(value) || marker.Match(decoded) || isKeyInDER(decoded)
+	for _, run := range inBase64.FindAllString(strings.Join(strings.Fields(value), ""), -1) {
+		// A damaged end does not matter, because the bytes before it are returned.
+		decoded, _ := base64.StdEncoding.DecodeString(run)
+		if marker.Match(decoded) || isKeyInDER(decoded) {
+			return true
+		}
+	}
+	return marker.MatchString(value)
 }
 
 // isKeyInDER recognises PKCS #8, PKCS #1 and SEC 1. Each is a sequence that begins with a version.

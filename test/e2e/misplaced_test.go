@@ -28,7 +28,8 @@ var misplacedCommands = []struct {
 		`waxwing snapshot verify waxwing.yaml --decrypt-key="$S"`,
 		`waxwing storage verify c --encryption-key-file="$S"`,
 		`WAXWING_ENCRYPTION_KEY_FILE="$S" waxwing storage verify c`,
-		`waxwing pki rotate pki --root-key="$S"`,
+		`waxwing pki rotate pki --root-key="$S"`, `waxwing pki export pki other.pem --passphrase-file="$S"`,
+		`waxwing config show -c waxwing.yaml --encryption-key-file="$S"`,
 		`WAXWING_TLS_KEY="$S" node`, `WAXWING_TLS_KEY_MODE=any WAXWING_TLS_KEY="$S" node`,
 		`WAXWING_TLS_SERVER_CERT=n1/n1.crt WAXWING_TLS_SERVER_KEY="$S" node`,
 		`WAXWING_ISSUER_FILE=issuer.pem WAXWING_ISSUER_PASSPHRASE_FILE="$S" node`,
@@ -39,7 +40,7 @@ var misplacedCommands = []struct {
 		`WAXWING_CERT="$S" waxwing whoami`, `WAXWING_CA="$S" waxwing doctor`, `WAXWING_KEY_MODE="$S" waxwing whoami`,
 		`WAXWING_KEY="$S" waxwing context show -o json`, `WAXWING_CA="$S" waxwing audit verify c`,
 		`waxwing cert enroll "$S"`, `waxwing cert inspect "$S"`, `waxwing cert renew c/c.crt --pki pki --key="$S"`,
-		`waxwing pki export pki other.pem --passphrase-file="$S"`,
+		`WAXWING_CONTEXT="$S" waxwing whoami`, `WAXWING_CERT="\"$S\"" waxwing whoami`,
 		`WAXWING_TLS_CERT="$S" node`, `WAXWING_ARCHIVE_URL=file:///none WAXWING_ARCHIVE_RECIPIENTS="$S" node`,
 	}},
 }

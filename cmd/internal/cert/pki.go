@@ -3,11 +3,13 @@ package cert
 import (
 	"cmp"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // NewPKICommand returns `waxwing pki`. It defines the subcommands init and crl itself.
@@ -107,6 +109,12 @@ func newPKIExport(a *cli.App) *cobra.Command {
 		Args:  cli.Args(cobra.ExactArgs(2)), RunE: func(_ *cobra.Command, args []string) error {
 			if passphrase == "" || filepath.Clean(passphrase) == filepath.Clean(args[1]) {
 				return cli.UsageError("pki export: --passphrase-file is required, and must differ from FILE")
+			}
+
+			// A missing file is created, and the passphrase itself must not become its name.
+			isWord := strings.Trim(passphrase, "abcdefghijklmnopqrstuvwxyz._-") == ""
+			if !isWord && secret.CheckFile(passphrase) != nil {
+				return cli.UsageError("pki export: --passphrase-file needs a file, not the passphrase; for a new one write ./NAME")
 			}
 			if !missing(args[1]) {
 				return cli.UsageError("pki export: %s exists; choose another name", args[1])

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
 // Flags are -c and a flag for each setting.
@@ -153,7 +155,12 @@ type settingJSON struct {
 func showConfig(a *cli.App, c *Config, origins bool) error {
 	rows := []settingJSON{}
 	for _, s := range c.settings() {
-		rows = append(rows, settingJSON{s.key, s.get(), c.origins[s.key].String()})
+		value := s.get()
+		isForSecret := slices.Contains([]*string{&c.TLSKey, &c.TLSServerKey, &c.IssuerPassphrase, &c.Keys.File}, s.text)
+		if isForSecret && secret.CheckFile(value) != nil {
+			value = "(not shown: it is no file, and may be the secret itself)"
+		}
+		rows = append(rows, settingJSON{s.key, value, c.origins[s.key].String()})
 	}
 
 	// Rules and issuers are not in the table of settings. Each gets a row, and an empty list gets an empty row.

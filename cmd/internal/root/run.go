@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -43,7 +42,7 @@ func Run(ctx context.Context, a *cli.App, args []string) int {
 	c.SetErr(a.Stderr)
 
 	c, err := c.ExecuteContextC(ctx)
-	code := a.Report(ctx, withoutSecrets(err, args))
+	code := a.Report(ctx, withoutSecrets(err, args, a.Env))
 
 	// A Go panic also exits with code 2. A service manager should restart a broker after a crash, but not after a mistake
 	// in its configuration, so that gets a code of its own.
@@ -54,15 +53,19 @@ func Run(ctx context.Context, a *cli.App, args []string) int {
 }
 
 // withoutSecrets replaces an error that repeats a key or a token. Any error may do that, even one of the flag parser.
-func withoutSecrets(err error, args []string) error {
+func withoutSecrets(err error, args []string, env func(string) string) error {
 	if err == nil {
 		return nil
 	}
 
 	for i, arg := range args {
-		_, afterFlag, _ := strings.Cut(arg, "=")
-		if secret.Shows(err.Error(), arg) || secret.Shows(err.Error(), afterFlag) {
+		if secret.Shows(err.Error(), arg) {
 			return cli.UsageError("argument %d: %w", i+1, secret.ErrMisplaced)
+		}
+	}
+	for _, name := range []string{"WAXWING_CONTEXT", "WAXWING_CONFIG_DIR"} {
+		if secret.Shows(err.Error(), env(name)) {
+			return cli.UsageError("environment %s: %w", name, secret.ErrMisplaced)
 		}
 	}
 	return err
