@@ -13,13 +13,13 @@ import (
 // must be for serverName. If the handshake fails, the caller must close raw.
 //
 // crypto/tls discards a session whenever a handshake that resumes it fails. Handshake keeps the session if the
-// connection was merely closed. Otherwise, clients that an overloaded broker turns away would all return with full
-// handshakes.
+// connection was merely closed, or the attempt was cancelled because another one has won. Otherwise, the clients of an
+// overloaded broker would all return with full handshakes.
 func (s *ClientSource) Handshake(ctx context.Context, raw net.Conn, serverName string) (*tls.Conn, error) {
 	conf := s.Config(serverName)
-	var session *tls.ClientSessionState
-	if conf.ClientSessionCache != nil {
-		session, _ = conf.ClientSessionCache.Get(conf.ServerName)
+	sessions := conf.ClientSessionCache
+	if sessions != nil {
+		conf.ClientSessionCache = keptSessions{sessions}
 	}
 
 	conn := tls.Client(raw, conf)
@@ -27,10 +27,19 @@ func (s *ClientSource) Handshake(ctx context.Context, raw net.Conn, serverName s
 	if err == nil {
 		return conn, nil
 	}
-	if session != nil && connectionLost(err) {
-		conf.ClientSessionCache.Put(conf.ServerName, session)
+	if sessions != nil && !connectionLost(err) && !errors.Is(err, context.Canceled) {
+		sessions.Put(conf.ServerName, nil)
 	}
 	return nil, err
+}
+
+// keptSessions ignores deletions. To put a session back afterwards would be too late for an attempt that overlaps.
+type keptSessions struct{ tls.ClientSessionCache }
+
+func (k keptSessions) Put(key string, session *tls.ClientSessionState) {
+	if session != nil {
+		k.ClientSessionCache.Put(key, session)
+	}
 }
 
 // connectionLost reports whether a handshake failed only because the connection ended, and not because one side refused

@@ -1,7 +1,10 @@
 package identity_test
 
 import (
+	"context"
 	"crypto/tls"
+	"errors"
+	"io"
 	"net"
 	"testing"
 
@@ -27,9 +30,15 @@ func TestHandshakeKeepsTheSession(t *testing.T) {
 	}
 	defer l.Close()
 
+	var cancel context.CancelFunc // of the current attempt
+
 	// connect is one attempt, which the broker's side handles as it likes.
 	connect := func(take func(net.Conn)) (resumed bool, err error) {
 		t.Helper()
+		var ctx context.Context
+		ctx, cancel = context.WithCancel(t.Context())
+		defer cancel()
+
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -46,7 +55,7 @@ func TestHandshakeKeepsTheSession(t *testing.T) {
 		}
 		defer raw.Close()
 
-		c, err := client.Handshake(t.Context(), raw, "localhost")
+		c, err := client.Handshake(ctx, raw, "localhost")
 		if err != nil {
 			return false, err
 		}
@@ -80,5 +89,17 @@ func TestHandshakeKeepsTheSession(t *testing.T) {
 		if resumed, err := connect(step.take); resumed != step.resumed || (err != nil) != step.fails {
 			t.Errorf("attempt %d: resumed %t, %v", i, resumed, err)
 		}
+	}
+
+	outrun := func(raw net.Conn) {
+		turnAway(raw)
+		cancel()
+		io.Copy(io.Discard, raw)
+	}
+	if _, err := connect(outrun); !errors.Is(err, context.Canceled) {
+		t.Fatalf("a cancelled attempt: %v", err)
+	}
+	if resumed, err := connect(serve); !resumed {
+		t.Errorf("after a cancelled attempt, the session is not resumed (%v)", err)
 	}
 }

@@ -136,11 +136,15 @@ func (s *subscriberSet) connect(t *testing.T, node string) time.Duration {
 		places <- struct{}{}
 		defer func() { <-places }()
 
-		if s.clients[i], err = client.Dial(ctx, s.options[i]); err != nil {
-			return err
-		}
-		if at := s.clients[i].Welcome().Node; at != node {
-			return fmt.Errorf("it is at %s", at)
+		// On a slow machine, the attempt at the next node may win.
+		for {
+			if s.clients[i], err = client.Dial(ctx, s.options[i]); err != nil {
+				return err
+			}
+			if s.clients[i].Welcome().Node == node {
+				break
+			}
+			s.clients[i].Close(ctx)
 		}
 
 		s.subs[i], err = s.clients[i].Subscribe(ctx, client.SubscribeOptions{Topics: []string{stormTopic},
