@@ -52,6 +52,9 @@ type Options struct {
 	// FirstPolicy returns the document that an empty log begins with. Without one, everything is denied.
 	FirstPolicy func() ([]byte, error)
 
+	// PolicyFile is the file that FirstPolicy reads, if any. The node warns of an edit that is not in force.
+	PolicyFile string
+
 	Logger *slog.Logger // nil = no log
 
 	// OnFatal is called when the node must end at once: its disk failed, and nothing may be acknowledged any more.

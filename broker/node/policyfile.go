@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // policyFileInterval is how often a node looks for an edit of policy.file.
@@ -62,14 +64,16 @@ func (n *Node) warnOfEdit() {
 // checkPolicyFile fails if policy.file has changed since it last agreed with the policy in force. A mere difference is
 // no fault, because admins apply later policies from anywhere.
 func (n *Node) checkPolicyFile() error {
-	if n.options.FirstPolicy == nil {
+	// The file may be deleted after the first start. A pipe cannot be read again, and would block the node.
+	info, err := os.Stat(n.options.PolicyFile)
+	current := n.store.Replica.View().Policy()
+	if err != nil || !info.Mode().IsRegular() || current.Version == 0 {
 		return nil
 	}
 
-	current := n.store.Replica.View().Policy()
-	file, _ := n.options.FirstPolicy() // An edit with mistakes counts, too. A missing file does not.
-	if file == nil || current.Version == 0 {
-		return nil
+	file, err := safefile.ReadFile(n.options.PolicyFile)
+	if err != nil {
+		return fmt.Errorf("check policy.file for edits: %w", err)
 	}
 
 	hash := policy.Digest(file)

@@ -57,4 +57,8 @@ func TestWarningsAboutThePolicyFile(t *testing.T) {
 	if !strings.Contains(log, "policy apply") {
 		t.Errorf("no warning at the second start after the edit: %s", log)
 	}
+
+	// Nobody writes to this pipe, so a node that opened it would never serve.
+	w.step("rm policy.yaml; mkfifo policy.yaml")
+	runAndLog(func() {})
 }

@@ -45,6 +45,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 	o.Kafka.ConsumerSessionTimeout = config.Duration(c.ConsumerSession)
 	o.Kafka.TransactionTimeoutMax = config.Duration(c.TransactionMax)
 	if c.PolicyFile != "" {
+		o.PolicyFile = c.PolicyFile
 		o.FirstPolicy = func() ([]byte, error) { return readPolicy(c.PolicyFile) }
 	}
 	return o
