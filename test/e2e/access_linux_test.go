@@ -354,6 +354,10 @@ func TestARemovedNodeIsRenewedOnlyAfterItIsAddedAgain(t *testing.T) {
 		admin.must(node.fill("waxwing cluster join NAME@127.0.0.1:1"))
 		node.renewals(admin).closeBy(t, "the removal", func() { admin.must(node.fill("waxwing cluster remove NAME -y")) })
 	}
+
+	// A caller who may not ask about the node must not take that for consent.
+	stranger := s.newHolder(identityKind{issue: "waxwing cert issue NAME --pki pki --id spiffe://example.org/no/right"})
+	stranger.must(node.fill("waxwing cert renew NAME.crt --pki pki; test $? = 4"))
 }
 
 func TestRevocationsThatNameNobody(t *testing.T) {

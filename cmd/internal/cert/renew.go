@@ -190,7 +190,11 @@ func (r *renewal) checkNotRevoked(ctx context.Context, a *cli.App, text []byte) 
 		return err
 	})
 
-	// A caller who may not read the list can still try the certificate.
+	// A caller who may not read the list can still try a client's certificate. The client port refuses every node.
+	if errors.Is(err, client.ErrDenied) && nodeOf(chain[0]) != "" {
+		return fmt.Errorf("check whether the node is revoked or removed, which needs 'admin' and 'observe': %w", err)
+	}
+
 	_, unreachable := errors.AsType[*client.ConnectError](err)
 	if err != nil && !unreachable && r.isRefusedAsRevoked(ctx) {
 		refusal = ca.ErrRevoked
@@ -213,6 +217,16 @@ func (r *renewal) isRefusedAsRevoked(ctx context.Context) bool {
 	return errors.Is(err, client.ErrRevoked)
 }
 
+// nodeOf returns the node that a certificate of Waxwing's CA is for, or "" for a client.
+func nodeOf(c *x509.Certificate) string {
+	for _, uri := range c.URIs {
+		if id, err := identity.ParseID(uri.String(), uri.Host); err == nil {
+			return id.Node
+		}
+	}
+	return ""
+}
+
 // findRefusal returns why a chain may not be renewed, or nil.
 func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificate) (refusal, err error) {
 	list, err := client.Collect(c.Revocations().List(ctx))
@@ -226,16 +240,15 @@ func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificat
 		}
 	}
 
-	uri := chain[0].URIs[0] // The CA renews no certificate without one.
-	id, err := identity.ParseID(uri.String(), uri.Host)
-	if err != nil || id.Role != identity.RoleBroker {
-		return nil, err
+	node := nodeOf(chain[0])
+	if node == "" {
+		return nil, nil
 	}
 
 	info, err := c.Cluster().Status(ctx)
 	for _, removed := range info.Removed {
-		if removed.ID == id.Node {
-			return fmt.Errorf("node %s was removed from the cluster; join it again first", id.Node), nil
+		if removed.ID == node {
+			return fmt.Errorf("node %s was removed from the cluster; join it again first", node), nil
 		}
 	}
 	return nil, err
