@@ -381,6 +381,7 @@ func TestRevocationsThatNameNobody(t *testing.T) {
 	}
 
 	admin.must(unseen + " --force")
+	admin.must(victim.fill("waxwing cert revoke NAME.crt --force")) // This adds it in another notation.
 	victim.must("! waxwing whoami")
 	admin.must(strings.Replace(victim.fill(bySerial+`-nameopt compat)" -y`), " add ", " rm ", 1))
 	victim.must("waxwing whoami")

@@ -196,14 +196,22 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 	}
 
 	kind, value, _ := e.Target()
-	there := func(r client.Revocation) bool {
+	matching := slices.DeleteFunc(list, func(r client.Revocation) bool {
 		k, v, _ := r.Target()
-		return k == kind && v == value && dname.Key(r.Issuer) == dname.Key(e.Issuer)
-	}
-	if !slices.ContainsFunc(list, there) {
+		return k != kind || v != value || dname.Key(r.Issuer) != dname.Key(e.Issuer)
+	})
+	if len(matching) == 0 {
 		return &cli.ExitError{Code: cli.ExitNotFound, Err: errors.New("there is no such entry; see: waxwing revoke ls")}
 	}
-	return c.Revocations().Remove(ctx, e)
+
+	// The list may have one certificate under several notations of its issuer.
+	for _, listed := range matching {
+		e.Issuer = listed.Issuer
+		if err := c.Revocations().Remove(ctx, e); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func newRevokeList(a *cli.App) *cobra.Command {
