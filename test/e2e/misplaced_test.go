@@ -30,6 +30,7 @@ var misplacedCommands = []struct {
 		`WAXWING_ENCRYPTION_KEY_FILE="$S" waxwing storage verify c`,
 		`waxwing pki rotate pki --root-key="$S"`, `waxwing pki export pki other.pem --passphrase-file="$S"`,
 		`waxwing config show -c waxwing.yaml --encryption-key-file="$S"`,
+		`waxwing config show -c waxwing.yaml --encryption-key-command="$S"`,
 		`WAXWING_TLS_KEY="$S" node`, `WAXWING_TLS_KEY_MODE=any WAXWING_TLS_KEY="$S" node`,
 		`WAXWING_TLS_SERVER_CERT=n1/n1.crt WAXWING_TLS_SERVER_KEY="$S" node`,
 		`WAXWING_ISSUER_FILE=issuer.pem WAXWING_ISSUER_PASSPHRASE_FILE="$S" node`,

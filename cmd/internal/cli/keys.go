@@ -38,8 +38,7 @@ func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool,
 		from = "encryption.key_file " + s.File
 		text, err = readKeyFile(s.File)
 	case len(s.Command) > 0:
-		_, notFound := exec.LookPath(s.Command[0])
-		if notFound != nil && secret.CheckFile(s.Command[0]) != nil {
+		if s.CommandMayBeKey() {
 			return false, UsageError("encryption.key_command: its program is not on the PATH; the name is not shown, " +
 				"because it may be a key")
 		}
@@ -59,6 +58,16 @@ func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool,
 		return false, UsageError("%s: %w", from, err)
 	}
 	return changed, nil
+}
+
+// CommandMayBeKey reports whether Command names no program, and may be the key itself.
+func (s *KeySource) CommandMayBeKey() bool {
+	if len(s.Command) == 0 {
+		return false
+	}
+
+	_, err := exec.LookPath(s.Command[0])
+	return err != nil && secret.CheckFile(s.Command[0]) != nil
 }
 
 func readKeyFile(name string) ([]byte, error) {

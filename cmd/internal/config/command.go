@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -150,14 +149,22 @@ type settingJSON struct {
 	Origin string `json:"origin"`
 }
 
+// mayBeSecret reports whether a setting that says where a secret is may have the secret itself.
+func (s *setting) mayBeSecret(c *Config) bool {
+	switch s.text {
+	case &c.TLSKey, &c.TLSServerKey, &c.IssuerFile, &c.IssuerPassphrase, &c.Keys.File:
+		return secret.CheckFile(*s.text) != nil
+	}
+	return s.list == &c.Keys.Command && c.Keys.CommandMayBeKey()
+}
+
 // showConfig prints the value of every key. JSON always says where a value comes from; the table does so only with
 // origins.
 func showConfig(a *cli.App, c *Config, origins bool) error {
 	rows := []settingJSON{}
 	for _, s := range c.settings() {
 		value := s.get()
-		isForSecret := slices.Contains([]*string{&c.TLSKey, &c.TLSServerKey, &c.IssuerPassphrase, &c.Keys.File}, s.text)
-		if isForSecret && secret.CheckFile(value) != nil {
+		if s.mayBeSecret(c) {
 			value = "(not shown: it is no file, and may be the secret itself)"
 		}
 		rows = append(rows, settingJSON{s.key, value, c.origins[s.key].String()})
