@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 
@@ -120,6 +121,15 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 
 	// Certificate files and the Workload API exclude each other. This clears the one from the source of lower precedence.
 	t.chooseSource()
+
+	for _, v := range []Value{t.Cert, t.Key, t.CA} {
+		if !v.FromContext() || v.File() == "" || c.dir == "" {
+			continue
+		}
+		if err := safefile.CheckNamedIn(filepath.Join(c.dir, FileName), v.File()); err != nil {
+			return nil, err
+		}
+	}
 
 	// A renewal rewrites all three files. The context's consent does not cover files that were named elsewhere.
 	t.Renew = e.Renew && t.Cert.rank == rankContext && t.Key.rank == rankContext && t.CA.rank == rankContext

@@ -16,3 +16,6 @@ var (
 	Link         = os.Link
 	EvalSymlinks = filepath.EvalSymlinks
 )
+
+// CheckNamedIn refuses nothing on these systems.
+func CheckNamedIn(list, name string) error { return nil }

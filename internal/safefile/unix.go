@@ -99,6 +99,32 @@ func EvalSymlinks(name string) (target string, err error) {
 	return target, pathError("open", name, err)
 }
 
+// CheckNamedIn applies the rule for links to a name that was read from the file list. If that file or its folder is
+// another user's, root takes only names within the folder, and files of that user.
+func CheckNamedIn(list, name string) error {
+	folder := filepath.Dir(list)
+	relative, err := filepath.Rel(folder, name)
+	if os.Geteuid() != root || err == nil && filepath.IsLocal(relative) {
+		return nil
+	}
+
+	for _, path := range []string{folder, list} {
+		var author, named unix.Stat_t
+		if err := unix.Stat(path, &author); err != nil {
+			return pathError("stat", path, err)
+		}
+		if isTrusted(author.Uid) {
+			continue
+		}
+
+		if err := unix.Stat(name, &named); err != nil || named.Uid != author.Uid {
+			return fmt.Errorf("user %d controls %s, and it names a file that is not that user's; if root should use "+
+				"that file, name it with a flag", author.Uid, list)
+		}
+	}
+	return nil
+}
+
 func pathError(operation, name string, err error) error {
 	if err == nil {
 		return nil

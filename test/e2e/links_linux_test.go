@@ -59,6 +59,13 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 	w.step(fresh + "mkfifo home/tls.key.new; waxwing cert renew home/tls.crt 2>&1 | grep 'named pipe'")
 	w.step(fresh + "waxwing handshake --pcap home/tls.crt; test $(stat -c %u,%a home/tls.crt) = 0,600")
 
+	// A context can lead to root's files as a link does.
+	w.write("planted.json", `{"version": 1, "current": "x",
+		"contexts": {"x": {"cert": "../c/c.crt", "key": "../c/c.key", "ca": "roots.crt"}}}`)
+	w.step(fresh + `cp planted.json home/contexts.json; export WAXWING_CONFIG_DIR=home
+		waxwing cert renew 2>&1 | grep 'user 65534 controls'
+		sed s,../c/c,tls,g planted.json >home/contexts.json; waxwing whoami`)
+
 	// This is how Kubernetes mounts a secret.
 	w.step(`set -e; mkdir -m 2777 volume; cp -r c volume/..2027_01_01; ln -s ..2027_01_01 volume/..data
 		for file in c.crt c.key roots.crt; do ln -s ..data/$file volume/$file; done; chgrp -Rh 65534 volume
