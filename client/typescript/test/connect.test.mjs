@@ -268,6 +268,7 @@ test("variables may hold PEM text, and no error shows a key", async (t) => {
   };
   assert.match(await connect(`${key}`), /^"spiffe:/);
   assert.match(await connect(key.toString("base64")), /^"connect: .*if it is base64, decode it"$/);
+  assert.match(await connect(`wxt1_${"marked_".repeat(12)}`), /^"connect: .*if it is base64, decode it"$/);
 });
 
 test("wrong options and handlers are refused, and nothing is done", async (t) => {
