@@ -249,7 +249,7 @@ func (w *walk) enter(part string) error {
 func (w *walk) readLink(part string) (string, error) {
 	var before, after unix.Stat_t
 	err := unix.Fstatat(w.dir, part, &before, unix.AT_SYMLINK_NOFOLLOW)
-	if err != nil || before.Mode&unix.S_IFMT != unix.S_IFLNK || w.isInOwnProcess() {
+	if err != nil || before.Mode&unix.S_IFMT != unix.S_IFLNK || w.isInRootsProcess() {
 		return "", nil // The use of part reports the error, if it matters.
 	}
 
@@ -277,14 +277,14 @@ func (w *walk) readLink(part string) (string, error) {
 	return target, nil
 }
 
-// isInOwnProcess reports whether the folder describes a process of root. Only the kernel can follow the links there,
+// isInRootsProcess reports whether the folder describes a process of root. Only the kernel can follow the links there,
 // such as the one behind /dev/stdin.
-func (w *walk) isInOwnProcess() bool { return !w.shared && processFolder.MatchString(w.path) }
+func (w *walk) isInRootsProcess() bool { return !w.shared && processFolder.MatchString(w.path) }
 
 var processFolder = regexp.MustCompile(`^/proc/\d+(/fd)?$`)
 
 func (w *walk) noFollow() int {
-	if w.isInOwnProcess() {
+	if w.isInRootsProcess() {
 		return 0
 	}
 	return unix.O_NOFOLLOW

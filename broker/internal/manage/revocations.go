@@ -99,6 +99,7 @@ func resolveTarget(c *session.Caller, entry *state.Revocation, force bool) *apie
 	if target.Issuer != "" {
 		answer, next := c.Node.Seen(c.Context(), &protocol.PeerSeen{Entry: target})
 		for answer.Issuer == "" && next() {
+			// One node that knows the issuer is enough, so a node that hangs delays nothing then.
 		}
 
 		entry.Issuer = cmp.Or(answer.Issuer, entry.Issuer)
