@@ -11,6 +11,11 @@ import (
 // registerMetrics adds the metrics that belong to no single part of the node.
 func (n *Node) registerMetrics(background context.Context) {
 	auto := promauto.With(n.registry)
+	if dropped := n.options.DroppedLogLines; dropped != nil {
+		auto.NewCounterFunc(prometheus.CounterOpts{Name: "waxwing_log_dropped_lines_total",
+			Help: "Lines of the log that standard error did not take."}, func() float64 { return float64(dropped()) })
+	}
+
 	auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_build_info", Help: "Always 1; the labels describe the program.",
 		ConstLabels: prometheus.Labels{"version": n.options.Version, "goversion": runtime.Version()}}).Set(1)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_ready", Help: "1 while every check of /readyz passes."},

@@ -57,6 +57,9 @@ type Options struct {
 
 	Logger *slog.Logger // nil = no log
 
+	// DroppedLogLines returns how many lines Logger has dropped, for a metric. It may be nil.
+	DroppedLogLines func() uint64
+
 	// OnFatal is called when the node must end at once: its disk failed, and nothing may be acknowledged any more.
 	OnFatal func(error)
 

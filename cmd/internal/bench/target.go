@@ -438,7 +438,7 @@ func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Targ
 	serve.SetGC(a.Env)
 	log := slog.New(slog.DiscardHandler)
 	if a.Flags.Verbose {
-		log = serve.NewLogger(a.Stderr, c.LogFormat, new(slog.LevelVar))
+		log = serve.NewLogger(a, c.LogFormat, new(slog.LevelVar))
 	}
 
 	// ^C ends ctx, but the broker must run until the benchmark has finished and calls stop.

@@ -93,7 +93,10 @@ func hasOtherCause(err error) bool {
 
 // FileOf returns the file behind a standard stream, if there is one.
 func FileOf(stream any) (*os.File, bool) {
-	if w, ok := stream.(*watchedOutput); ok {
+	switch w := stream.(type) {
+	case *watchedOutput:
+		stream = w.next
+	case *StderrQueue:
 		stream = w.next
 	}
 

@@ -105,6 +105,7 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 		return fmt.Errorf("prepare %s: %w", o.dir, err)
 	}
 
+	a.QueueStderr() // The log of a broker needs the queue, and the renewal must not find a.Stderr replaced.
 	stop, err := files.startRenewal(ctx, a)
 	if err != nil {
 		return err

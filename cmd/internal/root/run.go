@@ -43,6 +43,7 @@ func Run(ctx context.Context, a *cli.App, args []string) int {
 
 	c, err := c.ExecuteContextC(ctx)
 	code := a.Report(ctx, withoutSecrets(err, args, a.Env))
+	a.FlushStderr()
 
 	// A Go panic also exits with code 2. A service manager should restart a broker after a crash, but not after a mistake
 	// in its configuration, so that gets a code of its own.

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -56,11 +55,8 @@ func fatalReason(err error) fatalError {
 	return fatalError{cli.ExitRaftLog, "the raft log cannot be written or applied: the next start reads it again"}
 }
 
-// logTimeout limits how long writing the last log line may take: the reader of the log may hang, too.
-const logTimeout = 2 * time.Second
-
 // FailStop returns the function that ends the process after a fatal error. After a failed fsync nothing may be
-// acknowledged, and a graceful stop could hang on the failed disk.
+// acknowledged, and a graceful stop could hang on the failed disk. log must not block; see NewLogger.
 func FailStop(a *cli.App, log *slog.Logger) func(error) {
 	var first sync.Once // later errors may be consequences of the first, so they only wait
 	return func(err error) {
@@ -71,9 +67,8 @@ func FailStop(a *cli.App, log *slog.Logger) func(error) {
 			}
 
 			r := fatalReason(err)
-			exitTimer := time.AfterFunc(logTimeout, func() { a.Exit(r.code) })
 			log.Error(r.text, "error", err, "exit_code", r.code)
-			exitTimer.Stop()
+			a.FlushStderr()
 			a.Exit(r.code)
 		})
 	}

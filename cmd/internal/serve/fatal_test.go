@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -98,9 +97,8 @@ func TestStopsWithoutLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		code := make(chan int, 2)
-		a := &cli.App{Exit: func(n int) { code <- n }}
-		go FailStop(a, slog.New(slog.NewTextHandler(w, nil)))(errors.New("failed"))
-		time.Sleep(logTimeout)
+		a := &cli.App{Stderr: w, Exit: func(n int) { code <- n }}
+		go FailStop(a, NewLogger(a, "json", slog.LevelInfo))(errors.New("failed"))
 		if got := <-code; got != cli.ExitRaftLog {
 			t.Errorf("exit code %d", got)
 		}

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"bytes"
 	"io"
 	"log/slog"
 	"reflect"
@@ -11,13 +12,28 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// NewLogger returns a logger in the format text, json or auto. auto is text on a terminal, and JSON otherwise.
-func NewLogger(w io.Writer, format string, level slog.Leveler) *slog.Logger {
-	if format == "text" || format == "auto" && cli.IsTerminal(w) {
-		return slog.New(tint.NewTextHandler(w, &tint.Options{Level: level, NoColor: !cli.IsTerminal(w),
-			ReplaceAttr: plainAttr}))
+// NewLogger returns a logger for standard error, which never blocks. format is text, json or auto. auto is text on a
+// terminal, and JSON otherwise.
+func NewLogger(a *cli.App, format string, level slog.Leveler) *slog.Logger {
+	queue := a.QueueStderr()
+	terminal := cli.IsTerminal(queue)
+
+	// Dropped lines may have been errors, so they are reported whatever the level is.
+	queue.ReportDrops(func(count uint64) []byte {
+		var line bytes.Buffer
+		log := slog.New(newHandler(&line, format, terminal, slog.LevelWarn))
+		log.Warn("lines of this log were dropped, because standard error did not take them", "count", count)
+		return line.Bytes()
+	})
+
+	return slog.New(newHandler(queue, format, terminal, level))
+}
+
+func newHandler(w io.Writer, format string, terminal bool, level slog.Leveler) slog.Handler {
+	if format == "text" || format == "auto" && terminal {
+		return tint.NewTextHandler(w, &tint.Options{Level: level, NoColor: !terminal, ReplaceAttr: plainAttr})
 	}
-	return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: plainAttr}))
+	return slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: plainAttr})
 }
 
 // attrBytesMax limits one value of a log line.

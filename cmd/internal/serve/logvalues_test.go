@@ -13,7 +13,7 @@ func TestP10LogValues(t *testing.T) {
 	evil := "a\r\nb\tc\x00\x07\x1b[31m\x7f\u0085\u009b2J\u200b\u202e\u2066\ufeff\xff"
 	for format, lines := range map[string]int{"json": 1, "text": 1} {
 		var out bytes.Buffer
-		log := NewLogger(&out, format, slog.LevelDebug)
+		log := slog.New(newHandler(&out, format, false, slog.LevelDebug))
 		log.Warn("refused", "text", evil, "error", errorText(evil), "typed", name(evil), slog.Group("group", "in",
 			evil), "long", strings.Repeat("x", 1<<20))
 		text := strings.TrimSuffix(out.String(), "\n")

@@ -80,6 +80,7 @@ func auditOptions(c *config.Config) *audit.Options {
 	case "off":
 		return nil
 	case "stderr":
+		// The audit log has a queue of its own. Behind that of the other lines, it could not count what it has lost.
 		o.File, o.Writer = "", os.Stderr
 	}
 	return o

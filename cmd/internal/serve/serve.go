@@ -63,6 +63,9 @@ func serve(ctx context.Context, a *cli.App, read func() (*config.Config, error))
 	// SIGHUP ends a process by default. Catch it also at the times when Run has no handler for it.
 	onSignal(ctx, syscall.SIGHUP, func() {})
 
+	// A service manager may restart the broker on a pipe that is still full. Even a wrong setting must then end it.
+	a.QueueStderr()
+
 	for restarted := false; ctx.Err() == nil; restarted = true {
 		c, err := read()
 		if err == nil {
@@ -104,7 +107,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 
 	level := new(slog.LevelVar)
 	_ = level.UnmarshalText([]byte(c.LogLevel)) // checked with the rest of the configuration
-	log := NewLogger(a.Stderr, c.LogFormat, level)
+	log := NewLogger(a, c.LogFormat, level)
 	fail := FailStop(a, log) // ends the process at once, because a graceful stop could hang on a failed disk
 
 	// Badger reports some fatal errors through the standard logger: see stdLogWriter.
@@ -128,6 +131,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	}
 
 	o := NodeOptions(a.Version, c, log, fail)
+	o.DroppedLogLines = a.QueueStderr().Dropped
 	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log) // also limits the Go runtime
 	if o.Issuer, err = c.Issuer(nil); err != nil {
 		return err
