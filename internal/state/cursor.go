@@ -3,6 +3,7 @@ package state
 import (
 	"iter"
 	"math"
+	"sort"
 	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -97,6 +98,23 @@ func (c *Cursor) SettledAbove() iter.Seq2[topic.Offset, topic.Offset] {
 			}
 		}
 	}
+}
+
+// NextUnsettled returns the first offset from the given one on that is not Settled. It may be the end of the partition.
+func (c *Cursor) NextUnsettled(from topic.Offset) topic.Offset {
+	next := max(from, c.AckFloor)
+	if c.settledOnce(next) {
+		// The settled records may be millions, so the end of their run is found by halving.
+		settled := sort.Search(int(c.SettledCount()), func(n int) bool {
+			return c.Unsettled(next, next+topic.Offset(n)+1) > 0
+		})
+		next += topic.Offset(settled)
+	}
+
+	for replay := range sparseFrom(c.replays, from) {
+		return min(replay, next)
+	}
+	return next
 }
 
 // SettledCount is the number of settled records above the ack floor.

@@ -21,14 +21,15 @@ import (
 // coordinator assigns the records of one consumer group, on the leader. From its first member or lease on, a loop
 // leases records and ends expired leases. The loop ends a coordinator that has been idle for some time.
 type coordinator struct {
-	options    *Options
-	all        *Coordinators
-	name       topic.Name
-	id         state.GroupID
-	resets     uint64        // how often the group had been reset when this coordinator was created
-	leasesFrom time.Time     // no records are leased before this time
-	wake       chan struct{} // wakes the loop; capacity 1
-	refresh    atomic.Bool   // tells the loop to check all partitions, since any may have records to replay
+	options     *Options
+	all         *Coordinators
+	name        topic.Name
+	id          state.GroupID
+	resets      uint64        // how often the group had been reset when this coordinator was created
+	claimsUntil time.Time     // until then, members may bring records from an earlier leader
+	term        uint64        // the term of this node as the leader
+	wake        chan struct{} // wakes the loop; capacity 1
+	refresh     atomic.Bool   // tells the loop to check all partitions, since any may have records to replay
 
 	mu      sync.Mutex
 	closed  *apierror.Error          // Guarded by mu. Why the coordinator has ended.
@@ -336,7 +337,10 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	view := c.options.Replica.View()
 
 	g, fail := c.group(view)
-	if fail == nil && !idleUntil.IsZero() {
+	if c.options.Replica.Leadership().Get().Term != c.term {
+		// The view may have records of the next leader, which leases them without waiting for claims.
+		fail = errNotCoordinator
+	} else if fail == nil && !idleUntil.IsZero() {
 		// The idle time is up. A member that joins just now gets this error, and registers with a new coordinator.
 		fail = errNotCoordinator
 	} else if fail == nil && watch.generation != view.Generation() {
@@ -379,12 +383,13 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 		c.recallAllLocked(now)
 	}
 
+	nextRun = earlier(nextRun, c.awaitClaimsLocked(now, view))
+
 	var unscanned lease.Record
 	var needsScan bool
 	switch {
-	case now.Before(c.leasesFrom):
-		// After an election, members first register the records that they still hold.
-		nextRun = earlier(nextRun, c.leasesFrom)
+	case c.table.Withholds() && !mayOvertake(&g.Spec):
+		// The whole group waits for the claims.
 	case g.Paused:
 		c.reportIdleLocked()
 	default:
@@ -394,10 +399,10 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 		unscanned, needsScan = c.nextUnscannedLocked(now, view, ahead)
 
 		// Records that became ready after the members had their turn need another round. Members hear that there are no
-		// records only if no scan or download may still find some.
+		// records only if no scan or download may still find some, and none are withheld.
 		if c.table.Unblocked() != unblocked {
 			c.signal()
-		} else if !needsScan && !ahead.expectsDownload() {
+		} else if !needsScan && !ahead.expectsDownload() && !c.table.Withholds() {
 			c.reportIdleLocked()
 		}
 		nextRun = earlier(nextRun, c.table.NextSweep())

@@ -66,8 +66,6 @@ type Coordinators struct {
 	mu      sync.Mutex
 	closed  bool                           // Guarded by mu.
 	term    uint64                         // Guarded by mu. It is 0 while this node does not lead.
-	since   time.Time                      // Guarded by mu. When term last changed.
-	sinceMs int64                          // Guarded by mu. The same, in log time.
 	byGroup map[state.GroupID]*coordinator // Guarded by mu.
 	reached chan struct{}                  // Guarded by mu. Closed and replaced by onConnected.
 }
@@ -148,8 +146,6 @@ func (c *Coordinators) followTerm(l leader.Info) {
 	if term != c.term && !c.closed {
 		c.endAllLocked(errNotCoordinator)
 		c.term = term
-		c.since = time.Now()
-		c.sinceMs = c.options.Replica.LogTimeMs()
 		if term != 0 {
 			c.acceptClaims()
 		}
@@ -254,16 +250,11 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 		coord.close(ErrReset)
 	}
 
-	coord = &coordinator{options: &c.options, all: c, name: g.Name, id: g.ID, resets: g.Resets,
+	coord = &coordinator{options: &c.options, all: c, name: g.Name, id: g.ID, resets: g.Resets, term: c.term,
 		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{},
 		takers: map[lease.Member]identity.Principal{}}
 
-	// Members may hold records from an earlier leader, and get time to register them. A group that was created in this
-	// term has no such records.
-	if g.CreatedMs < c.sinceMs {
-		coord.leasesFrom = c.since.Add(protocol.RejoinTime)
-	}
-
+	coord.withholdInherited()
 	coord.restoreDetached(g)
 	c.byGroup[g.ID] = coord
 	return coord

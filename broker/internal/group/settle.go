@@ -126,7 +126,7 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 	past := cursor.Attempt(r.Offset)
 	over := s.Attempt <= past.Count // The state has this delivery as failed or postponed.
 	switch {
-	case over && c.now.Before(c.leasesFrom):
+	case over && c.table.IsWithheld(r) && c.now.Before(c.claimsUntil):
 		// A late settlement counts only if nobody holds the record. Just after an election, the current holder may
 		// not have registered yet.
 		return false

@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"cmp"
 	"container/heap"
 	"maps"
 	"slices"
@@ -10,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// partition is the table's position in one partition. All records below next are settled, skipped, leased, waiting, or
-// queued behind a record with the same key.
+// partition is the table's position in one partition. All records below next are settled, skipped, leased, waiting,
+// withheld, or queued behind a record with the same key.
 type partition struct {
 	id               topic.PartitionID
 	next             topic.Offset
@@ -24,6 +23,8 @@ type partition struct {
 	list             *partitionList // the list that it is in; nil if Take need not look at it
 
 	scanRequiredBelow topic.Offset // see RequireScan
+
+	termStart, visitedEnd topic.Offset // see withhold.go
 }
 
 // partitionList is a queue of partitions. A partition is in at most one list.
@@ -53,11 +54,18 @@ func (t *Table) SetPartitions(lists [][]topic.PartitionID, src Source) {
 	for _, ids := range lists {
 		merged := make([]*partition, 0, len(ids))
 		for _, id := range ids {
-			if cursor, _, ok := src(id); ok {
-				t.partitions[id] = cmp.Or(old[id], &partition{id: id, next: cursor.AckFloor})
-				merged = append(merged, t.partitions[id])
-				delete(old, id)
+			cursor, _, ok := src(id)
+			if !ok {
+				continue
 			}
+
+			p := old[id]
+			if p == nil {
+				p = t.newPartition(id, cursor)
+			}
+			t.partitions[id] = p
+			merged = append(merged, p)
+			delete(old, id)
 		}
 
 		for _, p := range merged {
@@ -113,6 +121,10 @@ func (t *Table) syncWithCursor(p *partition, cursor *state.Cursor) {
 	// Replays below from were queued by an earlier call, unless new replays were requested since.
 	from := p.next
 	t.advance(p, cursor.AckFloor)
+	if p.next >= p.termStart {
+		t.advance(p, p.visitedEnd)
+	}
+
 	if p.replays != cursor.Replays {
 		p.replays = cursor.Replays
 		p.unscannedReplays = nil
@@ -131,7 +143,7 @@ func (t *Table) syncWithCursor(p *partition, cursor *state.Cursor) {
 		switch {
 		case at >= p.next: // takeNew will get to this record and the later ones.
 			return
-		case at < from:
+		case at < from, t.IsWithheld(Record{p.id, at}):
 		case t.scansAll:
 			p.unscannedReplays = append(p.unscannedReplays, at)
 		default:
@@ -146,9 +158,13 @@ func (t *Table) advance(p *partition, to topic.Offset) {
 		p.next = to
 		p.scanned = p.scanned[min(int(n), len(p.scanned)):]
 		if len(p.scanned) == 0 {
-			t.scannedSize -= p.scannedSize
-			p.scanned = nil
-			p.scannedSize = 0
+			t.dropScanned(p)
 		}
 	}
+}
+
+func (t *Table) dropScanned(p *partition) {
+	t.scannedSize -= p.scannedSize
+	p.scanned = nil
+	p.scannedSize = 0
 }

@@ -88,6 +88,9 @@ type Table struct {
 	unscanned  partitionList // partitions that wait for AddScanned
 	full       partitionList // partitions that wait for room in the queues
 
+	termStart func(topic.PartitionID) topic.Offset // nil unless records are withheld; see Withhold
+	unclaimed []Record                             // where AwaitsClaims continues in each partition
+
 	held           offsetmap.Map[heldRecord]
 	earliestExpiry time.Time // No lease expires before this time. It is zero if none can expire.
 	holders        map[Member]*holder

@@ -30,12 +30,16 @@ type fixture struct {
 	going map[lease.Record]bool // the records in sent
 
 	replayed int
+
+	unclaimed map[lease.Record]delivery // the records that members have from an earlier leader, and have not registered
 }
 
 // rules are a table's ordering rules.
 type rules struct {
 	keys  bool // one record of a key at a time
 	total bool // one record at a time
+
+	filtersOnly bool // with keys: records are scanned, but none has a key
 }
 
 type delivery struct {
@@ -111,6 +115,8 @@ func TestKeyOrder(t *testing.T) { checkLeases(t, rules{keys: true}) }
 // TestTotalOrder: with one record in flight, none is handed out before all earlier ones are settled.
 func TestTotalOrder(t *testing.T) { checkLeases(t, rules{total: true}) }
 
+func TestFilteredLeases(t *testing.T) { checkLeases(t, rules{keys: true, filtersOnly: true}) }
+
 func checkLeases(t *testing.T, rules rules) {
 	taken, replayed := 0, 0
 	for range suite.Pick(3, 10, 200) {
@@ -119,7 +125,8 @@ func checkLeases(t *testing.T, rules rules) {
 			w.publish(rt)
 			rt.Repeat(map[string]func(*rapid.T){"publish": w.publish, "take": w.take, "say": w.settleDelivery,
 				"land": w.applySent, "work": func(rt *rapid.T) { w.take(rt); w.settleDelivery(rt); w.applySent(rt) },
-				"wait": w.wait, "leave": w.leave, "lose": w.lose, "failover": w.failover, "replay": w.replay})
+				"wait": w.wait, "leave": w.leave, "lose": w.lose, "failover": w.failover, "replay": w.replay,
+				"claim": w.claim, "give up claims": w.giveUpClaims})
 			taken += len(w.has)
 			replayed += w.replayed
 			w.finish()
@@ -145,7 +152,11 @@ func (f *fixture) publish(rt *rapid.T) {
 	var b []byte
 	for range n {
 		b = batch.AppendRecord(b, &batch.Record{})
-		f.keys = append(f.keys, rapid.IntRange(-1, 3).Draw(rt, "key"))
+		key := rapid.IntRange(-1, 3).Draw(rt, "key")
+		if f.rules.filtersOnly {
+			key = min(key, 0)
+		}
+		f.keys = append(f.keys, key)
 	}
 	_, end, _ := f.source(f.part)
 	f.apply(state.AppendPublish(nil, &state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: f.part,
@@ -155,6 +166,13 @@ func (f *fixture) publish(rt *rapid.T) {
 
 func (f *fixture) take(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
+	if f.table.Withholds() && !f.table.AwaitsClaims(f.now, f.source) {
+		f.table.EndWithholding()
+	}
+	if f.table.Withholds() && (f.rules.keys && !f.rules.filtersOnly || f.rules.total) {
+		return
+	}
+
 	f.look(rapid.IntRange(0, 4).Draw(rt, "looks"), rapid.IntRange(1, 6).Draw(rt, "marks"))
 	taker := lease.Taker{Name: m, Room: rapid.IntRange(0, 4).Draw(rt, "n"), MayRead: anywhere,
 		Buffers: rapid.Bool().Draw(rt, "buffers"), Drains: rapid.Bool().Draw(rt, "drains")}
@@ -163,6 +181,8 @@ func (f *fixture) take(rt *rapid.T) {
 			r := lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}
 			old := f.has[r]
 			switch {
+			case f.unclaimed[r].attempt > 0:
+				rt.Fatalf("record %d runs since the last term, and is given to %v", r.Offset, m)
 			case f.going[r]:
 				rt.Fatalf("record %d is being settled and given to %v", r.Offset, m)
 			case f.taken[r]:
@@ -358,7 +378,7 @@ func (f *fixture) end(list []lease.Ended) {
 	}
 }
 
-// failover begins a new table. Some members say what they hold; the other leases are forgotten.
+// failover begins a new table. Members say what they hold now, later or never.
 func (f *fixture) failover(rt *rapid.T) {
 	switch {
 	case f.rules.keys:
@@ -369,22 +389,41 @@ func (f *fixture) failover(rt *rapid.T) {
 		f.table = lease.New(ackWait, 0)
 	}
 
+	f.table.Withhold(f.m.View().Stable)
 	f.table.SetPartitions([][]topic.PartitionID{{f.part}}, f.source)
 	f.applySent(rt)
-	has, taken := f.has, f.taken
+
+	f.unclaimed = map[lease.Record]delivery{}
+	for r := range f.taken {
+		f.unclaimed[r] = f.has[r]
+	}
 	f.has, f.taken = map[lease.Record]delivery{}, map[lease.Record]bool{}
+	f.claim(rt)
+}
+
+// claim registers some of the records that members have from an earlier leader.
+func (f *fixture) claim(rt *rapid.T) {
 	for i := range f.keys {
 		r := lease.Record{Partition: f.part, Offset: topic.Offset(i)}
-		if taken[r] && rapid.Bool().Draw(rt, "registers") {
-			d := has[r]
+		if d, ok := f.unclaimed[r]; ok && rapid.Bool().Draw(rt, "registers") {
 			f.table.Register(f.now, d.member, r, d.attempt, false)
 			f.has[r], f.taken[r] = delivery{d.member, d.attempt, f.now.Add(ackWait), false}, true
+			delete(f.unclaimed, r)
 		}
+	}
+}
+
+// giveUpClaims ends the time in which members can register records.
+func (f *fixture) giveUpClaims(*rapid.T) {
+	clear(f.unclaimed)
+	if f.table.Withholds() {
+		f.table.EndWithholding()
 	}
 }
 
 // finish lets one member settle everything that is left.
 func (f *fixture) finish() {
+	f.giveUpClaims(f.t)
 	_, end, _ := f.source(f.part)
 	for range 10_000 {
 		if f.cursor().Pending(end) == 0 {

@@ -276,6 +276,10 @@ func (t *takeCall) takeNext(u *unread) {
 	}
 
 	t.advance(u.partition, u.next+1)
+	if u.next == u.termStart {
+		t.syncWithCursor(u.partition, u.cursor) // This passes the records that have overtaken the withheld ones.
+	}
+
 	if orderKey == Skipped || u.cursor.Settled(r.Offset) {
 		return
 	}
