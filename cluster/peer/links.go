@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/logrepeat"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/internal/coalesce"
@@ -126,7 +127,7 @@ func New(o Options) *Links {
 		o.Handshakes = accept.NewLimiter(accept.AtOnceDefault, accept.PerSecondDefault)
 	}
 
-	return &Links{options: o, log: o.Logger, metrics: newMetrics(o.Registerer),
+	return &Links{options: o, log: logrepeat.Limit(o.Logger), metrics: newMetrics(o.Registerer),
 		warnings: rate.NewLimiter(warningsPerSecond, warningsPerSecond),
 		conns:    map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{},
 		dialed: map[string]string{}, heard: map[string]string{}, breaks: map[linkName]recentBreaks{}}
@@ -156,15 +157,23 @@ func (l *Links) Recheck() {
 	l.mu.Unlock()
 
 	for _, c := range l.list() {
-		err := l.options.Identity.Recheck(&c.peer)
-		if err == nil && c.key.Purpose != protocol.PeerFence {
-			err = l.checkMember(c.hello)
-		}
-		if err != nil {
-			l.log.Warn("peer link ended", "peer", c.Node(), "group", c.key.Group, "purpose", c.key.Purpose.String(),
-				"error", err)
-			c.Close()
-		}
+		l.recheck(c)
+	}
+}
+
+func (l *Links) recheck(c *Conn) {
+	if err := l.options.Identity.Recheck(&c.peer); err != nil {
+		l.log.Warn("peer link ended", "peer", c.Node(), "purpose", c.key.Purpose.String(), "error", err)
+		c.Close()
+		return
+	}
+
+	// The hello is as old as the link, and an idle link outlives the process at its other end. So the reason is not
+	// logged: it could call for emptying a node that has since restarted and is well. A node that really is at fault
+	// opens a new link, and is refused with the reason.
+	if c.key.Purpose != protocol.PeerFence && l.checkMember(c.hello) != nil {
+		l.log.Info("a link to an earlier start of a node, or to a former member, was closed", "peer", c.Node())
+		c.Close()
 	}
 }
 

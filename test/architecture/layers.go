@@ -21,7 +21,8 @@ var layers = [][]string{
 	{"internal/dname", "internal/safefile", "internal/secret"},
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/keyring", "internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap",
-		"internal/coalesce", "internal/owner", "internal/stdlog", "internal/tick", "internal/toolchain", "internal/units"},
+		"internal/coalesce", "internal/owner", "internal/stdlog", "internal/tick", "internal/toolchain", "internal/units",
+		"cluster/internal/logrepeat"},
 	{"internal/background", "internal/clientconfig"},
 
 	// Formats and identity.

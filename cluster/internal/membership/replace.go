@@ -33,7 +33,8 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 	case err == nil:
 		return 0, refusal(protocol.CodeConflict, "node %s has its disk and votes; there is nothing to replace", node)
 	case !lost || !other.Empty:
-		return 0, refusal(protocol.CodeConflict, "start node %[1]s with an empty data folder at %[2]s first (%[3]v); "+
+		return 0, refusal(protocol.CodeConflict, "node %[1]s has not answered with an empty disk (%[3]v); if its "+
+			"data is really lost, start node %[1]s with an empty data folder at %[2]s first; "+
 			"for another address, run waxwing cluster remove %[1]s, and then waxwing cluster join", node, m.Peer, err)
 	}
 

@@ -54,8 +54,10 @@ func (e *OtherDiskError) Error() string {
 		return fmt.Sprintf("node %[1]s has lost its disk, and may not vote with the empty one; unless "+
 			"cluster.replace_lost_nodes is set, run: waxwing cluster replace %[1]s", e.Node)
 	}
-	return fmt.Sprintf("node %[1]s has another disk than the one it is known by; start it with that one, or with an "+
-		"empty data folder and run: waxwing cluster replace %[1]s", e.Node)
+
+	// This node may be the one that is behind, so it cannot advise deleting anything.
+	return fmt.Sprintf("node %s has another disk than the one it is known by; if it was replaced, this ends once all "+
+		"nodes have caught up. Otherwise start it with its own disk, or see docs/runbooks/nodes.md", e.Node)
 }
 
 // Nodes returns the IDs and addresses of servers. A single node has no address, and is left out.
