@@ -50,6 +50,7 @@ func (t *Transport) serve(in *inbound, link *serverCodec) error {
 
 		select {
 		case answer := <-answers:
+			padAnswer(r.Command, answer.Response)
 			if err := link.writeAnswer(answer); err != nil {
 				return err
 			}

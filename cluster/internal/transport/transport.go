@@ -65,6 +65,7 @@ type Transport struct {
 	brief                  *raft.NetworkTransport // outbound, with timeoutNowTimeout
 	options                Options
 	progress               *Progress
+	padder                 padder
 	commits                *commitIndexSender // nil without Options.Node
 	consumer               chan raft.RPC
 	ended                  chan struct{}   // cap 1: an inbound link has ended
@@ -94,6 +95,7 @@ func New(o Options) *Transport {
 
 	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
 		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
+	t.padder.answered = map[raft.ServerID]time.Time{}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 
 	// MaxRPCsInFlight is above depthMax, so that the queues of raft's own pipeline never fill and block the sender.
@@ -158,11 +160,15 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 		request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
 		t.commits.began(id, to, request)
 	}
+	t.padder.pad(id, request)
 
 	start := time.Now()
 	round := t.progress.round.Load()
 	return func(answer *raft.AppendEntriesResponse, err error) {
 		t.recordAnswer(id, request, answer, start, round, err)
+		if err == nil {
+			t.padder.onAnswer(id, request)
+		}
 		if t.commits != nil {
 			t.commits.ended(id, request, err == nil && answer.Success && answer.Term == request.Term)
 		}

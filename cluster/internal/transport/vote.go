@@ -27,7 +27,9 @@ func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, request
 	if err := t.checkCandidate(request.LastLogTerm, request.LastLogIndex); err != nil {
 		return err
 	}
-	return t.exchange(id, request, answer, func() error { return t.NetworkTransport.RequestVote(id, to, request, answer) })
+	return t.exchange(id, request, answer, func() error {
+		return t.NetworkTransport.RequestVote(id, to, paddedVoteRequest(*request), answer)
+	})
 }
 
 // RequestPreVote is RequestVote for the round before an election.
