@@ -19,14 +19,15 @@ type Timeouts struct {
 	Election time.Duration // a follower starts an election if the leader is silent for this long
 
 	// Early is the same after the leader has closed its links. A leader that does not hear from a majority for this
-	// long steps down.
+	// long steps down. raft ties the two together, so the value weighs the pause of the followers that a leader
+	// survives against the time of a failover.
 	Early   time.Duration
 	stagger time.Duration // delay between the attempts of two followers
 }
 
 // TimeoutsOf derives the timeouts from an election timeout.
 func TimeoutsOf(election time.Duration) Timeouts {
-	return Timeouts{election, election / 2, election / 20}
+	return Timeouts{election, election * 4 / 5, election / 25}
 }
 
 // earlyPause is the number of election timeouts for which closed links are ignored in the same term, so that a leader

@@ -68,7 +68,7 @@ func (c *Config) nodeSettings() []setting {
 			doc: "true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', " +
 				"even if its name was removed before. It must be the same on every node."},
 		{key: "cluster.election_timeout", text: &c.Election, defaultText: cluster.ElectionDefault.String(),
-			doc: "Nodes elect a new leader when they have not heard from the leader for this long, or for half of it if the " +
+			doc: "Nodes elect a new leader when they have not heard from the leader for this long, or for 80% of it if the " +
 				"leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart."},
 	}
 }
