@@ -66,8 +66,8 @@ type PeerOptions struct {
 	// every node.
 	ReplaceLost, AcceptNew bool
 
-	// Election is how long the leader may be silent before a follower starts an election; half of it if the leader has
-	// closed its links. The same on every node, from ElectionMin to ElectionMax (ElectionDefault).
+	// Election is how long the leader may be silent before a follower starts an election; four fifths of it if the leader
+	// has closed its links. The same on every node, from ElectionMin to ElectionMax (ElectionDefault).
 	Election time.Duration
 
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
@@ -82,7 +82,7 @@ type PeerOptions struct {
 }
 
 // Bounds of PeerOptions.Election. A leader sends a heartbeat every tenth to fifth of the election timeout, and steps
-// down if it has heard no majority for half of it. That half must cover a heartbeat, a round trip and any delays
+// down if it has heard no majority for four fifths of it. That must cover a heartbeat, a round trip and any delays
 // (docs/decisions/0078).
 const (
 	ElectionDefault = time.Second
@@ -172,6 +172,7 @@ type network struct {
 
 	divergence *divergence.Detector
 	health     *leadership.HealthMonitor
+	silence    *leadership.SilenceReporter
 	early      *leadership.EarlyElection
 	tickets    *ticketkey.Manager
 
@@ -242,6 +243,7 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: r.node, Transferer: r.transferer,
 		Control: n.control, Lock: r.changes, Disk: r.disk, Applied: r.fsm.applied, Logger: log,
 		WrongClock: func() bool { return r.clocks.Isolates() }})
+	n.silence = &leadership.SilenceReporter{Node: r.node, Progress: n.progress, Logger: log}
 	n.divergence = divergence.New(divergence.Options{Node: r.node, Links: n.links, View: r.View, History: &r.fsm.history,
 		Conflicts: r.metrics.conflicts, Logger: log, Outvoted: r.onOutvoted})
 	n.early = &leadership.EarlyElection{Node: r.node, Transport: n.transport, Timeouts: times, Count: r.metrics.hints,
@@ -320,7 +322,7 @@ func (r *Replica) runNetwork(ctx context.Context) {
 
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, r.reconciler.Run, r.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
-		n.commits.Run, n.divergence.Run, r.clocks.Run} {
+		n.silence.Run, n.commits.Run, n.divergence.Run, r.clocks.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/logrepeat"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -23,9 +24,10 @@ var ForwardLink = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerForward}
 // forwardLoop takes commands to the leader while that is another node.
 func (q *Queue) forwardLoop(ctx context.Context) {
 	o := &q.options
+	log := logrepeat.Limit(o.Logger)
 	o.Leader.Follow(ctx, peer.NewReconnector(peer.ReconnectorOptions{Dial: o.Links.Dialer(ForwardLink),
 		Target: func() peer.Node { return o.Leader.Get().Remote() }, Serve: q.forward,
-		Failed:   func(to peer.Node, err error) { o.Logger.Warn("no link to the leader", "leader", to.ID, "error", err) },
+		Failed:   func(to peer.Node, err error) { log.Warn("no link to the leader", "leader", to.ID, "error", err) },
 		PauseMin: retryPause, PauseMax: 16 * retryPause}))
 }
 

@@ -11,12 +11,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/logrepeat"
 )
 
-// HCLogger passes the log lines of HashiCorp's libraries to slog.
+// HCLogger passes the log lines of HashiCorp's libraries to slog. raft logs each failed attempt, so repeats are
+// limited.
 func HCLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(slogSink{log, time.Now()})
+	l.RegisterSink(slogSink{logrepeat.Limit(log), time.Now()})
 	return l
 }
 
@@ -37,13 +40,16 @@ const NearAgain = "the node is near again"
 // LinkFailed is the message about a link with raft's requests that has not ended cleanly.
 const LinkFailed = "a raft link from another node has failed"
 
+// failedRequests are the messages that raft logs as errors while another node is away. Package leadership has one
+// warning for all of them.
+var failedRequests = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
+	LinkFailed, "failed to pipeline appendEntries", "failed to start pipeline replication to"}
+
 // routineErrors are the messages that raft logs as errors whenever another node restarts, takes over or catches up.
-var routineErrors = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
-	LinkFailed, "failed to accept connection",
+var routineErrors = []string{"failed to accept connection",
 	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
 	"failed to receive whole snapshot", "failed to create snapshot to install", "failed to open snapshot",
-	"peer has newer term, stopping replication", "failed to pipeline appendEntries",
-	"failed to start pipeline replication to"}
+	"peer has newer term, stopping replication"}
 
 // slogSink is an hclog sink.
 type slogSink struct {
@@ -58,7 +64,8 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 	switch {
 	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), NearAgain): // stays at debug
 	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Fetching),
-		level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Comparing):
+		level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Comparing),
+		slices.Contains(failedRequests, msg):
 		to = slog.LevelInfo
 	case level >= hclog.Error && slices.Contains(routineErrors, msg),
 		msg == "failed to get log" && slices.Contains(args, any(raft.ErrLogNotFound)): // a follower needs a snapshot

@@ -70,6 +70,8 @@ type NodeProgress struct {
 	At   time.Time // when the last answer came
 	Last uint64    // last entry in its log before the last request; heartbeats keep it current
 
+	Err error // why the last request has failed; nil if it was answered
+
 	// The newest term and round in which the node followed this one. Both only grow, although answers may arrive out of
 	// order.
 	term, round uint64
@@ -108,7 +110,7 @@ func (p *Progress) Of(node string) NodeProgress {
 func (p *Progress) recordAnswer(node string, request *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse,
 	round uint64, took time.Duration, err error) {
 	if err != nil {
-		p.metrics.unanswered.Inc()
+		p.recordFailure(node, err)
 		return
 	}
 
@@ -131,6 +133,7 @@ func (p *Progress) recordAnswer(node string, request *raft.AppendEntriesRequest,
 
 	next := p.nodes[node]
 	next.At = time.Now()
+	next.Err = nil
 	next.Last = answer.LastLog
 	if answer.Success && answer.Term == request.Term {
 		if !isHeartbeat {
@@ -147,5 +150,16 @@ func (p *Progress) recordAnswer(node string, request *raft.AppendEntriesRequest,
 		}
 	}
 
+	p.nodes[node] = next
+}
+
+func (p *Progress) recordFailure(node string, err error) {
+	p.metrics.unanswered.Inc()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	next := p.nodes[node]
+	next.Err = err
 	p.nodes[node] = next
 }
