@@ -2,6 +2,7 @@ package bench_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -38,7 +39,7 @@ func BenchmarkFailover(b *testing.B) {
 	writeFor := *bulk
 	var gaps [2][]time.Duration
 	for b.Loop() {
-		s.writeBulk(writeFor)
+		s.writeBulk(writeFor, bulkRetainedBytes)
 		writeFor = min(*bulk, bulkAgain)
 
 		leader := s.leader()
@@ -78,13 +79,40 @@ func BenchmarkFailover(b *testing.B) {
 	}
 }
 
+// BenchmarkLeaderUnderBulk writes at full speed for -bulk, or a minute, and fails if that moves the leader. A busy disk
+// is no slow one. Use -benchtime 1x.
+func BenchmarkLeaderUnderBulk(b *testing.B) {
+	const retainedBytes = 1 << 30
+	s := startThreeNodes(b, 2048+4*retainedBytes>>20)
+	term := func() uint64 {
+		leader := s.leader()
+		c := dialProcess(b, s.Cluster, leader)
+		defer c.Close(b.Context())
+
+		status, err := c.Cluster().Status(b.Context())
+		if err != nil {
+			b.Fatal(err)
+		}
+		return status.Members[leader].Term
+	}
+
+	first := term()
+	for b.Loop() {
+		s.writeBulk(cmp.Or(*bulk, time.Minute), retainedBytes)
+	}
+
+	if last := term(); last != first {
+		b.Errorf("the term went from %d to %d", first, last)
+	}
+}
+
 const (
 	bulkAgain         = 6 * time.Second // about one segment
 	bulkRetainedBytes = 4 << 30
 )
 
 // writeBulk writes records of 16 KiB for a time, as fast as the cluster takes them.
-func (n *threeNodes) writeBulk(duration time.Duration) {
+func (n *threeNodes) writeBulk(duration time.Duration, retainedBytes uint64) {
 	if duration == 0 {
 		return
 	}
@@ -94,7 +122,7 @@ func (n *threeNodes) writeBulk(duration time.Duration) {
 	c := dialProcess(n.b, n.Cluster, n.leader())
 	defer c.Close(ctx)
 
-	if _, _, err := c.Topics().CreateIfMissing(ctx, name, client.TopicSpec{MaxBytes: bulkRetainedBytes}); err != nil {
+	if _, _, err := c.Topics().CreateIfMissing(ctx, name, client.TopicSpec{MaxBytes: retainedBytes}); err != nil {
 		n.b.Fatal(err)
 	}
 

@@ -581,6 +581,10 @@ func (r *Replica) LeaderClient() string {
 // Stalled says whether this node is one of several, and its disk does not answer.
 func (r *Replica) Stalled() bool { return r.network.links != nil && r.stall.isStalled() }
 
+// IsSlowFollower reports whether this node's disk is slow, and clearly slower than the leader's. Its readers would fall
+// further and further behind.
+func (r *Replica) IsSlowFollower() bool { return r.network.health.IsSlowFollower() }
+
 // TransferLeadership makes another node lead, if this one does and there are others. It returns once this node knows
 // the new leader, and gives up after 3 s or when ctx ends. Meanwhile this node continues to serve.
 func (r *Replica) TransferLeadership(ctx context.Context) { r.transferer.StepDown(ctx) }

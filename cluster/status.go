@@ -86,6 +86,10 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.Keys = append(f.Keys, id.String())
 	}
 
+	latency := r.node.Appends().Latency()
+	f.AppendUs = latency.Worst.Microseconds()
+	f.SlowDisk = latency.IsSlow()
+
 	f.Archive = r.archiver.Status()
 	f.ArchiveSettings = r.archiver.SettingsID()
 	f.Tier = r.TierStatus()

@@ -163,6 +163,9 @@ type NodeFigures struct {
 	Tier *TierStatus `json:"tier,omitempty" doc:"Missing if no topic is tiered, and the bucket has no records."`
 
 	BreakingLinks string `json:"breaking_links,omitempty" doc:"Which of its links to other nodes keep breaking, and why."`
+
+	AppendUs int64 `json:"append_us,omitempty" doc:"Microseconds for a write of its raft log, at their recent worst."`
+	SlowDisk bool  `json:"slow_disk,omitempty" doc:"Such writes have taken 100 ms or more, for ten seconds."`
 }
 
 // TierStatus says where the records of tiered topics are, as one node sees it.

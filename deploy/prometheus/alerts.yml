@@ -104,6 +104,17 @@ groups:
             whether a cloud volume has reached its limit of operations or bytes per second. If the node leads, `waxwing
             cluster transfer-leader` helps until it has a faster disk.
 
+      - alert: WaxwingDiskVerySlow
+        expr: waxwing_storage_slow == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} takes over 100 ms for an average write"
+          description: >-
+            If other nodes are faster, they have taken over its leadership and its clients, and the cluster has no node
+            to spare. `waxwing cluster status` shows which disks are slow. Read the kernel's log for errors of the
+            device, and check the limits of a cloud volume. The node serves again by itself once its disk is well.
+
       - alert: WaxwingDiskStalled
         expr: increase(waxwing_raft_stalls_total[15m]) > 0
         labels: {severity: warning}

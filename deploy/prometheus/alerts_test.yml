@@ -114,6 +114,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingDiskSlow", job="waxwing", instance="a"}', value: 1}
 
+  - name: a disk stays very slow, and another one recovers
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_storage_slow{job="waxwing", instance="a"}', values: 0 1x5}
+      - {series: 'waxwing_storage_slow{job="waxwing", instance="b"}', values: 0 1 0x4}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDiskVerySlow", job="waxwing", instance="a"}', value: 1}
+
   - name: a disk hangs once
     interval: 1m
     input_series:

@@ -176,7 +176,7 @@ func (m *monitored) awaitAnswer(expr string, some bool) {
 }
 
 // ofTheMachine are alerts that a busy or full machine rightly fires.
-var ofTheMachine = []string{"WaxwingDiskSlow", "WaxwingDiskStalled", "WaxwingFrequentElections"}
+var ofTheMachine = []string{"WaxwingDiskSlow", "WaxwingDiskVerySlow", "WaxwingDiskStalled", "WaxwingFrequentElections"}
 
 // unknownHere reports whether a documented metric is rightly absent in a young cluster without an archive.
 func unknownHere(t *testing.T, name string) bool {

@@ -150,6 +150,13 @@ func (a *Authority) Run(ctx context.Context) {
 
 		a.CatchUp()
 
+		// Without a confirmation, the clients of all protocols move to another node, and load balancers drop this one.
+		if a.Started() && a.options.Replica.IsSlowFollower() {
+			a.Expire()
+			timer.Reset(confirmRetry)
+			continue
+		}
+
 		// A confirmation counts from the time of the question. An answer that was delayed, or a pause of this process, must
 		// not make old versions look recent.
 		asked := time.Now()

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/waxwing-mq/waxwing/cluster/internal/control"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
@@ -36,12 +38,14 @@ type HealthOptions struct {
 	Logger     *slog.Logger
 }
 
-// HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full, it
+// HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full or slow, it
 // applies nothing, or its wrong clock shuts a voter out. Each node tells the leader when its disk gets full, so that
 // the leader takes no publishes for which only a minority has room (docs/decisions/0078).
 type HealthMonitor struct {
 	options HealthOptions
 	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil
+
+	slowFollower atomic.Bool // see IsSlowFollower
 
 	mu    sync.Mutex
 	disks map[string]protocol.NodeFull // Guarded by mu. What the nodes have last reported.
@@ -88,7 +92,10 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 	var sent diskReport
 	var retry time.Time // when this node may try again to transfer leadership
 	var apply applyProgress
+	var slow slowDisk
 	for range tick.Every(ctx, healthInterval) {
+		h.compareDisks(ctx, &slow)
+
 		node := h.options.Node
 		disk := h.options.Disk()
 		stuck := apply.isStuck(h.options.Applied(), node.Raft().CommitIndex(), node.LastApplicable)
@@ -101,7 +108,7 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 		h.countFullDisks(disk)
 		why := h.whyUnfit(stuck, disk.Full)
 		if why != "" && time.Now().After(retry) {
-			h.transfer(ctx, why)
+			h.transfer(ctx, h.options.Transferer.otherVoters(), why)
 			retry = time.Now().Add(transferRetry)
 		}
 	}
@@ -136,18 +143,20 @@ func (h *HealthMonitor) whyUnfit(stuck, full bool) string {
 	return ""
 }
 
-// transfer makes a healthy node lead.
-func (h *HealthMonitor) transfer(ctx context.Context, why string) {
+// transfer makes a healthy one of the voters lead, and reports whether that has worked.
+func (h *HealthMonitor) transfer(ctx context.Context, voters []raft.Server, why string) bool {
 	if h.options.Lock.Acquire(ctx) != nil {
-		return
+		return false
 	}
 	defer h.options.Lock.Release()
 
-	if err := h.options.Transferer.Transfer(ctx, "", OnlyHealthy); err != nil {
+	if err := h.options.Transferer.transferToOneOf(ctx, voters, OnlyHealthy); err != nil {
 		h.options.Logger.Error("this node should not lead, and no other can", "reason", why, "error", err)
-		return
+		return false
 	}
+
 	h.options.Logger.Warn("leadership transferred: this node cannot do the work", "reason", why)
+	return true
 }
 
 // countFullDisks checks whether a majority has room for publishes.

@@ -73,11 +73,28 @@ func (t *Transferer) Transfer(ctx context.Context, node string, which Choice) er
 	if t.Control == nil {
 		return raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransfer())
 	}
-	to, err := t.chooseSuccessor(ctx, node, which)
+
+	voters := slices.DeleteFunc(t.otherVoters(), func(s raft.Server) bool { return node != "" && string(s.ID) != node })
+	return t.transferToOneOf(ctx, voters, which)
+}
+
+func (t *Transferer) transferToOneOf(ctx context.Context, voters []raft.Server, which Choice) error {
+	to, err := t.chooseSuccessor(ctx, voters, which)
 	if err != nil {
 		return err
 	}
-	return raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransferToServer(to.ID, to.Address))
+
+	err = raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransferToServer(to.ID, to.Address))
+	if err == nil {
+		return nil
+	}
+
+	// raft also reports a timeout if the successor has long won, and only this node's disk is slow to store the term.
+	state, stateErr := t.Control.State(ctx, to.Address)
+	if stateErr == nil && state.Figures.Leader == string(to.ID) {
+		return nil
+	}
+	return err
 }
 
 // StepDown makes another node lead, if this one does and there are others, so that they need not wait for a timeout. It
@@ -127,13 +144,13 @@ func (t *Transferer) try(ctx context.Context) error {
 type candidate struct {
 	raft.Server
 	answered bool
+	slowDisk bool
 	err      error // why it cannot lead; nil = it can
 }
 
-// chooseSuccessor finds a voter that can lead now. If node is "", it checks all other voters at once and takes the
-// first that passes. Otherwise it checks only that node. With AnyVoter, a node whose disk is full is accepted if no
-// other passes.
-func (t *Transferer) chooseSuccessor(ctx context.Context, node string, which Choice) (raft.Server, error) {
+// chooseSuccessor finds one of the voters that can lead now. It checks all at once, and takes the first that passes. A
+// node with a slow disk is taken only if no other passes. After those comes, with AnyVoter, a node whose disk is full.
+func (t *Transferer) chooseSuccessor(ctx context.Context, voters []raft.Server, which Choice) (raft.Server, error) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 
@@ -141,17 +158,20 @@ func (t *Transferer) chooseSuccessor(ctx context.Context, node string, which Cho
 		errors.New("it did not get the newest entries in time"))
 	defer cancel() // runs before the wait above, and ends the remaining checks
 
-	voters := slices.DeleteFunc(t.otherVoters(), func(s raft.Server) bool { return node != "" && string(s.ID) != node })
 	answers := make(chan candidate, len(voters))
 	for _, s := range voters {
 		requests.Go(func() { answers <- t.check(ctx, s) })
 	}
 
 	answered := false
-	var full *raft.Server
+	var slow, full *raft.Server
 	var errs []error
 	for range voters {
 		c := <-answers
+		if c.err == nil && c.slowDisk {
+			slow = &c.Server
+			continue
+		}
 		if c.err == nil {
 			return c.Server, nil
 		}
@@ -161,6 +181,10 @@ func (t *Transferer) chooseSuccessor(ctx context.Context, node string, which Cho
 			full = &c.Server
 		}
 		errs = append(errs, fmt.Errorf("node %s cannot lead: %w", c.ID, c.err))
+	}
+
+	if slow != nil {
+		return *slow, nil
 	}
 
 	// The disk is checked last, so a node with a full disk has passed all other checks.
@@ -196,6 +220,7 @@ func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	}
 
 	c.answered = true
+	c.slowDisk = state.Figures.SlowDisk
 	return c
 }
 

@@ -44,6 +44,7 @@ type Options struct {
 type Node struct {
 	options Options
 	logs    raft.LogStore
+	timed   *raftlog.Timed
 	async   *raftlog.Async // nil without Options.AsyncLog
 
 	raft    atomic.Pointer[raft.Raft]
@@ -69,12 +70,19 @@ func New(o Options) (*Node, error) {
 	if o.WrapLog != nil {
 		n.logs = o.WrapLog(n.logs)
 	}
+
+	n.timed = &raftlog.Timed{LogStore: n.logs}
+	n.logs = n.timed
+
 	if o.AsyncLog {
 		n.async = raftlog.NewAsync(n.logs, n.raftLeads)
 		n.logs = n.async
 	}
 	return n, nil
 }
+
+// Appends returns the measurements of this node's disk.
+func (n *Node) Appends() *raftlog.Timed { return n.timed }
 
 // Start starts raft. A node without a log begins a cluster of the given servers, if there are any.
 func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore, t raft.Transport,

@@ -56,6 +56,9 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 // problemsOf returns the column ERROR of a node.
 func problemsOf(m *client.MemberInfo) string {
 	problems := []string{m.Error, m.Stuck, m.BreakingLinks}
+	if m.SlowDisk {
+		problems = append(problems, fmt.Sprintf("its disk is slow: a write takes up to %d ms", m.AppendUs/1000))
+	}
 	if m.RenewalError != "" {
 		problems = append(problems, "nothing renews its certificate: "+m.RenewalError)
 	}

@@ -122,6 +122,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "Disk full"
 	case f.Stuck != "":
 		return "Stuck"
+	case f.SlowDisk:
+		return "Slow disk"
 	case f.BreakingLinks != "":
 		return "Links break"
 	case f.RenewalError != "":
