@@ -10,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
+const cgroupRoot = "/sys/fs/cgroup"
+
 // Cgroup is a memory cgroup of version 1 or 2.
 type Cgroup struct{ dir string }
 
@@ -19,18 +21,14 @@ func NewCgroup(t testing.TB, bytes int) *Cgroup {
 	t.Helper()
 
 	// In version 2, a cgroup with processes can have no children with limits.
-	parent := "/sys/fs/cgroup"
+	parent := cgroupRoot
 	limit := "memory.max"
 	swap := "memory.swap.max"
 	noSwap := "0"
-	own, _ := os.ReadFile("/proc/self/cgroup")
-	if m := regexp.MustCompile(`(?m):memory:(.*)$`).FindSubmatch(own); m != nil {
-		parent = "/sys/fs/cgroup/memory"
+	if own, ok := ownCgroupV1("memory"); ok {
+		parent = own
 		limit = "memory.limit_in_bytes"
 		swap = "memory.swappiness"
-		if _, err := os.Stat(parent + string(m[1])); err == nil { // a container sees its own cgroup as the root
-			parent += string(m[1])
-		}
 	}
 
 	dir, err := os.MkdirTemp(parent, "waxwing-")
@@ -43,22 +41,22 @@ func NewCgroup(t testing.TB, bytes int) *Cgroup {
 		}
 	})
 
-	if err := os.WriteFile(filepath.Join(dir, limit), []byte(strconv.Itoa(bytes)), 0o600); err != nil {
+	if err := writeCgroup(dir, limit, strconv.Itoa(bytes)); err != nil {
 		t.Skipf("memory cannot be limited here: %v", err)
 	}
 
-	os.WriteFile(filepath.Join(dir, swap), []byte(noSwap), 0o600) // the file is missing if the kernel has no swap
+	_ = writeCgroup(dir, swap, noSwap) // the file is missing if the kernel has no swap
 	return &Cgroup{dir}
 }
 
 // Options start a process inside the cgroup.
 func (c *Cgroup) Options() launch.Options {
-	return launch.Options{Under: []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(c.dir, "cgroup.procs")}}
+	return launch.Options{Under: underCgroup(c.dir)}
 }
 
 // Add moves a running process into the cgroup. It does not learn of the limit.
 func (c *Cgroup) Add(pid int) error {
-	return os.WriteFile(filepath.Join(c.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o600)
+	return writeCgroup(c.dir, "cgroup.procs", strconv.Itoa(pid))
 }
 
 // AnonymousBytes returns the memory of the cgroup that the kernel cannot take back.
@@ -68,4 +66,30 @@ func (c *Cgroup) AnonymousBytes() (bytes int) {
 		bytes, _ = strconv.Atoi(string(m[1]))
 	}
 	return bytes
+}
+
+// ownCgroupV1 returns the folder of this process's cgroup, if a controller has version 1.
+func ownCgroupV1(controller string) (dir string, ok bool) {
+	own, _ := os.ReadFile("/proc/self/cgroup")
+	m := regexp.MustCompile(`(?m)[:,]` + controller + `(?:,\w+)*:(.*)$`).FindSubmatch(own)
+	if m == nil {
+		return "", false
+	}
+
+	root := filepath.Join(cgroupRoot, controller)
+	dir = filepath.Join(root, string(m[1]))
+	if _, err := os.Stat(dir); err != nil { // A container sees its own cgroup as the root.
+		return root, true
+	}
+
+	return dir, true
+}
+
+// underCgroup returns a command that runs its arguments inside a cgroup.
+func underCgroup(dir string) []string {
+	return []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(dir, "cgroup.procs")}
+}
+
+func writeCgroup(dir, file, value string) error {
+	return os.WriteFile(filepath.Join(dir, file), []byte(value), 0o600)
 }

@@ -72,9 +72,10 @@ func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
 	return l
 }
 
-// Spawn starts a node behind its relay.
-func (l *Links) Spawn(id string) {
-	l.cluster.Spawn(id, "WAXWING_LISTEN_PEER="+l.listen[id], "WAXWING_ADVERTISE_PEER="+l.cluster.Address(id).Peer)
+// Spawn starts a node behind its relay. under is an optional command that runs it, as in launch.Options.
+func (l *Links) Spawn(id string, under ...string) {
+	env := []string{"WAXWING_LISTEN_PEER=" + l.listen[id], "WAXWING_ADVERTISE_PEER=" + l.cluster.Address(id).Peer}
+	l.cluster.SpawnWith(id, launch.Options{Env: env, Under: under})
 }
 
 // Cut holds back all bytes from and to a node. As with TCP, they arrive late, unless their connection is closed.
