@@ -19,6 +19,9 @@ import (
 // serverEnv makes this program a nats-server with the configuration that is its value.
 const serverEnv = "WAXWING_PEERS_NATS"
 
+// serverLogEnv makes that server log to standard error, if it is not empty.
+const serverLogEnv = "PEERS_NATS_LOG"
+
 // natsConfig is the configuration of a child process.
 type natsConfig struct {
 	Node   launch.Node
@@ -40,8 +43,8 @@ func serveNATS(text string) error {
 		return err
 	}
 
-	o := &server.Options{ServerName: c.Node.ID, Host: "127.0.0.1", Port: port(c.Node.Client), NoSigs: true, NoLog: true,
-		JetStream: true, StoreDir: c.Dir, SyncAlways: c.Always,
+	o := &server.Options{ServerName: c.Node.ID, Host: "127.0.0.1", Port: port(c.Node.Client), NoSigs: true,
+		NoLog: os.Getenv(serverLogEnv) == "", JetStream: true, StoreDir: c.Dir, SyncAlways: c.Always,
 		TLS: true, TLSVerify: true, TLSConfig: tlsConfig, TLSTimeout: 10, TLSHandshakeFirst: true}
 	if len(c.All) > 1 {
 		// With -delay, the server listens behind a relay, and advertises the relay's address to the others.
@@ -57,6 +60,7 @@ func serveNATS(text string) error {
 		return err
 	}
 
+	s.ConfigureLogger()
 	s.Start()
 	if !s.ReadyForConnections(time.Minute) {
 		return errors.New("nats-server did not start within a minute")

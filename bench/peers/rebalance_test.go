@@ -35,18 +35,24 @@ var readyBinary = flag.String("waxwing", "", "waxwing binary for benchmarks; \"\
 // records. It reports the time from the start of a client to its first record. It also reports the longest time between
 // two records of a partition that stays with its member: during a join, and for comparison before it.
 func BenchmarkRebalance(b *testing.B) {
-	with := &settings{partitions: rebalancePartitions, binary: *readyBinary}
-	if with.binary == "" {
-		with.binary = filepath.Join(b.TempDir(), "waxwing")
-		must(b, build(b.Context(), with.binary))
-	}
-
+	with := &settings{partitions: rebalancePartitions, binary: waxwingBinary(b)}
 	chosen, err := choose("systems", "waxwing-3-kafka,kafka-3-default", kinds)
 	must(b, err)
 
 	for _, c := range with.contenders(b.TempDir(), chosen) {
 		b.Run(c.name, func(b *testing.B) { measureRebalances(b, c) })
 	}
+}
+
+// waxwingBinary returns the binary that -waxwing names, or builds one.
+func waxwingBinary(b *testing.B) string {
+	if *readyBinary != "" {
+		return *readyBinary
+	}
+
+	binary := filepath.Join(b.TempDir(), "waxwing")
+	must(b, build(b.Context(), binary))
+	return binary
 }
 
 func must(b *testing.B, err error) {

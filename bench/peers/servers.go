@@ -20,6 +20,10 @@ type servers struct {
 	nodes     []launch.Node
 	client    launch.Files
 	processes []*launch.Process
+	options   []launch.Options // of the processes
+
+	// adjust may change how the server with an index is started. It may be nil.
+	adjust func(index int, o *launch.Options)
 }
 
 // prepare chooses the addresses of the nodes, and writes the CA and the client's certificate.
@@ -36,9 +40,23 @@ func (s *servers) prepare(dir string, count int) (err error) {
 
 // spawn starts a server and does not wait for it.
 func (s *servers) spawn(o launch.Options) error {
+	if s.adjust != nil {
+		s.adjust(len(s.processes), &o)
+	}
+
 	p, err := launch.Spawn(o)
 	if err == nil {
 		s.processes = append(s.processes, p)
+		s.options = append(s.options, o)
+	}
+	return err
+}
+
+// respawn starts a server again that has ended, and does not wait for it.
+func (s *servers) respawn(index int) error {
+	p, err := launch.Spawn(s.options[index])
+	if err == nil {
+		s.processes[index] = p
 	}
 	return err
 }
