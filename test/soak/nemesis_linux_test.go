@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // action is a row in a table of the nemesis. It returns when it has ended what it began.
@@ -20,11 +20,19 @@ type action struct {
 	run  func(*nemesis)
 }
 
-// disruptions take nodes away, one disruption at a time.
+// disruptions take nodes away or make them slow, one disruption at a time.
 var disruptions = []action{
 	{"kill a node", func(n *nemesis) { n.crash(n.victim(nodes[1:])) }},
 	{"kill a majority", func(n *nemesis) { n.crash(voters[1:]...) }},
-	{"pause a node", pause},
+	{"freeze a node", func(n *nemesis) { n.sufferFault(processtest.Freeze(n.victimPID())) }},
+	{"pause a node repeatedly", func(n *nemesis) { n.pauseRepeatedly(n.victimPID()) }},
+	{"pause the followers repeatedly", pauseFollowers},
+	{"leave a log unread", blockLog},
+	{"delay fsyncs", func(n *nemesis) { n.sufferFault(processtest.DelayFsync(n.victimPID(), 2*time.Second)) }},
+	{"leave a tenth of a core", limitCPU},
+	{"drop large packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropLargePackets()) }},
+	{"drop incoming packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropIncoming()) }},
+	{"drop outgoing packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropOutgoing()) }},
 	{"cut a node off", func(n *nemesis) { n.suffer(n.links.Cut(n.victim(nodes))) }},
 	{"delay links", func(n *nemesis) { n.suffer(n.links.Delay(n.victim(nodes), n.upTo(3*time.Second))) }},
 	{"rolling restart", restart},
@@ -76,6 +84,8 @@ func (n *nemesis) victim(ids []string) string {
 	return id
 }
 
+func (n *nemesis) victimPID() int { return n.Process(n.victim(nodes)).PID() }
+
 // suffer ends a fault after some time: mostly about that of an election, and sometimes after all leases have ended.
 func (n *nemesis) suffer(heal func()) {
 	defer heal()
@@ -86,15 +96,51 @@ func (n *nemesis) suffer(heal func()) {
 	tick.Pause(n.ctx, length)
 }
 
+// sufferFault is suffer for the results of an injector. It skips a fault that this machine cannot inject.
+func (n *nemesis) sufferFault(heal processtest.Heal, err error) {
+	if errors.Is(err, errors.ErrUnsupported) {
+		fmt.Println("SKIP a fault of the soak:", err) // The summary of the checks lists lines that begin like this.
+		return
+	}
+	n.must(err)
+
+	n.suffer(func() { n.must(heal()) })
+}
+
 func (n *nemesis) crash(ids ...string) {
 	n.kill(ids...)
 	n.suffer(func() { n.spawn(ids...) })
 }
 
-func pause(n *nemesis) {
-	p := n.Process(n.victim(nodes))
-	n.must(p.Signal(syscall.SIGSTOP))
-	n.suffer(func() { _ = p.Signal(syscall.SIGCONT) })
+func (n *nemesis) pauseRepeatedly(pids ...int) {
+	interval := time.Second + n.upTo(2*time.Second)
+	n.sufferFault(processtest.PauseRepeatedly(700*time.Millisecond, interval, pids...), nil)
+}
+
+func pauseFollowers(n *nemesis) {
+	leader := n.status().Leader
+	var pids []int
+	for _, id := range voters {
+		if id != leader {
+			pids = append(pids, n.Process(id).PID())
+		}
+	}
+
+	n.pauseRepeatedly(pids...)
+}
+
+func blockLog(n *nemesis) {
+	id := n.victim(nodes)
+	heal, err := n.logSinks[id].Block(n.Process(id).PID())
+	provokeErr := processtest.ProvokeLog(n.Address(id))
+
+	n.sufferFault(heal, err)
+	n.must(provokeErr) // The run may end only now, because nobody can wait for a process whose log is blocked.
+}
+
+func limitCPU(n *nemesis) {
+	id := n.victim(nodes)
+	n.sufferFault(n.hosts[id].LimitCPU(n.Process(id).PID(), 0.1))
 }
 
 func restart(n *nemesis) {

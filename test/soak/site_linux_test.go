@@ -54,6 +54,9 @@ type site struct {
 	https  map[string]*httpsClient // by identity
 	key    string                  // the current line of the key file
 
+	hosts    map[string]*processtest.Host    // by node
+	logSinks map[string]*processtest.LogSink // by node; only the goroutine that starts nodes uses it
+
 	languages     []clients.Language
 	standbyConfig []byte    // without the settings for its renewal
 	issued        time.Time // when issue last ran
@@ -76,6 +79,12 @@ func newSite(t *testing.T) *site {
 			t.Error(err)
 		}
 	})
+
+	s.logSinks = map[string]*processtest.LogSink{}
+	s.hosts = map[string]*processtest.Host{}
+	for _, id := range nodes {
+		s.hosts[id] = processtest.NewHost(t)
+	}
 
 	s.must(os.Mkdir(dir+"/logs", 0o700)) // everybody watches the folder with the certificates
 	public, err := exec.Command(s.binary, "archive", "keygen", dir+"/archive.key").Output()
@@ -205,8 +214,9 @@ func (s *site) spawn(ids ...string) {
 	for _, id := range ids {
 		log, err := os.OpenFile(s.File("logs/"+id), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 		s.must(err)
-		s.Log = log
-		s.links.Spawn(id)
+		s.logSinks[id] = &processtest.LogSink{Next: log}
+		s.Log = s.logSinks[id]
+		s.links.Spawn(id, s.hosts[id].Under()...)
 		p := s.Process(id)
 
 		go func() {
