@@ -3,8 +3,11 @@ package broker
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -58,7 +61,9 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 	}
 
 	if fail := c.introduce(); fail != nil {
-		s.refuse(t, &peer, fail)
+		if fail != errLeftBeforeHello {
+			s.refuse(t, &peer, fail)
+		}
 		s.removeConn(c)
 		return nil
 	}
@@ -95,12 +100,19 @@ func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 	identity.Drain(t)
 }
 
+// errLeftBeforeHello is no refusal. Diagnostic commands and load balancers only want the handshake, and clients drop
+// the slower of two attempts to connect.
+var errLeftBeforeHello = apierror.New(protocol.CodeMalformed, "the client has closed the connection before HELLO")
+
 // hello reads HELLO, chooses the protocol version and the features, has the caller admitted, and answers WELCOME.
 func (c *conn) hello() *apierror.Error {
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	defer c.noDeadline()
 
 	body, err := c.frames.Next()
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return errLeftBeforeHello
+	}
 	if err != nil {
 		return apierror.New(protocol.CodeMalformed,
 			fmt.Sprintf("the first frame must be HELLO and arrive within %v: %v", helloTimeout, err))
