@@ -279,7 +279,7 @@ func (m *Machine) changeTopics(old, g *Group, starts []Position) {
 		return true
 	})
 	m.setPositions(g, starts, true)
-	m.next.generation++
+	m.nextGeneration(TopicChange{})
 }
 
 func (m *Machine) onPauseGroup(c *PauseGroup, e *Effects) Result {

@@ -348,7 +348,7 @@ func (im importer) reveal(imp *Import, t *Topic, e *Effects) {
 
 	btree.Delete(&view.topics, hiddenName(imp.ID))
 	im.m.setTopic(t, e)
-	view.generation++
+	im.m.nextGeneration(partitionsAdded(t, 0))
 
 	done := *imp
 	done.Done = true

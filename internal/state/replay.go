@@ -111,7 +111,7 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	}
 
 	if r.Count > 0 {
-		e.Change |= ChangedGroups // This wakes the members that wait for records.
+		m.setGroup(new(*g), e) // The copy wakes the members that wait for records; see View.HasSameGroup.
 	}
 	return r
 }

@@ -46,7 +46,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	m.next.nextIncarnation++
 	m.addPartitions(t)
 	m.setTopic(t, e)
-	m.next.generation++
+	m.nextGeneration(partitionsAdded(t, 0))
 	return Result{Status: StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
 }
 
@@ -129,7 +129,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 
 		m.addPartitions(&t)
 		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(added)))
-		m.next.generation++
+		m.nextGeneration(partitionsAdded(&t, have))
 	}
 
 	m.setTopic(&t, e)
@@ -186,7 +186,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 		}
 	}
 
-	m.next.generation++
+	m.nextGeneration(topicRemoved(t))
 	m.noteDeletion()
 	m.unscheduleOrphans(e)
 	e.Dropped = append(e.Dropped, t.Partitions...)

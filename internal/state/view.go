@@ -26,13 +26,15 @@ type View struct {
 	ancestors      []*Ancestor // the oldest first; never changed in place
 	clusterVersion format.ClusterVersion
 
-	generation uint64
-	segment    uint64
-	layout     plan.Layout
-	erasure    Erasure
-	fencing    Fencing
-	tiering    Tiering
-	writers    Writers
+	generation   uint64
+	topicChanges []TopicChange // those of the latest generations
+
+	segment uint64
+	layout  plan.Layout
+	erasure Erasure
+	fencing Fencing
+	tiering Tiering
+	writers Writers
 
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
