@@ -104,9 +104,9 @@ func New(o Options) (*Server, error) {
 	// before New has returned.
 	n.Authority = authz.New(authz.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
 		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
-		Synced: func() {
-			n.WakeStreams()
-			n.Groups.Refresh()
+		Synced: func(change *authz.Change) {
+			n.WakeConcernedStreams(change)
+			n.Groups.Refresh(change)
 			s.calls.Recheck()
 		}})
 

@@ -32,8 +32,9 @@ type node[K cmp.Ordered, V any] struct {
 // Freeze declares all existing nodes shared, so that they are copied before they change.
 func Freeze[K cmp.Ordered, V any](t *Tree[K, V]) { t.generation++ }
 
-// Unchanged reports in O(1) whether nothing was set or deleted between two frozen copies of a tree.
-func Unchanged[K cmp.Ordered, V any](a, b *Tree[K, V]) bool { return a.root == b.root }
+// Unchanged reports in O(1) whether nothing was set or deleted between two frozen copies of a tree. It cannot
+// tell for an empty tree, and returns false.
+func Unchanged[K cmp.Ordered, V any](a, b *Tree[K, V]) bool { return a.root != nil && a.root == b.root }
 
 // childFor returns the number of the child whose range has key.
 func childFor[K cmp.Ordered, V any](n *node[K, V], key K) int {

@@ -51,7 +51,12 @@ func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
 
 // TopicsOf yields the topics that a group consumes, by name, until yield returns false.
 func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
-	if names, ok := literals(s.Topics); ok {
+	v.TopicsMatching(s.Topics, func(t *Topic) bool { return strings.HasPrefix(string(t.Name), "$") || yield(t) })
+}
+
+// TopicsMatching yields the topics that one of the patterns matches, by name, until yield returns false.
+func (v *View) TopicsMatching(patterns []string, yield func(*Topic) bool) {
+	if names, ok := literals(patterns); ok {
 		for _, name := range names {
 			if t, exists := v.Topic(name); exists && !yield(t) {
 				return
@@ -62,12 +67,14 @@ func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 
 	// Visit only the names with the patterns' common prefix, so that the topics of other tenants cost nothing. Topics
 	// excludes its starting name, so the walk starts one byte short of the prefix.
-	prefix := commonPrefix(s.Topics)
+	prefix := commonPrefix(patterns)
 	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
 		if !strings.HasPrefix(string(t.Name), prefix) {
 			return string(t.Name) < prefix
 		}
-		return !s.Matches(t.Name) || yield(t)
+
+		matches := func(pattern string) bool { return topic.Match(pattern, t.Name) }
+		return !slices.ContainsFunc(patterns, matches) || yield(t)
 	})
 }
 
@@ -347,11 +354,14 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 
 	m.flushCursors()
 
-	// A group keeps its cursors in topics that it has left, so it may have some in any topic.
-	m.next.Topics("", func(t *Topic) bool {
+	// A group keeps its cursors in topics that it has left. Only if it has such cursors are all topics searched.
+	dropUntilNoneLeft := func(t *Topic) bool {
 		m.dropCursors(g, t)
-		return true
-	})
+		return m.usage.uses[g.ID].cursors > 0
+	}
+	m.dropDeadLetterCursors(g)
+	m.next.TopicsOf(&g.Spec, dropUntilNoneLeft)
+	m.next.Topics("", dropUntilNoneLeft)
 
 	attacher{m}.forgetGroup(g.Name)
 	btree.Delete(&m.next.groups, g.Name)

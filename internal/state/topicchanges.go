@@ -30,6 +30,12 @@ func (v *View) TopicsChangedSince(generation uint64) (changes []TopicChange, kno
 	return v.topicChanges[len(v.topicChanges)-int(v.generation-generation):], true
 }
 
+// Catalog returns a view with only the generation, the cluster version and the native groups. It can be kept for later
+// comparisons, without keeping the rest of an old state in memory.
+func (v *View) Catalog() *View {
+	return &View{generation: v.generation, clusterVersion: v.clusterVersion, groups: v.groups}
+}
+
 // HasSameGroup reports whether a native group is as in an earlier view: it was not created, altered, reset or removed,
 // and none of its records were replayed.
 func (v *View) HasSameGroup(earlier *View, name topic.Name) bool {
@@ -39,7 +45,7 @@ func (v *View) HasSameGroup(earlier *View, name topic.Name) bool {
 
 	now, _ := v.Group(name)
 	then, _ := earlier.Group(name)
-	return now == then
+	return now != nil && now == then
 }
 
 // partitionsAdded returns the change that has given a topic its partitions from an index on.

@@ -41,6 +41,7 @@ type usage struct {
 // groupUse is what one group uses of the limits.
 type groupUse struct {
 	owner   string
+	cursors int // how many cursors the group has in the view
 	records int // the sum of Cursor.recordBytes over the group's cursors in the view
 	growth  int // the bytes that the current entry has reserved on top of that
 }
@@ -68,6 +69,7 @@ func (u *usage) replaceCursor(key cursorKey, old, c *Cursor) {
 	if old != nil {
 		bytes -= old.recordBytes()
 	} else {
+		use.cursors++
 		u.groupBytes.add(use.owner, positionBytes)
 	}
 	use.records += bytes
@@ -78,6 +80,7 @@ func (u *usage) replaceCursor(key cursorKey, old, c *Cursor) {
 func (u *usage) dropCursor(key cursorKey, c *Cursor) {
 	use := u.uses[key.group]
 	bytes := c.recordBytes()
+	use.cursors--
 	use.records -= bytes
 	u.groupBytes.add(use.owner, -bytes-positionBytes)
 }

@@ -41,7 +41,7 @@ type Options struct {
 	Compiled func(*policy.Policy)
 
 	// Synced is called at the end of each Sync.
-	Synced func()
+	Synced func(*Change)
 
 	// Restored is called when the node may serve clients again.
 	Restored func()
@@ -69,6 +69,7 @@ type Authority struct {
 	syncing     sync.Mutex      // One Sync at a time.
 	revocations uint64          // Guarded by syncing. Version of the list that identity has.
 	document    state.PolicyDoc // Guarded by syncing. The source of the policy in force.
+	synced      *state.View     // Guarded by syncing. The view of the last Sync.
 	disk        onDisk          // Guarded by syncing.
 }
 

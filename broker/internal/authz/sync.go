@@ -22,9 +22,13 @@ func (a *Authority) Sync() {
 
 func (a *Authority) syncLocked() {
 	view := a.options.Replica.View()
+	rights := a.Version()
 	a.syncPolicy(view.Policy())
 	a.syncRevocations(view)
-	a.options.Synced()
+
+	all := a.synced == nil || a.Version() != rights || a.synced.ClusterVersion() != view.ClusterVersion()
+	a.options.Synced(&Change{Before: a.synced, After: view, All: all})
+	a.synced = view.Catalog()
 }
 
 // CatchUp puts in force the policy and the revocations that this node has applied, if they are not in force yet. It

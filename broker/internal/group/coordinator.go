@@ -30,6 +30,7 @@ type coordinator struct {
 	term        uint64        // the term of this node as the leader
 	wake        chan struct{} // wakes the loop; capacity 1
 	refresh     atomic.Bool   // tells the loop to check all partitions, since any may have records to replay
+	topics      groupTopics
 
 	mu      sync.Mutex
 	closed  *apierror.Error          // Guarded by mu. Why the coordinator has ended.
@@ -343,7 +344,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	} else if fail == nil && !idleUntil.IsZero() {
 		// The idle time is up. A member that joins just now gets this error, and registers with a new coordinator.
 		fail = errNotCoordinator
-	} else if fail == nil && watch.generation != view.Generation() {
+	} else if fail == nil {
 		fail = c.followTopicsLocked(view, g, watch)
 	}
 	if fail != nil || c.closed != nil {

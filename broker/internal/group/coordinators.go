@@ -171,14 +171,19 @@ func (c *Coordinators) Close() {
 	c.work.Wait()
 }
 
-// Refresh ends the coordinators of deleted groups, and lets the others check rights and settings again.
-func (c *Coordinators) Refresh() {
+// Refresh ends the coordinators of deleted groups, and lets those that a change concerns check their rights, settings
+// and topics again.
+func (c *Coordinators) Refresh(change *authz.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	// The view is read under the lock. An older one could lack a new group, which would then count as deleted.
 	view := c.options.Replica.View()
 	for id, coord := range c.byGroup {
+		if change.SparesGroup(coord.name) && coord.topics.skip(change) {
+			continue
+		}
+
 		if _, fail := coord.group(view); fail != nil {
 			coord.close(fail)
 			delete(c.byGroup, id)

@@ -61,8 +61,11 @@ func (c *coordinator) affordableLeasesLocked(m *member) int {
 
 // followTopicsLocked adopts the partitions that the group has now, if there is memory for them.
 func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch *partitionWatch) *apierror.Error {
-	watch.generation = view.Generation()
-	lists := partitionLists(view, g)
+	if changed := c.topics.update(view, &g.Spec); !changed {
+		return nil
+	}
+
+	lists := c.topics.partitionLists(view)
 	count, same := watch.compare(lists)
 	if same {
 		return nil

@@ -1,12 +1,10 @@
 package group
 
 import (
-	"slices"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -17,9 +15,8 @@ type partitionWatch struct {
 	signal func()
 
 	// Owned by the loop.
-	generation uint64 // the view's generation when the group's topics were last listed
-	waiters    []*storage.Waiter
-	lists      int // the number of lists that reset was given
+	waiters []*storage.Waiter
+	lists   int // the number of lists that reset was given
 
 	mu    sync.Mutex
 	woken []*storage.Waiter // Guarded by mu.
@@ -86,19 +83,4 @@ func (p *partitionWatch) cancel() {
 		w.From = -1
 	}
 	p.waiters = nil
-}
-
-// partitionLists returns the partitions of a group for lease.Table.SetPartitions. Usually each partition is a list of
-// its own. But adding partitions to a topic moves keys between them, so a group that orders by key reads all partitions
-// of such a topic together.
-func partitionLists(view *state.View, g *state.Group) (lists [][]topic.PartitionID) {
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
-		if len(t.AddedMs) > 0 && g.Spec.Order == protocol.OrderKey {
-			lists = append(lists, t.Partitions)
-		} else {
-			lists = slices.AppendSeq(lists, slices.Chunk(t.Partitions, 1))
-		}
-		return true
-	})
-	return lists
 }

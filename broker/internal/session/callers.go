@@ -107,6 +107,13 @@ func (n *Node) WakeStreams() {
 	}
 }
 
+// WakeConcernedStreams is WakeStreams without the subscriptions and group members that a change does not concern.
+func (n *Node) WakeConcernedStreams(change *authz.Change) {
+	for _, c := range n.Callers() {
+		c.wakeConcernedStreams(change)
+	}
+}
+
 // Recheck checks the certificate of every caller again, and ends the sessions of those that are refused now.
 func (n *Node) Recheck() {
 	for _, c := range n.Callers() {

@@ -2,8 +2,6 @@ package session
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -283,96 +281,4 @@ func (s *subscription) leave(cur *cursor) {
 	s.caller.Output.Push(&protocol.Event{Type: protocol.EventRecreated, Sub: s.id, Topic: string(cur.key.name),
 		Partition: cur.key.partition, Value: uint64(cur.key.incarnation), Code: protocol.CodeRecreated,
 		Text: "the topic was deleted"}, 0)
-}
-
-// refresh applies changes of the policy and the topics.
-func (s *subscription) refresh() *apierror.Error {
-	view := s.caller.Node.Replica.View()
-	current := s.caller.NewReader(policy.Subscribe)
-	if s.reader.policy != current.policy {
-		s.reader = current
-		if fail := s.recheck(); fail != nil {
-			return fail
-		}
-	} else if s.generation == view.Generation() {
-		return nil
-	}
-
-	s.generation = view.Generation()
-	s.dropMissing(view)
-	s.join(view)
-	return nil
-}
-
-// recheck checks patterns and partitions against a new policy.
-func (s *subscription) recheck() *apierror.Error {
-	subject := s.reader.subject()
-	for _, pattern := range s.patterns {
-		if d := subject.DecidePattern(policy.Subscribe, pattern); !d.Allow {
-			return s.caller.Denied(policy.Subscribe, pattern.String(), d)
-		}
-	}
-
-	for _, cur := range s.cursors {
-		if d := subject.Decide(policy.Subscribe, cur.key.name); !d.Allow {
-			s.remove(cur)
-			s.caller.Output.Push(&protocol.Event{Type: protocol.EventDenied, Sub: s.id, Topic: string(cur.key.name),
-				Partition: cur.key.partition, Code: protocol.CodeDenied, Text: d.Reason}, 0)
-		}
-	}
-	return nil
-}
-
-// dropMissing removes partitions whose topic was deleted or created again.
-func (s *subscription) dropMissing(view *state.View) {
-	for _, cur := range s.cursors {
-		if t, ok := view.Topic(cur.key.name); !ok || t.Incarnation != cur.key.incarnation {
-			s.leave(cur)
-		}
-	}
-}
-
-// join adds partitions that were created since the last check. They start at their first record. The limit
-// limits.partitions_per_subscription does not apply here, because other clients create these partitions.
-func (s *subscription) join(view *state.View) {
-	leftOut := 0
-	var fail *apierror.Error
-	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
-		if s.cursors[key] != nil {
-			return true
-		}
-
-		// After the first refusal, only count the remaining partitions.
-		if fail == nil {
-			fail = s.caller.ReservePositions(1)
-		}
-
-		if fail == nil {
-			s.joinOne(view, key, id)
-		} else {
-			leftOut++
-		}
-		return true
-	})
-
-	// This runs after every change of topics, so tell the client only when the number has grown.
-	if leftOut > s.leftOut {
-		s.caller.Node.Metrics.Failed(fail)
-		s.caller.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut),
-			Code: fail.Code(), Text: fail.Text()}, 0)
-	}
-	s.leftOut = leftOut
-}
-
-// joinOne adds one partition at its first record, and tells the client.
-func (s *subscription) joinOne(view *state.View, key cursorKey, id topic.PartitionID) {
-	p, _ := view.Partition(id)
-	s.add(key, id, p.Low)
-	s.caller.Output.Push(&protocol.Event{Type: protocol.EventAssigned, Sub: s.id, Topic: string(key.name),
-		Partition: key.partition, Value: uint64(key.incarnation)}, 0)
-	if p.Low > 0 { // Report a gap: the client may have read part of the partition before it was disconnected.
-		s.caller.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(key.name),
-			Partition: key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)
-	}
-	s.await(s.cursors[key])
 }

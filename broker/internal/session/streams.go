@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -149,6 +150,25 @@ func (c *Caller) Streams() []Stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Values(c.streams))
+}
+
+func (c *Caller) wakeConcernedStreams(change *authz.Change) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, st := range c.streams {
+		spared := false
+		switch st := st.(type) {
+		case *subscription:
+			spared = !st.incomplete.Load() && change.SkipTopics(&st.generation, st.matches)
+		case *consumer:
+			spared = change.SparesGroup(st.group)
+		}
+
+		if !spared {
+			st.Signal()
+		}
+	}
 }
 
 // WakeStreams signals every stream.

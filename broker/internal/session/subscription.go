@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -25,11 +26,14 @@ type subscription struct {
 	patterns      []topic.Pattern
 	onlyPartition int64 // only this partition of each topic, or -1
 
+	generation atomic.Uint64 // the state.View.Generation up to which the cursors follow the topics
+	incomplete atomic.Bool   // a limit has left out partitions, which are added when there is room
+
 	// Owned by loop.
 	cursors      map[cursorKey]*cursor
-	generation   uint64            // the state.View.Generation at which the topics were last matched
 	reader       Reader            // has the policy against which the cursors were last checked
 	staleCursors []protocol.Cursor // cursors of SUBSCRIBE whose partition is gone
+	denied       bool              // the policy has left out a topic, which another policy may allow
 	leftOut      int               // partitions left out by the identity's limit
 	pause        time.Duration     // how long to wait after the current delivery; see storage.Log.PaceRead
 
@@ -93,7 +97,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 		view = s.caller.Node.Replica.View()
 	}
 
-	s.generation = view.Generation()
+	s.generation.Store(view.Generation())
 	s.reader = s.caller.NewReader(policy.Subscribe)
 
 	resumeAt := map[cursorKey]topic.Offset{}
@@ -124,7 +128,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 
 			// A subscription that resumes must not fail because others have created partitions meanwhile. Resetting the
 			// generation makes refresh add them later.
-			s.generation = 0
+			s.generation.Store(0)
 			return true
 		}
 
@@ -179,14 +183,18 @@ func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
 
 // eachPartition calls f for the partitions that the patterns match and the policy allows, until f returns false.
 func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.PartitionID) bool) {
-	subject := s.reader.subject()
-	visit := func(t *state.Topic) bool {
-		if !subject.Decide(policy.Subscribe, t.Name).Allow {
+	patterns := make([]string, len(s.patterns))
+	for i, p := range s.patterns {
+		patterns[i] = p.String()
+	}
+
+	view.TopicsMatching(patterns, func(t *state.Topic) bool {
+		if !s.mayRead(t.Name) {
 			return true
 		}
 
 		for i, id := range t.Partitions {
-			if s.onlyPartition >= 0 && int64(i) != s.onlyPartition {
+			if !s.wantsPartition(uint32(i)) {
 				continue
 			}
 			if !f(cursorKey{t.Name, t.Incarnation, uint32(i)}, id) {
@@ -195,32 +203,18 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 		}
 
 		return true
-	}
-
-	// Without wildcards, look the names up instead of scanning all topics.
-	if names, ok := literals(s.patterns); ok {
-		for _, name := range names {
-			if t, there := view.Topic(name); there && !visit(t) {
-				return
-			}
-		}
-		return
-	}
-
-	view.Topics("", func(t *state.Topic) bool { return !s.matches(t.Name) || visit(t) })
+	})
 }
 
-// literals returns the names if no pattern has a wildcard: then there is nothing to search.
-func literals(patterns []topic.Pattern) ([]topic.Name, bool) {
-	var names []topic.Name
-	for _, p := range patterns {
-		name, ok := p.Literal()
-		if !ok {
-			return nil, false
-		}
-		names = append(names, name)
-	}
-	return names, true
+// mayRead reports whether the policy allows a topic, and remembers if it does not.
+func (s *subscription) mayRead(name topic.Name) bool {
+	allowed := s.reader.subject().Decide(policy.Subscribe, name).Allow
+	s.denied = s.denied || !allowed
+	return allowed
+}
+
+func (s *subscription) wantsPartition(index uint32) bool {
+	return s.onlyPartition < 0 || int64(index) == s.onlyPartition
 }
 
 func (s *subscription) matches(name topic.Name) bool {
