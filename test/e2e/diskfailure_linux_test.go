@@ -191,7 +191,7 @@ func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j
 	codes := []int{cmdtest.ExitStorage, cmdtest.ExitStuck, cmdtest.ExitUnreadable}
 
 	// The node's start counter is in each folder, but counts as part of the data folder.
-	ofCounter := strings.Contains(first.line, "/START") || strings.Contains(process.Log(), "waxwing: data folder: sync ")
+	ofCounter := strings.Contains(first.line, "START") || strings.Contains(process.Log(), "waxwing: data folder: sync ")
 	if !strings.Contains(first.line, p.path("data/storage")) || ofCounter {
 		codes = append(codes, cmdtest.ExitRaftLog)
 	}
