@@ -94,6 +94,9 @@ func (h *HealthMonitor) yieldToFaster(ctx context.Context, s *slowDisk, own raft
 		s.backoff = min(2*s.backoff, slowBackoffMax)
 	}
 	s.transferred = time.Now()
+
+	// This node learns who leads only when it has stored the new term, and its clients need not wait for that.
+	h.setSlowFollower(true)
 }
 
 // fasterVoters asks all other voters at once, and returns those whose disks are clearly faster.

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft-wal/types"
 
@@ -49,7 +50,8 @@ type stableValue struct {
 // MetaStore implements raft-wal's MetaStore with that file. Its zero value is ready for use.
 type MetaStore struct {
 	readOnly bool
-	reserve  *Reserve // released when the disk is full; nil = there is none
+	reserve  *Reserve       // released when the disk is full; nil = there is none
+	writes   *PendingWrites // is told of each step; may be nil
 
 	mu       sync.Mutex
 	dir      string       // Guarded by mu. Set by Load.
@@ -139,7 +141,9 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 	name := filepath.Join(m.dir, metaFile)
 	step := func(point string, do func() error) {
 		if err == nil {
+			start := time.Now()
 			err = failpoint.Step(point, do)
+			m.writes.onStepDone(time.Since(start))
 		}
 	}
 

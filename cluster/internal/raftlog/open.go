@@ -25,12 +25,13 @@ func Exists(dir string) bool {
 // Open opens the log of a folder. Call CheckAndSync or Check before using it.
 func Open(o Options) (*Log, error) {
 	next := new(nextAppend)
-	w, err := openWAL(&o, next)
+	l := &Log{options: o, next: next}
+	w, err := openWAL(&o, next, &l.Writes)
 	if err != nil {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
 
-	l := &Log{options: o, wal: &guardedWAL{wal: w}, next: next}
+	l.wal = &guardedWAL{wal: w}
 	l.watermark, err = openWatermark(o.Dir)
 	if l.watermark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())

@@ -66,8 +66,8 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 }
 
 // openWAL opens raft-wal, and completes a rotation that a crash interrupted.
-func openWAL(o *Options, next *nextAppend) (*wal.WAL, error) {
-	meta := &MetaStore{reserve: o.Reserve}
+func openWAL(o *Options, next *nextAppend, writes *PendingWrites) (*wal.WAL, error) {
+	meta := &MetaStore{reserve: o.Reserve, writes: writes}
 	files := &logFiles{VFS: fs.New(), reserve: o.Reserve, fail: o.OnFatal}
 	open := func() (*wal.WAL, error) {
 		return wal.Open(o.Dir, wal.WithLogger(HCLogger(o.Logger)), wal.WithMetaStore(meta),

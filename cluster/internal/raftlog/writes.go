@@ -41,3 +41,21 @@ func (w *PendingWrites) Longest() (took time.Duration) {
 	}
 	return took
 }
+
+// slowStep is the time from which a step of a write explains why other writes take long.
+const slowStep = 500 * time.Millisecond
+
+// onStepDone notes that the disk has finished one step of a write. On a slow disk a write has several such steps, and
+// waits for those of others. That disk does not hang, so all writes count from now. A fast step changes nothing, or it
+// would hide a write that hangs beside it. A nil receiver does nothing.
+func (w *PendingWrites) onStepDone(took time.Duration) {
+	if w == nil || took < slowStep {
+		return
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for number := range w.began {
+		w.began[number] = time.Now()
+	}
+}
