@@ -1,7 +1,9 @@
 package leadership
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -13,6 +15,8 @@ import (
 
 // silentAfter is for how long a node may not answer without a warning. A quick restart causes none.
 const silentAfter = 5 * time.Second
+
+var errUnanswered = errors.New("its links are open, and requests wait")
 
 // SilenceReporter makes the leader log when another node falls silent, now and then while it is, and when it is back.
 type SilenceReporter struct {
@@ -55,7 +59,7 @@ func (r *SilenceReporter) check(node string, s silence) silence {
 	s.length += healthInterval
 	if s.length%logrepeat.Interval == silentAfter {
 		r.Logger.Warn("a node does not answer; check its process, and the network to its peer port", "peer", node,
-			"for", s.length.String(), "error", progress.Err)
+			"for", s.length.String(), "error", cmp.Or(progress.Err, errUnanswered))
 	}
 	return s
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"regexp"
+	"strings"
 	"sync"
 	"time"
 )
@@ -74,14 +75,14 @@ func (h *handler) count(kind string) (suppressed int, due bool) {
 var numbers = regexp.MustCompile(`[0-9][0-9.]*`)
 
 func kindOf(r slog.Record) string {
-	kind := r.Message
+	parts := []string{r.Level.String(), r.Message}
 	for a := range r.Attrs {
 		switch a.Key {
 		case "peer", "leader", "target", "server-id": // The last two are raft's words.
-			kind += " " + a.Value.String()
+			parts = append(parts, a.Value.String())
 		case "error":
-			kind += " " + numbers.ReplaceAllString(a.Value.String(), "")
+			parts = append(parts, numbers.ReplaceAllString(a.Value.String(), ""))
 		}
 	}
-	return kind
+	return strings.Join(parts, " ")
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/logrepeat"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -32,7 +33,7 @@ func NewDiscovery(o Options, d *Directory) *Discovery { return &Discovery{option
 
 // Run asks until ctx ends.
 func (d *Discovery) Run(ctx context.Context) {
-	logged := ""
+	log := logrepeat.Limit(d.options.Logger)
 	source := d.options.Node.Leader()
 	for l := range source.Changes(ctx) {
 		began := time.Now()
@@ -46,9 +47,8 @@ func (d *Discovery) Run(ctx context.Context) {
 			if time.Since(began) < raftlog.StartGracePeriod {
 				level = slog.LevelInfo
 			}
-			if text := fmt.Sprint(level, d.advice(), err); err != nil && ctx.Err() == nil && text != logged {
-				logged = text
-				d.options.Logger.Log(ctx, level, "this node hears of no leader; "+d.advice(), "error", err)
+			if err != nil && ctx.Err() == nil {
+				log.Log(ctx, level, "this node hears of no leader; "+d.advice(), "error", err)
 			}
 		}
 	}
