@@ -3,7 +3,6 @@ package state
 import (
 	"iter"
 	"math"
-	"sort"
 	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2"
@@ -103,12 +102,15 @@ func (c *Cursor) SettledAbove() iter.Seq2[topic.Offset, topic.Offset] {
 // NextUnsettled returns the first offset from the given one on that is not Settled. It may be the end of the partition.
 func (c *Cursor) NextUnsettled(from topic.Offset) topic.Offset {
 	next := max(from, c.AckFloor)
-	if c.settledOnce(next) {
-		// The settled records may be millions, so the end of their run is found by halving.
-		settled := sort.Search(int(c.SettledCount()), func(n int) bool {
-			return c.Unsettled(next, next+topic.Offset(n)+1) > 0
-		})
-		next += topic.Offset(settled)
+
+	// A run of settled records may have millions, so it is passed in steps that grow while they fit.
+	for step := topic.Offset(1); c.settledOnce(next); {
+		if step == 1 || c.Unsettled(next, next+step) == 0 {
+			next += step
+			step *= 2
+		} else {
+			step /= 2
+		}
 	}
 
 	for replay := range sparseFrom(c.replays, from) {
@@ -165,6 +167,17 @@ func (c *Cursor) PendingReplayCount() int { return c.replays.len() }
 // Redelivered reports whether a record was delivered before and will be delivered again. Its time to live ended with
 // the first delivery: a record that reached a member in time must not vanish while it is retried or replayed.
 func (c *Cursor) Redelivered(at topic.Offset) bool { return c.isReplay(at) || c.Attempt(at).Count > 0 }
+
+// RedeliversFrom reports whether Redelivered is true of any record from an offset on.
+func (c *Cursor) RedeliversFrom(at topic.Offset) bool {
+	for range sparseFrom(c.attempts, at) {
+		return true
+	}
+	for range sparseFrom(c.replays, at) {
+		return true
+	}
+	return false
+}
 
 func (c *Cursor) isReplay(at topic.Offset) bool {
 	_, ok := sparseGet(c.replays, at)

@@ -298,7 +298,7 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 		return limitReached(LimitGroupBytes, "at most %d bytes for the members and offsets of group %s",
 			m.limits.OneGroupBytes, g.Name)
 	}
-	if r, ok := m.checkGroupBytes(g.CreatedBy, growth); !ok || m.dryRun {
+	if r, ok := m.checkGroupShare(&m.limits, g.Name, g.CreatedBy, g.bytes-growth, growth); !ok || m.dryRun {
 		return r
 	}
 

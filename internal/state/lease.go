@@ -90,7 +90,9 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	if !known {
 		cursorBytes = positionBytes
 	}
-	if r, ok := m.reserveGroupBytes(g, recordBytes, cursorBytes); !ok {
+
+	growth := groupGrowth{recordBytes: recordBytes, cursorBytes: cursorBytes, finishes: recordBytes == 0}
+	if r, ok := m.reserveGroupBytes(g, growth); !ok {
 		return r, false
 	}
 

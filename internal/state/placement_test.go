@@ -356,13 +356,18 @@ func TestStagedPositionsAreOrderedLimitedAndFreed(t *testing.T) {
 	// One entry has all steps, because a restart between them would count the memory anew.
 	abort := state.Encode(&state.AbortImport{ID: r.id, Name: "q", By: "admin"})
 	grow := state.Encode(&state.CommitOffsets{Group: "own", By: "admin",
-		Offsets: []state.CommittedOffset{{Partition: 2, Metadata: large}}})
+		Offsets: []state.CommittedOffset{{Partition: 2, Metadata: large[:1_000]}}})
 	results := l.apply(grow, abort, grow)
 	l.is(results[0].Status, state.StatusLimit)
 	l.is(results[2].Status, state.StatusOK)
 
 	// The creator of the groups has used up its memory meanwhile.
-	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: 2, Metadata: make([]byte, 3_000)}))
+	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: 2, Metadata: large[:1_000]}))
+	for i, status := 0, state.StatusOK; status == state.StatusOK; i++ {
+		small := &state.CommitOffsets{Group: topic.Name(fmt.Sprint("small", i)), By: "p",
+			Offsets: []state.CommittedOffset{{Partition: 2}}}
+		status = l.apply(state.Encode(small))[0].Status
+	}
 	r.begin()
 	l.want(state.StatusLimit, r.end(terms))
 	l.want(state.StatusOK, deleteKafkaGroup("g", false))

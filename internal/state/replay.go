@@ -100,7 +100,8 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	}
 
 	// At worst, each item adds a pending replay, and a settled range in the dead-letter topic.
-	if r, ok := m.reserveGroupBytes(g, len(c.Items)*(pendingReplay{}.size()+rangeBytes), 0); !ok || m.dryRun {
+	growth := groupGrowth{recordBytes: len(c.Items) * (pendingReplay{}.size() + rangeBytes), finishes: true}
+	if r, ok := m.reserveGroupBytes(g, growth); !ok || m.dryRun {
 		return r
 	}
 

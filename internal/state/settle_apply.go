@@ -102,7 +102,9 @@ func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement)
 	if !s.Op.Delays() && s.Offset > cur.AckFloor && cur.rangesIn(s.Offset, end) == 0 {
 		recordBytes += rangeBytes
 	}
-	return m.reserveGroupBytes(g, recordBytes, cursorBytes)
+
+	finishes := !s.Op.Delays() && recordBytes <= rangeBytes
+	return m.reserveGroupBytes(g, groupGrowth{recordBytes: recordBytes, cursorBytes: cursorBytes, finishes: finishes})
 }
 
 // settleOne applies a settlement that has passed checkSettlement. It returns false if that would exceed a limit.
@@ -160,7 +162,7 @@ func (m *Machine) reasonIfRoom(g *Group, s *Settlement) string {
 	if u.records+u.growth+bytes > m.limits.OneGroupBytes/32 {
 		return ""
 	}
-	if _, ok := m.reserveGroupBytes(g, bytes, 0); !ok {
+	if _, ok := m.reserveGroupBytes(g, groupGrowth{recordBytes: bytes}); !ok {
 		return ""
 	}
 	return s.Reason

@@ -184,29 +184,3 @@ func (m *Machine) checkGroupBytes(by string, bytes int) (Result, bool) {
 	return m.usage.groupBytes.check(by, bytes, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
 		LimitGroupBytes, "bytes of group state")
 }
-
-// reserveGroupBytes checks whether a group may use more memory: recordBytes for single records, and cursorBytes for new
-// cursors. Changed cursors are counted only when the entry ends. So the memory is reserved until then, or the commands
-// of one entry could exceed the limit together.
-func (m *Machine) reserveGroupBytes(g *Group, recordBytes, cursorBytes int) (Result, bool) {
-	use := m.usage.uses[g.ID]
-	switch reserved := use.growth + recordBytes; {
-	case recordBytes+cursorBytes == 0:
-		return Result{}, true
-	case recordBytes > 0 && use.records+reserved > m.limits.OneGroupBytes:
-		return limitReached(LimitGroupBytes,
-			"at most %d bytes for records of group %s that failed, are parked, or were settled out of order; settle "+
-				"older ones first", m.limits.OneGroupBytes, g.Name), false
-	default:
-		if r, ok := m.checkGroupBytes(use.owner, reserved+cursorBytes); !ok || m.dryRun {
-			return r, ok
-		}
-	}
-
-	if use.growth == 0 {
-		m.usage.grown = append(m.usage.grown, use)
-	}
-
-	use.growth += recordBytes + cursorBytes
-	return Result{}, true
-}
