@@ -147,6 +147,9 @@ func (s *Server) Begin() {
 // Authority returns the policy and the revocation list in force.
 func (s *Server) Authority() *authz.Authority { return s.node.Authority }
 
+// LimitedGroups names the consumer groups that a limit holds back, if this node leads.
+func (s *Server) LimitedGroups() string { return s.node.Groups.Limited() }
+
 // Run runs the background work of the broker until ctx ends. Its own loop applies changes of the leader, policy,
 // topics, revocations and certificates to the open sessions.
 func (s *Server) Run(ctx context.Context) error {

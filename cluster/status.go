@@ -68,6 +68,7 @@ type NodeInfo struct {
 	IssuerHosts, CAHosts                        []string
 	NeedsIssuer                                 bool
 	RenewalError, ReloadError, PolicyWarning    string
+	LimitedGroups                               string
 }
 
 // nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
@@ -129,6 +130,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.RenewalError = facts.RenewalError
 		f.ReloadError = facts.ReloadError
 		f.PolicyWarning = facts.PolicyWarning
+		f.LimitedGroups = facts.LimitedGroups
 	}
 
 	return f

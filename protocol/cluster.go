@@ -140,6 +140,7 @@ type NodeFigures struct {
 	ReloadError  string   `json:"reload_error,omitempty" doc:"Why its last reload has failed."`
 
 	PolicyWarning string `json:"policy_warning,omitempty" doc:"That an edit of its policy.file is not in force."`
+	LimitedGroups string `json:"limited_groups,omitempty" doc:"On the leader: the groups that a limit holds back."`
 
 	DiskFree     uint64 `json:"disk_free_bytes"`
 	DiskTotal    uint64 `json:"disk_total_bytes"`

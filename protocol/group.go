@@ -243,6 +243,8 @@ type GroupMembers struct {
 	Count    uint64        `json:"count" doc:"How many members there are."`
 	List     []GroupMember `json:"list" doc:"At most 500: those that hold most."`
 	Work     []GroupWork   `json:"work" doc:"At most 50 records: those that were held longest."`
+
+	Limit string `json:"limit,omitempty" doc:"The limit that has held the group back in the last 30 s, and what to do."`
 }
 
 // GroupMember is a member of a group, or an identity that holds records which it has taken without a membership.

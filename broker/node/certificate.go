@@ -98,6 +98,9 @@ func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 	info.RenewalError = n.renewalProblem()
 	info.ReloadError = n.reloadErr.get()
 	info.PolicyWarning = n.policyWarning.get()
+	if server := n.serving.Load(); server != nil {
+		info.LimitedGroups = server.LimitedGroups()
+	}
 	return info
 }
 

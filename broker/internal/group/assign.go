@@ -59,6 +59,9 @@ func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m
 
 			cand.taker.Room = min(cand.room, share, c.affordableLeasesLocked(cand.member))
 			if cand.taker.Room == 0 {
+				if _, active := c.table.Held(cand.Name); active < cand.demand {
+					c.noteSlowdownLocked(now, errLeaseMemory)
+				}
 				continue
 			}
 

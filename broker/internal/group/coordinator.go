@@ -37,6 +37,7 @@ type coordinator struct {
 	table   *lease.Table             // Guarded by mu.
 	members map[lease.Member]*member // Guarded by mu.
 	skipped skippedRecords           // Guarded by mu.
+	limit   lastLimit                // Guarded by mu.
 	times   settleTimes              // Guarded by mu.
 
 	// Guarded by mu.
@@ -405,6 +406,11 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 			c.signal()
 		} else if !needsScan && !ahead.expectsDownload() && !c.table.Withholds() {
 			c.reportIdleLocked()
+		}
+
+		// A long queue of a busy key is normal. It is a problem when a failed record keeps all members idle.
+		if c.table.HasFullQueues() && c.table.InFlight() == 0 {
+			c.noteSlowdownLocked(now, errQueuedRecords)
 		}
 		nextRun = earlier(nextRun, c.table.NextSweep())
 	}

@@ -50,6 +50,10 @@ func (c *Coordinators) localLeases(g *state.Group) (result protocol.GroupMembers
 
 	members := coord.describeMembersLocked()
 	result = protocol.GroupMembers{Known: true, InFlight: uint64(coord.table.InFlight()), Count: uint64(len(members))}
+	if fail := coord.limit.current(); fail != nil {
+		result.Limit = fail.Limit() + ": " + fail.Text()
+	}
+
 	result.List = slices.SortedFunc(maps.Values(members), func(a, b protocol.GroupMember) int {
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.ID, b.ID))
 	})

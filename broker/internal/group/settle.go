@@ -360,14 +360,19 @@ func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error,
 		if s.Op.Delays() {
 			due = now.Add(time.Duration(s.DelayMs) * time.Millisecond)
 		}
-		if len(leftOut) > 0 && leftOut[0] == topic.Offset(i) {
-			leftOut, due = leftOut[1:], now.Add(limitedRetryDelay)
+
+		refused := len(leftOut) > 0 && leftOut[0] == topic.Offset(i)
+		if refused {
+			leftOut = leftOut[1:]
+			c.noteLimitLocked(now, fail)
 		}
 
 		for r := range c.table.HeldIn(lease.Record{Partition: s.Partition, Offset: s.Offset}, s.Count) {
 			switch {
 			case !applied:
 				c.table.Undo(now, r)
+			case refused:
+				c.table.Refuse(r, now.Add(limitedRetryDelay))
 			case s.Op == state.SettleRelease:
 				c.table.Return(r)
 			default:

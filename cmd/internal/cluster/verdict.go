@@ -52,6 +52,9 @@ func clusterProblems(info *client.ClusterInfo) []string {
 		for _, problem := range nodeProblems(&m, info.Leader != "") {
 			problems = append(problems, "node "+m.ID+": "+problem)
 		}
+		if m.LimitedGroups != "" {
+			problems = append(problems, "limits hold groups back: "+m.LimitedGroups+"; see waxwing group show NAME")
+		}
 	}
 
 	problems = append(problems, slices.Concat(keyProblems(info.Members), fenceProblems(info))...)

@@ -33,6 +33,9 @@ func showMembers(a *cli.App, info *client.GroupInfo) error {
 	} else {
 		a.Infof("%d members hold %d records", info.Members.Count, info.Members.InFlight)
 	}
+	if info.Members.Limit != "" {
+		a.Warnf("warning: the group is held back by %s", cli.Printable(info.Members.Limit))
+	}
 
 	for _, m := range info.Members.List {
 		where := "on " + m.Node

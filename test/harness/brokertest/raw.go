@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -19,7 +20,8 @@ import (
 type Raw struct {
 	*tls.Conn
 	Welcome *protocol.Welcome
-	Pings   int // PINGs from the broker; reads skip them
+	Pings   int           // PINGs from the broker; reads skip them
+	Timeout time.Duration // for each frame that is read; 0 = a minute
 
 	t      testing.TB
 	frames *protocol.FrameReader
@@ -123,7 +125,7 @@ func (r *Raw) ReadFrame() (protocol.Message, error) {
 
 func (r *Raw) read() (uint64, protocol.Message, error) {
 	for {
-		r.SetReadDeadline(time.Now().Add(rawTimeout))
+		r.SetReadDeadline(time.Now().Add(cmp.Or(r.Timeout, rawTimeout)))
 		body, err := r.frames.Next()
 		if err != nil {
 			return 0, nil, err

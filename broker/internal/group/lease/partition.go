@@ -102,6 +102,11 @@ func (t *Table) forget(gone map[topic.PartitionID]*partition) {
 	}
 
 	maps.DeleteFunc(t.lastDelivery, func(r Record, _ delivery) bool { return gone[r.Partition] != nil })
+	for r := range t.refused {
+		if gone[r.Partition] != nil {
+			t.forgetRefusal(r)
+		}
+	}
 
 	// The records of one key are all in the same topic, so the first record stands for the whole queue.
 	maps.DeleteFunc(t.queues, func(_ OrderKey, q []Record) bool { return gone[q[0].Partition] != nil })

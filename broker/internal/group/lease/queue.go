@@ -19,6 +19,11 @@ func (t *Table) isFull(p *partition) bool {
 	return p.queued >= max(queuedMax-t.queued, queuedPartitionMin) || t.LowMemory && p.queued >= queuedLowMemory
 }
 
+// HasFullQueues reports whether a partition is not read because records wait behind failed ones with their key.
+func (t *Table) HasFullQueues() bool {
+	return len(t.full) > 0 && len(t.retries) > 0 && t.isFull(t.full[0])
+}
+
 // enqueue appends a record to the queue of its key, and reports whether it must wait behind other records.
 func (t *Table) enqueue(p *partition, at topic.Offset, orderKey OrderKey) bool {
 	if orderKey < hashedKeyBit {
@@ -63,8 +68,16 @@ func (t *Table) dequeued(p *partition) {
 	if p.list == &t.full {
 		p.moveTo(&t.ready)
 	}
-	for t.queued%1024 == 0 && len(t.full) > 0 {
+	if t.queued%1024 == 0 {
+		t.wakeFull()
+	}
+}
+
+// wakeFull lets Take look at the partitions again that have waited for room.
+func (t *Table) wakeFull() {
+	for len(t.full) > 0 {
 		t.full[0].moveTo(&t.ready)
+		t.unblocked++
 	}
 }
 

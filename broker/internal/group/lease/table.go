@@ -86,7 +86,7 @@ type Table struct {
 	partitions map[topic.PartitionID]*partition
 	ready      partitionList // partitions that may have new records
 	unscanned  partitionList // partitions that wait for AddScanned
-	full       partitionList // partitions that wait for room in the queues
+	full       partitionList // partitions that wait for room in the queues, or for fewer refusals
 
 	termStart func(topic.PartitionID) topic.Offset // nil unless records are withheld; see Withhold
 	unclaimed []Record                             // where AwaitsClaims continues in each partition
@@ -101,6 +101,7 @@ type Table struct {
 	suspects waitingHeap // records that must be delivered alone
 
 	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
+	refused      map[Record]struct{} // see Refuse
 	retryLead    time.Duration       // see retryLeadMax
 	recheckAt    time.Time           // a time for Due that the tops of the heaps do not show
 	unblocked    uint64              // see Unblocked
@@ -117,7 +118,8 @@ type Table struct {
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{},
-		lastDelivery: map[Record]delivery{}, Counted: func(_ Record, number uint64) uint64 { return number }}
+		lastDelivery: map[Record]delivery{}, refused: map[Record]struct{}{},
+		Counted: func(_ Record, number uint64) uint64 { return number }}
 }
 
 // NewScanning returns a table that leases a record only after it was scanned (AddScanned), and leases records with the
@@ -234,10 +236,14 @@ func (t *Table) InFlight() int { return t.held.Len() }
 // The approximate memory of a lease among leases of neighbouring offsets, and of a lease without neighbours.
 const leaseBytes, LeaseBytesMax = 160, 1400
 
-// RecordBytes estimates the memory that the table uses for individual records: leased, waiting, queued and scanned.
+// RecordBytes estimates the memory that the table uses for individual records: leased, returned, queued and scanned.
+// It leaves out retries, including postponed records, because the limits of the replicated state bound their number.
 func (t *Table) RecordBytes() int {
 	leases := max(leaseBytes*t.held.Len(), t.held.Bytes())
-	entries := len(t.next) + len(t.retries) + len(t.suspects) + len(t.queues) + len(t.lastDelivery)
+	keys := max(len(t.queues)-len(t.retries), 0)
+
+	// A suspect also has an entry in lastDelivery. A refused record has that too, and one in retries.
+	entries := len(t.next) + keys + 2*len(t.suspects) + 3*len(t.refused)
 	return leases + 64*entries + 16*(t.queued+t.scannedSize)
 }
 
@@ -416,6 +422,10 @@ func (t *Table) Done(r Record, due time.Time) {
 	h := t.heldAt(r)
 	if h == nil {
 		return
+	}
+
+	if h.settling || due.IsZero() {
+		t.forgetRefusal(r)
 	}
 
 	// Remember the member, which may still settle late. A record that is not settling comes from GiveBack, and has never

@@ -172,6 +172,7 @@ func (t *takeCall) nextDue(from *waitingHeap) (_ waitingRecord, attempt uint64, 
 		if !ok || cursor.Settled(w.Offset) {
 			t.unblockNextOfKey(w.Record, w.orderKey)
 			delete(t.lastDelivery, w.Record)
+			t.forgetRefusal(w.Record)
 			continue
 		}
 
@@ -237,7 +238,7 @@ func (t *takeCall) takeNew(p *partition) {
 		case u.needsScan():
 			p.moveTo(nil)
 			u.moveTo(&t.unscanned)
-		case t.isFull(u.partition):
+		case t.isFull(u.partition), t.mustNotBegin(u):
 			p.moveTo(nil)
 			u.moveTo(&t.full)
 		default:

@@ -55,6 +55,7 @@ func (t *Table) Sweep(now time.Time, src Source) {
 
 		t.unblockNextOfKey(w.Record, w.orderKey)
 		delete(t.lastDelivery, w.Record)
+		t.forgetRefusal(w.Record)
 		return true
 	}
 
