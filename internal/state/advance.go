@@ -37,6 +37,7 @@ func (m *Machine) onAdvanceTime(c *AdvanceTime, _ *Effects) Result {
 	if m.next.timeMs > 0 { // Otherwise log time begins with this command, and nothing can have aged.
 		m.next.advances = withAdvance(m.next.advances, Advance{AtMs: c.ToMs, ByMs: by})
 		m.producers.postpone(by)
+		m.kafkaProducers.postpone(by)
 	}
 
 	m.next.timeMs = c.ToMs

@@ -27,6 +27,7 @@ import (
 //	 4 partitions     id, low offset, next offset, progress of compaction; by id
 //	 5 revocations    by key
 //	 6 producers      [0] a producer, the least recently used first; after each, [1] its windows
+//	                  From cluster version 2, those of Kafka follow all others.
 //	48 ancestors *    [0] an ancestor, the oldest first; after each, [1] the end offsets of its partitions
 //	 8 members *      by node id, with their former disks if they have any
 //	47 standbys *     node ids, in order
@@ -143,19 +144,22 @@ type checkpointWindow struct {
 func (m *Machine) Checkpoint() *Checkpoint {
 	// A new generation makes all existing windows shared, so Apply copies them before it changes them.
 	m.producers.generation++
+	m.kafkaProducers.generation++
 	return m.capture()
 }
 
 // capture returns a checkpoint that shares the live windows, and so is valid only until the next Apply.
 func (m *Machine) capture() *Checkpoint {
-	ps := m.producers
-	c := &Checkpoint{view: m.View(), producers: make([]checkpointProducer, 0, len(ps.byKey)),
-		windows: make([]checkpointWindow, 0, ps.windows.all), keys: m.keys.byAge}
+	native, kafka := m.producers, m.kafkaProducers
+	c := &Checkpoint{view: m.View(), producers: make([]checkpointProducer, 0, len(native.byKey)+len(kafka.byKey)),
+		windows: make([]checkpointWindow, 0, native.windows.all+kafka.windows.all), keys: m.keys.byAge}
 
-	for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
-		c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
-		for id, w := range p.windows {
-			c.windows = append(c.windows, checkpointWindow{id, w})
+	for _, ps := range []*producers{native, kafka} {
+		for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
+			c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
+			for id, w := range p.windows {
+				c.windows = append(c.windows, checkpointWindow{id, w})
+			}
 		}
 	}
 	return c

@@ -23,6 +23,7 @@ type Machine struct {
 	parts          map[topic.PartitionID]*partition
 	dirty          []*partition // the partitions that this entry has changed; see markDirty
 	producers      *producers
+	kafkaProducers *producers // see kafkaProducersSince
 	keys           *idempotencyKeys
 	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
 	usage          usage
@@ -66,6 +67,8 @@ func New(l Limits) *Machine {
 
 	m.limits = m.ceilings
 	m.producers = newProducers(m.ceilings)
+	m.kafkaProducers = newProducers(m.ceilings)
+	m.kafkaProducers.kafka = true
 	m.publishView()
 	return m
 }
@@ -83,6 +86,7 @@ func (m *Machine) Adopt(other *Machine) {
 	m.parts = other.parts
 	m.dirty = other.dirty
 	m.producers = other.producers
+	m.kafkaProducers = other.kafkaProducers
 	m.usage = other.usage
 	m.rotatedAt = other.rotatedAt
 	m.keys = other.keys
@@ -116,6 +120,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	// every replica forgets the same things at the same entry.
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
 	m.producers.expire(m.next.timeMs)
+	m.kafkaProducers.expire(m.next.timeMs)
 	m.keys.expire(&m.next)
 
 	for n := 0; ; n++ {

@@ -83,6 +83,9 @@ func (m *Machine) fitLimits() {
 
 	m.limits = l
 	m.producers.limits = l
+
+	// Kafka's producers spread their records over all partitions, so they need many windows, with few batches in each.
+	m.kafkaProducers.limits = Limits{Windows: min(2*l.Windows, m.ceilings.Windows), Batches: l.Batches / 4}
 }
 
 func (r *restorer) readMemory(c *codec.Cursor) error {

@@ -13,7 +13,7 @@ import (
 // zero, the producer is not idempotent, and no sequence is checked.
 //
 // The Result has Offset and TimeMs. StatusConflict means that the sequences of an open transaction are forgotten; it
-// can then only be aborted.
+// can then only be aborted. After StatusLimit, the batch may be repeated later.
 type Produce struct {
 	// Oldest says that no earlier batch of this producer for this partition can still arrive. Only then may a forgotten
 	// producer continue at any sequence.
@@ -114,6 +114,11 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 		refusal = m.advanceSequence(&c, part, &whole, joined == nil)
 	}
 
+	if refusal != nil && refusal.Status == StatusLimit {
+		return limitReached(LimitKafkaProducers, "at most %d pairs of Kafka producer and partition can be written within %v",
+			m.kafkaProducers.limits.Windows, kafkaWindowKept), nil
+	}
+
 	// A repeated batch also ends here, although its result is a success.
 	if refusal != nil {
 		// The batch can never be accepted, so a commit would leave the transaction incomplete.
@@ -143,8 +148,10 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
 	hasRecords bool) (refusal *BatchResult) {
 	key := producerKey{c.Publish.Principal, c.Publish.Producer}
-	p := m.producers.byKey[key]
+	ps := m.producersOf(key.id)
+	p := ps.byKey[key]
 	w := p.window(part.id)
+	needsRoom := ps.kafka && w == nil
 	b.Sequence = w.unwrap(b)
 
 	// After a recovery, a producer may skip sequences once (docs/decisions/0700). The batches in between are lost anyway,
@@ -152,7 +159,7 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
 	// inherited window has got no batch since the recovery.
 	maySkip := c.Transaction == nil && c.Oldest && w != nil
 	if maySkip && w.skips(b) && m.next.inherited(part.id, w) {
-		m.producers.dropWindow(p, w)
+		ps.dropWindow(p, w)
 		w = nil
 	}
 
@@ -168,13 +175,20 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
 	if refusal != nil {
 		return refusal
 	}
+
+	if needsRoom {
+		if !ps.admitWindow(key.principal, m.next.ExpiryMs(m.next.timeMs, kafkaWindowKept)) {
+			return &BatchResult{Status: StatusLimit}
+		}
+		p = ps.byKey[key] // It may have been evicted with its last window.
+	}
 	if p == nil {
-		p = m.producers.add(key)
+		p = ps.add(key)
 	}
 
 	// Kafka's clients do not say which answers they have received, so the window keeps a fixed number of batches.
 	b.Acked = w.sequenceOfLast(produceWindowBatches - 1)
-	m.producers.recordBatch(p, part, b, m.next.timeMs)
+	ps.recordBatch(p, part, b, m.next.timeMs)
 	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count) // A new window may start at any sequence.
 	return nil
 }

@@ -1,6 +1,10 @@
 package state
 
-import "github.com/waxwing-mq/waxwing/protocol/topic"
+import (
+	"container/heap"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
 
 // producerKey names a producer. The principal is part of it, so that nobody can
 // disturb the sequence of another identity by guessing its id.
@@ -34,7 +38,7 @@ func (p *producer) window(id topic.PartitionID) *window {
 	return p.windows[id]
 }
 
-// producers is the set of remembered producers.
+// producers is a set of remembered producers.
 type producers struct {
 	limits  Limits
 	byKey   map[producerKey]*producer
@@ -43,6 +47,9 @@ type producers struct {
 	counts  *shares  // the number of producers of each identity
 	windows *shares  // the number of windows of each identity
 	batches *shares  // the number of remembered batches of each identity
+
+	kafka bool        // This is the set of Kafka's producers, in which only admitWindow evicts.
+	byAge oldestFirst // its windows; empty in the other set
 
 	generation uint64 // rises with each checkpoint; windows of older generations are shared with checkpoints
 }
@@ -64,12 +71,15 @@ func (ps *producers) recordBatch(p *producer, part *partition, b *PublishBatch, 
 	case w.generation != ps.generation: // A checkpoint may still be encoding this window.
 		w = w.clone(ps.generation)
 		p.windows[part.id] = w
+		if ps.kafka {
+			ps.byAge[w.ageIndex].window = w
+		}
 	}
 
 	// If the window has just shrunk, the new batch takes a freed place, and no limit needs checking.
 	before := len(w.batches)
 	w.forgetAcked(b)
-	grow := len(w.batches) < before || ps.roomForBatch(p.owner.name)
+	grow := len(w.batches) < before || ps.kafka && before < kafkaBatchesInFlight || ps.roomForBatch(p.owner.name)
 	w.push(sentBatch{offset: part.next, timeMs: nowMs, count: b.Info.Count}, grow)
 	ps.batches.add(p.owner.name, len(w.batches)-before)
 }
@@ -83,6 +93,10 @@ func (ps *producers) roomForBatch(owner string) bool {
 // add remembers a new producer. If its principal has too many, add evicts that principal's least recently used
 // producer. If there are too many in total, victim chooses one.
 func (ps *producers) add(key producerKey) *producer {
+	if ps.kafka {
+		return ps.link(key)
+	}
+
 	if o := ps.owners[key.principal]; o != nil && o.count >= ps.limits.PrincipalProducers {
 		ps.forget(o.root.oldest(ofPrincipal))
 	}
@@ -126,7 +140,7 @@ func (ps *producers) link(key producerKey) *producer {
 // addWindow gives p, the most recently used producer, a window on part. If there are too many windows, it evicts other
 // producers. If p itself is the victim, p stays but loses its other windows.
 func (ps *producers) addWindow(p *producer, part *partition) *window {
-	for ps.windows.all >= ps.limits.Windows {
+	for !ps.kafka && ps.windows.all >= ps.limits.Windows {
 		victim := ps.victim(ps.windows, p.owner.name)
 		if victim == p {
 			ps.dropWindows(p)
@@ -147,6 +161,9 @@ func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
 	w.part = part
 	w.index = len(part.producers)
 	part.producers = append(part.producers, p)
+	if ps.kafka {
+		heap.Push(&ps.byAge, agedWindow{producer: p, window: w})
+	}
 
 	ps.windows.add(p.owner.name, 1)
 	ps.batches.add(p.owner.name, len(w.batches))
@@ -163,6 +180,9 @@ func (ps *producers) dropWindow(p *producer, w *window) {
 	part := w.part
 	ps.windows.add(p.owner.name, -1)
 	ps.batches.add(p.owner.name, -len(w.batches))
+	if ps.kafka {
+		heap.Remove(&ps.byAge, w.ageIndex)
+	}
 
 	// Remove p from the partition's list in constant time, by moving the last producer into its place.
 	last := len(part.producers) - 1
@@ -209,10 +229,18 @@ func (ps *producers) forget(p *producer) {
 	}
 }
 
-// dropPartition removes the windows on a deleted partition.
-func (ps *producers) dropPartition(part *partition) {
+// evictWindow drops a window. A Kafka producer goes with its last one, because nothing else would evict it.
+func (ps *producers) evictWindow(p *producer, w *window) {
+	ps.dropWindow(p, w)
+	if ps.kafka && len(p.windows) == 0 {
+		ps.forget(p)
+	}
+}
+
+// dropWindowsOn removes the windows on a deleted partition.
+func (m *Machine) dropWindowsOn(part *partition) {
 	for len(part.producers) > 0 {
 		p := part.producers[0]
-		ps.dropWindow(p, p.windows[part.id])
+		m.producersOf(p.key.id).evictWindow(p, p.windows[part.id])
 	}
 }

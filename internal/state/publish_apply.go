@@ -131,7 +131,7 @@ func (m *Machine) checkBatch(pub *publishing, b *PublishBatch) (part *partition,
 	w := pub.producer.window(b.Partition)
 	part, refusal = m.targetOf(b, w)
 	if refusal == nil {
-		refusal = w.check(b)
+		refusal = m.checkSequence(pub, w, b)
 	}
 
 	if refusal == nil && b.Expects && b.Expect != part.next {
@@ -140,6 +140,15 @@ func (m *Machine) checkBatch(pub *publishing, b *PublishBatch) (part *partition,
 				part.next, b.Expect)}
 	}
 	return part, refusal
+}
+
+// checkSequence is window.check for a native producer. A checkpoint tells the two kinds of producers apart by their
+// ids, so a native one must not pose as one of Kafka's.
+func (m *Machine) checkSequence(pub *publishing, w *window, b *PublishBatch) (refusal *BatchResult) {
+	if pub.producer == nil && m.producersOf(pub.Producer).kafka {
+		return &BatchResult{Status: StatusInvalid, Text: "this producer id is reserved for Kafka clients; use a random one"}
+	}
+	return w.check(b)
 }
 
 // targetOf finds the partition of a batch, or refuses the batch. w is the producer's window on that partition, or nil.

@@ -298,7 +298,7 @@ func (r *restorer) readProducerItem(c *codec.Cursor) error {
 		return nil
 	}
 
-	ps, key := r.m.producers, p.key
+	ps, key := r.m.producersOf(p.key.id), p.key
 	if key.principal == "" || ps.byKey[key] != nil || uint64(len(ps.byKey)) >= r.want.producers {
 		return checkpointError("producer %x of %q appears twice, or is one too many", key.id, key.principal)
 	}
@@ -335,7 +335,7 @@ func (r *restorer) readWindow(c *codec.Cursor) error {
 		return checkpointError("a window on partition %d has no partition, no producer, or appears twice", id)
 	}
 
-	r.m.producers.linkWindow(r.lastProducer, part, w)
+	r.m.producersOf(r.lastProducer.key.id).linkWindow(r.lastProducer, part, w)
 	return nil
 }
 
@@ -392,7 +392,7 @@ func (r *restorer) finish() error {
 
 // checkCounts compares the numbers of items with those that were announced.
 func (r *restorer) checkCounts(v *View) error {
-	ps := r.m.producers
+	native, kafka := r.m.producers, r.m.kafkaProducers
 	for _, count := range []struct {
 		what      string
 		got, want uint64
@@ -400,7 +400,8 @@ func (r *restorer) checkCounts(v *View) error {
 		{"topics", uint64(btree.Len(&v.topics)), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
 		{"partitions of topics", uint64(len(r.listedParts)), r.want.parts},
 		{"revocations", uint64(btree.Len(&v.revocations)), r.want.revocations},
-		{"producers", uint64(len(ps.byKey)), r.want.producers}, {"windows", uint64(ps.windows.all), r.want.windows},
+		{"producers", uint64(len(native.byKey) + len(kafka.byKey)), r.want.producers},
+		{"windows", uint64(native.windows.all + kafka.windows.all), r.want.windows},
 		{"nodes", uint64(btree.Len(&v.members)), r.want.members},
 		{"keys of nodes", uint64(len(v.membersWithKeys())), r.wantOptional.nodeKeys},
 		{"ticket keys", uint64(len(v.tickets)), r.wantOptional.ticketKeys},

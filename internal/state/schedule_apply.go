@@ -44,7 +44,7 @@ func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 	// The sequence is checked first, so that a repeat gets its id even if the target is gone or a limit is reached by
 	// now. The window is the one on the schedule, because the record is appended there.
 	w := p.producer.window(m.next.SchedulePartition())
-	if refusal := w.check(b); refusal != nil {
+	if refusal := m.checkSequence(&p, w, b); refusal != nil {
 		r := refusal.result(nil, 0)
 		if r.Status == StatusDuplicate {
 			m.producers.touch(p.producer, m.next.timeMs)

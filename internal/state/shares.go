@@ -124,6 +124,7 @@ const (
 	LimitScheduled      = "scheduled"
 	LimitScheduledBytes = "scheduled_bytes"
 
+	LimitKafkaProducers   = "kafka_producers"
 	LimitIdempotencyKeys  = "idempotency_keys"
 	LimitTransactions     = "transactions"
 	LimitTransactionBytes = "transaction_bytes"

@@ -171,7 +171,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 	btree.Freeze(&m.next.cursors)
 
 	for _, id := range t.Partitions {
-		m.producers.dropPartition(m.parts[id])
+		m.dropWindowsOn(m.parts[id])
 		delete(m.parts, id)
 		btree.Delete(&m.next.parts, id)
 		setByID(&m.next.nextOffsets, id, 0)

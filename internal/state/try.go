@@ -12,7 +12,7 @@ func (m *Machine) Try(cmd []byte, nowMs int64) (_ Result, refused bool) {
 
 	// The dry run gets its own view and cursors, but shares the partitions and the usage; see the flag tried.
 	dryRun := &Machine{dryRun: true, ceilings: m.ceilings, next: *m.View(), parts: m.parts, usage: m.usage,
-		producers: &producers{}, changedCursors: map[cursorKey]*Cursor{}}
+		producers: &producers{}, kafkaProducers: &producers{}, changedCursors: map[cursorKey]*Cursor{}}
 	dryRun.next.timeMs = max(dryRun.next.timeMs, nowMs)
 	dryRun.fitLimits()
 

@@ -34,6 +34,7 @@ func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {
 func (m *Machine) raiseClusterVersion(to format.ClusterVersion) {
 	hadAttachments := m.next.HasAttachments()
 	m.next.clusterVersion = max(m.next.clusterVersion, to)
+	m.separateKafkaProducers()
 
 	if m.next.HasAttachments() && !hadAttachments {
 		attacher{m}.attachAllThatCount()

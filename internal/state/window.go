@@ -24,6 +24,9 @@ type window struct {
 	// in a shared window.
 	index int
 
+	// ageIndex is the position in producers.byAge. Like index, it may change in a shared window.
+	ageIndex int
+
 	// inline is the backing array of batches while they fit, which saves an allocation.
 	inline [2]sentBatch
 }

@@ -141,6 +141,9 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 		fail := apierror.FromResult(&r)
 		if err != nil {
 			fail = apierror.From(n.Logger, err)
+		} else if r.Limit == state.LimitKafkaProducers {
+			// Time makes room, so the error must be one that clients retry.
+			fail = apierror.Rejected(protocol.CodeOverloaded, r.Text).WithLimit(r.Limit)
 		} else if fail == nil {
 			n.Metrics.Published.Add(float64(count.records))
 			n.Metrics.PublishedBytes.Add(float64(count.bytes))

@@ -52,7 +52,7 @@ cluster:
   # replace_lost_nodes: false
   # true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', even if its name was removed before. It must be the same on every node. (WAXWING_CLUSTER_ACCEPT_NEW_NODES)
   # accept_new_nodes: false
-  # Nodes elect a new leader when they have not heard from the leader for this long, or for half of it if the leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart. (WAXWING_CLUSTER_ELECTION_TIMEOUT)
+  # Nodes elect a new leader when they have not heard from the leader for this long, or for 80% of it if the leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart. (WAXWING_CLUSTER_ELECTION_TIMEOUT)
   # election_timeout: 1s
 
 tls:

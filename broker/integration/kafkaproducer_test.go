@@ -1,0 +1,56 @@
+package integration
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	kafka "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
+		n.Dial(t, "publisher").Publish("t", 0, "first")
+		_, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode(&state.SetMemory{Node: "small", Bytes: 128 << 20}))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		// produce sends one batch of each producer in a range, and returns the answer to the last.
+		k := kafkatest.Dial(t, n, "publisher")
+		produce := func(first, last int64) kmsg.ProduceResponseTopicPartition {
+			batches := kmsg.ProduceRequestTopic{Topic: "t"}
+			for id := first; id <= last; id++ {
+				raw := recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: id}, nil, kmsg.Record{Value: []byte("v")})
+				batches.Partitions = append(batches.Partitions, kmsg.ProduceRequestTopicPartition{Records: raw})
+			}
+
+			request := &kmsg.ProduceRequest{Version: 12, Acks: -1, Topics: []kmsg.ProduceRequestTopic{batches}}
+			return kafkatest.Do[*kmsg.ProduceResponse](k, request).Topics[0].Partitions[last-first]
+		}
+
+		if code := produce(1, 4000).ErrorCode; code != kafka.NotEnoughReplicas {
+			t.Fatalf("the last producer got the code %d, want %d", code, kafka.NotEnoughReplicas)
+		}
+		if counted(t, n, "waxwing_limit_reached_total", "kafka_producers") == 0 {
+			t.Error("the refusal was not counted")
+		}
+		if offset := produce(1, 1).BaseOffset; offset != 1 {
+			t.Errorf("a repeat of the first batch got the offset %d, want 1", offset)
+		}
+
+		time.Sleep(5*time.Minute + time.Second)
+		if code := produce(4000, 4000).ErrorCode; code != 0 {
+			t.Errorf("the retry got the code %d, want 0", code)
+		}
+	})
+}
