@@ -29,12 +29,14 @@ type consumerGroup struct {
 	inDoubt bool      // A write has an unknown outcome. The next one rules it out, or is refused because of it.
 	retryAt time.Time // After a failed write, timeouts wait until then.
 
-	searches map[searchKey]*search // for the members' regular expressions
+	searches       map[searchKey]*search // for the members' regular expressions
+	partitionBytes map[string]int        // what each identity is charged for the partitions that it subscribes to
 
 	membersChanged bool      // A member has joined, left or changed its subscription since the last targets.
-	recheck        bool      // Rights may have changed since the last targets.
+	policyVersion  uint64    // the policy of the last targets
+	topicsHash     uint64    // of the members' topics at the last targets
 	topicsVersion  uint64    // the View.Generation of the last targets
-	assigning      bool      // The targets are preliminary, because the subscriptions are not resolved yet.
+	assigning      bool      // The targets are preliminary, because a search or an assignment is still to come.
 	restUntil      time.Time // see restFactor
 }
 
@@ -42,7 +44,7 @@ type consumerGroup struct {
 func (g *group) loadConsumers() {
 	g.phase = Stable
 	g.protocolType = state.ConsumerProtocol
-	g.consumers = &consumerGroup{group: g}
+	g.consumers = &consumerGroup{group: g, partitionBytes: map[string]int{}}
 	g.consumers.reload()
 
 	for _, m := range g.members {
@@ -111,6 +113,7 @@ func (g *consumerGroup) flush(ctx context.Context) error {
 	}
 
 	if len(g.members) == 0 && !g.inDoubt {
+		g.releasePartitionBytes(nil)
 		g.consumers = nil
 		g.load()
 	}
@@ -124,7 +127,7 @@ func (g *consumerGroup) step(ctx context.Context, batch []*heartbeat) error {
 		h.member, h.err = g.accept(h)
 	}
 
-	g.updateTargets()
+	g.updateTargets(batch)
 	for _, m := range g.members {
 		if m.Away {
 			g.release(m, m.mustGiveUp) // It uses no partition, and sends no heartbeat.

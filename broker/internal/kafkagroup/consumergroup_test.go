@@ -324,11 +324,13 @@ func TestAssignmentFollowsTopicsAndRights(t *testing.T) {
 		a.wantUsing(3)
 
 		f.denied.Store(topic.Name("u1"), true)
+		f.apply(state.Encode(&state.SetPolicy{Document: []byte("without u1")}))
 		f.run(20*time.Second, a)
 		a.wantUsing(2)
 
 		// A member cannot keep a forbidden topic for its whole rebalance timeout.
 		f.denied.Store(topic.Name("u2"), true)
+		f.apply(state.Encode(&state.SetPolicy{Expect: 1, Document: []byte("without u2")}))
 		f.run(6 * time.Second)
 		f.want(a.beat(), nil)
 		a.Owned = nil

@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"context"
+	"hash/maphash"
 	"iter"
 	"log/slog"
 	"sync"
@@ -35,6 +36,10 @@ type Coordinator struct {
 	memory   memory
 	rewrites rewrites
 
+	computing pace // the time that each identity spends on targets
+	postponed func()
+	seed      maphash.Seed
+
 	scanning sync.Map // The keys are the identities for which a group is matching topics against an expression now.
 
 	mu     sync.Mutex
@@ -43,10 +48,12 @@ type Coordinator struct {
 }
 
 // New makes the coordinator of a node. memberBytes limits the memory for all members together; 0 means no limit.
-func New(replica Replica, allowed Allowed, mayRead MayRead, memberBytes int, logger *slog.Logger) *Coordinator {
+// postponed is called whenever an assignment must wait because its identity has used up its time.
+func New(replica Replica, allowed Allowed, mayRead MayRead, memberBytes int, postponed func(),
+	logger *slog.Logger) *Coordinator {
 	return &Coordinator{replica: replica, allowed: allowed, mayRead: mayRead, logger: logger,
 		groups: map[topic.Name]*group{}, memory: memory{size: memberBytes, byIdentity: map[string]int{}},
-		rewrites: rewrites{paidAt: map[string]time.Time{}}}
+		postponed: postponed, seed: maphash.MakeSeed()}
 }
 
 // Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.

@@ -70,6 +70,8 @@ type fixture struct {
 	stepDown func()
 	denied   sync.Map // The keys are revoked certificates as strings, and forbidden topics as topic.Name.
 
+	postponed  atomic.Int64 // how often an assignment had to wait
+	lookups    atomic.Int64 // how often the coordinator has asked whether it may assign the topic t
 	rightDelay atomic.Int64 // how long mayRead takes for a topic whose name begins with "slow", in nanoseconds
 }
 
@@ -81,6 +83,15 @@ func (f *fixture) mayRead(string) func(topic.Name) bool {
 
 		_, denied := f.denied.Load(name)
 		return !denied
+	}
+}
+
+func (f *fixture) mayAssign(principal string) func(topic.Name) bool {
+	return func(name topic.Name) bool {
+		if name == "t" {
+			f.lookups.Add(1)
+		}
+		return f.mayRead(principal)(name)
 	}
 }
 
@@ -104,7 +115,8 @@ func withMemory(t *testing.T, memberBytes int, test func(f *fixture)) {
 func withLimits(t *testing.T, limits state.Limits, memberBytes int, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, replica: &replica{Machine: state.New(limits)}}
-		f.Coordinator = kafkagroup.New(f.replica, f.allowed, f.mayRead, memberBytes, slog.New(slog.DiscardHandler))
+		f.Coordinator = kafkagroup.New(f.replica, f.allowed, f.mayAssign, memberBytes, func() { f.postponed.Add(1) },
+			slog.New(slog.DiscardHandler))
 		f.lead()
 		test(f)
 	})

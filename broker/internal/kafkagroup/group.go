@@ -37,7 +37,8 @@ type group struct {
 	heldVersion  uint64    // the View.Generation at which the members' heldTopics were last checked
 	checkedMs    int64     // the log time of that check
 
-	createdMs map[topic.Name]int64 // of the topics that classic members hold, as this leader last saw them
+	createdMs   map[topic.Name]int64 // of the topics that classic members hold, as this leader last saw them
+	allHeldSeen bool                 // createdMs has every topic that they hold.
 
 	consumers  *consumerGroup // nil unless the group uses the consumer protocol; phase is then always Stable
 	turnedAway time.Time      // when a consumer of the other protocol last tried to join
@@ -108,6 +109,7 @@ func (g *group) settle(ctx context.Context) error {
 // load continues with the stored generation.
 func (g *group) load() {
 	g.phase = Empty
+	g.allHeldSeen = false
 	stored, ok := g.stored()
 	if !ok {
 		stored = &state.KafkaGroup{}
@@ -130,6 +132,9 @@ func (g *group) load() {
 
 func (g *group) end() {
 	g.remove(ErrNotCoordinator, func(*member) bool { return true })
+	if g.consumers != nil {
+		g.consumers.releasePartitionBytes(nil)
+	}
 	g.coordinator.forget(g)
 	close(g.ended)
 }
@@ -236,9 +241,6 @@ func (g *group) removeDenied(allChains bool) {
 	})
 	if removed {
 		g.rebalance("a member has lost its right")
-	}
-	if g.consumers != nil {
-		g.consumers.recheck = true
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 
 	groupBytesMax      = 10 << 20 // the members of a group
 	generationBytesMax = 15 << 20 // the same with their assignments, which must fit into one command
-	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without assignments
+	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without classic assignments
 )
 
 // memory counts the bytes of each identity's members. The replicated state has a limit of its own, but a member is
@@ -113,7 +113,7 @@ func invalidName(name string) bool {
 	return len(name) > state.KafkaNameBytesMax || !utf8.ValidString(name)
 }
 
-// countedBytes is the memory that counts against a member's identity. Its partitions do not: others choose them.
+// countedBytes is the memory that counts against a member's identity. For its partitions, see chargePartitions.
 func countedBytes(info state.KafkaMember) int {
 	info.Assignment = nil
 	info.Owned = nil

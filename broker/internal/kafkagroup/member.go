@@ -43,7 +43,7 @@ type member struct {
 	// Only for the consumer protocol.
 	progress
 	matchedBytes int       // what the topics that its expression matches add to bytes
-	refusal      error     // the limit that those topics exceed, if the member was removed for that
+	refusal      error     // the limit that its topics exceed, if the member was removed for that
 	regexSince   time.Time // when it chose its expression; zero if that was loaded with the member
 }
 

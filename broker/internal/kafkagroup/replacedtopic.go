@@ -54,8 +54,16 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 	if g.consumers != nil || g.protocolType != state.ConsumerProtocol || view.Generation() == g.heldVersion {
 		return
 	}
+
+	concerned := !g.allHeldSeen || anyTopicChanged(view, g.heldVersion, func(name topic.Name) bool {
+		_, held := g.createdMs[name]
+		return held
+	})
 	g.heldVersion = view.Generation()
 	g.checkedMs = view.TimeMs()
+	if !concerned {
+		return
+	}
 
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		for name := range m.held.names() {
@@ -89,12 +97,15 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 // noteHeldTopics remembers when the members' topics were created. A removed topic keeps its entry while it is held.
 func (g *group) noteHeldTopics(view *state.View) {
 	createdMs := map[topic.Name]int64{}
+	g.allHeldSeen = true
 	for _, m := range g.members {
 		for name := range m.held.names() {
 			if t, exists := view.Topic(name); exists {
 				createdMs[t.Name] = t.CreatedMs
 			} else if seenMs, seen := g.createdMs[name]; seen {
 				createdMs[name] = seenMs
+			} else {
+				g.allHeldSeen = false
 			}
 		}
 	}

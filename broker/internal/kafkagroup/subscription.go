@@ -3,6 +3,7 @@ package kafkagroup
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -22,8 +23,8 @@ type MayRead func(principal string) func(topic.Name) bool
 const matchBytes = 16
 
 // advanceSearches continues the search for each expression in the group. It removes the members whose matches exceed a
-// limit, and forgets the searches that no member needs.
-func (g *consumerGroup) advanceSearches(view *state.View) {
+// limit, and forgets the searches that no member needs. It reports whether a matching topic may have changed.
+func (g *consumerGroup) advanceSearches(view *state.View) (changed bool) {
 	needed := map[searchKey]*search{}
 	deadline := time.Now().Add(searchTimeMax)
 
@@ -34,22 +35,19 @@ func (g *consumerGroup) advanceSearches(view *state.View) {
 	for _, m := range members {
 		key := m.searchKey()
 		s := cmp.Or(needed[key], g.searches[key], &search{searchKey: key})
-		if m.Regex != "" {
-			s.advance(g.coordinator, view, deadline)
+		if m.Regex != "" && s.advance(g.coordinator, view, deadline) {
+			changed = true
 		}
 
-		m.refusal = g.chargeMatches(m, max(len(s.done.matches), len(s.running.matches)))
-		if m.refusal != nil {
-			g.coordinator.logger.Warn("the regular expression of a Kafka consumer matches too many topics; narrow it",
-				"group", g.name, "identity", m.Principal, "member", m.ID, "error", m.refusal)
-			g.remove(nil, func(other *member) bool { return other == m })
-			g.rebalance("a member has exceeded a limit")
+		if err := g.chargeMatches(m, max(len(s.done.matches), len(s.running.matches))); err != nil {
+			g.refuse(m, err, "the regular expression of a Kafka consumer matches too many topics; narrow it")
 		} else if m.Regex != "" {
 			needed[key] = s
 		}
 	}
 
 	g.searches = needed
+	return changed
 }
 
 // chargeMatches counts a member's matching topics against the limits of its group and its identity.
@@ -165,21 +163,33 @@ func (s *search) upToDate(view *state.View) bool {
 }
 
 // advance starts a scan if topics or the policy have changed, and continues it until it ends or the deadline passes.
-func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
+// It reports whether a matching topic may have changed.
+func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) (changed bool) {
 	if s.upToDate(view) || !time.Now().Before(deadline) {
-		return
+		return false
 	}
 
 	// An identity gets one core, however many groups it has. Its other groups try again at their next heartbeat.
 	_, busy := c.scanning.LoadOrStore(s.principal, nil)
 	if busy {
-		return
+		return false
 	}
 	defer c.scanning.Delete(s.principal)
 
 	// The compiled form is far larger than the text, so it is not kept. The text was checked when the member sent it.
-	regex, _ := topicregex.Compile(s.regex)
+	compile := sync.OnceValue(func() func(topic.Name) bool {
+		regex, _ := topicregex.Compile(s.regex)
+		return regex.Match
+	})
+
+	// The right comes first, or the time of a match could reveal the name of a forbidden topic.
 	mayRead := c.mayRead(s.principal)
+	match := func(name topic.Name) bool { return mayRead(name) && compile()(name) }
+
+	changes, known := view.TopicsChangedSince(s.done.topicsVersion)
+	if known && s.done.begun && !s.running.begun && s.done.policyVersion == view.Policy().Version {
+		return s.done.follow(changes, match, deadline)
+	}
 
 	run := &s.running
 	if !run.begun {
@@ -197,8 +207,7 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
 		if sameRights && s.done.covers(t) {
 			_, matches = slices.BinarySearch(s.done.matches, t.Name)
 		} else {
-			// The right comes first, or the time of a match could reveal the name of a forbidden topic.
-			matches = mayRead(t.Name) && regex.Match(t.Name)
+			matches = match(t.Name)
 		}
 		if matches {
 			run.matches = append(run.matches, t.Name)
@@ -212,4 +221,33 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) {
 	if inTime {
 		s.done, s.running = s.running, scan{}
 	}
+	return inTime
+}
+
+// follow applies changes of topics to a complete scan, until the deadline passes. It reports whether one of them
+// concerned a matching topic.
+func (s *scan) follow(changes []state.TopicChange, match func(topic.Name) bool, deadline time.Time) (changed bool) {
+	for _, c := range changes {
+		i, found := slices.BinarySearch(s.matches, c.Name)
+		changed = changed || found
+
+		switch {
+		case found && c.Removed:
+			s.matches = slices.Delete(s.matches, i, i+1)
+		case !found && !c.Removed && c.Name != "" && match(c.Name):
+			s.matches = slices.Insert(s.matches, i, c.Name)
+			changed = true
+		}
+
+		s.topicsVersion++
+		if !time.Now().Before(deadline) {
+			break
+		}
+	}
+
+	// Members are charged only for the length.
+	if cap(s.matches) > 2*len(s.matches) {
+		s.matches = append([]topic.Name(nil), s.matches...)
+	}
+	return changed
 }

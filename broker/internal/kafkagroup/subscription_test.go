@@ -139,8 +139,8 @@ func TestSlowSearchDelaysOnlyItsOwnIdentity(t *testing.T) {
 }
 
 func TestMatchedTopicsCountAgainstTheMemory(t *testing.T) {
-	// One identity gets half. That is enough for two members and 100 matches, but not for 200 matches.
-	withMemory(t, 8<<10, func(f *fixture) {
+	// One identity gets half. That is enough for two members, 100 partitions and 100 matches, but not for 200 matches.
+	withMemory(t, 14<<10, func(f *fixture) {
 		f.setUp(6)
 		f.createNumberedTopics("many", 100)
 		a, b := f.regexClient("a", "many.*"), f.regexClient("b", "many.*")

@@ -1,51 +1,196 @@
 package kafkagroup
 
 import (
+	"hash/maphash"
 	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // restFactor limits the CPU time of a group while topics keep changing: after it has computed its targets, it rests
 // this many times as long.
 const restFactor = 10
 
-// updateTargets computes the targets again if members, topics or rights may have changed. It raises the group's epoch
-// if the members or the targets have.
-func (g *consumerGroup) updateTargets() {
+// All groups of an identity together get a part of one core for their targets.
+const (
+	coreDivisor    = 4
+	computingBurst = 2 * time.Second // what an identity may use at once
+	computingMax   = time.Second     // No run counts for more, because the process may have been paused in it.
+)
+
+// bytesPerPartition is the memory of one partition in the lists of progress. The state machine counts its owner.
+const bytesPerPartition = 24
+
+// updateTargets computes the targets again if members, topics or rights have changed. It raises the group's epoch if
+// the members or the targets have.
+func (g *consumerGroup) updateTargets(batch []*heartbeat) {
 	view := g.coordinator.replica.View()
 	began := time.Now()
-	outdated := g.assigning || g.recheck || view.Generation() != g.topicsVersion || g.searching(view)
+	sameState := view.Generation() == g.topicsVersion && view.Policy().Version == g.policyVersion
+	outdated := g.assigning || !sameState || g.searching(view)
 	if !g.membersChanged && (!outdated || began.Before(g.restUntil)) {
 		return
 	}
 
-	g.advanceSearches(view)
-	topics, complete := g.subscribedTopics(view)
+	moved := false
+	if payer, ok := g.choosePayer(batch); ok {
+		moved = g.catchUp(view)
 
-	changed := g.membersChanged
+		took := min(time.Since(began), computingMax)
+		g.coordinator.computing.add(payer, coreDivisor*took)
+		g.restUntil = time.Now().Add(restFactor * took)
+	} else {
+		g.coordinator.postponed()
+		g.assigning = g.assigning || g.membersChanged
+	}
+
+	if moved || g.membersChanged {
+		g.generation++
+	}
 	g.protocol = g.chooseAssignor()
-	if complete {
-		input := make([]assignor.Member, len(g.members))
-		for i, m := range g.members {
-			input[i] = assignor.Member{ID: m.ID, InstanceID: m.InstanceID, Topics: topics[i], Owned: m.target}
-		}
+	g.membersChanged = false
+}
 
-		for i, target := range assignor.Assign(g.protocol, input) {
-			changed = changed || !slices.Equal(target, g.members[i].target)
-			g.members[i].target = target
+// choosePayer returns an identity that has time left for computing. The senders of heartbeats pay, so that a restless
+// member uses up its own time, and holds up no other identity.
+func (g *consumerGroup) choosePayer(batch []*heartbeat) (principal string, ok bool) {
+	if len(g.members) == 0 {
+		return "", true
+	}
+
+	hasTime := func(who string) bool { return g.coordinator.computing.ahead(who) < coreDivisor*computingBurst }
+	for _, h := range batch {
+		if hasTime(h.Principal) {
+			return h.Principal, true
 		}
 	}
-	if changed {
-		g.generation++
+
+	principal = g.members[0].Principal
+	return principal, len(batch) == 0 && hasTime(principal)
+}
+
+// catchUp brings searches and targets up to a view, and reports whether a target has changed.
+func (g *consumerGroup) catchUp(view *state.View) (moved bool) {
+	matchesChanged := g.advanceSearches(view)
+	rightsChanged := view.Policy().Version != g.policyVersion
+	if g.membersChanged || g.assigning || matchesChanged || rightsChanged ||
+		anyTopicChanged(view, g.topicsVersion, g.subscribesByName) {
+		moved = g.assign(view)
 	}
 
 	g.assigning = slices.ContainsFunc(g.members, g.unresolved)
-	g.membersChanged = false
-	g.recheck = false
 	g.topicsVersion = view.Generation()
-	g.restUntil = time.Now().Add(restFactor * time.Since(began))
+	g.policyVersion = view.Policy().Version
+	return moved
+}
+
+// anyTopicChanged reports whether a topic of interest may have changed since a View.Generation.
+func anyTopicChanged(view *state.View, since uint64, matters func(topic.Name) bool) bool {
+	changes, known := view.TopicsChangedSince(since)
+	return !known || slices.ContainsFunc(changes, func(c state.TopicChange) bool { return matters(c.Name) })
+}
+
+func (g *consumerGroup) subscribesByName(name topic.Name) bool {
+	return slices.ContainsFunc(g.members, func(m *member) bool {
+		_, found := slices.BinarySearch(m.Subscribed, name)
+		return found
+	})
+}
+
+// assign runs the assignor, unless its input is incomplete or as before. It reports whether a target has changed.
+func (g *consumerGroup) assign(view *state.View) (moved bool) {
+	topics, complete := g.subscribedTopics(view)
+	if !complete {
+		return false
+	}
+
+	input := g.chargePartitions(topics)
+	hash := hashTopics(g.coordinator.seed, input)
+	if hash == g.topicsHash && !g.membersChanged && !g.assigning {
+		return false
+	}
+	g.topicsHash = hash
+
+	for i, target := range assignor.Assign(g.chooseAssignor(), input) {
+		moved = moved || !slices.Equal(target, g.members[i].target)
+		g.members[i].target = target
+	}
+
+	return moved
+}
+
+// hashTopics identifies the partitions that each member subscribes to.
+func hashTopics(seed maphash.Seed, members []assignor.Member) uint64 {
+	var h maphash.Hash
+	h.SetSeed(seed)
+	for i, m := range members {
+		for _, t := range m.Topics {
+			maphash.WriteComparable(&h, [3]uint64{uint64(i), uint64(t.Incarnation), uint64(len(t.Partitions))})
+		}
+	}
+
+	return h.Sum64()
+}
+
+// chargePartitions counts the partitions of each member's topics against its identity. It removes the members that do
+// not fit, and returns the others. An identity pays once for each partition that it could get, so its charge does not
+// depend on other identities, and is known before the assignor runs.
+func (g *consumerGroup) chargePartitions(topics [][]*state.Topic) (admitted []assignor.Member) {
+	type subscription struct {
+		principal string
+		topic     *state.Topic
+	}
+	counted := map[subscription]bool{}
+	needed := map[string]int{}
+
+	for i, m := range slices.Clone(g.members) {
+		var added []subscription
+		bytes := needed[m.Principal]
+		for _, t := range topics[i] {
+			if s := (subscription{m.Principal, t}); !counted[s] {
+				added = append(added, s)
+				bytes += len(t.Partitions) * bytesPerPartition
+			}
+		}
+
+		if growth := bytes - g.partitionBytes[m.Principal]; growth > 0 {
+			if err := g.coordinator.memory.checkRoom(m.Principal, growth); err != nil {
+				g.refuse(m, err, "the Kafka consumers of an identity subscribe to too many partitions")
+				continue
+			}
+
+			g.coordinator.memory.add(m.Principal, growth)
+			g.partitionBytes[m.Principal] = bytes
+		}
+
+		needed[m.Principal] = bytes
+		for _, s := range added {
+			counted[s] = true
+		}
+		admitted = append(admitted, assignor.Member{ID: m.ID, InstanceID: m.InstanceID, Topics: topics[i], Owned: m.target})
+	}
+
+	g.releasePartitionBytes(needed)
+	return admitted
+}
+
+// releasePartitionBytes lowers the charge of each identity to what it still needs.
+func (g *consumerGroup) releasePartitionBytes(needed map[string]int) {
+	for principal, bytes := range g.partitionBytes {
+		g.coordinator.memory.add(principal, needed[principal]-bytes)
+	}
+	g.partitionBytes = needed
+}
+
+// refuse removes a member that exceeds a limit.
+func (g *consumerGroup) refuse(m *member, limit error, warning string) {
+	g.coordinator.logger.Warn(warning, "group", g.name, "identity", m.Principal, "member", m.ID, "error", limit)
+	m.refusal = limit
+	g.remove(nil, func(other *member) bool { return other == m })
+	g.rebalance("a member has exceeded a limit")
 }
 
 // chooseAssignor returns the assignor that most members ask for. A tie must not depend on the order of the members,
