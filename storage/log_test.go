@@ -119,6 +119,19 @@ func TestReadKeepsPrefix(t *testing.T) {
 	}
 }
 
+func TestReadFindsEachOffsetAmongManySmallBatches(t *testing.T) {
+	l := open(t, storage.Options{TailBytes: 1})
+	raw := fill(t, l, 1, 300, 1)
+	flush(t, l)
+
+	for offset := range l.NextOffset(1) {
+		got, _, _, err := l.Read(1, offset, 1, nil)
+		if err != nil || !bytes.Equal(got, raw[offset/2]) {
+			t.Fatalf("at %d: got %x and %v, want %x", offset, got, err, raw[offset/2])
+		}
+	}
+}
+
 // TestValues checks how batches are grouped into values (docs/internals/design.md section 7).
 func TestValues(t *testing.T) {
 	l := open(t, storage.Options{})

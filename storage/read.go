@@ -189,6 +189,10 @@ func (r *coldRead) collect(value []byte) error {
 		return fmt.Errorf("%w: empty value", ErrCorrupt)
 	}
 
+	if r.records == 0 {
+		value = r.seek(value)
+	}
+
 	for b := &r.batch; len(value) > 0; {
 		rest, err := r.publishers.Parse(value, b)
 		value = rest
@@ -230,6 +234,27 @@ func (r *coldRead) collect(value []byte) error {
 	}
 
 	return nil
+}
+
+// seek drops most of the batches before the wanted offset from a value. A value can have thousands, and checking each
+// would cost far more than the read of a single record. It moves only to intact batches, and leaves damage to collect.
+func (r *coldRead) seek(value []byte) []byte {
+	for _, stride := range []int{128, 16} {
+		for {
+			ahead := r.publishers.Skip(value, stride)
+			if len(ahead) == 0 {
+				break
+			}
+
+			_, err := r.publishers.Parse(ahead, &r.batch)
+			if err != nil || r.batch.Partition != r.part || r.batch.BaseOffset > r.from {
+				break
+			}
+			value = ahead
+		}
+	}
+
+	return value
 }
 
 // find returns the last value of a partition that begins at or before offset.

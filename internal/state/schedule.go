@@ -1,9 +1,13 @@
 package state
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -163,18 +167,64 @@ func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
 	return btree.From(&v.scheduled, from)
 }
 
-// ScheduleByTime yields the scheduled records in the order of their NextMs.
-func (v *View) ScheduleByTime() iter.Seq[*Scheduled] { return btree.All(&v.due) }
+// scheduleOf yields the scheduled records for a partition, the earliest first.
+func (v *View) scheduleOf(target topic.PartitionID) iter.Seq[*Scheduled] {
+	return func(yield func(*Scheduled) bool) {
+		for s := range btree.From(&v.dueByTarget, pairKey(uint64(target), 0)) {
+			if s.Target != target || !yield(s) {
+				return
+			}
+		}
+	}
+}
 
-// Due returns at most limit records that are due at the log time nowMs, the earliest first.
+// FirstScheduled returns at most limit records for the partitions that are true in targets, the earliest first.
+func (v *View) FirstScheduled(targets map[topic.PartitionID]bool, limit int) (list []*Scheduled) {
+	for id, wanted := range targets {
+		for s := range v.scheduleOf(id) {
+			i, _ := slices.BinarySearchFunc(list, s, compareDue)
+			if !wanted || i == limit {
+				break
+			}
+			list = slices.Insert(list[:min(len(list), limit-1)], i, s)
+		}
+	}
+
+	return list
+}
+
+// Due returns at most limit records that are due at the log time nowMs, the earliest first. If more are due, their
+// publishers take turns, so that the backlog of one does not delay the others.
 func (v *View) Due(nowMs int64, limit int) (list []*Scheduled) {
-	for s := range btree.All(&v.due) {
+	for s := range btree.All(&v.firstDue) {
 		if s.NextMs > nowMs || len(list) == limit {
 			break
 		}
 		list = append(list, s)
 	}
+
+	// The list is also the queue of turns: each record adds the next one of its publisher.
+	for i := 0; i < len(list) && len(list) < limit; i++ {
+		next := v.firstOfPublisher(list[i].publisherKey() + "\x00")
+		if next != nil && next.NextMs <= nowMs {
+			list = append(list, next)
+		}
+	}
+
+	slices.SortFunc(list, compareDue)
 	return list
+}
+
+// firstOfPublisher returns a publisher's first record from a publisherKey or its prefix on, or nil.
+func (v *View) firstOfPublisher(from string) *Scheduled {
+	for key, s := range btree.Entries(&v.dueByPublisher, from) {
+		if key[:publisherPrefixBytes] == from[:publisherPrefixBytes] {
+			return s
+		}
+		break
+	}
+
+	return nil
 }
 
 // SchedulePartition is the partition that holds the scheduled records, or 0 if there never was one.
@@ -188,6 +238,26 @@ func (v *View) SchedulePartition() topic.PartitionID {
 // dueKey sorts by time, then by id.
 func (s *Scheduled) dueKey() string { return pairKey(uint64(s.NextMs), uint64(s.ID)) }
 
+// compareDue has the order of dueKey.
+func compareDue(a, b *Scheduled) int {
+	return cmp.Or(cmp.Compare(a.NextMs, b.NextMs), cmp.Compare(a.ID, b.ID))
+}
+
+// targetKey sorts by target, then by dueKey.
+func (s *Scheduled) targetKey() string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(s.Target))) + s.dueKey()
+}
+
+// publisherPrefixBytes is the length of the hash that stands for a publisher, whose name may be long. Publishers with
+// the same hash only share their turn.
+const publisherPrefixBytes = 8
+
+// publisherKey groups by publisher, then sorts by dueKey.
+func (s *Scheduled) publisherKey() string {
+	hash := sha256.Sum256([]byte(s.By))
+	return string(hash[:publisherPrefixBytes]) + s.dueKey()
+}
+
 // putScheduled adds or replaces a scheduled record.
 func (v *View) putScheduled(s *Scheduled) {
 	if old, exists := btree.Get(&v.scheduled, s.ID); exists {
@@ -195,19 +265,37 @@ func (v *View) putScheduled(s *Scheduled) {
 	}
 	btree.Set(&v.scheduledByOffset, s.At, s)
 	btree.Set(&v.scheduled, s.ID, s)
-	btree.Set(&v.due, s.dueKey(), s)
+	btree.Set(&v.dueByTarget, s.targetKey(), s)
 	btree.Set(&v.scheduledFor, s.Target, v.ScheduledFor(s.Target)+1)
+
+	key := s.publisherKey()
+	first := v.firstOfPublisher(key[:publisherPrefixBytes])
+	btree.Set(&v.dueByPublisher, key, s)
+	switch {
+	case first == nil:
+		btree.Set(&v.firstDue, s.dueKey(), s)
+	case compareDue(s, first) < 0:
+		btree.Delete(&v.firstDue, first.dueKey())
+		btree.Set(&v.firstDue, s.dueKey(), s)
+	}
 }
 
 // removeScheduled removes a scheduled record.
 func (v *View) removeScheduled(s *Scheduled) {
 	btree.Delete(&v.scheduled, s.ID)
-	btree.Delete(&v.due, s.dueKey())
+	btree.Delete(&v.dueByTarget, s.targetKey())
 	btree.Delete(&v.scheduledByOffset, s.At)
 	if n := v.ScheduledFor(s.Target); n > 1 {
 		btree.Set(&v.scheduledFor, s.Target, n-1)
 	} else {
 		btree.Delete(&v.scheduledFor, s.Target)
+	}
+
+	key := s.publisherKey()
+	btree.Delete(&v.dueByPublisher, key)
+	btree.Delete(&v.firstDue, s.dueKey())
+	if first := v.firstOfPublisher(key[:publisherPrefixBytes]); first != nil {
+		btree.Set(&v.firstDue, first.dueKey(), first)
 	}
 }
 

@@ -1,10 +1,11 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -158,14 +159,15 @@ func (m *Machine) unschedule(s *Scheduled, e *Effects) {
 	m.trimSchedule(e)
 }
 
-// unscheduleOrphans removes the records of deleted topics from the schedule.
-func (m *Machine) unscheduleOrphans(e *Effects) {
+// unscheduleOrphans removes the records of a deleted topic from the schedule.
+func (m *Machine) unscheduleOrphans(t *Topic, e *Effects) {
 	var orphans []*Scheduled
-	for s := range btree.All(&m.next.scheduled) {
-		if m.parts[s.Target] == nil {
-			orphans = append(orphans, s)
-		}
+	for _, id := range t.Partitions {
+		orphans = slices.AppendSeq(orphans, m.next.scheduleOf(id))
 	}
+
+	// The order decides in which steps the schedule is trimmed.
+	slices.SortFunc(orphans, func(a, b *Scheduled) int { return cmp.Compare(a.ID, b.ID) })
 	for _, s := range orphans {
 		m.unschedule(s, e)
 	}

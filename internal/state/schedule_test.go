@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -216,5 +217,26 @@ func TestScheduledBytesAreLimitedExactly(t *testing.T) {
 
 		l.want(state.StatusOK, later(target, "a", 0, l.at))
 		l.want(want, later(target, "a", 1, l.at))
+	}
+}
+
+func TestPublishersOfDueRecordsTakeTurns(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	target := l.create("orders", 1)[0]
+	for i := range int64(6) {
+		l.apply(later(target, "busy", uint64(i), 2_000-i))
+	}
+	l.apply(later(target, "other", 0, 3_000), later(target, "other", 1, 9_000))
+
+	for _, want := range [][]topic.Offset{{5, 4, 3, 6}, {2, 1, 0}, nil} {
+		var got []topic.Offset
+		for _, s := range l.m.View().Due(3_000, 4) {
+			got = append(got, s.ID)
+			l.apply(release(s.ID))
+		}
+
+		if !slices.Equal(got, want) {
+			t.Fatalf("a round has the records %v, want %v", got, want)
+		}
 	}
 }

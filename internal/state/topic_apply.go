@@ -188,7 +188,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 
 	m.nextGeneration(topicRemoved(t))
 	m.noteDeletion()
-	m.unscheduleOrphans(e)
+	m.unscheduleOrphans(t, e)
 	e.Dropped = append(e.Dropped, t.Partitions...)
 	e.Change |= ChangedTopics
 }

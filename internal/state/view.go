@@ -68,7 +68,9 @@ type View struct {
 	positions   btree.Tree[string, *StagePositions] // by import and number
 
 	scheduled         btree.Tree[topic.Offset, *Scheduled]  // by id
-	due               btree.Tree[string, *Scheduled]        // by dueKey
+	dueByTarget       btree.Tree[string, *Scheduled]        // by targetKey
+	dueByPublisher    btree.Tree[string, *Scheduled]        // by publisherKey
+	firstDue          btree.Tree[string, *Scheduled]        // the earliest record of each publisher, by dueKey
 	scheduledByOffset btree.Tree[topic.Offset, *Scheduled]  // by At
 	scheduledFor      btree.Tree[topic.PartitionID, uint64] // the number of scheduled records for each Target
 
@@ -97,7 +99,9 @@ func (v *View) freeze() {
 	v.imports.freeze()
 	btree.Freeze(&v.positions)
 	btree.Freeze(&v.scheduled)
-	btree.Freeze(&v.due)
+	btree.Freeze(&v.dueByTarget)
+	btree.Freeze(&v.dueByPublisher)
+	btree.Freeze(&v.firstDue)
 	btree.Freeze(&v.scheduledByOffset)
 	btree.Freeze(&v.scheduledFor)
 	btree.Freeze(&v.transactions)

@@ -139,6 +139,30 @@ func (p Publishers) Parse(b []byte, out *Batch) (rest []byte, err error) {
 	return rest, err
 }
 
+// Skip returns b without its first n batches, which may be short. It reads only their lengths. The result is empty if
+// no batch follows them, or a length is unusable.
+func (p Publishers) Skip(b []byte, n int) []byte {
+	for ; n > 0 && len(b) > 0; n-- {
+		size, err := p.storedSize(b)
+		if err != nil {
+			return nil
+		}
+		b = b[size:]
+	}
+
+	return b
+}
+
+// storedSize is sizeOf for a batch that may be short.
+func (p Publishers) storedSize(b []byte) (int, error) {
+	if !isShort(b) {
+		return sizeOf(b)
+	}
+
+	_, short, err := p.cutShort(b)
+	return numberBytes + len(short), err
+}
+
 // Restore appends batches that may be short to dst, in full. It does not check their CRC. If dst would exceed bytesMax,
 // the error is a *LimitError; other errors are those of Parse.
 func (p Publishers) Restore(dst, batches []byte, bytesMax int) (_ []byte, err error) {

@@ -27,7 +27,6 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 	})
 
 	consumed := map[topic.PartitionID]bool{}
-	listable := uint64(0)
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if !session.MayUse(subject, t.Name) {
 			return true
@@ -39,7 +38,6 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 			info.Scheduled.Count += view.ScheduledFor(id)
 			if mayConsume {
 				consumed[id] = true
-				listable += view.ScheduledFor(id)
 			}
 
 			cur, _ := view.Cursor(g.ID, id)
@@ -64,16 +62,10 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 		return true
 	})
 
-	// The schedule has the records of all topics, so stop as soon as all of this group's are found.
-	for s := range view.ScheduleByTime() {
-		if uint64(len(info.Scheduled.List)) == min(listable, protocol.GroupRecordsMax) {
-			break
-		}
-		if consumed[s.Target] {
-			target, _ := view.Partition(s.Target)
-			info.Scheduled.List = append(info.Scheduled.List, protocol.ScheduledRecord{ID: uint64(s.ID),
-				Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs)})
-		}
+	for _, s := range view.FirstScheduled(consumed, protocol.GroupRecordsMax) {
+		target, _ := view.Partition(s.Target)
+		info.Scheduled.List = append(info.Scheduled.List, protocol.ScheduledRecord{ID: uint64(s.ID),
+			Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs)})
 	}
 }
 

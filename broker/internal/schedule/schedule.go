@@ -51,6 +51,7 @@ func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 	d.node.Authority.CatchUp()
 	view := d.node.Replica.View()
 	list := view.Due(nowMs, dueAtOnce)
+	records := newReader(d.node.Store, view, list)
 
 	// Submit all commands before waiting, so that they can share raft entries. The channel has room for every answer, so
 	// no callback blocks.
@@ -63,7 +64,8 @@ func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 		}
 
 		authVersion := d.node.Authority.Version()
-		d.node.Replica.Submit(authVersion, d.dueCommand(view, r, nowMs), func(r state.Result, _ uint64, err error) {
+		cmd := d.dueCommand(view, records, r, nowMs)
+		d.node.Replica.Submit(authVersion, cmd, func(r state.Result, _ uint64, err error) {
 			memory.Release()
 			answers <- err == nil
 		})
@@ -94,13 +96,15 @@ func (d *Deliverer) requeueStale(ctx context.Context) {
 	var moving sync.WaitGroup
 	defer moving.Wait()
 
-	for _, r := range view.StaleScheduled(movedAtOnce) {
+	list := view.StaleScheduled(movedAtOnce)
+	records := newReader(d.node.Store, view, list)
+	for _, r := range list {
 		memory := d.reservationFor(r)
 		if !memory.Acquire(ctx) {
 			return
 		}
 
-		b, err := d.storedRecord(view.SchedulePartition(), r.At)
+		b, err := records.at(r.At)
 		if err != nil {
 			memory.Release()
 			return // its delivery will report the error
@@ -119,7 +123,7 @@ func (d *Deliverer) requeueStale(ctx context.Context) {
 // dueCommand returns the command that publishes a due record. If the record cannot be read, or its publisher has lost
 // the right to publish or is revoked, the command postpones it by postponeFor instead. The record then stays on the
 // schedule, where the publisher and admins can see it.
-func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64) []byte {
+func (d *Deliverer) dueCommand(view *state.View, records *reader, r *state.Scheduled, nowMs int64) []byte {
 	target, _ := view.Partition(r.Target) // deleting a topic takes its records off the schedule
 	postpone := func(reason string) []byte {
 		d.node.Metrics.Scheduled.WithLabelValues("held").Inc()
@@ -135,7 +139,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 		return postpone("its publisher no longer has the right to publish to the topic: " + decision.Reason)
 	}
 
-	b, err := d.storedRecord(view.SchedulePartition(), r.At)
+	b, err := records.at(r.At)
 	switch {
 	case err != nil:
 		return postpone(fmt.Sprintf("it cannot be read: %v", err))
@@ -157,16 +161,4 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 
 	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
 	return state.Encode(&cmd)
-}
-
-// storedRecord reads a scheduled record.
-func (d *Deliverer) storedRecord(partition topic.PartitionID, at topic.Offset) (b batch.Batch, err error) {
-	raw, _, _, err := d.node.Store.Read(nil, "", partition, at, 1, nil)
-	if err != nil {
-		return b, err
-	}
-	if _, err = batch.Parse(raw, &b); err == nil && b.BaseOffset != at {
-		err = fmt.Errorf("the read has returned record %d instead", b.BaseOffset)
-	}
-	return b, err
 }
