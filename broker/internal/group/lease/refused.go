@@ -18,16 +18,22 @@ func (t *Table) Refuse(r Record, due time.Time) {
 }
 
 // forgetRefusal is called when the replicated state has taken a settlement of a record, or no longer has the record.
+// Even if that record was never refused, the ack floor may have risen.
 func (t *Table) forgetRefusal(r Record) {
-	if _, refused := t.refused[r]; refused {
+	if len(t.refused) > 0 {
 		delete(t.refused, r)
 		t.wakeFull()
 	}
 }
 
-// mustNotBegin reports whether the next record of a partition must wait because of refusals. Records up to the last
-// retry or replay pass, since a new table finds those only by reading on, and settling them makes room.
+// mustNotBegin reports whether the next record of a partition must wait because of refusals. Records that overtake
+// withheld ones stop at the first refusal, because it is the overtaking for which their acknowledgements need memory.
 func (t *Table) mustNotBegin(u *unread) bool {
-	tooMany := len(t.refused) >= refusedMax || len(t.refused) > 0 && t.LowMemory
-	return tooMany && !u.cursor.RedeliversFrom(u.next)
+	tooMany := len(t.refused) >= refusedMax || len(t.refused) > 0 && (t.LowMemory || t.Withholds())
+	if !tooMany {
+		return false
+	}
+
+	// Settling the oldest record, a retry or a replay makes room. A new table finds the last two only by reading on.
+	return u.next != u.cursor.AckFloor && !u.cursor.RedeliversFrom(u.next)
 }

@@ -472,3 +472,30 @@ func TestLateNack(t *testing.T) {
 		w.finish()
 	})
 }
+
+// A group without room cannot acknowledge the records that overtake withheld ones, until those are settled.
+func TestRefusalsDoNotBlockTheOldestRecords(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		w := newFixture(rt, rules{})
+		w.publish(rt)
+		w.failover(rt)
+		w.publish(rt)
+
+		overtaking := w.takeFor(1, 1)[0]
+		w.table.Settle(w.now, lease.Member{1}, overtaking.Record, 1, w.cursor())
+		w.table.Refuse(overtaking.Record, w.now.Add(time.Hour))
+		if more := w.takeFor(1, 1); len(more) > 0 {
+			rt.Fatalf("record %d overtakes after a refusal", more[0].Offset)
+		}
+
+		w.table.LowMemory = true
+		w.table.EndWithholding()
+		for want := range overtaking.Offset {
+			got := w.takeFor(1, 10)
+			if len(got) == 0 || got[0].Offset != want {
+				rt.Fatalf("got %v, want record %d", got, want)
+			}
+			w.settle(got[0].Record, state.SettleAck, 1, 0)
+		}
+	})
+}
