@@ -392,6 +392,7 @@ func (r *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 
 	loops := []func(context.Context){r.log.RunWatermarkSync, r.timeSync.Run, r.rotator.Run, r.retention.Run, r.merger.Run,
 		r.eraser.Cleaning.Run, r.eraser.Run, func(ctx context.Context) { r.node.Leader().Lead(ctx, r.eraser.Lead) }}
+	loops = append(loops, func(ctx context.Context) { r.node.Appends().RunProbes(ctx, r.log.Probe) })
 	if r.installer.CanFetch() {
 		loops = append(loops, segmentsync.NewRepairer(r.installer).Run)
 	}

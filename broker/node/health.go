@@ -52,6 +52,8 @@ func (n *Node) replicaError() error {
 	switch advice := store.Replica.Advice(); {
 	case member && !stoppedServing:
 		return nil
+	case store.Replica.IsSlowFollower():
+		return errors.New("the disk is much slower than the leader's, so other nodes serve the clients; check the disk")
 	case status.Leader == "" && advice != "":
 		return errors.New("no leader: " + advice)
 	case status.Leader == "" && status.Last == 0:
@@ -60,8 +62,6 @@ func (n *Node) replicaError() error {
 	case status.Leader == "" && n.options.Peers != nil:
 		return errors.New("no leader: a majority of the voters must run and reach each other's peer port; " +
 			"'waxwing cluster status' shows which do not answer")
-	case store.Replica.IsSlowFollower():
-		return errors.New("the disk is much slower than the leader's, so other nodes serve the clients; check the disk")
 	case status.Stuck != nil:
 		return fmt.Errorf("the node cannot catch up: %w", status.Stuck)
 	case !status.Ready:

@@ -25,7 +25,8 @@ const (
 // ErrNoQuorum is the answer to clients that the node must not serve now.
 var ErrNoQuorum = apierror.New(protocol.CodeNoQuorum,
 	"this node cannot tell whether its policy and revocation list are "+
-		"up to date, because it has no contact with a leader or is too far behind; connect to another node, or try again")
+		"up to date, because it has no contact with a leader, is too far behind or has a slow disk; "+
+		"connect to another node, or try again")
 
 // Options configure an Authority. The functions are called one at a time.
 type Options struct {

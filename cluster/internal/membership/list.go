@@ -46,6 +46,11 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 	}
 	requests.Wait()
 
+	if c.Leader == "" && l.options.Node.Appends().Latency().IsSlow() {
+		// This node needs many seconds to store a new term, and learns only then who has won.
+		c.Leader = leaderAmong(c.Members)
+	}
+
 	// Lag is measured against the node that is furthest ahead, so that it can be shown without a leader.
 	end, endMs := uint64(0), int64(0)
 	for i := range c.Members {
@@ -80,6 +85,16 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		c.Advice = adviceWithoutLeader(c.Members)
 	}
 	return c
+}
+
+// leaderAmong returns the member that says that it leads, or "".
+func leaderAmong(members []protocol.MemberInfo) string {
+	for _, m := range members {
+		if m.Leader == m.ID {
+			return m.ID
+		}
+	}
+	return ""
 }
 
 // adviceWithoutLeader says why a node knows no leader, as far as the answers of the members show, and what to do.

@@ -1,21 +1,23 @@
 package raftlog
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 const (
 	// SlowAppend is the time of an append from which a disk counts as slow. Even a spinning disk takes a tenth of it.
 	SlowAppend = 100 * time.Millisecond
 
-	latencyPeriod     = 2 * time.Second  // The appends of such a period are averaged.
-	latencySpan       = 10 * time.Second // A Latency covers at least this much time,
-	latencyPeriodsMin = 3                // and this many periods.
-	latencyAgeMax     = time.Minute      // Older appends are forgotten.
+	latencyPeriod = 2 * time.Second  // The appends of such a period are averaged.
+	latencySpan   = 10 * time.Second // A Latency covers at least this much time.
+	latencyAgeMax = 10 * time.Minute // Older appends are forgotten.
 
 	// timePerMiB is deducted for the size of an append, so that bulk writes do not make a disk look slow.
 	timePerMiB = 20 * time.Millisecond
@@ -67,27 +69,54 @@ func (t *Timed) StoreLogs(logs []*raft.Log) error {
 
 	start := time.Now()
 	err := t.LogStore.StoreLogs(logs)
+	t.note(time.Since(start) - allowance)
 
-	// The minimum keeps a very fast disk apart from one of which nothing is known.
-	t.onAppended(max(time.Since(start)-allowance, time.Microsecond))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.running--
+	t.lastEnd = time.Now()
 	return err
 }
 
-func (t *Timed) onAppended(took time.Duration) {
+// RunProbes keeps measuring a disk that was slow when it last had work, until ctx ends. Otherwise a node with few
+// entries would learn late that its disk is slow, and never that it is well again. probe is a small write with an
+// fsync.
+func (t *Timed) RunProbes(ctx context.Context, probe func() error) {
+	for range tick.Every(ctx, latencyPeriod) {
+		if t.WasBusy(latencyPeriod) || !t.wasSlowLast() {
+			continue
+		}
+
+		start := time.Now()
+		if err := probe(); err != nil {
+			return // A failed write is final, and the log has reported it.
+		}
+		t.note(time.Since(start))
+	}
+}
+
+func (t *Timed) wasSlowLast() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.periods) > 0 && t.periods[len(t.periods)-1].mean() >= SlowAppend
+}
+
+// note adds a write to the current period.
+func (t *Timed) note(took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.running--
-	t.lastEnd = time.Now()
 	if len(t.periods) == 0 || t.periods[len(t.periods)-1].isOver() {
 		t.periods = slices.DeleteFunc(t.periods, period.isOld)
-		t.periods = append(t.periods, period{start: t.lastEnd})
+		t.periods = append(t.periods, period{start: time.Now()})
 	}
 
 	current := &t.periods[len(t.periods)-1]
-	current.total += took
+	current.total += max(took, time.Microsecond) // 0 would mean that nothing is known.
 	current.count++
 }
+
+func (p period) mean() time.Duration { return p.total / time.Duration(p.count) }
 
 func (p period) isOver() bool { return time.Since(p.start) >= latencyPeriod }
 func (p period) isOld() bool  { return time.Since(p.start) > latencyAgeMax }
@@ -114,8 +143,8 @@ func (t *Timed) Latency() Latency {
 			newest = p.start
 		}
 
-		means = append(means, p.total/time.Duration(p.count))
-		if len(means) >= latencyPeriodsMin && newest.Sub(p.start) >= latencySpan {
+		means = append(means, p.mean())
+		if newest.Sub(p.start) >= latencySpan {
 			return Latency{Best: slices.Min(means), Worst: slices.Max(means)}
 		}
 	}

@@ -163,3 +163,18 @@ func (l *Log) RunWatermarkSync(ctx context.Context) {
 		}
 	}
 }
+
+// Probe writes the watermark again and syncs it, to see how fast the disk is.
+func (l *Log) Probe() error {
+	return l.write("probe", "raft.probe", func() error {
+		w := l.watermark
+		w.mu.Lock()
+		err := w.writeLocked(w.index)
+		w.mu.Unlock()
+
+		if err != nil {
+			return err
+		}
+		return w.file.Sync()
+	})
+}
