@@ -173,6 +173,7 @@ type network struct {
 	divergence *divergence.Detector
 	health     *leadership.HealthMonitor
 	silence    *leadership.SilenceReporter
+	extender   *leadership.ElectionExtender
 	early      *leadership.EarlyElection
 	tickets    *ticketkey.Manager
 
@@ -248,6 +249,8 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 		Conflicts: r.metrics.conflicts, Logger: log, Outvoted: r.onOutvoted})
 	n.early = &leadership.EarlyElection{Node: r.node, Transport: n.transport, Timeouts: times, Count: r.metrics.hints,
 		Scheduler: r.options.Log.Scheduler(), Logger: log}
+	n.extender = &leadership.ElectionExtender{Node: r.node, Transport: n.transport, Control: n.control,
+		Writes: &r.log.Writes, Timeouts: times, Logger: log}
 	n.tickets = ticketkey.New(ticketkey.Options{Node: r.node, View: r.View, Clock: &r.clock,
 		Propose: r.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: r.metrics.tickets, Logger: log})
@@ -322,7 +325,7 @@ func (r *Replica) runNetwork(ctx context.Context) {
 
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, r.reconciler.Run, r.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
-		n.silence.Run, n.commits.Run, n.divergence.Run, r.clocks.Run} {
+		n.extender.Run, n.silence.Run, n.commits.Run, n.divergence.Run, r.clocks.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
 

@@ -144,6 +144,37 @@ func TestLeadershipStaysIfNoOtherLeaderWouldBeFaster(t *testing.T) {
 	}
 }
 
+func TestElectionWaitsForSlowVotes(t *testing.T) {
+	suite.Need(t, suite.Check)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		var slow atomic.Bool
+		delayVotes := func(_ raft.ServerID, _, answer any) error {
+			if _, vote := answer.(*raft.RequestVoteResponse); vote && slow.Load() {
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		}
+		for _, id := range f.ids {
+			f.start(id, func(p *cluster.PeerOptions) { p.SetIntercept(delayVotes) })
+		}
+
+		// n3 lacks the last entry, as a slow node does.
+		leader := f.makeLead("n1")
+		f.settle()
+		f.stop("n3")
+		createTopic(t, leader.Replica, "orders")
+		slow.Store(true)
+		f.kill("n1")
+		f.start("n3")
+
+		time.Sleep(20 * time.Second)
+		if !f.nodes["n2"].leads() {
+			t.Errorf("n2 does not lead: %+v", f.nodes["n2"].Replica.Status())
+		}
+		f.checkTimeouts()
+	})
+}
+
 func TestPausesOfAllFollowersDeposeNobody(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {

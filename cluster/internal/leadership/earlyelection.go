@@ -149,8 +149,8 @@ func (e *EarlyElection) shortenTimeouts(ctx context.Context, leader string) {
 	e.Logger.Info("the leader has closed its links: asking to be elected", "leader", leader, "silent",
 		time.Since(e.Node.Raft().LastContact()).Round(time.Millisecond))
 	e.Count.Inc()
-	e.setTimeouts(e.Timeouts.Early)
-	defer e.setTimeouts(e.Timeouts.Election)
+	setTimeouts(e.Node, e.Logger, e.Timeouts.Early, e.Timeouts.Early)
+	defer setTimeouts(e.Node, e.Logger, e.Timeouts.Election, e.Timeouts.Election)
 
 	ctx, cancel := context.WithTimeout(ctx, 2*e.Timeouts.Election)
 	defer cancel()
@@ -163,12 +163,12 @@ func (e *EarlyElection) shortenTimeouts(ctx context.Context, leader string) {
 }
 
 // setTimeouts changes raft's timeouts while it runs. raft applies a shorter one at once.
-func (e *EarlyElection) setTimeouts(d time.Duration) {
-	r := e.Node.Raft()
+func setTimeouts(node *raftnode.Node, log *slog.Logger, heartbeat, election time.Duration) {
+	r := node.Raft()
 	c := r.ReloadableConfig()
-	c.HeartbeatTimeout = d
-	c.ElectionTimeout = d
+	c.HeartbeatTimeout = heartbeat
+	c.ElectionTimeout = election
 	if err := r.ReloadConfig(c); err != nil {
-		e.Logger.Error("raft's timeouts were not changed", "error", err)
+		log.Error("raft's timeouts were not changed", "error", err)
 	}
 }

@@ -37,6 +37,12 @@ func (n *Node) raftLeads() bool {
 // its election and before the call belongs to the log of that term.
 func (n *Node) Leads(term uint64) bool { return n.raftLeads() && n.Running().CurrentTerm() == term }
 
+// Campaigns says whether raft is a candidate, and has this term.
+func (n *Node) Campaigns(term uint64) bool {
+	r := n.Running()
+	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term
+}
+
 // Follows says whether raft follows a node in this term.
 func (n *Node) Follows(leader string, term uint64) bool {
 	r := n.Running()

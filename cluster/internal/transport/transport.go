@@ -66,6 +66,7 @@ type Transport struct {
 	options                Options
 	progress               *Progress
 	padder                 padder
+	awaitedVotes           sync.Map           // a set of awaitedVote
 	commits                *commitIndexSender // nil without Options.Node
 	consumer               chan raft.RPC
 	ended                  chan struct{}   // cap 1: an inbound link has ended

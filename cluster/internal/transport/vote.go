@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -27,9 +28,39 @@ func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, request
 	if err := t.checkCandidate(request.LastLogTerm, request.LastLogIndex); err != nil {
 		return err
 	}
-	return t.exchange(id, request, answer, func() error {
-		return t.NetworkTransport.RequestVote(id, to, paddedVoteRequest(*request), answer)
-	})
+
+	awaited := awaitedVote{to, request.Term}
+	t.awaitedVotes.Store(awaited, nil)
+	defer t.awaitedVotes.Delete(awaited)
+
+	// A slow disk may need longer for a vote than one request lasts. Its node answers a repeat without another write.
+	for {
+		start := time.Now()
+		err := t.exchange(id, request, answer, func() error {
+			return t.NetworkTransport.RequestVote(id, to, paddedVoteRequest(*request), answer)
+		})
+
+		timedOut := err != nil && time.Since(start) >= rpcTimeout
+		if !timedOut || t.options.Node == nil || !t.options.Node.Campaigns(request.Term) {
+			return err
+		}
+	}
+}
+
+// awaitedVote is a request for a vote that is not answered yet.
+type awaitedVote struct {
+	voter raft.ServerAddress
+	term  uint64
+}
+
+// AwaitedVoters returns the nodes that have not yet answered this node's request for their vote in a term.
+func (t *Transport) AwaitedVoters(term uint64) (voters []raft.ServerAddress) {
+	for key := range t.awaitedVotes.Range {
+		if awaited := key.(awaitedVote); awaited.term == term {
+			voters = append(voters, awaited.voter)
+		}
+	}
+	return voters
 }
 
 // RequestPreVote is RequestVote for the round before an election.
