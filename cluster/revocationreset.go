@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -11,11 +10,11 @@ import (
 // Revocations returns the revocations of view that this node enforces: all except those that a pending `waxwing revoke
 // reset` undoes. The reset must take effect before it is committed, because those revocations may keep the nodes from
 // connecting, and so from forming a quorum.
-func (r *Replica) Revocations(view *state.View) []state.Revocation {
+func (r *Replica) Revocations(view *state.View) state.RevocationList {
 	if reset := r.revocationReset.Load(); reset != nil {
-		return slices.DeleteFunc(view.Revocations(), reset.Undoes)
+		return view.RevocationList().Without(reset.Undoes)
 	}
-	return view.Revocations()
+	return view.RevocationList()
 }
 
 // loadRevocationReset reads what `waxwing revoke reset` has left in the folder.

@@ -251,9 +251,8 @@ func TestT06RevokedIssuer(t *testing.T) {
 
 	check("by a list", sourceBelow(t, root, list))
 	for how, r := range map[string]identity.Revocations{
-		"by key": {SPKI: map[[32]byte]struct{}{identity.SPKIHash(bad.cert): {}}},
-		"by serial": {Serials: map[identity.SerialKey]struct{}{{Issuer: bad.cert.Issuer.String(),
-			Serial: identity.SerialText(bad.cert.SerialNumber)}: {}}},
+		"by key":    revokedKeys(bad.cert),
+		"by serial": revokedSerial(bad.cert),
 	} {
 		source := sourceBelow(t, root, nil)
 		live, err := presentTo(source, &badLeaf)

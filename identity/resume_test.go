@@ -108,7 +108,7 @@ func TestT07Resumption(t *testing.T) {
 	}
 
 	of := func(who string) identity.Revocations {
-		return identity.Revocations{Identities: map[identity.Principal]struct{}{identity.Principal(who): {}}}
+		return revokedBy(0, who)
 	}
 	for name, c := range map[string]struct {
 		change  func(s *identity.Source)

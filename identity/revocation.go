@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/dname"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/principal"
@@ -21,41 +22,72 @@ type SerialKey struct {
 	Serial string
 }
 
-// Revocations is the replicated revocation list. It must not change after SetRevocations.
+// Revocations is the replicated revocation list. It must not change after SetRevocations; change a Clone instead.
 type Revocations struct {
-	Version    uint64 // grows with each change; nodes of a cluster with the same version have the same list
-	Identities map[Principal]struct{}
-	SPKI       map[[32]byte]struct{}
-	Serials    map[SerialKey]struct{} // keyed by lineage.Issuer and lineage.ID, so that an entry covers renewals
+	Version uint64 // grows with each change; nodes of a cluster with the same version have the same list
+
+	// targets counts the entries for each target. Several can have the same one, such as the serials of two renewals.
+	targets btree.Tree[string, int]
+}
+
+func identityTarget(p Principal) string { return "i" + string(p) }
+func keyTarget(hash [32]byte) string    { return "k" + string(hash[:]) }
+
+// serialTarget names the lineage, so that an entry covers renewals.
+func serialTarget(issuer, serial string) string { return "s" + lineage.ID(serial) + " " + issuer }
+
+// Clone returns a list that can be changed while r is in use. It takes constant time. r must not change afterwards.
+func (r *Revocations) Clone() Revocations {
+	clone := *r
+	btree.Freeze(&clone.targets)
+	return clone
 }
 
 // Add adds an entry of the list, which has an identity, the hexadecimal hash of a key, or an issuer and a serial.
 func (r *Revocations) Add(identity, spki, issuer, serial string) {
-	if r.Identities == nil {
-		r.Identities = map[Principal]struct{}{}
-		r.SPKI = map[[32]byte]struct{}{}
-		r.Serials = map[SerialKey]struct{}{}
-	}
+	r.count(identity, spki, issuer, serial, 1)
+}
 
+// Remove undoes one Add with the same arguments.
+func (r *Revocations) Remove(identity, spki, issuer, serial string) {
+	r.count(identity, spki, issuer, serial, -1)
+}
+
+func (r *Revocations) count(identity, spki, issuer, serial string, change int) {
+	var target string
 	switch hash, _ := hex.DecodeString(spki); {
 	case identity != "":
-		r.Identities[Principal(identity)] = struct{}{}
+		target = identityTarget(Principal(identity))
 	case len(hash) == sha256.Size:
-		r.SPKI[[32]byte(hash)] = struct{}{}
+		target = keyTarget([32]byte(hash))
 	case serial != "":
-		r.Serials[SerialKey{dname.Key(lineage.Issuer(issuer, serial)), lineage.ID(serial)}] = struct{}{}
+		target = serialTarget(dname.Key(lineage.Issuer(issuer, serial)), serial)
+	default:
+		return
 	}
+
+	entries, _ := btree.Get(&r.targets, target)
+	if entries+change > 0 {
+		btree.Set(&r.targets, target, entries+change)
+	} else {
+		btree.Delete(&r.targets, target)
+	}
+}
+
+func (r *Revocations) has(target string) bool {
+	_, ok := btree.Get(&r.targets, target)
+	return ok
 }
 
 // whyRevoked says how a certificate is revoked, by this list or by a CRL. It returns "" if it is not.
 func (r *Revocations) whyRevoked(c chainCert) string {
-	if _, ok := r.SPKI[c.spki]; ok {
+	if r.has(keyTarget(c.spki)) {
 		return "the key is revoked"
 	}
 
 	// A serial number from Waxwing's CA may be listed under the issuer "", which stands for every issuer.
 	for _, issuer := range []string{c.serial.Issuer, c.issuerKey, lineage.Issuer(c.serial.Issuer, c.serial.Serial)} {
-		if _, ok := r.Serials[SerialKey{issuer, lineage.ID(c.serial.Serial)}]; ok {
+		if r.has(serialTarget(issuer, c.serial.Serial)) {
 			return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
 		}
 	}

@@ -60,11 +60,9 @@ func TestT06RevokedRoot(t *testing.T) {
 	refusedFor(t, "by a list", err, identity.ReasonRevoked)
 
 	for how, r := range map[string]identity.Revocations{
-		"by key": {SPKI: map[[32]byte]struct{}{identity.SPKIHash(issuing.cert): {}}},
-		"by serial": {Serials: map[identity.SerialKey]struct{}{{Issuer: issuing.cert.Issuer.String(),
-			Serial: identity.SerialText(issuing.cert.SerialNumber)}: {}}},
-		"its root": {SPKI: map[[32]byte]struct{}{identity.SPKIHash(root.cert): {},
-			identity.SPKIHash(issuing.cert): {}}},
+		"by key":    revokedKeys(issuing.cert),
+		"by serial": revokedSerial(issuing.cert),
+		"its root":  revokedKeys(root.cert, issuing.cert),
 	} {
 		source := sourceBelow(t, root, nil, issuing)
 		live, err := presentTo(source, &cert)
@@ -86,9 +84,7 @@ func TestT06RenewedIssuer(t *testing.T) {
 	source := sourceBelow(t, root, nil)
 	_, err := presentTo(source, &old)
 	refusedFor(t, "before", err, "")
-	source.SetRevocations(identity.Revocations{
-		Serials: map[identity.SerialKey]struct{}{
-			{Issuer: before.cert.Issuer.String(), Serial: identity.SerialText(before.cert.SerialNumber)}: {}}})
+	source.SetRevocations(revokedSerial(before.cert))
 	_, err = presentTo(source, &old)
 	refusedFor(t, "with the old certificate of the issuer", err, identity.ReasonRevoked)
 	_, err = presentTo(source, &renewed)

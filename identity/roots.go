@@ -29,8 +29,7 @@ func (s *snapshot) rootsOf(chain []*x509.Certificate) (roots []*x509.Certificate
 func (s *Source) KeyRevoked(key [32]byte) bool { return s.current.Load().keyRevoked(key) }
 
 func (s *snapshot) keyRevoked(key [32]byte) bool {
-	_, revoked := s.revoked.SPKI[key]
-	return revoked
+	return s.revoked.has(keyTarget(key))
 }
 
 // Chain is the node's own certificate with its intermediates. The result is read-only.

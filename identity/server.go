@@ -172,7 +172,7 @@ func (s *snapshot) checkIdentity(port Port, id ID) error {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
 			Detail: "this port is for nodes (spiffe://TRUST-DOMAIN/broker/NODE); clients connect to the client port"}
 	}
-	if _, revoked := s.revoked.Identities[id.Principal]; revoked {
+	if s.revoked.has(identityTarget(id.Principal)) {
 		return &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal),
 			Detail: "the identity is revoked; ask an admin"}
 	}

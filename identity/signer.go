@@ -155,7 +155,7 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	unrevoked := func(chain validChain) bool {
 		return !slices.ContainsFunc(chain.certs, func(c chainCert) bool { return t.Revoked.whyRevoked(c) != "" })
 	}
-	_, identityRevoked := t.Revoked.Identities[id.Principal]
+	identityRevoked := t.Revoked.has(identityTarget(id.Principal))
 	if identityRevoked || !slices.ContainsFunc(chains, unrevoked) {
 		return &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal)}
 	}

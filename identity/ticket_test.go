@@ -17,8 +17,9 @@ import (
 
 // revokedBy is a list of one identity.
 func revokedBy(version uint64, who string) identity.Revocations {
-	return identity.Revocations{Version: version,
-		Identities: map[identity.Principal]struct{}{identity.Principal(who): {}}}
+	list := identity.Revocations{Version: version}
+	list.Add(who, "", "", "")
+	return list
 }
 
 // TestT07ResumptionAcrossNodes saves a session on one node and connects to another: with the same secret, files, rules

@@ -137,7 +137,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 		}
 
 		for _, c := range []*x509.Certificate{cert.Leaf, issuer.Leaf, root.Leaf} {
-			s := node(identity.Revocations{SPKI: map[[32]byte]struct{}{identity.SPKIHash(c): {}}})
+			s := node(revokedKeys(c))
 			_, err := client.visit(s, identity.ClientPort, identity.ALPNClient, true)
 			if reasonOf(err) != identity.ReasonRevoked {
 				t.Errorf("the key of %q is revoked: %v", c.Subject, err)

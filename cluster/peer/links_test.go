@@ -313,9 +313,9 @@ func TestNewNode(t *testing.T) {
 func TestLinkEnds(t *testing.T) {
 	tests := map[string]func(w *world, n2 *node){
 		"revoked": func(_ *world, n2 *node) {
-			n2.identity.SetRevocations(identity.Revocations{
-				Identities: map[identity.Principal]struct{}{
-					identity.Principal("spiffe://" + identitytest.TrustDomain + "/broker/n1"): {}}})
+			var list identity.Revocations
+			list.Add("spiffe://"+identitytest.TrustDomain+"/broker/n1", "", "", "")
+			n2.identity.SetRevocations(list)
 		},
 		"no member any more": func(w *world, n2 *node) {
 			w.members = map[string]bool{"n2": true}

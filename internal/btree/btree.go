@@ -110,6 +110,46 @@ func ascend[K cmp.Ordered, V any](n *node[K, V], from K, yield func(K, V) bool) 
 	return true
 }
 
+// Except yields the values that a has, and that b lacks under the same key. It skips the nodes that the trees share, so
+// between two copies of a tree it costs by what has changed.
+func Except[K cmp.Ordered, V comparable](a, b *Tree[K, V]) iter.Seq[V] {
+	return func(yield func(V) bool) { exceptIn(a.root, b, yield) }
+}
+
+func exceptIn[K cmp.Ordered, V comparable](n *node[K, V], other *Tree[K, V], yield func(V) bool) (more bool) {
+	if n == nil || hasNode(other, n) {
+		return true
+	}
+
+	for _, child := range n.children {
+		if !exceptIn(child, other, yield) {
+			return false
+		}
+	}
+
+	for i, value := range n.values {
+		same, ok := Get(other, n.keys[i])
+		if (!ok || same != value) && !yield(value) {
+			return false
+		}
+	}
+	return true
+}
+
+// hasNode reports whether n is a node of t. If so, it lies on the path to each of its keys.
+func hasNode[K cmp.Ordered, V any](t *Tree[K, V], n *node[K, V]) bool {
+	leaf := n
+	for leaf.children != nil {
+		leaf = leaf.children[0]
+	}
+
+	at := t.root
+	for at != nil && at != n && at.children != nil {
+		at = at.children[childFor(at, leaf.keys[0])]
+	}
+	return at == n
+}
+
 // own returns a node that may change in place. If the node is shared, it first replaces it by a copy.
 func own[K cmp.Ordered, V any](t *Tree[K, V], at **node[K, V]) *node[K, V] {
 	if n := *at; n.generation != t.generation {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
@@ -29,6 +30,29 @@ type Revocation struct {
 	Reason string
 	By     string // principal that added it
 	AtMs   int64  // unix ms by the clock of the node that got the request, so that it matches the audit log
+}
+
+// RevocationList is the revocation list at one moment. It does not keep the rest of its view in memory. The zero value
+// is empty.
+type RevocationList struct {
+	entries btree.Tree[string, Revocation]
+}
+
+// RevocationList returns the list without copying it.
+func (v *View) RevocationList() RevocationList { return RevocationList{v.revocations} }
+
+// All yields the entries, sorted by kind, issuer and value.
+func (l RevocationList) All() iter.Seq[Revocation] { return btree.All(&l.entries) }
+
+// Except yields the entries that other lacks. For two lists of one Machine, it costs by their difference.
+func (l RevocationList) Except(other RevocationList) iter.Seq[Revocation] {
+	return btree.Except(&l.entries, &other.entries)
+}
+
+// Without returns a list without the entries that drop selects.
+func (l RevocationList) Without(drop func(Revocation) bool) RevocationList {
+	btree.DeleteFunc(&l.entries, drop)
+	return l
 }
 
 // Revoke adds Entry to the list or removes it. Adding an entry that is on the list, or removing one that is not,

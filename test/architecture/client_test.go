@@ -16,7 +16,7 @@ func TestClientDependencies(t *testing.T) {
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
 		"internal/snapshot", "protocol/topic", "internal/units", "internal/recordjson", "internal/principal",
 		"internal/guard", "internal/toolchain", "internal/idempotency", "internal/dname",
-		"internal/safefile", "internal/secret"}
+		"internal/safefile", "internal/secret", "internal/btree"}
 
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
 		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}

@@ -67,11 +67,11 @@ type Authority struct {
 	leaderCtx       atomic.Pointer[context.Context] // see LeaderContext
 	cancelLeaderCtx func()                          // Owned by leaderLoop.
 
-	syncing     sync.Mutex      // One Sync at a time.
-	revocations uint64          // Guarded by syncing. Version of the list that identity has.
-	document    state.PolicyDoc // Guarded by syncing. The source of the policy in force.
-	synced      *state.View     // Guarded by syncing. The view of the last Sync.
-	disk        onDisk          // Guarded by syncing.
+	syncing     sync.Mutex                  // One Sync at a time.
+	revocations atomic.Pointer[revocations] // Written under syncing. The list that identity has; nil at first.
+	document    state.PolicyDoc             // Guarded by syncing. The source of the policy in force.
+	synced      *state.View                 // Guarded by syncing. The view of the last Sync.
+	disk        onDisk                      // Guarded by syncing.
 }
 
 // New makes an authority that denies everything until Begin or CheckDisk.

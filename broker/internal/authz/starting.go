@@ -105,7 +105,7 @@ func (a *Authority) readDiskLocked() {
 	view, err := cluster.PreviewRevocations(a.options.Replica)
 	*d = onDisk{at: time.Now(), term: s.Term, last: s.Last, err: err}
 	if err == nil {
-		d.revocations = revocationsOf(a.options.Replica.Revocations(view))
+		d.revocations = a.revocationsOf(a.options.Replica.Revocations(view))
 		a.syncPolicy(view.Policy())
 	}
 }

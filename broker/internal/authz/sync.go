@@ -2,6 +2,7 @@ package authz
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -75,18 +76,19 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 
 // syncRevocations gives identity the replicated list if it has changed.
 func (a *Authority) syncRevocations(view *state.View) {
-	if view.RevocationVersion() <= a.revocations {
+	if view.RevocationVersion() <= a.revoked.Load() {
 		return
 	}
 
-	a.revocations = view.RevocationVersion()
-	list := revocationsOf(a.options.Replica.Revocations(view))
-	list.Version = a.revocations
+	entries := a.options.Replica.Revocations(view)
+	list := a.revocationsOf(entries)
+	list.Version = view.RevocationVersion()
+	a.revocations.Store(&revocations{entries, list})
 	a.options.Identity.SetRevocations(list)
 
 	// End the revoked connections before Version reports the new list, or their commands could carry that version.
 	a.options.Revoked()
-	a.revoked.Store(a.revocations)
+	a.revoked.Store(list.Version)
 }
 
 // CutsOff reports whether a revocation would end the connection of a client. If client is nil, it reports whether the
@@ -96,15 +98,35 @@ func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
 	if err != nil {
 		return false
 	}
+
 	view := a.options.Replica.View()
-	list := append(view.Revocations(), view.RevokedBy(entry, m.Descendants, m.Since.UnixMilli())...)
-	return a.options.Identity.WouldRefuse(revocationsOf(list), client)
+	list := a.revocationsOf(view.RevocationList())
+	for _, r := range view.RevokedBy(entry, m.Descendants, m.Since.UnixMilli()) {
+		e := r.Entry()
+		list.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
+	}
+	return a.options.Identity.WouldRefuse(list, client)
 }
 
-func revocationsOf(list []state.Revocation) (r identity.Revocations) {
-	for i := range list {
-		e := list[i].Entry()
-		r.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
+// revocations is one revocation list in the forms of both packages.
+type revocations struct {
+	entries state.RevocationList
+	list    identity.Revocations
+}
+
+// revocationsOf converts a list. It starts from the one in force, so that it costs only by their difference.
+func (a *Authority) revocationsOf(entries state.RevocationList) identity.Revocations {
+	inForce := cmp.Or(a.revocations.Load(), &revocations{})
+	list := inForce.list.Clone()
+
+	for r := range inForce.entries.Except(entries) {
+		e := r.Entry()
+		list.Remove(e.Identity, e.SPKI, e.Issuer, e.Serial)
 	}
-	return r
+
+	for r := range entries.Except(inForce.entries) {
+		e := r.Entry()
+		list.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
+	}
+	return list
 }

@@ -119,7 +119,11 @@ func resolveTarget(c *session.Caller, entry *state.Revocation, force bool) *apie
 // asListed returns an entry with its issuer in the notation that the list has.
 func asListed(view *state.View, entry state.Revocation) state.Revocation {
 	given := entry.Issuer
-	for _, r := range view.Revocations() {
+	if given == "" {
+		return entry
+	}
+
+	for r := range view.RevocationList().All() {
 		if r.Kind == entry.Kind && r.Value == entry.Value && dname.Key(r.Issuer) == dname.Key(given) {
 			entry.Issuer = r.Issuer
 			if r.Issuer == given {
@@ -239,8 +243,13 @@ func (p *pageSize) add(texts ...string) (fits bool) {
 func ListRevocations(c *session.Caller, m *protocol.RevokeList) (protocol.Message, *apierror.Error) {
 	answer := &protocol.Revocations{}
 	page := pageSize{}
-	list := c.Node.Replica.View().Revocations()
-	for _, r := range list[min(int(m.Skip), len(list)):] {
+	skip := m.Skip
+	for r := range c.Node.Replica.View().RevocationList().All() {
+		if skip > 0 {
+			skip--
+			continue
+		}
+
 		answer.More = !page.add(r.Value, r.Issuer, r.Reason, r.By)
 		if answer.More {
 			break
