@@ -118,7 +118,8 @@ func New(o Options) (*Server, error) {
 		Failed:      func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
 
 	n.KafkaGroups = kafkagroup.New(o.Replica, kafkasession.MayStayMember(n), kafkasession.MayRead(n),
-		o.Limits.MemoryBytes/32, func() { n.Metrics.Limits.WithLabelValues("kafka_assignments").Inc() }, o.Logger)
+		o.Limits.MemoryBytes/session.KafkaMembersDivisor,
+		func() { n.Metrics.Limits.WithLabelValues("kafka_assignments").Inc() }, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	for kind := range requests {
 		n.Metrics.Requests.WithLabelValues(kind.String()) // Let the series start at 0.

@@ -43,8 +43,9 @@ func (o *Options) fitMemory() error {
 	r.TierCacheBytes = min(tier.CacheBytesDefault, memory/16)
 	r.TierUploads = min(cluster.TierUploadsDefault, max(memory/(128<<20), 1))
 
-	l.Connections = min(l.Connections, memory/(256<<10)) // four for each MiB
-	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, memory/(512<<10))
+	all, each := l.ConnectionsMax()
+	l.Connections = min(l.Connections, all)
+	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, each)
 	l.HandshakesAtOnce = min(l.HandshakesAtOnce, memory/(2<<20))
 	return nil
 }

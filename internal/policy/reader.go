@@ -144,7 +144,8 @@ func kindName(n *yaml.Node) string {
 // error, because it is usually an accident.
 func (r *reader) root(doc []byte) *yaml.Node {
 	if len(doc) > DocumentBytesMax {
-		r.problemAt(0, "the document has %d bytes; at most %d are allowed", len(doc), DocumentBytesMax)
+		r.problemAt(0, "the document has %d bytes; at most %d are allowed; bind many identities with one pattern",
+			len(doc), DocumentBytesMax)
 		return nil
 	}
 

@@ -107,3 +107,12 @@ func (m *Machine) ForgetChain() {
 	m.next.chain = 0
 	m.View().chain = 0
 }
+
+// LimitsWith returns the default limits for a node with this much memory, in cluster version 2.
+func LimitsWith(memory uint64) (l Limits, kafkaWindows int) {
+	m := New(Limits{})
+	m.next.clusterVersion = 2
+	m.next.memories = []SetMemory{{Node: "n1", Bytes: memory}}
+	m.fitLimits()
+	return m.limits, m.kafkaProducers.limits.Windows
+}

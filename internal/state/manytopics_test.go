@@ -187,3 +187,26 @@ func TestO06Documented(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitsThatForgetAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../docs/reference/limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	rows := []string{"remembered producers |", "producers of one identity |", "pairs of producer and partition |",
+		"(`kafka_producers`); further ones wait |", "idle transactional ids |"}
+	for _, memory := range []uint64{256 << 20, 1 << 30, 8 << 30} {
+		l, kafkaWindows := state.LimitsWith(memory)
+		values := []int{l.Producers, min(l.Producers, l.PrincipalProducers), l.Windows, kafkaWindows, l.TransactionalIDs}
+		for i, value := range values {
+			rows[i] += fmt.Sprintf(" %d |", value)
+		}
+	}
+
+	for _, row := range rows {
+		if !strings.Contains(string(page), row) {
+			t.Errorf("docs/reference/limits.md must have the row %s", row)
+		}
+	}
+}

@@ -239,13 +239,6 @@ func FromIdentity(err error) *Error {
 	return &Error{code: RefusedCode(refused), text: refused.Error()}
 }
 
-// LimitReached returns the error for a configured limit that is reached.
-func LimitReached(key string, most int) *Error {
-	return &Error{code: protocol.CodeLimit, limit: key,
-		text: fmt.Sprintf("the limit limits.%s (%d) is reached; close something first, or ask the operator to "+
-			"raise the limit", key, most)}
-}
-
 // Corrupt returns the error for a read of damaged records.
 func Corrupt(name topic.Name) *Error {
 	return New(protocol.CodeCorrupt, "stored records of "+string(name)+

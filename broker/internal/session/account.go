@@ -92,10 +92,10 @@ func (a *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
 	now := time.Now()
 	account := a.accountLocked(p, now)
 	if !account.connectRate.AllowN(now, 1) {
-		return nil, apierror.LimitReached("connects_per_second", a.limits.ConnectsPerSecond)
+		return nil, a.limits.reached("connects_per_second", "keep connections open")
 	}
-	if most := a.limits.ConnectionsPerIdentity; account.conns >= most {
-		return nil, apierror.LimitReached("connections_per_identity", most)
+	if account.conns >= a.limits.ConnectionsPerIdentity {
+		return nil, a.limits.reached("connections_per_identity", "close a connection first")
 	}
 
 	account.conns++

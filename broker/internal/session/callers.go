@@ -25,7 +25,7 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	defer n.mu.Unlock()
 
 	if !n.hasRoomLocked(peer.Principal, unprivileged, exempt) {
-		return nil, apierror.LimitReached("connections", n.Limits.Connections)
+		return nil, n.Limits.reached("connections", "close a connection first")
 	}
 
 	account, fail := n.Accounts.Connect(peer.Principal)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -105,13 +107,14 @@ func (l *Limits) Check() error {
 	return errors.Join(errs...)
 }
 
-// Problems lists the limits that are out of range, and then those that contradict each other.
-func (l *Limits) Problems() []LimitProblem {
-	var problems []LimitProblem
-	for _, v := range []struct {
-		key        string
-		value, max int
-	}{
+// limitRange is a setting, with its value and the highest valid one.
+type limitRange struct {
+	key        string
+	value, max int
+}
+
+func (l *Limits) ranges() []limitRange {
+	return []limitRange{
 		{"record_bytes", l.RecordBytes, protocol.RecordBytesMax},
 		{"batch_bytes", l.BatchBytes, protocol.RecordBytesMax},
 		{"connections", l.Connections, 1_000_000},
@@ -127,7 +130,43 @@ func (l *Limits) Problems() []LimitProblem {
 		{"partitions_per_subscription", l.PartitionsPerSubscription, protocol.CursorsMax},
 		{"topics", l.Topics, 1_000_000},
 		{"partitions", l.Partitions, 10_000_000},
-	} {
+	}
+}
+
+// ConnectionsMax returns how many connections the memory allows: four for each MiB, and half of them for one identity.
+func (l *Limits) ConnectionsMax() (all, each int) {
+	if l.MemoryBytes == 0 {
+		return math.MaxInt, math.MaxInt
+	}
+
+	all = l.MemoryBytes / (256 << 10)
+	return all, all / 2
+}
+
+// reached returns the error for the setting with this key. remedy is what the client can do. The error advises raising
+// the setting only if that would help.
+func (l *Limits) reached(key, remedy string) *apierror.Error {
+	ranges := l.ranges()
+	limit := ranges[slices.IndexFunc(ranges, func(r limitRange) bool { return r.key == key })]
+	all, each := l.ConnectionsMax()
+
+	switch {
+	case limit.value >= limit.max:
+		// The operator can do nothing.
+	case key == "connections" && limit.value >= all, key == "connections_per_identity" && limit.value >= each:
+		remedy += ", or ask the operator to give the node more memory"
+	default:
+		remedy += ", or ask the operator to raise the limit"
+	}
+
+	text := fmt.Sprintf("the limit limits.%s (%d) is reached; %s", key, limit.value, remedy)
+	return apierror.New(protocol.CodeLimit, text).WithLimit(key)
+}
+
+// Problems lists the limits that are out of range, and then those that contradict each other.
+func (l *Limits) Problems() []LimitProblem {
+	var problems []LimitProblem
+	for _, v := range l.ranges() {
 		if v.value < 1 || v.value > v.max {
 			problems = append(problems, LimitProblem{"limits." + v.key, fmt.Sprintf("%d; it must be from 1 to %d", v.value,
 				v.max)})

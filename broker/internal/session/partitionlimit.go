@@ -1,6 +1,8 @@
 package session
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -16,7 +18,8 @@ const streamBytes, positionBytes = 8 << 10, 300
 func (c *Caller) ReservePositions(n int) (fail *apierror.Error) {
 	switch a := c.Account; {
 	case a.Partitions.Add(int64(n)) > PartitionsPerIdentity:
-		fail = apierror.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+		fail = apierror.New(protocol.CodeLimit, fmt.Sprintf("the fixed limit partitions_per_identity (%d) is reached; "+
+			"close a subscription first, or use narrower patterns", PartitionsPerIdentity)).WithLimit("partitions_per_identity")
 	case !a.streams.TryAcquire(n * positionBytes):
 		fail = noMemory(c, "subscriptions")
 	default:
@@ -54,4 +57,15 @@ func (r *assignmentsRoom) take(key cursorKey) bool {
 	r.count--
 	r.bytes -= assignmentBytes + len(key.name)
 	return r.count >= 0 && r.bytes >= 0
+}
+
+// exceeded returns the error for an assignment that did not fit.
+func (r *assignmentsRoom) exceeded(l *Limits) *apierror.Error {
+	const key, remedy = "partitions_per_subscription", "use several subscriptions with narrower patterns"
+	if r.bytes >= 0 {
+		return l.reached(key, remedy)
+	}
+
+	return apierror.New(protocol.CodeLimit,
+		"the list of the subscription's partitions exceeds the fixed limit of 1 MiB; "+remedy).WithLimit(key)
 }

@@ -31,7 +31,8 @@ func newPools(l *Limits, r prometheus.Registerer) pools {
 	}
 
 	return pools{receiving: part("receiving", receivingDivisor), decoded: part("decoded", 64),
-		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", 16), groups: part("groups", 16)}
+		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", OpenDivisor),
+		groups: part("groups", GroupsDivisor)}
 }
 
 // NewReadBudget makes the budget for the reads that a node makes by itself. r may be nil.
@@ -58,6 +59,13 @@ func registerUsedRatio(r prometheus.Registerer, part string, ratio func() float6
 
 // receivingDivisor gives 1/16 of the node's memory to requests that are being received.
 const receivingDivisor = 16
+
+// The node's memory, divided by these, is what all identities share.
+const (
+	OpenDivisor         = 16 // for subscriptions and open requests
+	GroupsDivisor       = 16 // for native groups that are being consumed
+	KafkaMembersDivisor = 32
+)
 
 // noMemory is the error for something that is refused because a pool, or the identity's part of it, is used up.
 func noMemory(c *Caller, what string) *apierror.Error {

@@ -107,7 +107,7 @@ func (c *Caller) AddStream(id uint64, st Stream) *apierror.Error {
 	case c.streams[id] != nil:
 		return apierror.Invalid("subscription %d is already open; choose another number", id)
 	case len(c.streams) >= c.Node.Limits.Subscriptions:
-		return apierror.LimitReached("subscriptions", c.Node.Limits.Subscriptions)
+		return c.Node.Limits.reached("subscriptions", "close one first, or use another connection")
 	case !c.Account.streams.TryAcquire(streamBytes):
 		return noMemory(c, "subscriptions")
 	}

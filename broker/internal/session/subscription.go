@@ -122,7 +122,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 		at, ok := resumeAt[key]
 		if !ok && !room.take(key) {
 			if len(m.Cursors) == 0 {
-				fail = apierror.LimitReached("partitions_per_subscription", s.caller.Node.Limits.PartitionsPerSubscription)
+				fail = room.exceeded(&s.caller.Node.Limits)
 				return false
 			}
 

@@ -186,7 +186,7 @@ var refusals = map[protocol.Code]string{
 	protocol.CodeRevoked:  "get a new certificate, or ask an admin why it was revoked",
 	protocol.CodeExpired:  "renew your certificate",
 	protocol.CodeDenied:   "use a client that offers the post-quantum key exchange X25519MLKEM768",
-	protocol.CodeLimit:    "close other connections of this identity, or ask the operator to raise the limit",
+	protocol.CodeLimit:    "close other connections of this identity, or show this error to the operator",
 	protocol.CodeNoQuorum: "check the cluster: waxwing cluster status",
 	protocol.CodeShutdown: "try again, or connect to another node",
 }

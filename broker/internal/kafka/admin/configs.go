@@ -83,7 +83,7 @@ func newConfigTable(c *session.Access) configTable {
 		number("local.retention.ms", long, -2, -2),
 		number("max.compaction.lag.ms", long, never, 1),
 		number("max.message.bytes", integer, messageBytes(c), 0).atMostDefault(
-			"for more, raise limits.record_bytes and limits.batch_bytes of the brokers"),
+			"for more, raise limits.record_bytes and limits.batch_bytes of the brokers, up to 16 MiB"),
 		number("message.timestamp.after.max.ms", long, never, 0),
 		choice(timestampType, text, "CreateTime", "LogAppendTime"),
 		number("min.compaction.lag.ms", long, 0, 0),

@@ -112,7 +112,7 @@ _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     2: ("malformed", RejectedError, "report this fault of the client"),
     3: ("unsupported", RejectedError, "upgrade the brokers"),
     4: ("invalid", RejectedError, ""),
-    5: ("too_large", RejectedError, "send less, or raise the limit"),
+    5: ("too_large", RejectedError, "send less"),
     6: ("limit", RejectedError, ""),
     7: ("identity", RejectedError, "run: waxwing cert inspect FILE --identity"),
     8: ("revoked", RejectedError, "get a new certificate with a new key"),
