@@ -48,7 +48,7 @@ func smallestMemory(t *testing.T) int {
 // smallNodes are nodes in cgroups with little memory. Their configuration does not mention it.
 type smallNodes struct {
 	*processtest.Cluster
-	t      *testing.T
+	t      testing.TB
 	groups map[string]*processtest.Cgroup
 	ctx    context.Context // ends when a node ends that the test did not kill
 	fail   context.CancelCauseFunc
@@ -61,7 +61,7 @@ func newSmallNodes(t *testing.T, o processtest.Options) *smallNodes {
 	return newNodesWith(t, smallestMemory(t), o)
 }
 
-func newNodesWith(t *testing.T, memory int, o processtest.Options) *smallNodes {
+func newNodesWith(t testing.TB, memory int, o processtest.Options) *smallNodes {
 	s := &smallNodes{t: t, groups: map[string]*processtest.Cgroup{}}
 	for i := range max(o.Nodes, 1) {
 		s.groups[fmt.Sprint("n", i+1)] = processtest.NewCgroup(t, memory)

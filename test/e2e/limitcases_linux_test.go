@@ -1,0 +1,478 @@
+package e2e
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+// limitCase fills a limit, or several whose costs multiply.
+type limitCase struct {
+	name  string
+	suite suite.Suite
+	rows  []string // how its rows in docs/reference/limits.md begin
+	fill  func(*limitSite)
+}
+
+// limitsWithoutState bound one request or a rate, so nothing accumulates. docs/internals/limits.md names their tests.
+var limitsWithoutState = []string{"a record with", "the largest record", "a batch", "records of a batch",
+	"headers of a record", "an atomic publish", "patterns of a subscription", "unanswered requests",
+	"headers in a group's filter", "topics that a member", "regular expression", "changes by an identity"}
+
+var limitCases = []limitCase{
+	{"empty", suite.Nightly, nil, func(*limitSite) {}},
+	{"topics-subscriptions", suite.Full, []string{"`topics`", "subscriptions and memberships"},
+		func(s *limitSite) { s.fillSubscriptions("a.t%d.>") }},
+	{"topics-wildcards", suite.Nightly, nil, func(s *limitSite) { s.fillSubscriptions("*.t%d.>") }},
+	{"partitions-subscriptions", suite.Full, []string{"`partitions`", "partitions of a topic", "partitions of a new",
+		"partitions in an identity's", "memory of subscriptions"}, (*limitSite).fillPartitions},
+	{"topics-groups", suite.Nightly, []string{"`groups`", "`group_memory`"},
+		func(s *limitSite) { s.fillGroups(s.tenant, "*.t%d.>") }},
+	{"topics-admin-groups", suite.Full, []string{"`groups`"}, func(s *limitSite) { s.fillGroups(s.admin, "a.t%d.>") }},
+	{"postponed", suite.Full, nil, (*limitSite).fillPostponed},
+	{"parked", suite.Nightly, []string{"parked records"}, func(s *limitSite) { s.fillParked(s.tenant) }},
+	{"parked-admin-group", suite.Full, []string{"a group's state"}, func(s *limitSite) { s.fillParked(s.admin) }},
+	{"scheduled", suite.Nightly, []string{"`scheduled`"}, func(s *limitSite) {
+		s.fillScheduled(s.limit("`scheduled`"), 100, 24*time.Hour)
+	}},
+	{"scheduled-bytes", suite.Nightly, []string{"`scheduled_bytes`"}, func(s *limitSite) {
+		s.fillScheduled(s.limit("`scheduled_bytes`")>>18, 255<<10, 24*time.Hour)
+	}},
+	{"scheduled-due", suite.Nightly, nil, (*limitSite).fillDue},
+	{"idempotency-keys", suite.Nightly, []string{"`idempotency_keys`"}, (*limitSite).fillIdempotencyKeys},
+	{"kafka-groups", suite.Full, []string{"memory of Kafka's members", "partitions that such members"},
+		func(s *limitSite) { s.fillKafkaMembers(limitPart(3000*min(s.gib, 2)), 1) }},
+	{"kafka-members", suite.Nightly, []string{"members of a Kafka group"}, func(s *limitSite) {
+		s.fillKafkaMembers(1, s.limit("members of a Kafka group"))
+	}},
+	{"kafka-offsets", suite.Nightly, []string{"`group_bytes`"}, (*limitSite).fillKafkaOffsets},
+	{"producers", suite.Nightly, []string{"remembered producers", "producers of one identity"}, func(s *limitSite) {
+		s.fillProducers(s.limit("producers of one identity"), 1)
+	}},
+	{"producers-partitions", suite.Full, []string{"pairs of producer", "pairs of Kafka"}, func(s *limitSite) {
+		s.fillProducers(s.limit("pairs of Kafka")/501, 500) // Each producer also counts as a pair.
+	}},
+	{"transactions", suite.Nightly, []string{"`transactions`", "`transaction_bytes`"}, (*limitSite).fillTransactions},
+	{"transactional-ids", suite.Nightly, []string{"idle transactional ids"}, func(s *limitSite) {
+		s.eachKafka(s.limit("idle transactional ids")/2, func(k *kafkatest.Client, i int) error {
+			return errorOf(initLimitProducer(k, new(fmt.Sprint("a.id", i))))
+		})
+	}},
+	{"tokens", suite.Nightly, []string{"`tokens`"}, func(s *limitSite) {
+		s.each(s.limit("`tokens`"), func(i int) error { return errorOf(s.createToken(i)) })
+	}},
+	{"certificates", suite.Nightly, []string{"`certificates`"}, (*limitSite).fillCertificates},
+	{"revocations", suite.Nightly, []string{"`revocations`"}, (*limitSite).fillRevocations},
+	{"policy", suite.Full, []string{"[the policy]"}, (*limitSite).fillPolicy},
+	{"connections", suite.Nightly, []string{"`connections`"}, func(s *limitSite) {
+		for range s.limit("`connections`") - 1 {
+			s.Dial(s.t, s.ClientOptions("tenant", (s.leader+1)%len(s.IDs)))
+		}
+	}},
+}
+
+// tenantTopic names the topics that createTopics makes.
+func tenantTopic(i int) string { return fmt.Sprintf("a.t%d.x", i) }
+
+func (s *limitSite) createTopics(n, partitions int) {
+	s.eachNative("tenant", n, func(c *client.Client, i int) error {
+		return errorOf(c.Topics().Create(s.ctx, tenantTopic(i), client.TopicSpec{Partitions: uint32(partitions)}))
+	})
+}
+
+// eachNative is each with many connections, because a node runs only a few requests of one connection at once.
+func (s *limitSite) eachNative(name string, n int, do func(c *client.Client, i int) error) {
+	clients := make([]*client.Client, min(n, 64))
+	for i := range clients {
+		clients[i] = s.connect(name)
+		defer clients[i].Close(s.ctx)
+	}
+	s.each(n, func(i int) error { return do(clients[i%len(clients)], i) })
+}
+
+// openStreams opens n subscriptions or memberships of the tenant, on as few connections as the limit allows.
+func (s *limitSite) openStreams(n int, open func(c *client.Client, i int) error) {
+	clients := make([]*client.Client, n/s.limit("subscriptions and memberships")+1)
+	for i := range clients {
+		clients[i] = s.connect("tenant")
+	}
+	s.each(n, func(i int) error { return open(clients[i%len(clients)], i) })
+}
+
+// fitting returns how many things of a size fit into the tenant's half of a memory, with a tenth to spare.
+func (s *limitSite) fitting(row string, bytes int) int { return s.limit(row) / 20 * 9 / bytes }
+
+func (s *limitSite) fillSubscriptions(pattern string) {
+	s.createTopics(s.limit("`topics`"), 1)
+	s.openStreams(s.fitting("memory of subscriptions", 8<<10+300), func(c *client.Client, i int) error {
+		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: []string{fmt.Sprintf(pattern, i)}}))
+	})
+}
+
+func (s *limitSite) fillPartitions() {
+	partitions := s.limit("partitions of a topic")
+	s.createTopics(s.limit("`partitions`")/partitions, partitions)
+
+	var topics []string
+	for i := range s.limit("partitions of a new") / partitions {
+		topics = append(topics, tenantTopic(i))
+	}
+
+	positions := min(s.limit("partitions in an identity's"), s.fitting("memory of subscriptions", 300))
+	s.openStreams(positions/partitions/len(topics), func(c *client.Client, _ int) error {
+		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: topics}))
+	})
+}
+
+func (s *limitSite) fillGroups(creator *client.Client, pattern string) {
+	s.createTopics(s.limit("`topics`"), 1)
+	s.each(s.limit("`groups`")-1, func(i int) error { // The admin has already created the neighbour's group.
+		return s.createGroup(creator, fmt.Sprint("a.g", i), fmt.Sprintf(pattern, i))
+	})
+
+	s.openStreams(s.fitting("`group_memory`", 16<<10+500), func(c *client.Client, i int) error {
+		return errorOf(c.OpenConsumer(s.ctx, fmt.Sprint("a.g", i), client.ConsumeOptions{Window: 8}))
+	})
+}
+
+// openJobs publishes n jobs, and joins a new group that has them.
+func (s *limitSite) openJobs(creator *client.Client, n, partitions int) *client.Consumer {
+	s.createTopics(1, partitions)
+	s.must(s.createGroup(creator, "a.workers", tenantTopic(0)))
+	for i := range n {
+		s.tenant.PublishAsync(s.ctx, tenantTopic(0), limitRecord, client.ToPartition(uint32(i%partitions)))
+	}
+	s.must(s.tenant.Flush(s.ctx))
+
+	member, err := s.tenant.OpenConsumer(s.ctx, "a.workers", client.ConsumeOptions{})
+	s.must(err)
+	return member
+}
+
+// fillPostponed also checks that waiting jobs cost their own group no concurrency.
+func (s *limitSite) fillPostponed() {
+	jobs := limitPart(140_000 * min(s.gib, 4)) // The limit of one group does not grow further.
+	member := s.openJobs(s.admin, jobs, 1)
+	for range jobs {
+		job, err := member.Next(s.ctx)
+		s.must(err)
+		s.must(job.Postpone(24 * time.Hour))
+	}
+	s.must(member.Flush(s.ctx))
+	s.must(member.Close())
+
+	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
+	defer cancel()
+	s.must(holdEightJobs(ctx, s.tenant, "a.workers", tenantTopic(0)))
+}
+
+// fillParked rejects jobs with long reasons until the group is full.
+func (s *limitSite) fillParked(creator *client.Client) {
+	const reasonBytes = 500
+	jobs := s.limit("a group's state") / reasonBytes
+	member := s.openJobs(creator, jobs, jobs/s.limit("parked records")+1)
+
+	notFull, full := context.WithCancel(s.ctx)
+	defer full()
+	s.each(jobs, func(int) error {
+		job, err := member.Next(notFull)
+		if err == nil {
+			err = job.Term(notFull, strings.Repeat("x", reasonBytes))
+		}
+
+		if errors.Is(err, client.ErrLimit) || notFull.Err() != nil {
+			full()
+			return nil
+		}
+		return err
+	})
+}
+
+func (s *limitSite) fillScheduled(n, bodyBytes int, delay time.Duration) (due time.Time) {
+	s.createTopics(1, 1)
+	record := client.Record{Body: make([]byte, bodyBytes)}
+	rand.Read(record.Body)
+
+	due = time.Now().Add(delay)
+	s.eachNative("tenant", n, func(c *client.Client, _ int) error {
+		return errorOf(c.Schedule(s.ctx, tenantTopic(0), record, client.DueAt(due)))
+	})
+	return due
+}
+
+// fillDue returns when many delayed records become due that have left the cache.
+func (s *limitSite) fillDue() {
+	due := s.fillScheduled(limitPart(40_000), 100, time.Duration(limitPart(40))*time.Second)
+	s.createTopic("bulk", smallPartitions)
+	s.burst("bulk", 1, largestBody, limitPart(128<<20))
+	tick.Pause(s.ctx, time.Until(due))
+}
+
+func (s *limitSite) fillIdempotencyKeys() {
+	s.createTopics(1, 1)
+	web := &http.Transport{TLSClientConfig: s.TLS("tenant"), MaxIdleConnsPerHost: 64}
+	defer web.CloseIdleConnections()
+
+	s.each(s.limit("`idempotency_keys`"), func(i int) error {
+		q, _ := http.NewRequestWithContext(s.ctx, "POST", s.recordsURL(tenantTopic(0)), strings.NewReader("x"))
+		q.Header.Set("Idempotency-Key", fmt.Sprint("key-", i))
+		a, err := web.RoundTrip(q)
+		if err != nil {
+			return err
+		}
+		defer a.Body.Close()
+
+		body, err := io.ReadAll(a.Body)
+		if a.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s: %s", a.Status, body)
+		}
+		return err
+	})
+}
+
+func (s *limitSite) createToken(i int) (client.Token, error) {
+	return s.admin.Certificates().CreateToken(s.ctx, client.TokenSpec{Identity: numberedIdentity("device", i)})
+}
+
+func (s *limitSite) fillCertificates() {
+	common := s.ClientOptions("tenant", s.leader)
+	s.each(s.limit("`certificates`"), func(i int) error {
+		token, err := s.createToken(i)
+		if err != nil {
+			return err
+		}
+
+		// Enroll locks the folder of its files.
+		dir, err := os.MkdirTemp(s.Dir, "device")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(dir)
+
+		o := common
+		o.CertFile = dir + "/crt"
+		o.KeyFile = dir + "/key"
+
+		// A node limits the enrolments of each address.
+		o.Dialer = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(i>>8), byte(i))}}).DialContext
+		return client.Enroll(s.ctx, o, token.Text)
+	})
+}
+
+// fillRevocations adds one entry at a time, because each makes the nodes check the waiting commands again.
+func (s *limitSite) fillRevocations() {
+	const forSteps = 110
+	for range s.limit("`revocations`") - forSteps {
+		s.must(s.revoke(s.ctx))
+	}
+}
+
+func (s *limitSite) fillPolicy() {
+	old, err := s.admin.Policy().Get(s.ctx)
+	s.must(err)
+
+	bindings := []byte("\nbindings:\n")
+	const forSteps = 512
+	size := s.limit("[the policy]") - len(old.Document) - forSteps
+	for i := 0; len(bindings) < size; i++ {
+		bindings = fmt.Appendf(bindings, "  - {identity: %s, allow: [{verbs: [observe]}]}\n", numberedIdentity("app", i))
+	}
+
+	before, after, found := strings.Cut(string(old.Document), "\nbindings:\n")
+	if !found {
+		s.t.Fatalf("the policy has no bindings:\n%s", old.Document)
+	}
+	change := client.PolicyChange{Document: []byte(before + string(bindings) + after), Expect: old.Version}
+	s.must(errorOf(s.admin.Policy().Apply(s.ctx, change)))
+}
+
+// dialKafka connects to the first leader, which coordinates groups and transactions.
+func (s *limitSite) dialKafka() *kafkatest.Client {
+	conn, err := tls.Dial("tcp", s.Address(s.IDs[s.leader]).Kafka, s.TLS("tenant"))
+	s.must(err)
+	context.AfterFunc(s.ctx, func() { conn.Close() })
+	return kafkatest.New(s.t, conn)
+}
+
+// eachKafka is each with a Kafka connection of the tenant for each call.
+func (s *limitSite) eachKafka(n int, do func(k *kafkatest.Client, i int) error) {
+	idle := make(chan *kafkatest.Client, min(n, 64))
+	for range cap(idle) {
+		k := s.dialKafka()
+		defer k.Conn.Close()
+		idle <- k
+	}
+
+	s.each(n, func(i int) error {
+		k := <-idle
+		defer func() { idle <- k }()
+		return do(k, i)
+	})
+}
+
+// tryKafka is kafkatest.Do for any goroutine. code finds the error code in the answer.
+func tryKafka[A kmsg.Response](k *kafkatest.Client, q kmsg.Request, code func(A) int16) (answer A, err error) {
+	if err := k.Send(q); err != nil {
+		return answer, err
+	}
+	a, err := k.Receive(q)
+	if err != nil {
+		return answer, err
+	}
+
+	answer = a.(A)
+	if code(answer) != 0 {
+		err = fmt.Errorf("%s: error code %d", kmsg.NameForKey(q.Key()), code(answer))
+	}
+	return answer, err
+}
+
+// fillKafkaMembers joins groups before their topics exist, so that the assignments grow without a request.
+func (s *limitSite) fillKafkaMembers(groups, membersEach int) {
+	code := func(a *kmsg.ConsumerGroupHeartbeatResponse) int16 { return a.ErrorCode }
+	heartbeats := make([]*kmsg.ConsumerGroupHeartbeatRequest, groups*membersEach)
+	s.eachKafka(len(heartbeats), func(k *kafkatest.Client, i int) error {
+		q := kafkatest.JoiningHeartbeat(fmt.Sprint("a.g", i%groups), fmt.Sprint("m", i), "",
+			tenantTopic(0), tenantTopic(1), tenantTopic(2))
+		a, err := tryKafka(k, q, code)
+		if err == nil {
+			heartbeats[i] = &kmsg.ConsumerGroupHeartbeatRequest{Version: q.Version, Group: q.Group, MemberID: q.MemberID,
+				MemberEpoch: a.MemberEpoch, RebalanceTimeoutMillis: -1}
+		}
+		return err
+	})
+
+	s.createTopics(3, s.limit("partitions of a topic"))
+
+	// The members send heartbeats until the leader restarts. A limit may refuse them, so errors do not count.
+	k := s.dialKafka()
+	s.work.Go(func() {
+		for tick.Pause(s.ctx, 5*time.Second) {
+			for _, q := range heartbeats {
+				if a, err := tryKafka(k, q, code); err == nil {
+					q.MemberEpoch = a.MemberEpoch
+				}
+			}
+		}
+	})
+
+	// Groups notice new topics within one interval of heartbeats.
+	tick.Pause(s.ctx, 6*time.Second)
+}
+
+func (s *limitSite) fillKafkaOffsets() {
+	const partitions, offsetBytes = 1000, 100
+	s.createTopics(1, partitions)
+	offsets := []kmsg.OffsetCommitRequestTopic{{Topic: tenantTopic(0)}}
+	for p := range int32(partitions) {
+		offsets[0].Partitions = append(offsets[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p})
+	}
+
+	s.eachKafka(s.limit("`group_bytes`")/partitions/offsetBytes, func(k *kafkatest.Client, i int) error {
+		q := &kmsg.OffsetCommitRequest{Version: 5, Group: fmt.Sprint("a.g", i), Generation: -1, Topics: offsets}
+		return errorOf(tryKafka(k, q, func(a *kmsg.OffsetCommitResponse) int16 {
+			return a.Topics[0].Partitions[0].ErrorCode
+		}))
+	})
+}
+
+func initLimitProducer(k *kafkatest.Client, id *string) (*kmsg.InitProducerIDResponse, error) {
+	q := &kmsg.InitProducerIDRequest{Version: 1, TransactionalID: id, TransactionTimeoutMillis: 900_000}
+	return tryKafka(k, q, func(a *kmsg.InitProducerIDResponse) int16 { return a.ErrorCode })
+}
+
+// firstBatches returns a request with the first batch of a producer for each partition. id may be nil.
+func firstBatches(producer *kmsg.InitProducerIDResponse, id *string, partitions int) *kmsg.ProduceRequest {
+	head := kmsg.RecordBatch{ProducerID: producer.ProducerID, ProducerEpoch: producer.ProducerEpoch}
+	if id != nil {
+		head.Attributes = 0x10 // transactional
+	}
+
+	records := recordbatchtest.Encode(head, nil, kmsg.Record{Value: []byte("x")})
+	topic := kmsg.ProduceRequestTopic{Topic: tenantTopic(0)}
+	for p := range int32(partitions) {
+		topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: records})
+	}
+	return &kmsg.ProduceRequest{Version: 12, Acks: -1, TransactionID: id, Topics: []kmsg.ProduceRequestTopic{topic}}
+}
+
+func firstProduceError(a *kmsg.ProduceResponse) int16 {
+	for _, p := range a.Topics[0].Partitions {
+		if p.ErrorCode != 0 {
+			return p.ErrorCode
+		}
+	}
+	return 0
+}
+
+// produceOnce starts a producer, and writes to each partition. It returns the request.
+func produceOnce(k *kafkatest.Client, partitions int) (*kmsg.ProduceRequest, error) {
+	producer, err := initLimitProducer(k, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	q := firstBatches(producer, nil, partitions)
+	return q, errorOf(tryKafka(k, q, firstProduceError))
+}
+
+// fillProducers also checks that a retry of the oldest batch is not stored again.
+func (s *limitSite) fillProducers(producers, partitions int) {
+	s.createTopics(1, partitions)
+	first := s.dialKafka()
+	oldest, err := produceOnce(first, partitions)
+	s.must(err)
+
+	s.eachKafka(producers-1, func(k *kafkatest.Client, _ int) error { return errorOf(produceOnce(k, partitions)) })
+
+	a, err := tryKafka(first, oldest, firstProduceError)
+	s.must(err)
+	if offset := a.Topics[0].Partitions[0].BaseOffset; offset != 0 {
+		s.t.Errorf("the retry of the first batch was stored again, at offset %d", offset)
+	}
+}
+
+func (s *limitSite) fillTransactions() {
+	const partitionBytes = 128
+	open := s.limit("`transactions`")
+	partitions := s.limit("`transaction_bytes`") / open / partitionBytes
+	s.createTopics(1, partitions)
+
+	topic := kmsg.AddPartitionsToTxnRequestTopic{Topic: tenantTopic(0)}
+	for p := range int32(partitions) {
+		topic.Partitions = append(topic.Partitions, p)
+	}
+
+	// Writing to all these partitions at once would exceed kafka_producers, so most are only added.
+	s.eachKafka(open, func(k *kafkatest.Client, i int) error {
+		id := fmt.Sprint("a.id", i)
+		producer, err := initLimitProducer(k, &id)
+		if err != nil {
+			return err
+		}
+
+		add := &kmsg.AddPartitionsToTxnRequest{Version: 1, TransactionalID: id, ProducerID: producer.ProducerID,
+			ProducerEpoch: producer.ProducerEpoch, Topics: []kmsg.AddPartitionsToTxnRequestTopic{topic}}
+		code := func(a *kmsg.AddPartitionsToTxnResponse) int16 { return a.Topics[0].Partitions[0].ErrorCode }
+		if _, err := tryKafka(k, add, code); err != nil {
+			return err
+		}
+		return errorOf(tryKafka(k, firstBatches(producer, &id, 2), firstProduceError))
+	})
+}
