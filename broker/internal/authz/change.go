@@ -18,7 +18,8 @@ type Change struct {
 	Before *state.View // only its Catalog
 	After  *state.View
 
-	// All says that everybody must look: rights have changed, or the cluster version. Before may then be nil.
+	// All says that everybody must look: the policy has changed, or the cluster version. Before may then be nil. A
+	// revocation does not count, because it ends whole connections.
 	All bool
 }
 

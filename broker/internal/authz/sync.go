@@ -23,11 +23,11 @@ func (a *Authority) Sync() {
 
 func (a *Authority) syncLocked() {
 	view := a.options.Replica.View()
-	rights := a.Version()
+	before := a.Policy()
 	a.syncPolicy(view.Policy())
 	a.syncRevocations(view)
 
-	all := a.synced == nil || a.Version() != rights || a.synced.ClusterVersion() != view.ClusterVersion()
+	all := a.synced == nil || a.Policy() != before || a.synced.ClusterVersion() != view.ClusterVersion()
 	a.options.Synced(&Change{Before: a.synced, After: view, All: all})
 	a.synced = view.Catalog()
 }

@@ -27,12 +27,11 @@ func (s *subscription) refresh() *apierror.Error {
 	leftOut := s.leftOut
 	joining := &joiner{subscription: s, view: view}
 	changes, known := view.TopicsChangedSince(generation)
-	for _, change := range changes {
-		joining.follow(change)
-	}
 	if !known || newPolicy && s.denied || s.incomplete.Load() && s.hasRoom() {
 		s.dropMissing(view)
 		joining.joinAll()
+	} else {
+		joining.followAll(changes)
 	}
 	s.generation.Store(view.Generation())
 
@@ -90,6 +89,17 @@ type joiner struct {
 	*subscription
 	view *state.View
 	fail *apierror.Error // the first refusal by a limit; further partitions are only counted
+}
+
+func (j *joiner) followAll(changes []state.TopicChange) {
+	for _, change := range changes {
+		j.follow(change)
+	}
+
+	// A removal may have made room for partitions that were left out.
+	if j.incomplete.Load() && j.hasRoom() {
+		j.joinAll()
+	}
 }
 
 // follow adds or removes the partitions of one change.
