@@ -65,6 +65,11 @@ func (v *View) TopicsMatching(patterns []string, yield func(*Topic) bool) {
 		return
 	}
 
+	if matching, ok := v.lookUpPatterns(patterns); ok {
+		slices.Values(matching)(yield)
+		return
+	}
+
 	// Visit only the names with the patterns' common prefix, so that the topics of other tenants cost nothing. Topics
 	// excludes its starting name, so the walk starts one byte short of the prefix.
 	prefix := commonPrefix(patterns)

@@ -159,6 +159,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 	m.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
 	attacher{m}.followTopic(t.Name, false)
 	btree.Delete(&m.next.topics, t.Name)
+	m.next.unindexTopic(t)
 	btree.Delete(&m.next.imports.done, t.Name)
 	setByID(&m.next.incarnations, t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)

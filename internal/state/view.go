@@ -39,6 +39,7 @@ type View struct {
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree.Tree[topic.Name, *Topic]
+	topicsBySegment btree.Tree[string, *Topic] // by segmentHashes and incarnation
 	incarnations    idTable[topic.Incarnation, *Topic]
 	parts           btree.Tree[topic.PartitionID, *Partition] // Next is not set here; see nextOffsets
 	nextOffsets     idTable[topic.PartitionID, topic.Offset]  // separate from parts, because every publish changes them
@@ -84,6 +85,7 @@ type View struct {
 // tree of the view.
 func (v *View) freeze() {
 	btree.Freeze(&v.topics)
+	btree.Freeze(&v.topicsBySegment)
 	v.incarnations.freeze()
 	btree.Freeze(&v.parts)
 	v.nextOffsets.freeze()
@@ -152,6 +154,7 @@ func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarn
 // putTopic adds a topic, or replaces it.
 func (v *View) putTopic(t *Topic) {
 	btree.Set(&v.topics, t.Name, t)
+	v.indexTopic(t)
 	setByID(&v.incarnations, t.Incarnation, t)
 }
 
