@@ -115,7 +115,8 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	}
 
 	if refusal != nil && refusal.Status == StatusLimit {
-		return limitReached(LimitKafkaProducers, "at most %d pairs of Kafka producer and partition can be written within %v",
+		return limitReached(LimitKafkaProducers,
+			"at most %d pairs of Kafka producer and partition, plus one for each producer, can be written within %v",
 			m.kafkaProducers.limits.Windows, kafkaWindowKept), nil
 	}
 

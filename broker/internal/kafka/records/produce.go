@@ -25,9 +25,11 @@ var converters = sync.Pool{New: func() any { return new(recordbatch.Converter) }
 
 // producing is a Produce request until each of its batches has an outcome.
 type producing struct {
-	caller   *session.Access
-	oldest   *oldestBatches
-	outcomes chan outcome // has room for all batches, so that nobody waits to send
+	caller *session.Access
+	oldest *oldestBatches
+
+	overflowed bool         // oldest was full for a batch of this request
+	outcomes   chan outcome // has room for all batches, so that nobody waits to send
 
 	request         *api.Request
 	transactionalID *string
@@ -138,8 +140,12 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
 		b.Epoch = uint64(parsed.Epoch)
 		b.Sequence = uint64(parsed.Sequence)
-		at = batchPosition{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
-		b.Oldest = p.oldest.add(at.key, b.Sequence)
+
+		key := sequenceKey(&b)
+		oldest, noted := p.oldest.add(key, b.Sequence)
+		b.Oldest = oldest
+		p.overflowed = p.overflowed || !noted && p.oldest.isFull()
+		at = batchPosition{key: key, sequence: parsed.Sequence, next: parsed.NextSequence(), unnoted: !noted}
 	}
 
 	b.BytesMax = parsed.ConvertedBytes(p.caller.Limits.ProduceBytes())
@@ -170,7 +176,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 			p.outcomes <- outcome{answer: answer, err: cmp.Or[error](refusal, r.Fail), place: at}
 			return
 		}
-		p.oldest.stored(at.key)
+		p.oldest.stored(at)
 		answer.LogAppendTime = r.AppendMs
 		p.outcomes <- outcome{answer: answer, offset: int64(r.Offset), place: at}
 	})
@@ -198,11 +204,13 @@ func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponse
 // and learns of an error by losing its connection.
 func (p *producing) finish(ctx context.Context, silent bool) error {
 	var first error
+	orderUnknown := false
 	gaps := api.ConnState[gaps](p.request)
 	for range cap(p.outcomes) {
 		select {
 		case o := <-p.outcomes:
 			o.err = gaps.answer(o.place, o.err)
+			orderUnknown = orderUnknown || errors.Is(o.err, errUnknownOrder)
 			if p.version >= 11 {
 				o.err = api.Abortable(o.err)
 			}
@@ -211,6 +219,11 @@ func (p *producing) finish(ctx context.Context, silent bool) error {
 		case <-ctx.Done():
 			return api.ErrNoAnswer
 		}
+	}
+
+	// This connection would give that answer for ever. On a new one, a client begins with its oldest batches.
+	if orderUnknown && !p.overflowed {
+		return errUnknownOrder
 	}
 
 	if silent {
