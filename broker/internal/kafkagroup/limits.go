@@ -49,14 +49,28 @@ func (m *memory) add(principal string, bytes int) {
 	}
 }
 
+// smallShareDivisor gives the part of the memory that an identity gets even if others have taken the rest.
+const smallShareDivisor = 64
+
 // checkRoom checks that an identity may use this many more bytes. It may hold only as much as it leaves free for
 // others, so one identity cannot take all the memory.
-func (m *memory) checkRoom(principal string, bytes int) error {
+//
+// running says that the bytes are for a member of a group that has partitions, and whose topics have grown or were
+// loaded. A refusal ends its program, so it must not depend on what a neighbour holds. Such members, and small
+// identities, may together take the memory a second time.
+func (m *memory) checkRoom(principal string, bytes int, running bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	freeAfter := cmp.Or(m.size, math.MaxInt) - m.all - bytes
-	limit := min(identityBytesMax, freeAfter)
+	size := cmp.Or(m.size, math.MaxInt)
+	limit := size - m.all - bytes
+	if hasReserve := limit > -size; hasReserve && running {
+		limit = size / 2
+	} else if hasReserve {
+		limit = max(limit, size/smallShareDivisor)
+	}
+
+	limit = min(limit, identityBytesMax)
 	if m.byIdentity[principal]+bytes > limit {
 		return limitReached(max(limit, 0), "bytes for the members of an identity")
 	}
@@ -130,11 +144,12 @@ func (g *group) checkRoom(info *state.KafkaMember, old *member) error {
 		return limitReached(state.KafkaMembersMax, "members of a group")
 	}
 
-	return g.checkGrowth(info.Principal, growth)
+	return g.checkGrowth(info.Principal, growth, false)
 }
 
 // checkGrowth checks that a member of an identity may use this many more bytes. One that does not grow always fits.
-func (g *group) checkGrowth(principal string, bytes int) error {
+// running is as in memory.checkRoom.
+func (g *group) checkGrowth(principal string, bytes int, running bool) error {
 	if bytes <= 0 {
 		return nil
 	}
@@ -147,5 +162,5 @@ func (g *group) checkGrowth(principal string, bytes int) error {
 		return limitReached(groupBytesMax, "bytes for the members of a group")
 	}
 
-	return g.coordinator.memory.checkRoom(principal, bytes)
+	return g.coordinator.memory.checkRoom(principal, bytes, running)
 }

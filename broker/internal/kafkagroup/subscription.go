@@ -53,7 +53,7 @@ func (g *consumerGroup) advanceSearches(view *state.View) (changed bool) {
 // chargeMatches counts a member's matching topics against the limits of its group and its identity.
 func (g *consumerGroup) chargeMatches(m *member, matches int) error {
 	growth := matches*matchBytes - m.matchedBytes
-	if err := g.checkGrowth(m.Principal, growth); err != nil {
+	if err := g.checkGrowth(m.Principal, growth, g.isRunning()); err != nil {
 		return err
 	}
 
@@ -168,6 +168,13 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) (
 	if s.upToDate(view) || !time.Now().Before(deadline) {
 		return false
 	}
+
+	// The owner of an expression pays for it, whoever has sent the request.
+	if !c.hasTime(s.principal) {
+		c.postponed()
+		return false
+	}
+	defer c.chargeTime(s.principal, time.Now())
 
 	// An identity gets one core, however many groups it has. Its other groups try again at their next heartbeat.
 	_, busy := c.scanning.LoadOrStore(s.principal, nil)

@@ -37,10 +37,9 @@ func (g *consumerGroup) updateTargets(batch []*heartbeat) {
 
 	moved := false
 	if payer, ok := g.choosePayer(batch); ok {
-		moved = g.catchUp(view)
+		moved = g.catchUp(view, payer)
 
 		took := min(time.Since(began), computingMax)
-		g.coordinator.computing.add(payer, coreDivisor*took)
 		g.restUntil = time.Now().Add(restFactor * took)
 	} else {
 		g.coordinator.postponed()
@@ -61,20 +60,29 @@ func (g *consumerGroup) choosePayer(batch []*heartbeat) (principal string, ok bo
 		return "", true
 	}
 
-	hasTime := func(who string) bool { return g.coordinator.computing.ahead(who) < coreDivisor*computingBurst }
 	for _, h := range batch {
-		if hasTime(h.Principal) {
+		if g.coordinator.hasTime(h.Principal) {
 			return h.Principal, true
 		}
 	}
 
 	principal = g.members[0].Principal
-	return principal, len(batch) == 0 && hasTime(principal)
+	return principal, len(batch) == 0 && g.coordinator.hasTime(principal)
+}
+
+func (c *Coordinator) hasTime(principal string) bool {
+	return c.computing.ahead(principal) < coreDivisor*computingBurst
+}
+
+func (c *Coordinator) chargeTime(principal string, since time.Time) {
+	c.computing.add(principal, coreDivisor*min(time.Since(since), computingMax))
 }
 
 // catchUp brings searches and targets up to a view, and reports whether a target has changed.
-func (g *consumerGroup) catchUp(view *state.View) (moved bool) {
+func (g *consumerGroup) catchUp(view *state.View, payer string) (moved bool) {
 	matchesChanged := g.advanceSearches(view)
+	defer g.coordinator.chargeTime(payer, time.Now())
+
 	rightsChanged := view.Policy().Version != g.policyVersion
 	if g.membersChanged || g.assigning || matchesChanged || rightsChanged ||
 		anyTopicChanged(view, g.topicsVersion, g.subscribesByName) {
@@ -157,7 +165,7 @@ func (g *consumerGroup) chargePartitions(topics [][]*state.Topic) (admitted []as
 		}
 
 		if growth := bytes - g.partitionBytes[m.Principal]; growth > 0 {
-			if err := g.coordinator.memory.checkRoom(m.Principal, growth); err != nil {
+			if err := g.coordinator.memory.checkRoom(m.Principal, growth, g.isRunning()); err != nil {
 				g.refuse(m, err, "the Kafka consumers of an identity subscribe to too many partitions")
 				continue
 			}
@@ -175,6 +183,11 @@ func (g *consumerGroup) chargePartitions(topics [][]*state.Topic) (admitted []as
 
 	g.releasePartitionBytes(needed)
 	return admitted
+}
+
+// isRunning reports whether a member has partitions.
+func (g *consumerGroup) isRunning() bool {
+	return slices.ContainsFunc(g.members, func(m *member) bool { return len(m.target) > 0 })
 }
 
 // releasePartitionBytes lowers the charge of each identity to what it still needs.

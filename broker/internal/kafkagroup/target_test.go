@@ -84,3 +84,25 @@ func TestTimeForAssignmentsCountsAgainstTheIdentity(t *testing.T) {
 		same.wantUsing(6)
 	})
 }
+
+func TestNeighbourEndsNoRunningConsumer(t *testing.T) {
+	withMemory(t, 80<<10, func(f *fixture) {
+		f.setUp(6)
+		f.createTopic("large", 1400)
+		a := f.client("a", "")
+		a.Names = []topic.Name{"large", "later"}
+		f.want(a.beat(), nil)
+
+		// The neighbour leaves less free than the consumer holds.
+		f.createTopic("theirs", 800)
+		neighbour := f.client("b", "")
+		neighbour.Principal = "other"
+		neighbour.Names = []topic.Name{"theirs"}
+		_, err := f.ConsumerHeartbeat("other", neighbour.ConsumerHeartbeat)
+		f.want(err, nil)
+
+		f.createTopic("later", 1)
+		f.want(a.beat(), nil)
+		a.wantUsing(1401)
+	})
+}
