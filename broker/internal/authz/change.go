@@ -8,9 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// matchedChangesMax is the most changes of topics that a Sync compares with everybody's patterns. With more, everybody
-// is woken and compares them alone, so that no tenant's patterns delay a revocation.
-const matchedChangesMax = 8
+// matchesMax is how often a Sync compares a topic with the patterns of one subscription or group. If that takes more,
+// it is woken and compares them alone, so that no tenant's patterns delay a revocation.
+const matchesMax = 16
 
 // Change is what lies between two calls of Sync. It lets subscriptions and groups sleep through changes that do not
 // concern them.
@@ -28,16 +28,17 @@ func (c *Change) SparesGroup(name topic.Name) bool {
 	return !c.All && c.After.HasSameGroup(c.Before, name)
 }
 
-// SkipTopics is for somebody who follows the topics that match, and has seen them up to a state.View.Generation. If the
-// change concerns none of them, SkipTopics moves that generation past it and returns true.
-func (c *Change) SkipTopics(generation *atomic.Uint64, matches func(topic.Name) bool) bool {
+// SkipTopics is for somebody who follows the topics that match some patterns, and has seen them up to a
+// state.View.Generation. If the change concerns none of them, SkipTopics moves that generation past it and returns
+// true.
+func (c *Change) SkipTopics(generation *atomic.Uint64, patterns int, matches func(topic.Name) bool) bool {
 	if c.All || generation.Load() != c.Before.Generation() {
 		return false
 	}
 
 	changes, known := c.After.TopicsChangedSince(c.Before.Generation())
 	concerns := func(change state.TopicChange) bool { return change.Name != "" && matches(change.Name) }
-	if !known || len(changes) > matchedChangesMax || slices.ContainsFunc(changes, concerns) {
+	if !known || len(changes)*patterns > matchesMax || slices.ContainsFunc(changes, concerns) {
 		return false
 	}
 

@@ -20,8 +20,14 @@ type groupTopics struct {
 
 // skip passes over a change if it concerns none of the topics, and reports whether it has.
 func (t *groupTopics) skip(change *authz.Change) bool {
+	spec := t.spec.Load()
+	if spec == nil {
+		return false
+	}
+
+	// The patterns are loaded again, because they must be no older than the generation that SkipTopics reads.
 	matches := func(name topic.Name) bool { return t.spec.Load().Matches(name) }
-	return t.spec.Load() != nil && change.SkipTopics(&t.generation, matches)
+	return change.SkipTopics(&t.generation, len(spec.Topics), matches)
 }
 
 // update catches up with a view, and reports whether the partitions of the group may have changed.

@@ -160,7 +160,7 @@ func (c *Caller) wakeConcernedStreams(change *authz.Change) {
 		spared := false
 		switch st := st.(type) {
 		case *subscription:
-			spared = !st.incomplete.Load() && change.SkipTopics(&st.generation, st.matches)
+			spared = !st.incomplete.Load() && change.SkipTopics(&st.generation, len(st.patterns), st.matches)
 		case *consumer:
 			spared = change.SparesGroup(st.group)
 		}
