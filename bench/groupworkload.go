@@ -87,17 +87,18 @@ func (w *groupWorkload) consumeLoop(ctx context.Context, member Member) (err err
 	}
 }
 
-// checkAll checks records, and returns how many of them have not arrived before.
+// checkAll checks records, and returns how many of them have not arrived before. Corrupt ones do not count, because
+// a record of somebody else would then end the run before the last of its own.
 func (w *groupWorkload) checkAll(list []Delivery) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	seen := &w.verifier.seen
-	before := seen.Received + seen.Corrupt
+	before := seen.Received
 	for _, d := range list {
 		w.check(d.Body, d.Again)
 	}
-	return seen.Received + seen.Corrupt - before
+	return seen.Received - before
 }
 
 // end ends the workload. Only the first call counts.
