@@ -106,6 +106,10 @@ func (s *clockSite) allBootAhead() {
 	s.admin.await("waxwing cert renew")
 	s.hosts[2].sh("rm /etc/waxwing/tls/node-3.key.previous")
 
+	// A node that is still starting may renew its certificate, instead of going back to the previous one.
+	s.publishAt(s.hosts...)
+	s.hosts[0].await("grep -q serving /run/log")
+
 	s.repair()
 	s.awaitCertificate(0, before[0], true)
 	s.follow("docs/runbooks/clocks.md", "Renew what was signed meanwhile")
