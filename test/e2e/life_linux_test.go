@@ -174,6 +174,9 @@ func (l *life) replaceFirstHosts() {
 		l.addVoter()
 	}
 
+	// An agent learns the voters only when it connects. A fast run would otherwise replace all hosts between two renewals.
+	l.awaitExpiry(l.workers.certificates())
+
 	for _, host := range l.hosts[:3] {
 		l.follow(nodesPage, "Remove a node", l.as(1, host)...)
 		l.voters = l.voters[1:]
