@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -225,7 +226,8 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 		consumer, err := reader.OpenConsumer(ctx, "n", client.ConsumeOptions{})
 		want(t, err, nil)
 
-		read := func(last string) (subscribed, consumed map[string]bool) {
+		read := func(bodies ...string) (subscribed, consumed map[string]bool) {
+			last := bodies[len(bodies)-1]
 			subscribed, consumed = map[string]bool{}, map[string]bool{}
 			for !subscribed[last] {
 				m, err := sub.Next(ctx)
@@ -236,7 +238,8 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 				subscribed[string(m.Body)] = true
 			}
 
-			for !consumed[last] {
+			// Just after an election, newer records may overtake older ones in a group without an order.
+			for slices.ContainsFunc(bodies, func(body string) bool { return !consumed[body] }) {
 				d, err := consumer.Next(ctx)
 				want(t, err, nil)
 				want(t, d.AckSync(ctx), nil)
@@ -262,7 +265,7 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 		}
 
 		w.publish("a", "new-3")
-		subscribed, consumed := read("new-3")
+		subscribed, consumed := read("new-1", "new-2", "new-3")
 		delete(subscribed, "kept")
 		want(t, fmt.Sprint(consumed, maps.Equal(subscribed, consumed)), "map[new-1:true new-2:true new-3:true] true")
 		refusal := webtest.DialHTTP1(t, w.Leader(), "reader").Do("GET", "/v1/topics/a/records?cursor="+end.Cursor, "")
