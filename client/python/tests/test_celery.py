@@ -15,7 +15,7 @@ from typing import Any
 import celery_app
 import kombu.pools
 import pytest
-from celery import Celery, chord
+from celery import Celery, chord, version_info
 from celery.exceptions import TaskRevokedError
 from kombu.common import Broadcast
 from kombu.exceptions import OperationalError
@@ -130,16 +130,21 @@ class TestWithOneWorker:
         site.app.control.cancel_consumer("extra", reply=True, **asked)
         until(lambda: waxwing.describe_group(f"{site.name}.queue.extra").members == 0)
 
-    def test_a_monitor_gets_events(self, site: Site) -> None:
+    def test_a_monitor_gets_events(self, site: Site, pool: str) -> None:
+        # Before release 5.7, Celery drops the events that a thread adds while the event loop sends earlier ones.
+        may_drop_events = pool == "threads" and version_info < (5, 7)
+
         events: list[dict[str, Any]] = []
         with site.app.connection() as connection:
             receiver = site.app.events.Receiver(connection, handlers={"task-succeeded": events.append})
             with receiver.consumer_context() as (listening, _, _):
-                task = site.send("add", 20, 22)
-                while not events or events[-1]["uuid"] != task.id:
+                sent = {site.send("add", 20, 22).id}
+                while not any(event["uuid"] in sent for event in events):
                     listening.drain_events(timeout=PATIENCE)
+                    if may_drop_events:
+                        sent.add(site.send("add", 20, 22).id)
 
-        assert events[-1]["result"] == "42"
+        assert {event["result"] for event in events if event["uuid"] in sent} == {"42"}
 
 
 def test_an_eta_waits_in_the_broker(site: Site, waxwing: Client) -> None:
