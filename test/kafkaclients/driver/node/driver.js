@@ -26,6 +26,16 @@ function message(line) {
   return { key: decode(r.Key), value: decode(r.Value), timestamp: r.TimeMs, headers }
 }
 
+// KafkaJS does not retry this call. A broker closes a connection whose handshake takes too long on a busy machine.
+async function subscribe(consumer, attemptsLeft = 10) {
+  try {
+    await consumer.subscribe({ topic: job.Topic, fromBeginning: true })
+  } catch (error) {
+    if (!error.name.startsWith('KafkaJSConnection') || attemptsLeft === 0) throw error
+    await subscribe(consumer, attemptsLeft - 1)
+  }
+}
+
 async function produce() {
   const producer = kafka.producer({ idempotent: job.Idempotent, retry })
   const compression = job.Compression === 'gzip' ? CompressionTypes.GZIP : CompressionTypes.None
@@ -48,7 +58,7 @@ async function read() {
   })
   consumer.on(consumer.events.CRASH, event => printError(event.payload.error))
   await consumer.connect()
-  await consumer.subscribe({ topic: job.Topic, fromBeginning: true })
+  await subscribe(consumer)
   await consumer.run({
     eachMessage: async ({ partition, message: m }) => print({
       Kind: 'read', Partition: partition, Offset: Number(m.offset), Key: encode(m.key), Value: encode(m.value),
