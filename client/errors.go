@@ -117,17 +117,16 @@ func (e *DeniedError) Error() string {
 	fmt.Fprintf(&b, ": denied for %s by ", e.Identity)
 	text := e.Text
 	if e.Rule == "" {
-		b.WriteString("default")
 		text = cmp.Or(text, "no rule allows it")
 	} else {
 		fmt.Fprintf(&b, "rule %s", e.Rule)
+		if e.Line != 0 {
+			fmt.Fprintf(&b, ", line %d", e.Line)
+		}
+		b.WriteString(" of ")
 	}
 
-	if e.Line != 0 {
-		fmt.Fprintf(&b, ", line %d", e.Line)
-	}
-
-	fmt.Fprintf(&b, " of policy version %d", e.PolicyVersion)
+	fmt.Fprintf(&b, "policy version %d", e.PolicyVersion)
 	if text != "" {
 		b.WriteString(": " + text)
 	}

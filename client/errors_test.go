@@ -65,7 +65,7 @@ func TestErrorTexts(t *testing.T) {
 	}{
 		{&client.DeniedError{Op: "publish", Resource: "orders", Identity: "spiffe://td/client/x", PolicyVersion: 4,
 			Text: "ask for it"},
-			`publish "orders": denied for spiffe://td/client/x by default of policy version 4: ask for it`},
+			`publish "orders": denied for spiffe://td/client/x by policy version 4: ask for it`},
 		{&client.DeniedError{Op: "get policy", Identity: "dns:x", Rule: "no-one", Line: 9, PolicyVersion: 4},
 			`get policy: denied for dns:x by rule no-one, line 9 of policy version 4`},
 		{&client.RejectedError{Op: "publish", Resource: "orders", Code: protocol.CodeInternal, Text: "look it up",

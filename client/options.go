@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -193,6 +194,10 @@ func setDefault[T comparable](field *T, value T) {
 func serverAddr(s string) (string, error) {
 	if s == "" {
 		return "", fmt.Errorf("%w: an entry of Servers is empty; write \"host:port\"", ErrOptions)
+	}
+	if strings.Contains(s, "://") {
+		// The message leaves the URL out, because those of other brokers often have a password.
+		return "", fmt.Errorf("%w: a server is given as a URL; write \"host:port\", such as localhost:7420", ErrOptions)
 	}
 	if _, _, err := net.SplitHostPort(s); err == nil {
 		return s, nil

@@ -13,7 +13,7 @@ import (
 // TLSError explains a TLS error: what is wrong, with which certificate, and what to do.
 type TLSError struct {
 	What     string
-	Which    string // the certificate, or the side of the connection, that the error is about
+	Which    string // the certificate that the error is about, if it is the server's
 	Expected string
 	Got      string
 	Next     string // what to do
@@ -109,7 +109,7 @@ var remoteAlerts = []struct{ text, what, next string }{
 		"run `waxwing cert inspect --identity` on it"},
 	{"revoked certificate", "your certificate is revoked", "get a new certificate"},
 	{"no application protocol", "the server does not speak Waxwing's protocol on this port",
-		"check the port: clients use 7420"},
+		"check the port: clients use 7420, while 7422 is for HTTPS and 9093 for Kafka"},
 	{"protocol version not supported", "the server does not speak TLS 1.3", "check host and port"},
 	{"handshake failure", "client and broker have no algorithm in common", "check the certificate's key type"},
 }
@@ -117,7 +117,7 @@ var remoteAlerts = []struct{ text, what, next string }{
 func explainRemote(text string, err error) *TLSError {
 	for _, a := range remoteAlerts {
 		if strings.HasPrefix(text, a.text) {
-			return &TLSError{What: a.what, Which: "your certificate", Next: a.next, Err: err}
+			return &TLSError{What: a.what, Next: a.next, Err: err}
 		}
 	}
 	return &TLSError{What: "the broker ended the handshake: " + text, Next: "the broker's log has the reason", Err: err}

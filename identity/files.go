@@ -68,11 +68,20 @@ func CheckKeyMode(name string) error {
 	}
 
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0 {
+		if info.Mode().IsRegular() && holdsOnlyCertificates(name) {
+			return fmt.Errorf("%s is a certificate, not a private key; were the two files swapped?", name)
+		}
+
 		return fmt.Errorf("%s: all users of this machine can read the private key (mode %04o); run: chmod 600 %s. If a "+
 			"container mounts it read-only, use --key-mode any, or tls.key_mode: any for a broker",
 			name, info.Mode().Perm(), name)
 	}
 	return nil
+}
+
+func holdsOnlyCertificates(name string) bool {
+	text, err := safefile.ReadFile(name)
+	return err == nil && bytes.Contains(text, []byte("BEGIN CERTIFICATE")) && !bytes.Contains(text, []byte("PRIVATE KEY"))
 }
 
 // pemBlocks returns the blocks of one type. Package pem skips damaged blocks, which would lose a root or a revocation
@@ -204,8 +213,8 @@ func parsePair(certName string, certPEM []byte, keyName string, keyPEM []byte) (
 
 	public, ok := certs[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(key.Public()) {
-		return nil, fmt.Errorf("%s is not the key of the first certificate in %s; the leaf must come first, before its "+
-			"intermediates", keyName, certName)
+		return nil, fmt.Errorf("%s is not the key of the first certificate in %s; give the key that belongs to it, and "+
+			"put your own certificate before any intermediates", keyName, certName)
 	}
 	if err := checkKey(certs[0]); err != nil {
 		return nil, fmt.Errorf("%s: %w", certName, err)

@@ -109,8 +109,7 @@ func checkLiteral(seg, scheme string) error {
 		isControl := c < ' ' || c == 0x7f
 		invalidInSPIFFE := scheme == "spiffe://" && c != '.' && !safeByte(c)
 		if isControl || invalidInSPIFFE {
-			return fmt.Errorf("identity segment %.64q has the byte %#02x, which identities of this type cannot contain",
-				seg, c)
+			return fmt.Errorf("identity segment %.64q: identities of this type cannot contain %.1q", seg, seg[i:])
 		}
 	}
 

@@ -3,6 +3,7 @@ package topic
 import (
 	"fmt"
 	"strings"
+	"unicode/utf8"
 )
 
 // SyntaxError says what is wrong with a name or pattern.
@@ -13,10 +14,8 @@ type SyntaxError struct {
 }
 
 func (e *SyntaxError) Error() string {
-	if strings.HasPrefix(e.What, "id") {
-		return fmt.Sprintf("%s %q: %s", e.What, e.Input, e.Reason)
-	}
-	return fmt.Sprintf("topic %s %q: %s", e.What, e.Input, e.Reason)
+	// The text does not say "topic", because groups have the same grammar.
+	return fmt.Sprintf("%s %q: %s", e.What, e.Input, e.Reason)
 }
 
 // ParseName checks s against the grammar of names.
@@ -67,21 +66,27 @@ func checkSegment(seg string, last, wild bool) string {
 
 	for i := range len(seg) {
 		if !isNameByte(seg[i]) {
-			return badByte(seg[i], wild)
+			return badCharacter(seg[i:], wild)
 		}
 	}
 	return ""
 }
 
-// badByte describes an invalid byte.
-func badByte(c byte, wild bool) string {
-	if c == '*' || c == '>' {
-		if wild {
-			return fmt.Sprintf("has %q inside a segment; a wildcard stands for whole segments", c)
-		}
-		return fmt.Sprintf("has the wildcard %q; a name has none", c)
+// badCharacter describes the invalid character with which text begins.
+func badCharacter(text string, wild bool) string {
+	_, size := utf8.DecodeRuneInString(text)
+	c := text[:size]
+	isWildcard := c == "*" || c == ">"
+
+	switch {
+	case isWildcard && wild:
+		return fmt.Sprintf("has '%s' inside a segment; a wildcard stands for whole segments, as in orders.%s", c, c)
+	case isWildcard:
+		return fmt.Sprintf("has the wildcard '%s'; give one exact name here", c)
+	case wild && (c == "#" || c == "+"): // These are the wildcards of RabbitMQ and MQTT.
+		return fmt.Sprintf("cannot contain %q; the wildcards are '*' for one segment, and '>' for all the rest", c)
 	}
-	return fmt.Sprintf("has the byte %#02x; segments are of A-Z, a-z, 0-9, '_' and '-'", c)
+	return fmt.Sprintf("cannot contain %q; use A-Z, a-z, 0-9, '_', '-' and '.', as in orders.eu", c)
 }
 
 // isNameByte reports whether c is allowed in a segment.

@@ -90,9 +90,9 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 			`DescribeConfigs g .*42.*consumer_session_timeout`: &kmsg.DescribeConfigsRequest{
 				Resources: []kmsg.DescribeConfigsRequestResource{
 					{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"}}},
-			`Metadata a/b.*error 17.*segments`: &kmsg.MetadataRequest{
+			`Metadata a/b.*error 17.*cannot contain`: &kmsg.MetadataRequest{
 				Topics: []kmsg.MetadataRequestTopic{{Topic: new("a/b")}}},
-			`Fetch a/b.*error 17.*segments`: &kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{
+			`Fetch a/b.*error 17.*cannot contain`: &kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{
 				{Topic: "a/b", Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}},
 			`CreateTopics new.*error 37.*partition`: &kmsg.CreateTopicsRequest{
 				Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "new", ReplicationFactor: 1}}},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -207,7 +208,11 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 
 		// This is not an error, because the topic may be created later. But the name may be a typo.
 		if len(sub.Assignments()) == 0 {
-			a.Infof("there is no topic %s yet", strings.Join(o.Topics, " or "))
+			missing := strings.Join(o.Topics, " or ")
+			if o.hasPartition {
+				missing += fmt.Sprintf(" with a partition %d", o.partition)
+			}
+			a.Infof("there is no topic %s yet", missing)
 		}
 
 		shown, err := printMessages(ctx, a, sub, o, idle)
