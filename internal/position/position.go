@@ -28,18 +28,19 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 		return protocol.StartTail, n, nil
 	}
 
-	// Ages are tried before offsets, so that a negative number is never taken for an offset.
-	if back, ok := strings.CutPrefix(s, "-"); ok {
-		d, err := units.ParseDuration(back)
-		return protocol.StartAgo, d.Milliseconds(), err
-	}
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+	// A negative number is never an offset.
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil && s[0] != '-' {
 		return protocol.StartOffset, n, nil
 	}
 
-	at, err := time.Parse(time.RFC3339Nano, s)
+	// An age stays one, so that the broker counts it by the clock that has stamped the records.
+	if d, err := units.ParseDistance(s, units.Past); err == nil && d <= 0 {
+		return protocol.StartAgo, -d.Milliseconds(), nil
+	}
+
+	at, err := units.ParseTime(s, time.Now(), units.Past)
 	if err != nil {
-		return 0, 0, errors.New("use latest, earliest, an offset, -1h, tail:N or a time like 2026-11-24T10:00:00Z")
+		return 0, 0, errors.New("use latest, earliest, an offset, tail:N, " + units.Past.Help())
 	}
 	return protocol.StartTime, at.UnixMilli(), nil
 }

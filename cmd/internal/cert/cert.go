@@ -36,7 +36,8 @@ func (f *issueFlags) addRole(c *cobra.Command) {
 	flags.StringVar(&f.role, "role", "client", "client or broker")
 	flags.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
 	flags.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
-	flags.StringVar(&f.lastDay, "last-day", "", "neither the certificate nor a renewal is valid after "+lastDayHelp)
+	flags.StringVar(&f.lastDay, "last-day", "",
+		"neither the certificate nor a renewal is valid after "+units.Future.Help())
 	flags.BoolVar(&f.noRenew, "no-renew", false, "the certificate cannot be renewed")
 }
 

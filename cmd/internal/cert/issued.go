@@ -33,7 +33,10 @@ func newCertList(a *cli.App) *cobra.Command {
 
 func printIssued(a *cli.App, list []client.Certificate) error {
 	slices.SortStableFunc(list, func(a, b client.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
-	t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS", "SINCE", "BY"}}
+	t := &cli.Table{
+		Head:     []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS", "SINCE", "BY"},
+		Optional: []string{"SERIAL", "SINCE", "BY"},
+	}
 	for _, c := range list {
 		status := "valid"
 		if c.Revoked {

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -82,6 +83,6 @@ step, with all that it has authorised since that time.`,
 	c.Flags().BoolVar(&force, "force", false, "accept --issuer, although a stopped node cannot check it")
 	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	c.Flags().StringVar(&id, "node-id", "", "name of the node (node.id)")
-	c.Flags().StringVar(&since, "since", "", sinceHelp)
+	c.Flags().StringVar(&since, "since", "", units.Past.Help())
 	return c
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/dname"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // NewRevokeCommand returns `waxwing revoke`.
@@ -72,7 +73,7 @@ func addRevokeOptions(c *cobra.Command) *revokeOptions {
 		"revoke it even if that cuts off you or a majority of the nodes, or no node knows its issuer")
 	flags.BoolVar(&o.Descendants, "descendants", false,
 		"also list and revoke the tokens and certificates that it has authorised, and theirs in turn")
-	flags.StringVar(&o.since, "since", "", "only descendants that it has authorised since "+sinceHelp)
+	flags.StringVar(&o.since, "since", "", "only descendants that it has authorised since "+units.Past.Help())
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show who is affected, and revoke nothing")
 	return o
 }
@@ -147,7 +148,10 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 		return nil
 	}
 
-	t := &cli.Table{Head: []string{"WHAT", "IDENTITY", "SERIAL OR ID", "BY", "AT"}}
+	t := &cli.Table{
+		Head:     []string{"WHAT", "IDENTITY", "SERIAL OR ID", "BY", "AT"},
+		Optional: []string{"SERIAL OR ID", "AT", "BY"},
+	}
 	for _, c := range r.Certificates {
 		t.Add("certificate", c.Identity, c.Serial, c.By, cli.FormatTime(c.At))
 	}
@@ -222,7 +226,10 @@ func newRevokeList(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			t := &cli.Table{Head: []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"}}
+			t := &cli.Table{
+				Head:     []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"},
+				Optional: []string{"REASON", "AT", "BY", "ISSUER"},
+			}
 			for _, r := range list {
 				what, val := "identity", r.Identity
 				if r.SPKI != "" {

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a network that brokers may have; repeatable"
@@ -84,7 +85,7 @@ docs/runbooks/change-root.md has all steps.`,
 	flags := c.Flags()
 	flags.BoolVar(&o.Root, "root", false, "also replace the root")
 	flags.BoolVar(&stolen, "stolen", false, "of the old CA's certificates, renew only clients recorded before --since")
-	flags.StringVar(&since, "since", "", "the earliest moment of the theft: "+sinceHelp)
+	flags.StringVar(&since, "since", "", "the earliest moment of the theft: "+units.Past.Help())
 	flags.StringVar(&o.RootKeyFile, "root-key", "", rootKeyUsage)
 	flags.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
 	flags.BoolVar(&o.DropHosts, "drop-hosts", false, "let --host leave out hosts that the CA permits now")
@@ -200,7 +201,10 @@ type oldUser struct {
 }
 
 func printUsers(a *cli.App, users []oldUser) error {
-	t := &cli.Table{Head: []string{"KIND", "NAME", "DETAIL"}}
+	t := &cli.Table{
+		Head:     []string{"KIND", "NAME", "DETAIL"},
+		Optional: []string{"KIND"},
+	}
 	for _, u := range users {
 		t.Add(u.Kind, u.Name, u.Detail)
 	}

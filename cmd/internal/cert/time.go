@@ -1,43 +1,43 @@
 package cert
 
 import (
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
-const sinceHelp = "a time (RFC 3339), a day in UTC such as 2027-03-31, or how long ago, such as 2h"
-
 // parseSince reads a time in the past. "" is the zero time.
 func parseSince(text string) (time.Time, error) {
-	t, ok := parseTime(text, 0, -1)
-	if text != "" && (!ok || t.After(time.Now()) || t.UnixMilli() <= 0) {
-		return t, cli.UsageError("--since %q: it must be in the past; give %s", text, sinceHelp)
+	if text == "" {
+		return time.Time{}, nil
 	}
-	return t, nil
-}
 
-const lastDayHelp = "a day in UTC such as 2027-03-31, a time (RFC 3339), or a duration such as 90d"
+	// This flag has always read +2h as two hours ago.
+	t, err := cli.ParseTime("--since", strings.TrimPrefix(text, "+"), units.Past)
+	if err == nil && (t.After(time.Now()) || t.UnixMilli() <= 0) {
+		return t, cli.UsageError("--since %q: it must be in the past, and after 1970", text)
+	}
+	return t, err
+}
 
 // parseLastDay reads a time in the future. A date stands for the last second of that day. "" is the zero time.
 func parseLastDay(text string) (time.Time, error) {
-	t, ok := parseTime(text, 24*time.Hour-time.Second, 1)
-	if text != "" && (!ok || !t.After(time.Now())) {
-		return t, cli.UsageError("--last-day %q: it must be in the future; give %s", text, lastDayHelp)
+	if text == "" {
+		return time.Time{}, nil
+	}
+
+	t, err := cli.ParseTime("--last-day", text, units.Future)
+	if err != nil {
+		return t, err
+	}
+
+	if text == t.Format(time.DateOnly) {
+		t = t.Add(24*time.Hour - time.Second)
+	}
+	if !t.After(time.Now()) {
+		return t, cli.UsageError("--last-day %q: it must be in the future", text)
 	}
 	return t, nil
-}
-
-// parseTime reads a time, a date or a duration. To a date it adds timeOfDay. A duration counts from now: into the
-// future if sign is 1, and into the past if it is -1.
-func parseTime(text string, timeOfDay, sign time.Duration) (t time.Time, ok bool) {
-	if t, err := time.Parse(time.DateOnly, text); err == nil {
-		return t.Add(timeOfDay), true
-	}
-	if d, err := units.ParseDuration(text); err == nil && text != "" {
-		return time.Now().Add(sign * d), true
-	}
-	t, err := time.Parse(time.RFC3339Nano, text)
-	return t, err == nil
 }

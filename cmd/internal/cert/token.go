@@ -43,7 +43,10 @@ func newTokenList(a *cli.App) *cobra.Command {
 			}
 
 			slices.SortFunc(list, func(a, b client.PendingToken) int { return a.At.Compare(b.At) })
-			t := &cli.Table{Head: []string{"ID", "IDENTITY", "EXPIRES", "BY", "AT"}}
+			t := &cli.Table{
+				Head:     []string{"ID", "IDENTITY", "EXPIRES", "BY", "AT"},
+				Optional: []string{"EXPIRES", "BY", "AT"},
+			}
 			for _, token := range list {
 				t.Add(token.ID, token.Identity, cli.FormatTime(token.Expires), token.By, cli.FormatTime(token.At))
 			}

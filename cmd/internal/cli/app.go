@@ -36,6 +36,7 @@ type GlobalFlags struct {
 	Output  string
 	timeout string
 	Color   string
+	Wide    bool
 	Quiet   bool
 	Verbose bool
 	noInput bool

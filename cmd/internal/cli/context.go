@@ -191,7 +191,10 @@ func (a *App) contextList() error {
 	}
 
 	rows := []row{}
-	t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
+	t := &Table{
+		Head:     []string{"CURRENT", "NAME", "SERVERS", "CERT"},
+		Optional: []string{"CERT"},
+	}
 	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
 		r := row{name, name == c.Current, c.Named[name]}
 		star := ""

@@ -33,6 +33,7 @@ func (a *App) AddFlags(root *cobra.Command) {
 		"output format: table or json; for sub also pretty, raw, jsonl; for bench also gobench, csv")
 	p.StringVar(&f.timeout, "timeout", "", "maximum time for one request, such as 5s (default 10s)")
 	p.StringVar(&f.Color, "color", "auto", "use colors: auto, always or never")
+	p.BoolVar(&f.Wide, "wide", false, "show tables in full, even if they are wider than the terminal")
 	p.BoolVarP(&f.Quiet, "quiet", "q", false, "print only results")
 	p.BoolVarP(&f.Verbose, "verbose", "v", false, "also print progress")
 	p.BoolVar(&f.noInput, "no-input", false, "fail instead of asking for confirmation")
@@ -51,6 +52,9 @@ var BenchOutputs = []string{"gobench", "csv"}
 // CheckFlags checks the values of the global flags.
 func (a *App) CheckFlags() error {
 	f := &a.Flags
+	if f.Output == "wide" {
+		return UsageError("-o wide: use --wide")
+	}
 	if !slices.Contains(outputs, f.Output) {
 		return UsageError("-o %q: use one of %s", f.Output, strings.Join(outputs[1:], ", "))
 	}
@@ -75,29 +79,6 @@ func CommandGroup(use, short string, commands ...*cobra.Command) *cobra.Command 
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.ArbitraryArgs, RunE: HelpOrUnknown}
 	c.AddCommand(commands...)
 	return c
-}
-
-// HelpOrUnknown prints the help, or reports an unknown subcommand.
-func HelpOrUnknown(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return c.Help()
-	}
-	hint := ""
-	c.SuggestionsMinimumDistance = 2
-	if near := c.SuggestionsFor(args[0]); len(near) > 0 {
-		hint = "; did you mean " + near[0] + "?"
-	}
-	return UsageError("%s has no command %q%s; see %s --help", c.CommandPath(), args[0], hint, c.CommandPath())
-}
-
-// Args wraps cobra's check of arguments: a wrong number of arguments is a usage error.
-func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		if err := check(c, args); err != nil {
-			return UsageError("%s: %w; usage: %s", c.CommandPath(), err, c.UseLine())
-		}
-		return nil
-	}
 }
 
 // UsageError reports a mistake in the command line or the configuration.

@@ -17,11 +17,15 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
-// Table is rows of cells with a header. A terminal shows aligned columns, or one line per cell if a row is wider than
-// the terminal. In a pipe, tabs separate the cells, there is no header, and sizes are exact.
+// Table is rows of cells with a header. A terminal shows aligned columns. In a pipe, tabs separate the cells, there is
+// no header, and sizes are exact.
 type Table struct {
 	Head     []string
 	WidthMax int // a limit besides the width of the terminal; 0 means none
+
+	// Optional has the titles of the columns that a narrow terminal may leave out, the most useful one first. It makes the
+	// table a list, which keeps one line for each row. Other tables hide nothing, and take more lines instead.
+	Optional []string
 
 	rows [][]any
 }
@@ -37,13 +41,26 @@ func (a *App) Print(value any, t *Table) error {
 	if !a.printsForPeople() {
 		return t.writeFields(a.Stdout)
 	}
-	return t.write(a.Stdout, a.widthUpTo(t.WidthMax))
+
+	text, whole := t.format(a.widthUpTo(t.WidthMax))
+	if _, err := io.WriteString(a.Stdout, text); err != nil {
+		return err
+	}
+
+	if !whole && len(t.rows) > 0 {
+		a.Infof("(--wide shows more)")
+	}
+	return nil
 }
 
 func (a *App) printsForPeople() bool { return IsTerminal(a.Stdout) || a.Flags.Output == "table" }
 
 // widthUpTo returns the width of standard output, but at most limit. For both, 0 means any width.
 func (a *App) widthUpTo(limit int) int {
+	if a.Flags.Wide {
+		return 0
+	}
+
 	columns := width(a.Stdout)
 	if columns == 0 || limit == 0 {
 		return max(columns, limit)
@@ -80,35 +97,40 @@ func (t *Table) writeFields(w io.Writer) error {
 
 // Widths in a table.
 const (
-	columnGap = 2
-	wrapMin   = 40 // the last column is wrapped if it has this much room
+	columnGap    = 2
+	wrapMin      = 40 // the last column is wrapped if it has this much room
+	shortenedMin = 12 // a list shortens no cell to less
 )
 
-// write prints the table for people. A width of 0 means that any width fits.
-func (t *Table) write(w io.Writer, width int) error {
-	var rows [][]string
-	if len(t.Head) > 0 {
-		rows = append(rows, t.Head)
+// format returns the table for people, and whether that shows all of it. A width of 0 means that any width fits.
+func (t *Table) format(width int) (text string, whole bool) {
+	if width > 0 && len(t.Optional) > 0 {
+		rows, whole := t.fitList(width)
+		return align(rows, 0), whole
 	}
 
-	for _, r := range t.rows {
-		rows = append(rows, printable(r))
-	}
-
-	text := align(rows, width)
+	text = align(t.printableRows(), width)
 	if width > 0 && len(t.Head) > 0 && widest(text) > width {
 		text = align(t.vertical(), width)
 	}
-
-	_, err := io.WriteString(w, text)
-	return err
+	return text, true
 }
 
-// Lines returns the table in aligned columns, however wide they are.
-func (t *Table) Lines() []string {
-	var text strings.Builder
-	_ = t.write(&text, 0)
-	return strings.Split(strings.TrimSuffix(text.String(), "\n"), "\n")
+// printableRows returns the header, if there is one, and the rows.
+func (t *Table) printableRows() (rows [][]string) {
+	if len(t.Head) > 0 {
+		rows = append(rows, t.Head)
+	}
+	for _, r := range t.rows {
+		rows = append(rows, printable(r))
+	}
+	return rows
+}
+
+// Lines returns the table as a terminal of the given width shows it. 0 means any width.
+func (t *Table) Lines(width int) []string {
+	text, _ := t.format(width)
+	return strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 }
 
 // vertical returns the layout for narrow terminals: each cell gets a line with its column's title, and an empty line

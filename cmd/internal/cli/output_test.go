@@ -17,9 +17,8 @@ func TestTableFits(t *testing.T) {
 		"NODE       node-2\nDISK_FREE  12 B\nERROR      no answer\\a\n"
 
 	for width, want := range map[int]string{0: wide, 30: wide, 29: long} {
-		var out strings.Builder
-		if err := table.write(&out, width); err != nil || out.String() != want {
-			t.Errorf("%d columns: %v\n%s", width, err, out.String())
+		if got, _ := table.format(width); got != want {
+			t.Errorf("%d columns:\n%s", width, got)
 		}
 	}
 
@@ -43,8 +42,26 @@ func TestTableWrapsSentences(t *testing.T) {
 	table := &Table{Head: []string{"CHECK", "FINDING"}}
 	table.Add("tls", "the broker does not trust the CA that issued your certificate")
 	want := "CHECK  FINDING\ntls    the broker does not trust the CA that\n       issued your certificate\n"
-	var out strings.Builder
-	if err := table.write(&out, 50); err != nil || out.String() != want {
-		t.Errorf("%v\n%s", err, out.String())
+	if got, _ := table.format(50); got != want {
+		t.Error(got)
+	}
+}
+
+func TestListLeavesOutColumnsBeforeItShortensCells(t *testing.T) {
+	list := &Table{Head: []string{"NAME", "BY", "AT", "REASON"}, Optional: []string{"AT", "BY"}}
+	list.Add("orders.europe.north", "me", "noon", "the card was declined")
+
+	for width, want := range map[int]string{
+		52: "orders.europe.north  me  noon  the card was declined",
+		51: "orders.europe.north  noon  the card was declined",
+		47: "orders.europe.north  me  the card was declined",
+		42: "orders.europe.north  the card was declined",
+		32: "order…ope.north  the card was d…",
+		1:  "orde…e.north  the card wa…",
+	} {
+		got, whole := list.format(width)
+		if _, row, _ := strings.Cut(got, "\n"); row != want+"\n" || whole != (width == 52) {
+			t.Errorf("%d columns: whole is %v for\n%s", width, whole, got)
+		}
 	}
 }

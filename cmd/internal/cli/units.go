@@ -3,6 +3,7 @@ package cli
 import (
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -53,4 +54,13 @@ func (r *Ranges) String() string {
 	}
 
 	return b.String()
+}
+
+// ParseTime reads the value of a flag for a point in time.
+func ParseTime(flag, text string, direction units.Direction) (time.Time, error) {
+	t, err := units.ParseTime(text, time.Now(), direction)
+	if err != nil {
+		return t, UsageError("%s %q: %w", flag, text, err)
+	}
+	return t, nil
 }

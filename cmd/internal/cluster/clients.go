@@ -55,8 +55,11 @@ func showClients(a *cli.App, list []client.Connection, traffic []client.Identity
 	// Appending to empty slices makes the JSON have [] instead of null.
 	out := clientsJSON{append([]client.Connection{}, list...), append([]client.IdentityTraffic{}, traffic...),
 		append([]string{}, silent...)}
-	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES", "PUBLISH/S",
-		"READ/S"}}
+	t := &cli.Table{
+		Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES", "PUBLISH/S",
+			"READ/S"},
+		Optional: []string{"NODE", "PUBLISH/S", "READ/S", "EXPIRES", "VERSION", "KEY_EXCHANGE"},
+	}
 	byIdentity := map[string]client.IdentityTraffic{}
 	for _, rates := range traffic {
 		byIdentity[rates.Identity] = rates

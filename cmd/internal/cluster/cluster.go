@@ -113,7 +113,10 @@ func tierLines(s *protocol.TierSummary) []string {
 }
 
 func membersTable(c *client.ClusterInfo) *cli.Table {
-	t := &cli.Table{Head: []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"}}
+	t := &cli.Table{
+		Head:     []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"},
+		Optional: []string{"CLIENT", "CHANGED", "DISK"},
+	}
 	for _, m := range c.Members {
 		t.Add(m.ID, m.Role, m.Voter, cli.OrDash(m.Peer), cli.OrDash(m.Client), cli.OrDash(m.Disk),
 			cli.FormatTime(m.Changed))

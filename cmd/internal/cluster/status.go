@@ -16,7 +16,7 @@ const (
 )
 
 func newClusterStatus(a *cli.App) *cobra.Command {
-	var check, wide bool
+	var check bool
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether all is well, and the state of each node",
@@ -29,7 +29,8 @@ LAG is the number of raft entries that a node is behind the leader, and BEHIND_M
 last entry that it has applied to the newest one. CLOCK_MS is how far its clock is ahead of log time,
 the time on which a majority of the nodes agrees.
 
---wide has more columns. TO_FETCH is the size of the segments that a node must fetch to catch up.
+--wide has more columns, and sends the verdict and the problems to standard error.
+TO_FETCH is the size of the segments that a node must fetch to catch up.
 CLUSTER_VERSION decides which formats it writes; see 'waxwing cluster finalize-upgrade --help'.
 
 With an archive, a last line on standard error says up to which entry it can restore, how long
@@ -43,7 +44,7 @@ Exit code 7 means that the connected node knows no leader. The table is printed 
 			var problems []string
 			err := printCluster(c.Context(), a, func(info *client.ClusterInfo) error {
 				problems = clusterProblems(info)
-				return printStatus(a, info, problems, wide)
+				return printStatus(a, info, problems)
 			})
 
 			if err == nil && check && len(problems) > 0 {
@@ -54,12 +55,11 @@ Exit code 7 means that the connected node knows no leader. The table is printed 
 	}
 
 	c.Flags().BoolVar(&check, "check", false, "exit with code 1 unless all is well")
-	c.Flags().BoolVar(&wide, "wide", false, "show all columns; the verdict and the problems go to standard error")
 	return c
 }
 
 // printStatus prints the verdict, the table of nodes, and the problems.
-func printStatus(a *cli.App, info *client.ClusterInfo, problems []string, wide bool) error {
+func printStatus(a *cli.App, info *client.ClusterInfo, problems []string) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(struct {
 			OK       bool     `json:"ok"`
@@ -69,7 +69,7 @@ func printStatus(a *cli.App, info *client.ClusterInfo, problems []string, wide b
 	}
 
 	table, out := shortTable(info), a.Stdout
-	if wide {
+	if a.Flags.Wide {
 		table, out = statusTable(info), a.Stderr
 	}
 
@@ -97,8 +97,11 @@ func printStatus(a *cli.App, info *client.ClusterInfo, problems []string, wide b
 
 // shortTable has the figures that an operator needs every day.
 func shortTable(info *client.ClusterInfo) *cli.Table {
-	t := &cli.Table{WidthMax: statusColumns,
-		Head: []string{"NODE", "ROLE", "LAG", "BEHIND_MS", "CLOCK_MS", "CERT_UNTIL", "DISK_FREE", "VERSION"}}
+	t := &cli.Table{
+		WidthMax: statusColumns,
+		Head:     []string{"NODE", "ROLE", "LAG", "BEHIND_MS", "CLOCK_MS", "CERT_UNTIL", "DISK_FREE", "VERSION"},
+		Optional: []string{"CERT_UNTIL", "DISK_FREE", "VERSION", "BEHIND_MS", "CLOCK_MS"},
+	}
 
 	for _, m := range info.Members {
 		var behind any = m.BehindMs

@@ -59,7 +59,7 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 
 		var out strings.Builder
 		a := &cli.App{Stdout: &out, Flags: cli.GlobalFlags{Output: "table"}}
-		if err := printStatus(a, info, clusterProblems(info), false); err != nil {
+		if err := printStatus(a, info, clusterProblems(info)); err != nil {
 			t.Fatal(err)
 		}
 

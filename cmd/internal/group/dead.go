@@ -129,8 +129,11 @@ func newDeadList(a *cli.App) *cobra.Command {
 			}
 			f.noteHidden(a)
 
-			t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
-				"PUBLISHER", "DEAD LETTER"}}
+			t := &cli.Table{
+				Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
+					"PUBLISHER", "DEAD LETTER"},
+				Optional: []string{"ATTEMPTS", "DIED", "PUBLISHER", "DEAD LETTER"},
+			}
 			for _, r := range rows {
 				t.Add(r.Topic, r.Partition, r.Offset, r.Attempts, cli.FormatTime(r.Died), r.Reason, r.Publisher,
 					cli.OrDash(r.DeadLetterTopic))

@@ -74,8 +74,11 @@ func newGroupList(a *cli.App) *cobra.Command {
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			groups := []client.GroupInfo{}
-			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND", "LAG", "AGE", "MEMBERS",
-				"DEAD"}}
+			t := &cli.Table{
+				Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND", "LAG", "AGE", "MEMBERS",
+					"DEAD"},
+				Optional: []string{"PAUSED", "TOPICS", "KIND", "ACK WAIT"},
+			}
 			for info, err := range c.Groups().ListWithLag(ctx) {
 				if err != nil {
 					return err
@@ -142,8 +145,11 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 }
 
 func showGroup(a *cli.App, info *client.GroupInfo) error {
-	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
-		"LOST", "EXPIRED", "FILTERED", "REMOVED"}}
+	t := &cli.Table{
+		Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
+			"LOST", "EXPIRED", "FILTERED", "REMOVED"},
+		Optional: []string{"ACK FLOOR", "END", "EXPIRED", "REMOVED", "FILTERED"},
+	}
 	for _, p := range info.Positions {
 		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost,
 			p.Expired, p.Filtered, p.Removed)

@@ -10,7 +10,10 @@ import (
 
 // showKafkaGroup prints the committed offsets and the members of a Kafka group as text.
 func showKafkaGroup(a *cli.App, info *client.GroupInfo) error {
-	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG"}}
+	t := &cli.Table{
+		Head:     []string{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG"},
+		Optional: []string{"END"},
+	}
 	for _, p := range info.Positions {
 		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending)
 	}

@@ -93,7 +93,10 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 }
 
 func showMoves(a *cli.App, moves []client.ResetMove) error {
-	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "FROM", "TO", "AGAIN", "SKIPPED"}}
+	t := &cli.Table{
+		Head:     []string{"TOPIC", "PARTITION", "FROM", "TO", "AGAIN", "SKIPPED"},
+		Optional: []string{"FROM"},
+	}
 	for _, r := range moves {
 		t.Add(r.Topic, r.Partition, r.From, r.To, r.Again, r.Skipped)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/time/rate"
@@ -15,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // pubOptions are the flags of pub.
@@ -162,13 +164,23 @@ func (o *pubOptions) record() (client.Record, error) {
 	}
 
 	if o.eventTime != "" {
-		t, err := recordjson.ParseEventTime(o.eventTime)
+		t, err := parseEventTime(o.eventTime)
 		if err != nil {
-			return r, cli.UsageError("%w", err)
+			return r, err
 		}
 		r.EventTime = t
 	}
 	return r, nil
+}
+
+// parseEventTime reads what the field event_time of JSON can have, or what any flag for a time takes.
+func parseEventTime(text string) (time.Time, error) {
+	if t, err := recordjson.ParseEventTime(text); err == nil {
+		return t, nil
+	}
+
+	t, err := cli.ParseTime("--event-time", text, units.Past)
+	return batch.EventTime(t.UnixMilli()), err
 }
 
 // publish publishes the input and reports the outcome of every record.

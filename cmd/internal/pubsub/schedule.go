@@ -32,11 +32,13 @@ func (o *pubOptions) when() (client.When, error) {
 		return client.Delay(d), nil
 	}
 
-	t, err := time.Parse(time.RFC3339Nano, o.at)
-	if err != nil {
-		return client.When{}, cli.UsageError("pub: --at %q: give a time such as 2026-12-24T18:00:00Z", o.at)
+	// The broker counts a distance by its own clock, as it does for --delay.
+	if d, err := units.ParseDistance(o.at, units.Future); err == nil {
+		return client.Delay(max(d, 0)), nil
 	}
-	return client.DueAt(t), nil
+
+	t, err := cli.ParseTime("--at", o.at, units.Future)
+	return client.DueAt(t), err
 }
 
 // publishScheduled schedules the records one by one. It stops at the first failure, and the earlier records stay
@@ -87,7 +89,10 @@ func newScheduleList(a *cli.App) *cobra.Command {
 delivered when it was due, HELD shows the reason. The broker retries.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list := []client.Scheduled{}
-			t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
+			t := &cli.Table{
+				Head:     []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"},
+				Optional: []string{"HELD", "PUBLISHER"},
+			}
 			for s, err := range c.Schedules(ctx, client.SchedulesOptions{All: all}) {
 				if err != nil {
 					return err

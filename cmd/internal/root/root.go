@@ -78,7 +78,7 @@ Exit codes:
 		RunE: cli.HelpOrUnknown,
 	}
 
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.UsageError("%w", err) })
+	root.SetFlagErrorFunc(cli.FlagError)
 	a.AddFlags(root)
 
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Publish and subscribe:"}, &cobra.Group{ID: "admin",

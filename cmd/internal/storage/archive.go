@@ -21,8 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/owner"
-	"github.com/waxwing-mq/waxwing/internal/position"
-	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // NewArchiveCommand returns waxwing archive.
@@ -59,15 +58,10 @@ func (f *archiveFlags) addEntry(c *cobra.Command) {
 		"accept objects in spite of the revocation of this `key`, serial or identity; repeatable")
 }
 
-// parseTime reads a time or an age, and returns unix ms.
-func parseTime(flag, text string) (int64, error) {
-	switch kind, ms, err := position.Parse(text); {
-	case err == nil && kind == protocol.StartTime:
-		return ms, nil
-	case err == nil && kind == protocol.StartAgo:
-		return time.Now().UnixMilli() - ms, nil
-	}
-	return 0, cli.UsageError("%s %q: use a time such as 2026-11-24T10:00:00Z, or an age such as -1h", flag, text)
+// parsePastMs reads the value of a flag for a time in the past, and returns unix ms.
+func parsePastMs(flag, text string) (int64, error) {
+	t, err := cli.ParseTime(flag, text, units.Past)
+	return t.UnixMilli(), err
 }
 
 // catalogs returns a catalog for each cluster with an archive at url, or only for that of --cluster. It fails if there
@@ -110,7 +104,7 @@ func (f *archiveFlags) catalog(c *cobra.Command, a *cli.App, url string) (*archi
 	chosen := slices.IndexFunc(list, func(c *archive.Catalog) bool { return len(list) == 1 || c.Cluster == f.preferred })
 	if chosen < 0 {
 		return nil, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
-			strings.Join(clusterTable(list).Lines(), "\n"))
+			strings.Join(clusterTable(list).Lines(0), "\n"))
 	}
 
 	// A cluster has several histories if a copy of a data folder has written to the same archive.
@@ -128,7 +122,7 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 	case before && f.before == 0:
 		err = cli.UsageError("--before 0: the first entry has the index 1")
 	case at:
-		atMs, err = parseTime("--at", f.at)
+		atMs, err = parsePastMs("--at", f.at)
 	}
 
 	if err != nil {

@@ -90,7 +90,10 @@ func addChanges(ctx context.Context, a *cli.App, j *archiveJSON, c *archive.Cata
 
 // clusterTable has a row for each archive.
 func clusterTable(list []*archive.Catalog) *cli.Table {
-	t := &cli.Table{Head: []string{"CLUSTER", "FROM", "TO", "GAPS"}}
+	t := &cli.Table{
+		Head:     []string{"CLUSTER", "FROM", "TO", "GAPS"},
+		Optional: []string{"FROM"},
+	}
 	for _, c := range list {
 		if j := describeArchive(c); len(j.Periods) == 0 {
 			t.Add(j.Cluster, "-", "-", "-")
@@ -103,7 +106,10 @@ func clusterTable(list []*archive.Catalog) *cli.Table {
 
 // eventTable has the periods, gaps and changes of one archive, in the order of the log.
 func eventTable(j *archiveJSON) *cli.Table {
-	t := &cli.Table{Head: []string{"INDEX", "TIME", "EVENT", "TARGET", "BY"}}
+	t := &cli.Table{
+		Head:     []string{"INDEX", "TIME", "EVENT", "TARGET", "BY"},
+		Optional: []string{"BY"},
+	}
 	for i, p := range j.Periods {
 		t.Add(p.First, p.From, "restorable from here", "-", "-")
 		for _, c := range p.Changes {
@@ -136,7 +142,7 @@ clusters, it lists those instead; choose one with --cluster.`,
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			var sinceMs int64
 			if since != "" {
-				if sinceMs, err = parseTime("--since", since); err != nil {
+				if sinceMs, err = parsePastMs("--since", since); err != nil {
 					return err
 				}
 			}

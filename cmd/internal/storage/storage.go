@@ -93,7 +93,10 @@ func describeKey(k *client.KeyInfo) string {
 }
 
 func segmentTable(list []client.SegmentInfo) *cli.Table {
-	t := &cli.Table{Head: segmentHead}
+	t := &cli.Table{
+		Head:     segmentHead,
+		Optional: []string{"RECORDS", "DISK", "ENTRIES", "CHECKED", "BYTES", "PARTITIONS", "BATCHES", "DIGEST"},
+	}
 	for i := range list {
 		t.Add(segmentCells(&list[i])...)
 	}

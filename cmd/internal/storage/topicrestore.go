@@ -243,7 +243,7 @@ func withRestoreAdvice(err error) error {
 			}
 			t.Add(removal.Index, cli.FormatTime(removal.Time), cli.OrDash(removal.By), records)
 		}
-		return cli.UsageError("%w:\n%s", err, strings.Join(t.Lines(), "\n"))
+		return cli.UsageError("%w:\n%s", err, strings.Join(t.Lines(0), "\n"))
 	case errors.Is(err, recovery.ErrNoTopic):
 		return &cli.ExitError{Code: cli.ExitNotFound, Err: err}
 	case errors.Is(err, recovery.ErrNeedsBucket):

@@ -74,7 +74,7 @@ func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Dura
 		case a.Flags.Output == "json":
 			err = a.PrintJSON(v)
 		default:
-			_, err = io.WriteString(a.Stdout, strings.Join(v.lines(0), "\n")+"\n\n")
+			_, err = io.WriteString(a.Stdout, strings.Join(v.lines(0, 0), "\n")+"\n\n")
 		}
 
 		// A count of 0 wraps around here, and so never runs out.
@@ -130,15 +130,17 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 // screen returns what replaces the content of a terminal. It overwrites each line, so nothing flickers.
 func (v *view) screen(width, height int) string {
 	const home, clearLine, clearRest = "\x1b[H", "\x1b[K", "\x1b[J"
+	width = cmp.Or(width, 80) - 1
+
 	var text strings.Builder
-	for _, line := range v.lines(cmp.Or(height, 24) - 1) {
-		fmt.Fprintf(&text, "%.*s%s\n", cmp.Or(width, 80)-1, line, clearLine)
+	for _, line := range v.lines(width, cmp.Or(height, 24)-1) {
+		fmt.Fprintf(&text, "%.*s%s\n", width, line, clearLine)
 	}
 	return home + text.String() + clearRest
 }
 
-// lines formats the view in about height lines, or in full if height is 0.
-func (v *view) lines(height int) []string {
+// lines formats the view in about height lines of the given width. For both, 0 means no limit.
+func (v *view) lines(width, height int) []string {
 	const frameLines = 7 // the title, and an empty line and a heading for each table
 
 	// All tables share one limit of rows, which is lowered until they fit. So short tables leave their room to the others.
@@ -148,19 +150,28 @@ func (v *view) lines(height int) []string {
 		rowsMax--
 	}
 
-	topics := &cli.Table{Head: []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "TIERED", "RECORDS"}}
+	topics := &cli.Table{
+		Head:     []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "TIERED", "RECORDS"},
+		Optional: []string{"STORED", "RECORDS", "TIERED"},
+	}
 	for _, t := range v.Topics[:min(len(v.Topics), rowsMax)] {
 		topics.Add(t.Name, cli.Bytes(t.BytesPerSecond), fmt.Sprintf("%.1f", t.RecordsPerSecond), cli.Bytes(t.Bytes),
 			cli.Bytes(t.TieredBytes), t.Records)
 	}
 
-	identities := &cli.Table{Head: []string{"IDENTITY", "PUBLISH/S", "READ/S", "CONNS", "THROTTLED"}}
+	identities := &cli.Table{
+		Head:     []string{"IDENTITY", "PUBLISH/S", "READ/S", "CONNS", "THROTTLED"},
+		Optional: []string{"CONNS"},
+	}
 	for _, t := range v.Traffic[:min(len(v.Traffic), rowsMax)] {
 		identities.Add(t.Identity, cli.Bytes(t.Publish.BytesPerSecond), cli.Bytes(t.Read.BytesPerSecond), t.Connections,
 			cli.YesNo(t.Publish.Throttled || t.Read.Throttled))
 	}
 
-	groups := &cli.Table{Head: []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD"}}
+	groups := &cli.Table{
+		Head:     []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD"},
+		Optional: []string{"AGE"},
+	}
 	for _, g := range v.Groups[:min(len(v.Groups), rowsMax)] {
 		groups.Add(append([]any{g.Name}, group.LagCells(&g)...)...)
 	}
@@ -169,7 +180,7 @@ func (v *view) lines(height int) []string {
 		len(v.Traffic), len(v.Groups), cli.Printable(v.note))
 	lines := []string{strings.TrimSpace(title)}
 	for _, t := range []*cli.Table{topics, identities, groups} {
-		lines = append(append(lines, ""), t.Lines()...)
+		lines = append(append(lines, ""), t.Lines(width)...)
 	}
 	return lines
 }

@@ -92,8 +92,11 @@ func newTopicList(a *cli.App) *cobra.Command {
 			}
 
 			topics := []client.TopicInfo{}
-			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
-				"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S", "PROTECTED"}}
+			t := &cli.Table{
+				Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
+					"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S", "PROTECTED"},
+				Optional: []string{"STORED", "IN/S", "MAX AGE", "TIERED", "PROTECTED", "MAX BYTES IN ALL", "MAX RECORDS IN ALL"},
+			}
 			for info, err := range topicsAs(c, local).List(ctx, pattern) {
 				if err != nil {
 					return err

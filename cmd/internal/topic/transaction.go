@@ -24,7 +24,10 @@ func newTransactionList(a *cli.App) *cobra.Command {
 Those of other identities need the right 'observe' or 'admin'.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list := []client.TransactionInfo{}
-			t := &cli.Table{Head: []string{"ID", "IDENTITY", "BEGAN", "DEADLINE", "PARTITIONS", "TOPICS"}}
+			t := &cli.Table{
+				Head:     []string{"ID", "IDENTITY", "BEGAN", "DEADLINE", "PARTITIONS", "TOPICS"},
+				Optional: []string{"BEGAN", "TOPICS", "DEADLINE", "PARTITIONS"},
+			}
 			for info, err := range c.Transactions(ctx, name) {
 				if err != nil {
 					return err

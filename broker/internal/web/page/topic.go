@@ -212,11 +212,12 @@ func (p *topicPage) start(req *pageRequest, reader *topicReader, partitions []pr
 	return slices.Repeat([]int64{int64(offset)}, len(partitions)), nil
 }
 
+// parseTime reads what the flags of the command line take, and times as the page shows them: in UTC, without a zone.
 func parseTime(text string) (time.Time, error) {
-	if ago, err := units.ParseDuration(strings.TrimPrefix(text, "-")); err == nil {
-		return time.Now().Add(-ago), nil
+	if at, err := units.ParseTime(text, time.Now(), units.Past); err == nil {
+		return at, nil
 	}
-	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+	for _, layout := range []string{time.DateTime, "2006-01-02 15:04"} {
 		if at, err := time.Parse(layout, text); err == nil {
 			return at, nil
 		}
