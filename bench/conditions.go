@@ -67,7 +67,7 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 	}
 
 	if o.Messages > 0 {
-		cond.Measured = fmt.Sprintf("%d messages", o.Messages)
+		cond.Measured = fmt.Sprintf("%d records", o.Messages)
 	}
 
 	content := string(o.Payload)
@@ -84,7 +84,7 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 
 	cond.Loop = "closed: the next record is sent when the window has room"
 	if o.openLoop() {
-		cond.Loop = fmt.Sprintf("open: %g records a second, latency from when each was due", o.Rate)
+		cond.Loop = fmt.Sprintf("open: %g records per second; latency counts from when a record was due", o.Rate)
 	}
 
 	if c == nil {
@@ -127,11 +127,11 @@ func (c *Conditions) readDurability(ctx context.Context, admin *client.Client) e
 	info, err := admin.Cluster().Status(ctx)
 	switch {
 	case errors.Is(err, client.ErrDenied):
-		c.Durability = "fsynced on a majority before it is acknowledged; how many nodes there are this identity may not " +
-			"ask (right observe)"
+		c.Durability = "fsynced on a majority before it is acknowledged; the number of nodes is unknown, " +
+			"because this identity lacks the right observe"
 		return nil
 	case err != nil:
-		return fmt.Errorf("ask how many nodes there are: %w", err)
+		return fmt.Errorf("count the nodes: %w", err)
 	}
 
 	for _, m := range info.Members {
@@ -141,7 +141,7 @@ func (c *Conditions) readDurability(ctx context.Context, admin *client.Client) e
 	}
 
 	c.Nodes = max(c.Nodes, 1)
-	c.Durability = fmt.Sprintf("fsynced on %d of %d before it is acknowledged", c.Nodes/2+1, c.Nodes)
+	c.Durability = fmt.Sprintf("fsynced on %d of %d nodes before it is acknowledged", c.Nodes/2+1, c.Nodes)
 	return nil
 }
 
@@ -229,7 +229,7 @@ func (c *Conditions) lines() [][2]string {
 		audience = fmt.Sprintf("members of one group %d, each with up to %d records", c.Members, c.Hold)
 	}
 
-	window := fmt.Sprintf("%d records a connection", c.Window)
+	window := fmt.Sprintf("%d unacknowledged records per connection", c.Window)
 	if c.Batch > 0 {
 		window += fmt.Sprintf(", batches up to %d B", c.Batch)
 	}
@@ -237,7 +237,7 @@ func (c *Conditions) lines() [][2]string {
 	lines := [][2]string{
 		{"target", c.Target + ", broker " + c.Broker + ", measured by commit " + c.Commit},
 		{"durability", c.Durability},
-		{"machine", fmt.Sprintf("%d cores (%s), %s, %s, load before %s; %s", c.Cores, c.CPU, c.Kernel, c.Go, c.Load,
+		{"machine", fmt.Sprintf("%d cores (%s), %s, %s, load average at the start %s; %s", c.Cores, c.CPU, c.Kernel, c.Go, c.Load,
 			where)},
 		{"TLS", fmt.Sprintf("%s, %s, %s, mutual", c.TLS, c.Cipher, c.Group)},
 		{"payload", fmt.Sprintf("%s, seed %d", c.Payload, c.Seed)},

@@ -121,7 +121,7 @@ func (c *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}, CappedBy: c.limits.list()}
 	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(len(c.clients))},
 		Figure{"open rate", "connections/s", float64(len(c.clients)) / took.Seconds()})
-	row.Figures = append(row.Figures, latencyFigures("welcomed after", h)...)
+	row.Figures = append(row.Figures, latencyFigures("time to connect", h)...)
 	if withMemory {
 		row.Figures = append(row.Figures, memoryFigures(opened, samples)...)
 	}
@@ -229,8 +229,8 @@ func (c *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
 // figures to the run.
 func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *Node, run *RunResult) error {
 	// First measure the probe's latency without a storm, for comparison.
-	c.o.progress("publishing, nobody is killed")
-	quiet, err := c.withProbe(ctx, run, "publish of others before", func() error {
+	c.o.progress("measuring publish latency before the kill")
+	quiet, err := c.withProbe(ctx, run, "publish before the kill", func() error {
 		tick.Pause(interrupted, c.o.Duration)
 		return nil
 	})
@@ -240,7 +240,7 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 
 	affected := c.connectedTo(victim.Addr)
 	resumed := 0 // how many clients have resumed their TLS session
-	during, err := c.withProbe(ctx, run, "publish of others during", func() (err error) {
+	during, err := c.withProbe(ctx, run, "publish during reconnects", func() (err error) {
 		c.o.progress("killing %s, which has %d connections", victim.ID, len(affected))
 		killed := time.Now()
 		victim.Kill()
@@ -261,7 +261,7 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 	h := c.recorder.take()
 	row := Row{Name: "storm", histograms: map[string]*hdrhistogram.Histogram{"storm": h}}
 	row.Figures = append(row.Figures, Figure{"clients of the killed node", "connections", float64(len(affected))})
-	row.Figures = append(row.Figures, latencyFigures("back after", h)...)
+	row.Figures = append(row.Figures, latencyFigures("time to reconnect", h)...)
 	row.Figures = append(row.Figures, Figure{"share resumed, client", "of 1", ratio(resumed, len(affected))})
 	row.Figures = append(row.Figures, quiet...)
 	row.Figures = append(row.Figures, during...)
@@ -321,7 +321,7 @@ func (c *idleClients) awaitReconnects(interrupted context.Context, list []*idleC
 		case <-interrupted.Done():
 			return resumed, context.Cause(interrupted)
 		case <-timeout:
-			return resumed, fmt.Errorf("after %v not all clients of the killed node are back", c.o.ReadTimeout)
+			return resumed, fmt.Errorf("some clients of the killed node did not reconnect within %v", c.o.ReadTimeout)
 		}
 	}
 

@@ -29,7 +29,7 @@ func startMeter(ctx context.Context, t *Target) (*meter, error) {
 	for _, n := range t.Nodes {
 		u, err := n.Usage(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("read what node %s uses: %w", n.ID, err)
+			return nil, fmt.Errorf("read CPU and memory use of node %s: %w", n.ID, err)
 		}
 		m.nodes = append(m.nodes, u)
 	}
@@ -52,7 +52,7 @@ func (m *meter) stop(ctx context.Context) (phaseCost, error) {
 	for i, n := range m.target.Nodes {
 		u, err := n.Usage(ctx)
 		if err != nil {
-			return s, fmt.Errorf("read what node %s uses: %w", n.ID, err)
+			return s, fmt.Errorf("read CPU and memory use of node %s: %w", n.ID, err)
 		}
 		s.server += u.CPU - m.nodes[i].CPU
 		s.memory += max(u.Peak, u.Resident)

@@ -82,7 +82,7 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 
 	// If the bench has started the brokers itself (Own), there is no operator to ask.
 	if victim == nil && j.target.Own {
-		return nil, errors.New("failover: there is nobody to take over; use --against dev3, or a context of several nodes")
+		return nil, errors.New("a failover needs several nodes; use --against dev3, or the context of a cluster")
 	}
 
 	killed := make(chan struct{})
@@ -104,7 +104,7 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 			return nil, err
 		}
 		if current == leader {
-			return nil, fmt.Errorf("failover: node %s is still the leader, so nothing was measured; kill it within "+
+			return nil, fmt.Errorf("node %s is still the leader, so nothing was measured; kill it within "+
 				"--duration", leader)
 		}
 	}
@@ -152,8 +152,8 @@ func (j *job) failoverRow(h *hdrhistogram.Histogram, took time.Duration) Row {
 	row.Figures = append(row.Figures,
 		Figure{"published", "messages", float64(h.TotalCount())},
 		Figure{"publish rate", "messages/s", float64(h.TotalCount()) / took.Seconds()},
-		Figure{"without acknowledgement, most", "ms", millis(int64(most))},
-		Figure{"without acknowledgement, least", "ms", millis(int64(least))})
+		Figure{"pause, slowest publisher", "ms", millis(int64(most))},
+		Figure{"pause, fastest publisher", "ms", millis(int64(least))})
 	row.Figures = append(row.Figures, latencyFigures("publish", h)...)
 	return row
 }
@@ -162,7 +162,7 @@ func (j *job) failoverRow(h *hdrhistogram.Histogram, took time.Duration) Row {
 func (j *job) leader(ctx context.Context) (string, error) {
 	info, err := j.admin.Cluster().Status(ctx)
 	if err != nil {
-		return "", fmt.Errorf("ask who leads: %w", err)
+		return "", fmt.Errorf("find the leader: %w", err)
 	}
 	return info.Leader, nil
 }

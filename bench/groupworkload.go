@@ -36,7 +36,7 @@ func (j *job) newGroupWorkload(ctx context.Context, latencies *recorder) (*group
 	w.stop = w.closeMembers
 
 	if err := j.broker.CreateGroup(ctx, w.group); err != nil {
-		return nil, fmt.Errorf("make group %s: %w", w.group, err)
+		return nil, fmt.Errorf("create group %s: %w", w.group, err)
 	}
 	j.groups = append(j.groups, w.group)
 	return w, nil
@@ -178,7 +178,7 @@ func (w *groupWorkload) verify(ctx context.Context, published []uint64) (v Verif
 // pause pauses or resumes the group, and returns how many records nobody has acknowledged.
 func (w *groupWorkload) pause(ctx context.Context, paused bool) (unsettled uint64, err error) {
 	if unsettled, err = w.run.broker.Pause(ctx, w.group, paused); err != nil {
-		return 0, fmt.Errorf("pause group %s, or let it go on: %w", w.group, err)
+		return 0, fmt.Errorf("pause or resume group %s: %w", w.group, err)
 	}
 	return unsettled, nil
 }

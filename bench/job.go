@@ -71,7 +71,7 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 		name := fmt.Sprint(prefix, i)
 		if _, err := j.admin.Topics().Create(interrupted, name,
 			client.TopicSpec{Partitions: uint32(o.Partitions)}); err != nil {
-			return nil, fmt.Errorf("make topic %s: %w", name, err)
+			return nil, fmt.Errorf("create topic %s: %w", name, err)
 		}
 		j.topics = append(j.topics, name)
 	}

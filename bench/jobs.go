@@ -135,7 +135,7 @@ func (r *jobsRun) publish(ctx context.Context, from int) error {
 func (r *jobsRun) work(ctx context.Context, workers []Conn) (time.Duration, error) {
 	group := fmt.Sprintf("%s%016x.group%d", topicPrefix, r.run, len(r.groups))
 	if err := r.broker.CreateGroup(ctx, group); err != nil {
-		return 0, fmt.Errorf("make group %s: %w", group, err)
+		return 0, fmt.Errorf("create group %s: %w", group, err)
 	}
 	r.groups = append(r.groups, group)
 

@@ -124,8 +124,8 @@ func (o *Options) Check() error {
 	}
 
 	need(o.Messages > 0 || o.Duration > 0, "duration %v: give --duration above zero, or --msgs", o.Duration)
-	need(o.Warmup >= 0, "warm-up %v: it cannot be below zero", o.Warmup)
-	need(o.Size >= stampBytes && o.Size <= payloadBytesMax, "size %d: use %d (number and checksum of a payload) to %d",
+	need(o.Warmup >= 0, "warmup %v: use 0s or more", o.Warmup)
+	need(o.Size >= stampBytes && o.Size <= payloadBytesMax, "size %d: use %d to %d bytes",
 		o.Size, stampBytes, payloadBytesMax)
 	need(slices.Contains(contents, o.Payload), "payload %q: use random, json or logs", o.Payload)
 	need(o.Conns >= 1 && o.Conns <= connsMax, "conns %d: use 1 to %d", o.Conns, connsMax)
@@ -145,7 +145,7 @@ func (o *Options) Check() error {
 		"topics %d x partitions %d x conns %d: at least 1 each, at most 4096 partitions and %d in all", o.Topics,
 		o.Partitions, o.Conns, streamsMax)
 
-	need(o.Scenario != Handshake || len(o.Kex) > 0 && len(o.Reuse) > 0, "kex, reuse: name one of each at least")
+	need(o.Scenario != Handshake || len(o.Kex) > 0 && len(o.Reuse) > 0, "kex, reuse: give at least one value for each")
 	need(o.Runs >= 1 && o.Runs <= runsMax, "runs %d: use 1 to %d", o.Runs, runsMax)
 	return errors.Join(problems...)
 }

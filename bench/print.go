@@ -52,7 +52,7 @@ func (r *Result) WriteTable(w io.Writer) error {
 
 // handshakeColumns are the figures of the handshake table and their column titles.
 var handshakeColumns = [][2]string{
-	{"message rate", "msgs/s"}, {"handshake rate", "shakes/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
+	{"message rate", "records/s"}, {"handshake rate", "handshakes/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
 	{"latency p99.9", "p99.9 ms"}, {roundTrips, "trips"},
 	{"client CPU", "client us"}, {"server CPU", "server us"}, {"CPU of client and server", "both us"},
 	{"bytes sent", "B up"}, {"bytes received", "B down"},
@@ -104,10 +104,10 @@ func (r *Result) verdict() string {
 		v.add(run.Verified)
 	}
 
-	text := fmt.Sprintf("all of %d records came once, in order, unchanged", v.Expected)
+	text := fmt.Sprintf("all %d records came back once, in order and unchanged", v.Expected)
 	if r.Conditions.Hold > 0 { // a group promises neither order nor a single delivery
-		text = fmt.Sprintf("all of %d records came unchanged and were acknowledged; %d deliveries were not the first of "+
-			"their record", v.Expected, v.Redelivered)
+		text = fmt.Sprintf("all %d records came back unchanged and were acknowledged, with %d redeliveries",
+			v.Expected, v.Redelivered)
 	}
 	if v.Expected == 0 {
 		text = "nothing was published"
@@ -117,10 +117,10 @@ func (r *Result) verdict() string {
 	}
 
 	if len(r.Runs) > 1 {
-		text += fmt.Sprintf("; figures are medians of %d runs [least to most]", len(r.Runs))
+		text += fmt.Sprintf("; figures are medians of %d runs", len(r.Runs))
 	}
 	if r.Interrupted {
-		text += "; interrupted: this is what there was until then"
+		text += "; the benchmark was interrupted, so the result is incomplete"
 	}
 	return text
 }
@@ -143,7 +143,7 @@ func (s *spread) bounds() string {
 	if len(s.values) < 2 {
 		return ""
 	}
-	return fmt.Sprintf(" [%s to %s]", number(s.Min), number(s.Max))
+	return fmt.Sprintf(" (runs: %s to %s)", number(s.Min), number(s.Max))
 }
 
 // spreadRow holds the spreads of one row.

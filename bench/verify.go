@@ -49,15 +49,15 @@ func (e *VerificationError) Error() string {
 	for _, f := range []struct {
 		n    uint64
 		what string
-	}{{e.Lost, "lost"}, {e.Duplicated, "doubled"}, {e.Reordered, "out of order"}, {e.Corrupt, "changed"},
-		{e.Unsettled, "not settled"}} {
+	}{{e.Lost, "lost"}, {e.Duplicated, "duplicated"}, {e.Reordered, "out of order"}, {e.Corrupt, "changed"},
+		{e.Unsettled, "not acknowledged by the group"}} {
 		if f.n > 0 {
 			problems = append(problems, fmt.Sprintf("%d %s", f.n, f.what))
 		}
 	}
 
-	return fmt.Sprintf("the records of this run did not come back as they were acknowledged: of %d, %s; its figures "+
-		"are no result", e.Expected, strings.Join(problems, ", "))
+	return fmt.Sprintf("verification of %d records failed (%s), so the figures are invalid",
+		e.Expected, strings.Join(problems, ", "))
 }
 
 // numberRange is a range of record numbers: from <= n < to.

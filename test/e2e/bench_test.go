@@ -201,7 +201,7 @@ func TestBenchContext(t *testing.T) {
 		t.Errorf("the metrics were not read: %+v", r.Runs[0].Rows[0].Figures)
 	}
 	if out := d.must("bench", "pub", "--context", "dev", "--msgs", "10", "--warmup", "0s"); !strings.Contains(out,
-		"all of 11 records came once") {
+		"all 11 records came back once") {
 		t.Errorf("the table says %s", out)
 	}
 
@@ -306,7 +306,7 @@ func TestBenchFailoverContext(t *testing.T) {
 		r.Runs[0].Verified.Err() != nil {
 		t.Fatalf("%v: %s", err, out.String())
 	}
-	if f, ok := r.Runs[0].Rows[0].Get("without acknowledgement, most"); !ok || f.Value <= 0 {
+	if f, ok := r.Runs[0].Rows[0].Get("pause, slowest publisher"); !ok || f.Value <= 0 {
 		t.Errorf("%+v", r.Runs[0].Rows[0])
 	}
 }

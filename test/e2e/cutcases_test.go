@@ -23,7 +23,7 @@ const (
 	showGroupJSON  = "group show $N -o json"
 	newIdentity    = "spiffe://site.example/client/$N"
 	briefly        = " --msgs 2 --warmup 0s"
-	allVerified    = `all of \d+ records came`
+	allVerified    = `all \d+ records came`
 )
 
 var commandCases = []commandCase{
