@@ -240,22 +240,21 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 
 	affected := c.connectedTo(victim.Addr)
 	resumed := 0 // how many clients have resumed their TLS session
+	var killed time.Time
 	during, err := c.withProbe(ctx, run, "publish during reconnects", func() (err error) {
 		c.o.progress("killing %s, which has %d connections", victim.ID, len(affected))
-		killed := time.Now()
+		killed = time.Now()
 		victim.Kill()
 		resumed, err = c.awaitReconnects(interrupted, affected, killed)
 		return err
 	})
+
+	// The next run or scenario needs the whole cluster again, even if this one has failed.
+	if !killed.IsZero() && victim.Restart != nil {
+		err = errors.Join(err, victim.Restart(ctx))
+	}
 	if err != nil {
 		return err
-	}
-
-	// The next run needs the whole cluster again.
-	if victim.Restart != nil {
-		if err := victim.Restart(ctx); err != nil {
-			return err
-		}
 	}
 
 	h := c.recorder.take()
