@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -217,16 +218,28 @@ func firstOf(file, key string) string {
 	return ""
 }
 
-// lines returns the conditions as text.
-func (c *Conditions) lines() [][2]string {
+// machine describes the machine of the clients, and says where the brokers are.
+func (c *Conditions) machine() string {
 	where := "brokers at other addresses: on other machines, or in other containers"
 	if c.SameMachine {
 		where = "clients and brokers share this machine"
 	}
 
-	audience := fmt.Sprintf("subscribers %d", c.Members)
+	// Only Linux tells the model of the CPU and the load.
+	parts := []string{plural(c.Cores, "core"), c.CPU, c.Kernel, c.Go}
+	if c.Load != "" {
+		parts = append(parts, "load average at the start "+c.Load)
+	}
+
+	parts = slices.DeleteFunc(parts, func(part string) bool { return part == "" })
+	return strings.Join(parts, ", ") + "; " + where
+}
+
+// lines returns the conditions as text.
+func (c *Conditions) lines() [][2]string {
+	audience := plural(c.Members, "subscriber")
 	if c.Hold > 0 {
-		audience = fmt.Sprintf("members of one group %d, each with up to %d records", c.Members, c.Hold)
+		audience = fmt.Sprintf("%s, each with up to %d records", plural(c.Members, "group member"), c.Hold)
 	}
 
 	window := fmt.Sprintf("%d unacknowledged records per connection", c.Window)
@@ -237,11 +250,11 @@ func (c *Conditions) lines() [][2]string {
 	lines := [][2]string{
 		{"target", c.Target + ", broker " + c.Broker + ", measured by commit " + c.Commit},
 		{"durability", c.Durability},
-		{"machine", fmt.Sprintf("%d cores (%s), %s, %s, load average at the start %s; %s", c.Cores, c.CPU, c.Kernel, c.Go, c.Load,
-			where)},
+		{"machine", c.machine()},
 		{"TLS", fmt.Sprintf("%s, %s, %s, mutual", c.TLS, c.Cipher, c.Group)},
 		{"payload", fmt.Sprintf("%s, seed %d", c.Payload, c.Seed)},
-		{"connections", fmt.Sprintf("%d, %s, %d topics of %d partitions", c.Conns, audience, c.Topics, c.Partitions)},
+		{"connections", fmt.Sprintf("%d, with %s and %s of %s", c.Conns, audience, plural(c.Topics, "topic"),
+			plural(c.Partitions, "partition"))},
 		{"window", window},
 		{"loop", c.Loop},
 		{"measured", fmt.Sprintf("%s after a warm-up of %s", c.Measured, c.Warmup)},

@@ -28,6 +28,27 @@ type reuseMode struct {
 	baseline string   // address of the baseline server to compare with; "" = none
 }
 
+// label describes the mode in plain words.
+func (m reuseMode) label() string {
+	handshake := "full handshake"
+	if m.reuse == tlsbench.Ticket {
+		handshake = "resumed handshake"
+	}
+
+	text := handshake + " without a record"
+	switch {
+	case m.job == jobPublish:
+		text = reuseNames[m.reuse]
+	case m.job == jobExchange:
+		text = "key exchange alone"
+	case m.job == jobBaseline:
+		text = handshake + " with a bare TLS server"
+	case len(m.servers) > 1:
+		text = handshake + " at another node"
+	}
+	return fmt.Sprintf("%s (%s)", text, m.kex.Group())
+}
+
 // Purposes of a connection.
 const (
 	jobPublish  = "publish"  // HELLO and one record
@@ -63,7 +84,7 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 			break
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", mode.name, err)
+			return nil, fmt.Errorf("%s: %w", mode.label(), err)
 		}
 		if interrupted.Err() == nil { // an interrupted mode is not compared
 			r.rows = append(r.rows, rows...)

@@ -53,7 +53,7 @@ func (r *handshakeRun) warmUp(ctx context.Context, mode reuseMode) (*measurement
 		return nil, err
 	}
 
-	r.o.progress("%s: warm-up", mode.name)
+	r.o.progress("%s: warm-up", mode.label())
 	warm := &handshakeCounts{recorder: newRecorder()}
 
 	// Even without a warm-up, each worker runs once to obtain its ticket, or the connection that it keeps.
@@ -98,7 +98,7 @@ func (m *measurement) run(ctx context.Context, intervals int) error {
 	messages := (m.o.Messages + uint64(intervals) - 1) / uint64(intervals)
 	ph := &phase{duration: m.o.Duration / time.Duration(intervals), messages: messages}
 	done := m.o.every(func() {
-		m.o.progress("%s: %d connections, %d messages", m.mode.name, m.got.connections.Load(), m.got.messages.Load())
+		m.o.progress("%s: %d", m.mode.label(), max(m.got.connections.Load(), m.got.messages.Load()))
 	})
 	took, err := m.runWorkers(ctx, m.workers, m.got, ph)
 	done()
@@ -274,6 +274,7 @@ func (m *measurement) row(baseline *measurement) Row {
 	n := m.got.connections.Load()
 	messages := m.got.messages.Load()
 	row := Row{Name: m.mode.name, histograms: map[string]*hdrhistogram.Histogram{m.mode.name: h}}
+	row.label = m.mode.label()
 	row.CappedBy = m.got.limits.list()
 	add := func(name, unit string, value float64) { row.Figures = append(row.Figures, Figure{name, unit, value}) }
 

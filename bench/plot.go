@@ -1,12 +1,12 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -63,8 +63,19 @@ func logAxis(unit string, lines []chart.Line) chart.Axis {
 	return chart.Logarithmic(unit, slices.Min(values), slices.Max(values))
 }
 
+// plotsBySize draws throughput and CPU time over the payload size, if several sizes were measured.
+func (r Report) plotsBySize() []chart.Chart {
+	throughput := r.plotSizes("Throughput by payload size", "MB/s", func(size float64, row *spreadRow) float64 {
+		return cmp.Or(row.median("publish rate"), row.median("read rate")) * size / 1e6
+	})
+	cpu := r.plotSizes("Broker CPU by payload size", "CPU-seconds per million records",
+		func(_ float64, row *spreadRow) float64 { return row.median("server CPU") })
+
+	return slices.DeleteFunc([]chart.Chart{throughput, cpu}, func(c chart.Chart) bool { return len(c.Lines) == 0 })
+}
+
 // plotSizes draws a value over the payload size, one line each for Pub and Sub.
-func plotSizes(title, unit string, results []*Result, value func(size float64, row *spreadRow) float64) chart.Chart {
+func (r Report) plotSizes(title, unit string, value func(size float64, row *spreadRow) float64) chart.Chart {
 	c := chart.Chart{Title: title, X: chart.Axis{Name: "bytes of a payload", Log: true,
 		Min: float64(slices.Min(reportSizes)), Max: float64(slices.Max(reportSizes))}}
 	for _, size := range reportSizes {
@@ -73,43 +84,22 @@ func plotSizes(title, unit string, results []*Result, value func(size float64, r
 
 	for _, s := range []Scenario{Pub, Sub} {
 		line := chart.Line{Name: string(s)}
-		for _, r := range results {
-			// A result has its payload size only as text. A distribution of sizes does not parse, and is left out.
-			var size float64
-			if _, err := fmt.Sscanf(r.Conditions.Payload, "%g B", &size); err != nil || r.Scenario != s {
+		for _, m := range r {
+			if m.Options.Scenario != s || m.Err != nil || !m.hasRuns() {
 				continue
 			}
-			for _, row := range r.spreads() {
-				if v := value(size, row); v > 0 {
-					line.Points = append(line.Points, chart.Point{X: size, Y: v})
-				}
+
+			size := float64(m.Options.Size)
+			if v := value(size, m.Result.spreads()[0]); v > 0 {
+				line.Points = append(line.Points, chart.Point{X: size, Y: v})
 			}
 		}
 
-		if len(line.Points) > 0 {
+		if len(line.Points) > 1 {
 			c.Lines = append(c.Lines, line)
 		}
 	}
 
 	c.Y = logAxis(unit, c.Lines)
 	return c
-}
-
-// plotRows draws a bar for each row that has the figure. Kept connections make no handshakes, and are left out.
-func plotRows(title string, r *Result, figure string) chart.Chart {
-	var names []string
-	var values []float64
-	unit := ""
-	for _, row := range r.spreads() {
-		if s := row.find(figure); s != nil && s.Median > 0 && !strings.HasSuffix(row.name, " conn") {
-			names = append(names, row.name+": "+number(s.Median))
-			values = append(values, s.Median)
-			unit = s.Unit
-		}
-	}
-
-	if len(names) == 0 {
-		return chart.Chart{}
-	}
-	return chart.Bars(title, unit, names, values)
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -52,8 +53,8 @@ func (r *Result) WriteTable(w io.Writer) error {
 
 // handshakeColumns are the figures of the handshake table and their column titles.
 var handshakeColumns = [][2]string{
-	{"message rate", "records/s"}, {"handshake rate", "handshakes/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
-	{"latency p99.9", "p99.9 ms"}, {roundTrips, "trips"},
+	{"message rate", "records/s"}, {"handshake rate", "handshakes/s"}, {"latency p50", "p50 ms"},
+	{"latency p99", "p99 ms"}, {"latency p99.9", "p99.9 ms"}, {roundTrips, "trips"},
 	{"client CPU", "client us"}, {"server CPU", "server us"}, {"CPU of client and server", "both us"},
 	{"bytes sent", "B up"}, {"bytes received", "B down"},
 	{"share resumed, client", "resumed"}, {"share resumed, metrics", "by broker"}, {rateOfBare, "rate/bare"},
@@ -95,6 +96,14 @@ func (r *spreadRow) cell(name string) string {
 		return number(s.Median)
 	}
 	return "-"
+}
+
+// median returns the median of a figure, or 0 if the row does not have it.
+func (r *spreadRow) median(name string) float64 {
+	if s := r.find(name); s != nil {
+		return s.Median
+	}
+	return 0
 }
 
 // verdict describes the result of the verification.
@@ -149,6 +158,7 @@ func (s *spread) bounds() string {
 // spreadRow holds the spreads of one row.
 type spreadRow struct {
 	name    string
+	label   string // the name in plain words
 	spreads []*spread
 	limits  []string // Row.CappedBy of all runs
 }
@@ -161,7 +171,7 @@ func (r *Result) spreads() []*spreadRow {
 			i := slices.IndexFunc(rows, func(s *spreadRow) bool { return s.name == row.Name })
 			if i < 0 {
 				i = len(rows)
-				rows = append(rows, &spreadRow{name: row.Name})
+				rows = append(rows, &spreadRow{name: row.Name, label: cmp.Or(row.label, row.Name)})
 			}
 			rows[i].limits = append(rows[i].limits, row.CappedBy...)
 			for _, f := range row.Figures {

@@ -2,174 +2,221 @@ package bench
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/json"
+	_ "embed"
 	"errors"
 	"fmt"
 	"html/template"
-	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"github.com/waxwing-mq/waxwing/internal/chart"
-	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
-// Files of a report.
-const (
-	ReportPage = "report.html"
-	ReportRaw  = "raw.json"
-)
+// Outcome is what Run has returned for some options. Without a result or an error, the scenario was not run.
+type Outcome struct {
+	Options Options
+	Result  *Result
+	Err     error
+}
 
-// reportSizes are the payload sizes in the throughput plots.
-var reportSizes = []int{64, 256, 1024, 4096, 16384}
+func (m Outcome) hasRuns() bool { return m.Result != nil && len(m.Result.Runs) > 0 }
 
-// reportRecords is how many records of each size are read, unless they take too much space.
-const reportRecords = 200_000
+// Began reports whether the brokers were reached, and have created the topics of the scenario.
+func (m Outcome) Began() bool { return m.Result != nil && m.Result.Conditions.Cores > 0 }
 
-// Plan lists the measurements of a report. base sets their durations and repetitions, and also:
-//   - Messages: how many records Sub and Group read, by default 200,000. Sub reads at most 128 MiB.
-//   - Conns: how many connections Connections opens.
-//   - Kex: the key exchanges of Handshake.
-func Plan(base Options, nodes int) (list []Options) {
-	add := func(s Scenario, change func(*Options)) {
-		o := Defaults(s)
-		o.Duration = base.Duration
-		o.Warmup = base.Warmup
-		o.Runs = base.Runs
-		o.Seed = base.Seed
-		o.Progress = base.Progress
-		o.Prompt = base.Prompt
-		o.ReadTimeout = base.ReadTimeout
-		change(&o)
-		list = append(list, o)
+// Title tells a measurement from the others of a Plan.
+func (m Outcome) Title() string {
+	o := &m.Options
+	switch {
+	case o.grouped():
+		return fmt.Sprintf("%s (%s)", o.Scenario, plural(o.Members, "member"))
+	case o.Scenario == Pub || o.Scenario == Sub:
+		return fmt.Sprintf("%s (%s)", o.Scenario, o.sizeText())
+	}
+	return string(o.Scenario)
+}
+
+// Report presents outcomes to somebody who did not run the benchmark.
+type Report []Outcome
+
+// Results returns the results that have figures.
+func (r Report) Results() []*Result {
+	results := []*Result{}
+	for _, m := range r {
+		if m.hasRuns() {
+			results = append(results, m.Result)
+		}
+	}
+	return results
+}
+
+// Chart returns the main chart as SVG. It is empty if no scenario has succeeded.
+func (r Report) Chart() template.HTML {
+	findings := r.mainFindings()
+	if len(findings) == 0 {
+		return ""
+	}
+	return findings[0].Chart.SVG()
+}
+
+//go:embed report.tmpl
+var reportTemplate string
+
+// Page returns an HTML page that needs no other file.
+func (r Report) Page() ([]byte, error) {
+	page, err := template.New("report").Funcs(template.FuncMap{"number": number}).Parse(reportTemplate)
+	if err != nil {
+		return nil, err
 	}
 
-	for _, size := range reportSizes {
-		add(Pub, func(o *Options) { o.Size = size })
-	}
+	var b bytes.Buffer
+	err = page.Execute(&b, struct {
+		Conditions, Problems [][2]string
+		Findings             []*finding
+		Chart                template.HTML
+		Verified             bool
+		BySize               []chart.Chart
+		Sections             []section
+	}{r.conditions(), r.problems(), r.mainFindings(), r.Chart(), r.verified(), r.plotsBySize(), r.sections()})
+	return b.Bytes(), err
+}
 
-	for _, size := range reportSizes {
-		add(Sub, func(o *Options) {
-			o.Size = size
-			o.Messages = min(cmp.Or(base.Messages, reportRecords), retainedBytes/uint64(size))
-		})
-	}
+// mainFindings returns one finding for each scenario, so that they fit on a screen. Handshakes come first.
+func (r Report) mainFindings() (list []*finding) {
+	seen := map[Scenario]bool{}
+	for _, m := range r {
+		o := &m.Options
+		findings := m.findings()
+		otherSize := len(r) > 1 && o.Size != Defaults(o.Scenario).Size
+		if len(findings) == 0 || otherSize || seen[o.Scenario] {
+			continue
+		}
 
-	for _, s := range []Scenario{E2E, Latency, Fanout} {
-		add(s, func(*Options) {})
-	}
-
-	for _, members := range []int{1, 8} {
-		add(Group, func(o *Options) {
-			o.Members = members
-			o.Messages = cmp.Or(base.Messages, reportRecords)
-		})
-	}
-
-	add(E2E, func(o *Options) {
-		o.Group = true
-		o.Conns = 8
-		o.Members = 8
-	})
-	add(Handshake, func(o *Options) { o.Kex = base.Kex })
-	add(Connections, func(o *Options) { o.Conns = base.Conns })
-	if nodes > 1 {
-		// The run must go on after the leader is killed.
-		add(Failover, func(o *Options) { o.Duration = max(o.Duration, 2*killAfter) })
+		seen[o.Scenario] = true
+		if o.Scenario == Handshake {
+			list = slices.Insert(list, 0, findings[0])
+		} else {
+			list = append(list, findings[0])
+		}
 	}
 	return list
 }
 
-// WriteReport writes a self-contained HTML page and the raw results beside it.
-func WriteReport(dir string, results []*Result) error {
-	if len(results) == 0 {
-		return errors.New("report: there are no results")
+// conditions returns the conditions that all scenarios share.
+func (r Report) conditions() [][2]string {
+	i := slices.IndexFunc(r, Outcome.Began)
+	if i < 0 {
+		return nil
 	}
 
-	raw, err := json.MarshalIndent(results, "", "  ")
-	if err != nil {
-		return err
+	first := r[i].Result
+	c := &first.Conditions
+	runs := plural(len(first.Runs), "run")
+	if len(r) > 1 {
+		runs = plural(r[i].Options.Runs, "run") // the first scenario may have failed early
 	}
 
-	type section struct{ Title, Text string }
-	page := struct {
-		Conditions [][2]string
-		Pictures   []chart.Chart
-		Sections   []section
-	}{Conditions: results[0].Conditions.lines(), Pictures: draw(results)}
-
-	for _, r := range results {
-		var b strings.Builder
-		if err := r.WriteTable(&b); err != nil {
-			return err
-		}
-		page.Sections = append(page.Sections, section{fmt.Sprintf("%s, %s", r.title(), r.Conditions.Payload),
-			b.String()})
+	lines := [][2]string{
+		{"Target", fmt.Sprintf("%s, version %s. A record is %s.", c.Target, c.Broker, c.Durability)},
+		{"Machine", c.machine() + "."},
+		{"Measured", fmt.Sprintf("%s, %s of %s, over mutual %s.", first.Began.UTC().Format("2 January 2006, 15:04 MST"),
+			runs, c.Measured, c.TLS)},
 	}
 
-	var b bytes.Buffer
-	if err := reportPage.Execute(&b, page); err != nil {
-		return err
+	// Of several sizes, the findings show the default one.
+	payload := c.Payload
+	if len(r) > 1 {
+		defaults := Defaults(Pub)
+		payload = fmt.Sprintf("%s %s, unless another size is named", defaults.sizeText(), defaults.Payload)
 	}
+	lines = append(lines, [2]string{"Payload", payload + "."})
 
-	return errors.Join(safefile.WriteFile(filepath.Join(dir, ReportPage), b.Bytes(), 0o644),
-		safefile.WriteFile(filepath.Join(dir, ReportRaw), append(raw, '\n'), 0o644))
+	if len(c.Notes) > 0 {
+		lines = append(lines, [2]string{"Notes", strings.Join(c.Notes, "; ") + "."})
+	}
+	return lines
 }
 
-// draw draws the plots for which there are results.
-func draw(results []*Result) []chart.Chart {
-	latencies := map[string]*hdrhistogram.Histogram{}
-	for _, r := range results {
-		if slices.Contains([]Scenario{Latency, E2E, Failover}, r.Scenario) {
-			maps.Copy(latencies, r.histograms())
+// problems lists the scenarios that have failed, are incomplete or were capped, each with its reason. Scenarios with
+// the same reason share a line.
+func (r Report) problems() (lines [][2]string) {
+	for _, m := range r {
+		problem := m.problem()
+		if problem == "" {
+			continue
+		}
+
+		i := slices.IndexFunc(lines, func(line [2]string) bool { return line[1] == problem })
+		if i < 0 {
+			lines = append(lines, [2]string{m.Title(), problem})
+		} else {
+			lines[i][0] += ", " + m.Title()
 		}
 	}
+	return lines
+}
 
-	list := []chart.Chart{
-		plotSizes("Throughput by payload", "MB/s", results, func(size float64, row *spreadRow) float64 {
-			return cmp.Or(row.median("publish rate"), row.median("read rate")) * size / 1e6
-		}),
-		plotSizes("Server CPU by payload", "CPU-seconds per million records", results,
-			func(_ float64, row *spreadRow) float64 { return row.median("server CPU") }),
-		plotLatency("Latency by percentile", latencies),
+// problem says why figures are missing or could mislead, or returns "".
+func (m Outcome) problem() string {
+	switch {
+	case m.Err != nil && !errors.Is(m.Err, ErrNoResult):
+		return "Failed: " + m.Err.Error()
+	case !m.hasRuns():
+		return "Not measured, because the benchmark ended early."
+	case m.Result.Interrupted:
+		return "Interrupted, so the result is incomplete."
 	}
 
-	for _, r := range results {
-		if r.Scenario == Handshake {
-			for _, f := range []string{"handshake rate", "server CPU", "bytes received"} {
-				list = append(list, plotRows("Handshakes: "+f, r, f))
-			}
+	var all spreadRow
+	for _, row := range m.Result.spreads() {
+		all.limits = append(all.limits, row.limits...)
+	}
+	if len(all.limits) > 0 {
+		return "The rate was " + all.cappedBy() + ", so it does not show how fast the brokers are."
+	}
+	return ""
+}
+
+// verified reports whether a scenario has published records and got them all back.
+func (r Report) verified() bool {
+	return slices.ContainsFunc(r, func(m Outcome) bool {
+		return m.Err == nil && m.hasRuns() && m.Result.Runs[0].Verified.Expected > 0
+	})
+}
+
+// section has the details of one outcome.
+type section struct {
+	Title, Problem string
+	Findings       []*finding
+	Latency        chart.Chart
+	Conditions     [][2]string
+	Tables         []figureTable
+}
+
+// figureTable has all figures of one row.
+type figureTable struct {
+	Title, CappedBy string
+	Figures         []*spread
+}
+
+func (r Report) sections() (list []section) {
+	for _, m := range r {
+		if !m.hasRuns() {
+			continue
 		}
-	}
-	return slices.DeleteFunc(list, func(c chart.Chart) bool { return len(c.Lines) == 0 })
-}
 
-// median returns the median of a figure, or 0 if the row does not have it.
-func (r *spreadRow) median(name string) float64 {
-	if s := r.find(name); s != nil {
-		return s.Median
-	}
-	return 0
-}
+		s := section{Title: m.Title(), Problem: m.problem(), Findings: m.findings()}
+		s.Conditions = append(m.Result.Conditions.lines(), [2]string{"verified", m.Result.verdict()})
 
-var reportPage = template.Must(template.New("").Parse(`<!doctype html>
-<html lang="en"><head><meta charset="utf-8"><title>waxwing bench</title>
-<style>body{font:16px/1.5 sans-serif;max-width:70em;margin:2em auto;padding:0 1em}
-pre{overflow-x:auto;background:#f4f4f4;padding:1em;font-size:13px}
-td{padding:0 1em 0 0;vertical-align:top}figure>svg{max-width:100%;height:auto}</style></head><body>
-<h1>waxwing bench</h1>
-<p>Every record of every run was verified: figures of a run in which one was lost, doubled, out of order or changed are
-marked as no result. All of it is in raw.json.</p>
-<h2>Conditions</h2>
-<table>{{range .Conditions}}<tr><th scope="row" align="left">{{index . 0}}</th>
-<td>{{index . 1}}</td></tr>{{end}}</table>
-<h2>Charts</h2>
-{{range .Pictures}}<figure>{{.SVG}}</figure>
-{{end}}{{range .Sections}}<h2>{{.Title}}</h2>
-<pre>{{.Text}}</pre>
-{{end}}</body></html>
-`))
+		// Handshakes have too many modes for one plot.
+		if m.Err == nil && !m.Options.sequential() {
+			s.Latency = plotLatency("Latency by percentile", m.Result.histograms())
+		}
+
+		for _, row := range m.Result.spreads() {
+			s.Tables = append(s.Tables, figureTable{row.label, row.cappedBy(), row.spreads})
+		}
+		list = append(list, s)
+	}
+	return list
+}

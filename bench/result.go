@@ -35,6 +35,7 @@ type Row struct {
 	// brokers are.
 	CappedBy []string `json:"capped_by,omitempty"`
 
+	label      string                             // for people, if Name is made of the values of flags
 	histograms map[string]*hdrhistogram.Histogram // by kind
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
+var reuseOrder = []tlsbench.Reuse{tlsbench.None, tlsbench.Ticket, tlsbench.Conn}
+
 var reuseNames = map[tlsbench.Reuse]string{tlsbench.None: "full handshake for each record",
 	tlsbench.Ticket: "resumed handshake for each record", tlsbench.Conn: "kept connection"}
 
@@ -16,15 +18,10 @@ var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", 
 	{"server CPU", "broker CPU us"}}
 
 // WriteSummary shows how much faster resumed sessions and kept connections are, from a result of Handshake. For each
-// key exchange it writes a row for each way to publish, and one sentence. The lines fit 100 columns, unless the
+// key exchange it writes a row for each way to publish, and compares them. The lines fit 100 columns, unless the
 // verification has failed or a limit was reached.
 func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	rows := map[string]*spreadRow{}
-	for _, row := range r.spreads() {
-		rows[row.name] = row
-	}
-
 	fmt.Fprintf(t, "Target: %s\n\n", r.Conditions.Target)
 	for _, kex := range exchanges {
 		fmt.Fprintf(t, "%d clients, key exchange %s", r.Conditions.Conns, kex)
@@ -32,9 +29,9 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 			fmt.Fprintf(t, "\t%13s", c[1])
 		}
 
-		rates := map[tlsbench.Reuse]float64{}
-		for _, reuse := range []tlsbench.Reuse{tlsbench.None, tlsbench.Ticket, tlsbench.Conn} {
-			row := rows[modeName(jobPublish, kex, reuse)]
+		modes := publishRows(r.spreads(), kex)
+		for _, reuse := range reuseOrder {
+			row := modes[reuse]
 			if row == nil {
 				continue
 			}
@@ -44,34 +41,65 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 				fmt.Fprintf(t, "\t%13s", row.cell(c[0]))
 			}
 
-			// A capped rate says nothing about the cost of a handshake, so it is not compared.
 			if len(row.limits) > 0 {
 				fmt.Fprint(t, "  ", row.cappedBy())
-				continue
 			}
-			rates[reuse] = row.find("message rate").Median
 		}
-		fmt.Fprintf(t, "\n\n%s", describeSpeedup(rates))
+		fmt.Fprint(t, "\n\n")
+
+		// A rate that the user has set says nothing about the cost of a handshake.
+		sentences := compareReuse(modes)
+		if len(sentences) > 0 && r.Conditions.Rate == 0 {
+			fmt.Fprintf(t, "%s\n\n", strings.Join(sentences, "\n"))
+		}
 	}
 
 	fmt.Fprintf(t, "Verified: %s\n", strings.ReplaceAll(r.verdict(), "; ", ";\n"))
 	return t.Flush()
 }
 
-// describeSpeedup compares the rates with that of full handshakes. It returns "" if there is nothing to compare.
-func describeSpeedup(rates map[tlsbench.Reuse]float64) string {
-	full := rates[tlsbench.None]
-	resumed := rates[tlsbench.Ticket]
-	kept := rates[tlsbench.Conn]
-	switch {
-	case full == 0 || resumed == 0 && kept == 0:
-		return ""
-	case kept == 0:
-		return fmt.Sprintf("Resuming gives %.1f times the rate of full handshakes.\n\n", resumed/full)
-	case resumed == 0:
-		return fmt.Sprintf("Keeping the connection gives %.1f times the rate of full handshakes.\n\n", kept/full)
+// publishRows returns the rows in which records were published with a key exchange.
+func publishRows(rows []*spreadRow, kex tlsbench.Kex) map[tlsbench.Reuse]*spreadRow {
+	modes := map[tlsbench.Reuse]*spreadRow{}
+	for _, row := range rows {
+		for _, reuse := range reuseOrder {
+			if row.name == modeName(jobPublish, kex, reuse) {
+				modes[reuse] = row
+			}
+		}
+	}
+	return modes
+}
+
+// compareReuse compares the rates with that of full handshakes, in sentences. There may be nothing to compare.
+func compareReuse(modes map[tlsbench.Reuse]*spreadRow) []string {
+	// A capped rate says nothing about the cost of a handshake, so it is not compared.
+	rates := map[tlsbench.Reuse]Spread{}
+	for reuse, row := range modes {
+		if len(row.limits) == 0 {
+			rates[reuse] = row.find("message rate").Spread
+		}
 	}
 
-	return fmt.Sprintf("Resuming gives %.1f times the rate of full handshakes, and keeping the connection %.1f times.\n\n",
-		resumed/full, kept/full)
+	full := rates[tlsbench.None]
+	resumed := rates[tlsbench.Ticket]
+	resumedGain := ratio(resumed.Median, full.Median)
+	keptGain := ratio(rates[tlsbench.Conn].Median, full.Median)
+	switch {
+	case resumedGain == 0 && keptGain == 0:
+		return nil
+	case resumedGain == 0:
+		return []string{fmt.Sprintf("Keeping the connection gives %.1f times the rate of full handshakes.", keptGain)}
+	}
+
+	text := fmt.Sprintf("Resuming gives %.1f times the rate of full handshakes", resumedGain)
+	if keptGain > 0 {
+		text += fmt.Sprintf(", and keeping the connection %.1f times", keptGain)
+	}
+
+	sentences := []string{text + "."}
+	if resumed.Min < full.Max && full.Min < resumed.Max {
+		sentences = append(sentences, "The rates of full and resumed handshakes overlap, so that difference may be noise.")
+	}
+	return sentences
 }

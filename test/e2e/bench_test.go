@@ -385,6 +385,7 @@ func (l *commandLine) report(target string, list ...string) []*bench.Result {
 		l.t.Fatal(err)
 	}
 
+	l.firstScreen("out/report.html")
 	for _, r := range results {
 		for _, s := range benchScenarios {
 			if s.name == string(r.Scenario) {
@@ -415,6 +416,51 @@ func TestBenchReport(t *testing.T) {
 	for _, foreign := range []string{"src=", "http-equiv", "<script", "<link"} {
 		if strings.Contains(string(page), foreign) {
 			t.Errorf("the page is not self-contained: it has %s", foreign)
+		}
+	}
+}
+
+// firstScreen returns the part of a report that is not folded away. It must have one chart, and no figure may be
+// missing from a sentence.
+func (l *commandLine) firstScreen(file string) string {
+	l.t.Helper()
+	page, err := os.ReadFile(l.path(file))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+
+	if bad := regexp.MustCompile(`.*( - (records|stored|new|ms|per)|%!|NaN|publish \w+ none).*`).Find(page); bad != nil {
+		l.t.Errorf("%s has a missing figure or a cryptic name: %s", file, bad)
+	}
+
+	first, _, _ := strings.Cut(string(page), "<details>")
+	if strings.Count(first, "<figure>") != 1 || !strings.Contains(first, "fsynced on") {
+		l.t.Errorf("%s does not begin with the conditions and one chart:\n%s", file, first)
+	}
+	return first
+}
+
+// TestBenchReportOfOneScenario covers handshakes, and the scenarios that "bench all" leaves out.
+func TestBenchReportOfOneScenario(t *testing.T) {
+	suite.Need(t, suite.Full, "bench")
+	d := newCommandLine(t)
+	d.dev()
+
+	for line, want := range map[string]string{
+		"handshake --conns 1" + briefly:   "median of 3 runs",
+		"compression" + briefly:           "json, compressed",
+		"jobs --members 1 --duration 1ms": "ideal queue",
+	} {
+		d.must(strings.Fields("bench " + line + " --against dev --report new/page.html")...)
+		if first := d.firstScreen("new/page.html"); !strings.Contains(first, want) {
+			t.Errorf("%s: want %q:\n%s", line, want, first)
+		}
+	}
+
+	for _, path := range []string{"", "report.pdf", "new/page.html/below.html"} {
+		out, code := d.run("bench", "pub", "--report", path)
+		if code != cmdtest.ExitUsage || strings.Contains(out, "target:") {
+			t.Errorf("--report %q: exit code %d, want a refusal before the measurement: %s", path, code, out)
 		}
 	}
 }

@@ -437,6 +437,28 @@ func TestBenchNamesQuota(t *testing.T) {
 	}
 }
 
+// TestBenchGoesOnAfterAFailedScenario takes away the right that only consumer groups need.
+func TestBenchGoesOnAfterAFailedScenario(t *testing.T) {
+	suite.Need(t, suite.Full, "bench")
+	r := newCommandRunner(t)
+
+	policy := strings.NewReplacer("consume, ", "", `, groups: [">"]`, "").Replace(operatorPolicy)
+	r.broker.write("less.yaml", []byte(policy))
+	r.must(t, "policy apply -f "+r.broker.path("less.yaml"))
+
+	file := r.broker.path("report.html")
+	line := "bench all --only group,connections --conns 1 --runs 1 --report " + file + briefly
+	code, said := r.run(t.Context(), line, "", io.Discard)
+	if code == cmdtest.ExitOK {
+		t.Errorf("got exit code 0, want a failure: %s", said)
+	}
+
+	page, err := os.ReadFile(file)
+	if err != nil || !regexp.MustCompile(`(?s)group \(1 member\).*Failed: .*consume.*1 client connected`).Match(page) {
+		t.Errorf("want the reason of the failure, and the next scenario; got %v: %s\n%s", err, said, page)
+	}
+}
+
 // TestBenchNamesUnusedContext checks that a benchmark of its own brokers says how to choose the configured ones.
 func TestBenchNamesUnusedContext(t *testing.T) {
 	suite.Need(t, suite.Full)

@@ -29,6 +29,7 @@ type runFlags struct {
 	sizeDist string
 	hgrm     string
 	plot     string
+	report   string
 	kex      []string
 	reuse    []string
 	profile  string
@@ -65,11 +66,16 @@ record is fsynced on a majority of the nodes.
 The default is the broker from -s, --context or the environment and, if there is none, dev3. The
 current context gets this load only if you name it. A row that a limit has capped names the limit.
 
-Every result states its conditions, that of handshake with -v. Each record carries a number and a
-checksum. If a record was lost, duplicated, changed or out of order, the command prints "NO RESULT",
-and the exit code is 1. ^C prints the results so far, and the exit code is 130.`
+With --report FILE.html, every scenario also writes a page with its conditions, findings and a chart.
+
+Each record carries a number and a checksum. If a record was lost, duplicated, changed or out of
+order, the command prints "NO RESULT", and the exit code is 1. ^C prints the results so far, and the
+exit code is 130.`
 	return c
 }
+
+// reportRuns is the smallest number of runs that gives a median with a run on each side.
+const reportRuns = 3
 
 // scenario makes the command of a scenario.
 func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
@@ -82,13 +88,18 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 			if o.Brief && !c.Flags().Changed("kex") {
 				f.kex = f.kex[:1]
 			}
-			return runBench(c.Context(), a, &f, o)
+
+			withReport := c.Flags().Changed("report")
+			if s == bench.Handshake && withReport && !c.Flags().Changed("runs") {
+				o.Runs = reportRuns
+			}
+			return runBench(c.Context(), a, &f, o, withReport)
 		}}
 
 	// The jobs scenario has few flags. It lacks --size-dist, but runFlags.parse still needs a value.
 	if s == bench.Jobs {
 		f.sizeDist = "fixed"
-		f.addTarget(c.Flags())
+		f.addCommon(c.Flags())
 		addJobsOptions(c.Flags(), &o)
 		return c
 	}
@@ -105,13 +116,15 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 }
 
 func (f *runFlags) add(flags *pflag.FlagSet) {
-	f.addTarget(flags)
+	f.addCommon(flags)
 	flags.StringVar(&f.sizeDist, "size-dist", "fixed",
 		"distribution of payload sizes: fixed, uniform:MIN-MAX, or exp (exponential with mean --size)")
 }
 
-// addTarget adds the flags that choose the brokers.
-func (f *runFlags) addTarget(flags *pflag.FlagSet) {
+// addCommon adds the flags of every scenario: the report, and the choice of brokers.
+func (f *runFlags) addCommon(flags *pflag.FlagSet) {
+	flags.StringVar(&f.report, "report", "",
+		"write a report to `PATH`: FILE.html, or a folder for report.html, chart.svg and raw.json")
 	flags.StringVar(&f.against, "against", "",
 		"brokers to measure: dev1, dev3, self or a context (see 'waxwing bench --help')")
 	flags.StringSliceVar(&f.metrics, "metrics", nil,
@@ -163,6 +176,7 @@ func addBenchOptions(flags *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	}
 
 	if o.Scenario == bench.Handshake {
+		flags.Lookup("runs").Usage += fmt.Sprintf("; --report raises the default to %d", reportRuns)
 		f.addKeyExchanges(flags)
 		flags.StringSliceVar(&f.reuse, "reuse", []string{"none", "ticket", "conn"},
 			"what to reuse for the next record: none (full handshake), ticket (resumed session), conn (connection)")
@@ -246,7 +260,7 @@ func parseAll[T any](flag string, texts []string, parse func(string) (T, error))
 }
 
 // runBench runs a scenario and prints the result.
-func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (err error) {
+func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options, withReport bool) (err error) {
 	// Check all flags first, so that a mistake does not show only after a long measurement.
 	if err := f.parse(&o); err != nil {
 		return err
@@ -259,6 +273,14 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 	}
 	if err := checkOutput(a); err != nil {
 		return err
+	}
+
+	var report reportFiles
+	if withReport {
+		report, err = prepareReport(f.report)
+		if err != nil {
+			return err
+		}
 	}
 
 	target, stop, err := openTarget(ctx, a, f, o.Scenario == bench.Handshake)
@@ -276,15 +298,15 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 		}
 	}
 
-	result, err := bench.Run(ctx, target, o)
-	if o.Progress != nil {
-		fmt.Fprint(a.Stderr, "\r\x1b[K") // erase the line of progress
-	}
+	outcome := measure(ctx, a, target, o)
+	result, err := outcome.Result, outcome.Err
 
 	// The completed runs are printed even after an error or ^C.
 	if result != nil && len(result.Runs) > 0 {
 		err = errors.Join(err, writeResult(a, &o, result), writeFiles(a, f, result))
 	}
+
+	err = errors.Join(err, report.write(a, bench.Report{outcome}))
 	if err == nil && ctx.Err() != nil {
 		err = &cli.ExitError{Code: cli.ExitInterrupt, Err: nil}
 	}
@@ -293,6 +315,15 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 		return &cli.ExitError{Code: cli.ExitFailure, Err: failed}
 	}
 	return err
+}
+
+// measure runs a scenario, and then erases its line of progress.
+func measure(ctx context.Context, a *cli.App, target *bench.Target, o bench.Options) bench.Outcome {
+	result, err := bench.Run(ctx, target, o)
+	if o.Progress != nil {
+		fmt.Fprint(a.Stderr, "\r\x1b[K")
+	}
+	return bench.Outcome{Options: o, Result: result, Err: err}
 }
 
 // progress returns a function that shows the current step on one line of the terminal, or nil without a terminal.
