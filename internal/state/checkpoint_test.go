@@ -93,6 +93,29 @@ func TestCheckpoint(t *testing.T) {
 		if m.Digest() != restored.Digest() {
 			t.Fatalf("seed %d: the states went apart", seed)
 		}
+
+		checkDeadPartitions(t, m.View())
+		checkDeadPartitions(t, restored.View())
+	}
+}
+
+// checkDeadPartitions compares the index, which no checkpoint stores, with a search through all cursors.
+func checkDeadPartitions(t interface{ Fatalf(string, ...any) }, view *state.View) {
+	for g := range view.Groups("") {
+		var want []topic.PartitionID
+		view.Topics("", func(one *state.Topic) bool {
+			for _, id := range one.Partitions {
+				if c, _ := view.Cursor(g.ID, id); c.Dead > 0 || c.ParkedCount() > 0 {
+					want = append(want, id)
+				}
+			}
+			return true
+		})
+
+		slices.Sort(want)
+		if got := slices.Collect(view.DeadPartitions(g.ID)); !slices.Equal(got, want) {
+			t.Fatalf("group %s has dead records in the partitions %v; want %v", g.Name, got, want)
+		}
 	}
 }
 

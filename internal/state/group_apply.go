@@ -382,6 +382,7 @@ func (m *Machine) dropCursors(g *Group, t *Topic) (had bool) {
 		key := cursorKey{id, g.ID}
 		if c, ok := btree.Get(&m.next.cursors, key.treeKey()); ok {
 			btree.Delete(&m.next.cursors, key.treeKey())
+			m.next.indexDeaths(key, c, nil)
 			m.usage.dropCursor(key, c)
 			had = true
 		}
@@ -481,6 +482,7 @@ func (m *Machine) flushCursors() {
 		at := key.treeKey()
 		old, _ := btree.Get(&m.next.cursors, at)
 		btree.Set(&m.next.cursors, at, c)
+		m.next.indexDeaths(key, old, c)
 		m.usage.replaceCursor(key, old, c)
 	}
 	clear(m.changedCursors)

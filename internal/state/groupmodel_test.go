@@ -294,6 +294,9 @@ func (g *naiveGroup) restart(rt *rapid.T) {
 	if err != nil || m.Digest() != g.log.m.Digest() {
 		rt.Fatalf("restored to another state: %v", err)
 	}
+
+	checkDeadPartitions(rt, g.log.m.View())
+	checkDeadPartitions(rt, m.View())
 	g.log.m = m
 }
 

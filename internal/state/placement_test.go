@@ -296,6 +296,7 @@ func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
 	deadLetters := l.remove("dead")
 	l.remove("q").restore()
 
+	checkDeadPartitions(t, l.m.View())
 	parked := slices.Sorted(maps.Keys(maps.Collect(l.cursor("workers", "q").Parked())))
 	if !slices.Equal(parked, []topic.Offset{1, 5}) {
 		t.Errorf("got the parked records %v, want 1 and 5", parked)

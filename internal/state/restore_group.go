@@ -104,6 +104,7 @@ func (r *restorer) readCursor(c *codec.Cursor) error {
 			key.group, cur.AckFloor, key.partition)
 	}
 
+	r.m.next.indexDeaths(key, nil, cur)
 	groups.lastKey = key
 	groups.cursor = cur
 	groups.settled = cur.AckFloor

@@ -184,6 +184,7 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 			}
 			m.usage.dropCursor(readCursorKey(key), c)
 			btree.Delete(&m.next.cursors, key)
+			m.next.indexDeaths(readCursorKey(key), c, nil)
 		}
 	}
 

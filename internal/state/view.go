@@ -61,6 +61,7 @@ type View struct {
 	kafkaGroups btree.Tree[topic.Name, *KafkaGroup]
 	groups      btree.Tree[topic.Name, *Group]
 	cursors     btree.Tree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
+	deadCursors btree.Tree[string, uint64]  // the partitions of the cursors with deaths, by cursorKey.groupKey
 	tickets     []TicketKey                 // newest first; never changed in place
 	skipped     []Skipped                   // by index; never changed in place
 
@@ -97,6 +98,7 @@ func (v *View) freeze() {
 	btree.Freeze(&v.kafkaGroups)
 	btree.Freeze(&v.groups)
 	btree.Freeze(&v.cursors)
+	btree.Freeze(&v.deadCursors)
 	v.attachments.freeze()
 	v.imports.freeze()
 	btree.Freeze(&v.positions)

@@ -120,16 +120,17 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 
 // deadPartitions returns the partitions in which a group can have dead records, by id.
 func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
-	view.Topics("", func(t *state.Topic) bool { // Look at all topics, because the group may have left some.
-		for _, id := range t.Partitions {
-			if cur, _ := view.Cursor(g.ID, id); cur.ParkedCount() > 0 || t.Name == g.Spec.DeadLetterTopic() {
-				ids = append(ids, id)
-			}
+	for id := range view.DeadPartitions(g.ID) {
+		if cur, _ := view.Cursor(g.ID, id); cur.ParkedCount() > 0 {
+			ids = append(ids, id)
 		}
-		return true
-	})
+	}
+	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok {
+		ids = append(ids, t.Partitions...)
+	}
+
 	slices.Sort(ids)
-	return ids
+	return slices.Compact(ids)
 }
 
 // addPartition adds a partition's dead records, unless the caller may not consume its topic. full says that the page

@@ -178,42 +178,13 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 
 		reader := c.Node.Groups.LagReader(view)
 		measureLag(c, view, anyGroup{native: g}, info, func(id topic.PartitionID) group.Lag { return reader.Native(g, id) })
-		countDead(c, view, g, info)
+
+		dead, complete := countDead(c.Subject(), view, g, !info.Lag.Incomplete)
+		info.Lag.Dead = dead
+		info.Lag.Incomplete = !complete
 	}
 
 	return m, fail
-}
-
-// countDead counts the parked records of a group and its dead letters, without reading them. Other groups may share the
-// dead-letter topic, so it counts at most as many dead letters as the group has written and not settled.
-func countDead(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
-	var parked, died, written, pending, settled uint64
-	for _, p := range info.Positions {
-		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
-			cur, _ := view.Cursor(g.ID, t.Partitions[p.Partition])
-			parked += uint64(cur.ParkedCount())
-			died += cur.Dead
-		}
-	}
-
-	if name := g.Spec.DeadLetterTopic(); name != "" && !session.MayUse(c.Subject(), name) {
-		info.Lag.Incomplete = true
-	} else if t, ok := view.Topic(name); ok {
-		for _, id := range t.Partitions {
-			cur, _ := view.Cursor(g.ID, id)
-			written += cur.Dead
-			pending += cur.Pending(view.NextOffset(id))
-			settled += uint64(cur.AckFloor) + cur.SettledCount() - min(cur.Lost, uint64(cur.AckFloor))
-		}
-	}
-
-	// Only written still counts the dead letters from a removed topic, but it also counts those from forbidden ones.
-	own := died - min(died, parked)
-	if !info.Lag.Incomplete {
-		own = max(own, written)
-	}
-
-	info.Lag.Dead = parked + min(pending, own-min(own, settled))
 }
 
 // measuringMax limits the time for one page of groups with their lag. Each group may have many partitions.
