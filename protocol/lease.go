@@ -13,6 +13,8 @@ const (
 	KindLeaseReturn Kind = 131
 	KindLeaseAssign Kind = 132 // from the leader, request id 0
 	KindLeaseEnd    Kind = 133 // from the leader, request id 0
+	KindLeaseCount  Kind = 134 // answered by KindLeaseCounts
+	KindLeaseCounts Kind = 135
 )
 
 var leaseKinds = []kindInfo{
@@ -22,6 +24,8 @@ var leaseKinds = []kindInfo{
 	kindOf[LeaseReturn]("LEASE_RETURN"),
 	kindOf[LeaseAssign]("LEASE_ASSIGN"),
 	kindOf[LeaseEnd]("LEASE_END"),
+	kindOf[LeaseCount]("LEASE_COUNT"),
+	kindOf[LeaseCounts]("LEASE_COUNTS"),
 }
 
 // LeaseFrameBytesMax caps the frames on a link of purpose group, leaseRangesMax the ranges of one LeaseAssign.
@@ -158,4 +162,42 @@ func (m *LeaseEnd) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
 	codec.Uint(f, &m.Code)
 	f.Text(&m.Text, textBytes)
+}
+
+// LeaseCountMax is the most groups of one LeaseCount.
+const LeaseCountMax = 10_000
+
+// LeaseCount asks the leader for the members and leases of many groups. It needs cluster version 2.
+type LeaseCount struct {
+	Groups []uint64 // their ids
+}
+
+func (*LeaseCount) Kind() Kind { return KindLeaseCount }
+func (m *LeaseCount) fields(f *codec.Fields) {
+	codec.List(f, &m.Groups, LeaseCountMax, codec.Uint[uint64])
+}
+
+// LeaseCounts answers LeaseCount. It leaves out the groups that have had no member for some seconds.
+type LeaseCounts struct {
+	Groups []GroupCount
+}
+
+func (*LeaseCounts) Kind() Kind { return KindLeaseCounts }
+func (m *LeaseCounts) fields(f *codec.Fields) {
+	codec.Structs(f, &m.Groups, LeaseCountMax, (*GroupCount).fields)
+}
+
+// GroupCount counts the members and leases of one group.
+type GroupCount struct {
+	ID           uint64
+	Members      uint64
+	InFlight     uint64
+	Redeliveries uint64 // the records in flight that have failed or were postponed before
+}
+
+func (c *GroupCount) fields(f *codec.Fields) {
+	codec.Uint(f, &c.ID)
+	codec.Uint(f, &c.Members)
+	codec.Uint(f, &c.InFlight)
+	codec.Uint(f, &c.Redeliveries)
 }

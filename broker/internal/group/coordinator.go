@@ -53,6 +53,7 @@ type coordinator struct {
 	spare     int                // the bytes that the table may still use for records
 	overdrawn bool               // whether the payer uses more than its share
 	idleUntil time.Time          // see idleDeadlineLocked
+	idleSince time.Time          // when idleUntil was set
 
 	deadLetters []*deadLetterRequest // Guarded by mu. deadLetterLoop works on the first, and runs while there is one.
 

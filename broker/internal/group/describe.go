@@ -7,8 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// describersMax is how many questions of one node about Kafka groups may wait at the leader. Further ones get an empty
-// answer.
+// describersMax is how many questions of one node may wait at the leader; see answerLater.
 const describersMax = 64
 
 // KafkaStatus returns the result of Options.KafkaStatus on the leader, or nil if the leader does not answer. A leader
@@ -31,15 +30,24 @@ func (r *remoteMembers) describe(id uint64, name topic.Name) {
 		return
 	}
 
-	// A Kafka group may be waiting for the log, which must not hold up the link's reader.
+	// A Kafka group may be waiting for the log.
+	r.answerLater(id, answer, func() protocol.Message {
+		answer.Info.KafkaInfo = r.coordinators.options.KafkaStatus(name)
+		return answer
+	})
+}
+
+// answerLater answers a slow question without holding up the link's reader. If too many wait already, it sends the
+// refusal at once.
+func (r *remoteMembers) answerLater(id uint64, refusal protocol.Message, find func() protocol.Message) {
 	select {
 	case r.describers <- struct{}{}:
 		r.describing.Go(func() {
-			answer.Info.KafkaInfo = r.coordinators.options.KafkaStatus(name)
+			answer := find()
 			<-r.describers
 			r.link.Reply(id, answer)
 		})
 	default:
-		r.link.Reply(id, answer)
+		r.link.Reply(id, refusal)
 	}
 }

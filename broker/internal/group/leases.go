@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// leasesTimeout is how long Leases and KafkaStatus wait for the leader.
+// leasesTimeout is how long Leases, CountLeases and KafkaStatus wait for the leader.
 const leasesTimeout = 2 * time.Second
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.

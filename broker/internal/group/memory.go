@@ -91,8 +91,10 @@ func (c *coordinator) idleDeadlineLocked(now time.Time) time.Time {
 		c.idleUntil = time.Time{}
 	case !c.idleUntil.IsZero():
 	case c.table.HasSuspects():
+		c.idleSince = now
 		c.idleUntil = now.Add(idleForSuspects)
 	default:
+		c.idleSince = now
 		c.idleUntil = now.Add(idleFor)
 	}
 	return c.idleUntil

@@ -25,7 +25,7 @@ type remoteMembers struct {
 	link         *peer.Link
 	members      map[uint64]*member // Owned by the link's reader. By the number of the registration.
 
-	describing sync.WaitGroup // the goroutines that wait for the status of a Kafka group
+	describing sync.WaitGroup // the goroutines that answerLater has started
 	describers chan struct{}  // holds one element for each of them
 }
 
@@ -107,6 +107,8 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 		if member := r.members[m.Sub]; member != nil {
 			member.Demand(m)
 		}
+	case *protocol.LeaseCount:
+		r.count(id, m)
 	case *protocol.GroupGet:
 		r.describe(id, topic.Name(m.Name))
 	default:

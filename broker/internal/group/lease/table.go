@@ -233,6 +233,16 @@ func (t *Table) Isolated(now time.Time, m Member) bool {
 // InFlight returns the number of leased records.
 func (t *Table) InFlight() int { return t.held.Len() }
 
+// Redeliveries returns the number of leased records that have failed or were postponed before.
+func (t *Table) Redeliveries() (count int) {
+	for _, h := range t.held.All() {
+		if h.attempt > 1 {
+			count++
+		}
+	}
+	return count
+}
+
 // The approximate memory of a lease among leases of neighbouring offsets, and of a lease without neighbours.
 const leaseBytes, LeaseBytesMax = 160, 1400
 

@@ -1,0 +1,103 @@
+package group
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// leaseCountSince is the first cluster version in which every leader knows protocol.LeaseCount. An older one would end
+// the link, and with it the registrations of all members on this node.
+const leaseCountSince format.ClusterVersion = 2
+
+// attendedFor is how long a group counts as attended after its last member has left. A worker that takes records over
+// HTTPS is no member between two of its requests.
+const attendedFor = 5 * time.Second
+
+var (
+	errNoCounts       = apierror.New(protocol.CodeNotLeader, "the leader does not answer")
+	errCountsOnLeader = apierror.New(protocol.CodeNotLeader, "only the leader shows them until the upgrade is finalized")
+)
+
+// CountLeases counts the members and leases of the groups with these ids. It leaves out the groups that no worker
+// attends to. A node that does not lead asks the leader.
+func (c *Coordinators) CountLeases(ctx context.Context, ids []uint64) (all []protocol.GroupCount, _ *apierror.Error) {
+	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
+	defer cancel()
+
+	for part := range slices.Chunk(ids, protocol.LeaseCountMax) {
+		var answer protocol.Message
+		var err error
+		switch link, _ := c.awaitLeader(ctx); {
+		case link == nil:
+			answer = c.localCounts(part)
+		case c.options.Replica.View().ClusterVersion() < leaseCountSince:
+			return nil, errCountsOnLeader
+		default:
+			answer, err = link.link.Call(ctx, &protocol.LeaseCount{Groups: part})
+		}
+
+		counts, ok := answer.(*protocol.LeaseCounts)
+		if err != nil || !ok {
+			return nil, errNoCounts
+		}
+		all = append(all, counts.Groups...)
+	}
+
+	return all, nil
+}
+
+// count answers the CountLeases of another node.
+func (r *remoteMembers) count(id uint64, m *protocol.LeaseCount) {
+	ids := slices.Clone(m.Groups) // The link reuses the message.
+	r.answerLater(id, errNoCounts.Message(), func() protocol.Message { return r.coordinators.localCounts(ids) })
+}
+
+// localCounts returns protocol.LeaseCounts, or an error if this node does not lead. Unlike localLeases, it creates no
+// coordinator, so a group that nobody uses costs only a look-up.
+func (c *Coordinators) localCounts(ids []uint64) protocol.Message {
+	answer := &protocol.LeaseCounts{}
+	for _, id := range ids {
+		c.mu.Lock()
+		leads := c.term != 0
+		coord := c.byGroup[state.GroupID(id)]
+		c.mu.Unlock()
+
+		if !leads {
+			return errNotCoordinator.Message()
+		}
+		if coord == nil {
+			continue
+		}
+
+		if count, attended := coord.count(); attended {
+			answer.Groups = append(answer.Groups, count)
+		}
+	}
+
+	return answer
+}
+
+// count counts the members as describeMembersLocked lists them, and their leases.
+func (c *coordinator) count() (_ protocol.GroupCount, attended bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	members := len(c.members)
+	for name := range c.table.Holders() {
+		if c.members[name] == nil {
+			members++
+		}
+	}
+
+	running := c.share != nil && c.closed == nil
+	attended = running && (c.idleUntil.IsZero() || time.Since(c.idleSince) < attendedFor)
+
+	return protocol.GroupCount{ID: uint64(c.id), Members: uint64(members), InFlight: uint64(c.table.InFlight()),
+		Redeliveries: uint64(c.table.Redeliveries())}, attended
+}
