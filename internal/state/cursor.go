@@ -136,6 +136,9 @@ func (c *Cursor) Attempt(at topic.Offset) Attempt {
 // Attempts yields the unsettled records whose delivery failed or was postponed, in order.
 func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return sparseFrom(c.attempts, 0) }
 
+// RetryCount is the number of records that Attempts yields.
+func (c *Cursor) RetryCount() int { return c.attempts.len() }
+
 // MayHaveRetries is false if no delivery has ever failed, and no record is postponed.
 func (c *Cursor) MayHaveRetries() bool { return c.Retries > 0 || c.attempts.len() > 0 }
 

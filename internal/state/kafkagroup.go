@@ -167,6 +167,9 @@ type CommittedOffset struct {
 	consumed bool  // The partition is in a queue, and the committer had the right consume or manage on it.
 }
 
+// TimeMs is the log time of the commit.
+func (o *CommittedOffset) TimeMs() int64 { return o.timeMs }
+
 func (o *CommittedOffset) fields(f *codec.Fields) {
 	codec.Uint(f, &o.Partition)
 	f.Int((*int64)(&o.Offset))

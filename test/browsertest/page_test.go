@@ -28,6 +28,8 @@ func TestInChromium(t *testing.T) {
 	p := s.Proxy("ops")
 	b.open(p.OneTimeURL())
 	b.audit("overview", nil)
+	findDeadJob(b)
+	sortGroups(b, s)
 	findTopicByKeyboard(b, s)
 	readRecords(b, s)
 	watchKafkaGroup(b, s, p.URL())
@@ -41,6 +43,31 @@ func TestInChromium(t *testing.T) {
 func hostile() client.Record {
 	attack := []byte(pagetest.Attack + "\u202e" + strings.Repeat("W", 200))
 	return client.Record{Key: attack, Body: attack, Headers: client.Headers{{Name: pagetest.Attack, Value: attack}}}
+}
+
+// findDeadJob gets from the overview to the body and the reason of a dead job with two clicks.
+func findDeadJob(b *browser) {
+	b.load(click("#trouble .row"))
+	b.do(click("#dead .row"))
+	b.await("#panel .json", `"id": 0`)
+	b.await("#panel", pagetest.Attack)
+	b.audit("dead job", nil)
+}
+
+// sortGroups checks that the order outlasts an update and a search.
+func sortGroups(b *browser, s *pagetest.Site) {
+	s.Group("archiving", "invoices.>", "")
+	b.load(click("nav [href=groups]"))
+	b.check(`$(".row").textContent === "archiving"`)
+
+	b.load(click("th [href$=dead]"))
+	b.check(`await update() && $(".row").textContent === "billing"`)
+	b.load(chromedp.SendKeys(chromedp.CSS("#search"), "ing"+kb.Enter))
+	b.check(`$(".row").textContent === "billing"`)
+	b.audit("groups", nil)
+
+	b.load(click("[aria-sort=descending] a"))
+	b.check(`$(".row").textContent === "archiving"`)
 }
 
 func findTopicByKeyboard(b *browser, s *pagetest.Site) {

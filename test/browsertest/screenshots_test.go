@@ -55,6 +55,8 @@ func TestScreenshots(t *testing.T) {
 
 	s.ManyTopics(10_000)
 	s.Group("telemetry", "devices.>", "")
+	s.ManyGroups(5_000)
+	b.visit(url, "many-groups", "groups?sort=-dead")
 	s.Stop("n3")
 	b.visit(url, "many-topics", "topics", "many-group", "group?name=telemetry", "many-overview", "")
 }

@@ -9,50 +9,86 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// stepsMax limits the topics and partitions that one LagMeter looks at, because every group may match every topic.
-const stepsMax = 200_000
+// StepsMax limits the topics and partitions that one LagMeter looks at, because every group may match every topic.
+const StepsMax = 200_000
 
 // LagMeter counts the records that groups have not settled.
 type LagMeter struct {
 	View    *state.View
 	Reader  *group.LagReader      // must belong to View
 	Include func(topic.Name) bool // which topics count
-
-	steps int
+	Steps   int                   // how many more topics and partitions it may look at
 }
 
-// Lag returns the lag of a group. Once the meter has reached its limit, the lag is not complete.
-func (m *LagMeter) Lag(g *state.Group) (lag uint64, complete bool) {
+// Lag is the sum of group.Lag over the partitions of a group.
+type Lag struct {
+	Records, Retries uint64
+	OldestMs         int64
+	CommittedMs      int64 // the log time of the last commit of a Kafka group
+	Excluded         bool  // LagMeter.Include has left out a topic
+	Complete         bool  // the meter had enough steps left
+}
+
+func (l *Lag) add(part group.Lag) {
+	l.Records += part.Records
+	l.Retries += part.Retries
+	if part.OldestMs != 0 && (l.OldestMs == 0 || part.OldestMs < l.OldestMs) {
+		l.OldestMs = part.OldestMs
+	}
+}
+
+// Lag returns the lag of a native group.
+func (m *LagMeter) Lag(g *state.Group) (lag Lag) {
 	for i, pattern := range g.Spec.Topics {
 		m.candidates(pattern, func(t *state.Topic) {
 			// A topic that several patterns match counts only for the first of them.
 			first := slices.IndexFunc(g.Spec.Topics, func(p string) bool { return topic.Match(p, t.Name) })
-			if first == i && m.Include(t.Name) {
-				lag += m.topicLag(g, t)
+			if first != i {
+				return
+			}
+			if !m.Include(t.Name) {
+				lag.Excluded = true
+				return
+			}
+
+			for _, id := range t.Partitions {
+				m.Steps--
+				if m.Steps <= 0 {
+					return
+				}
+				lag.add(m.Reader.Native(g, id))
 			}
 		})
 	}
-	return lag, m.steps < stepsMax
+
+	lag.Complete = m.Steps > 0
+	return lag
 }
 
 // KafkaLag is Lag for a Kafka group. Outside its queues, only partitions with a committed offset count.
-func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag uint64, complete bool) {
+func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag Lag) {
 	for o := range m.View.KafkaPositions(g) {
-		m.steps++
-		if m.steps >= stepsMax {
+		m.Steps--
+		if m.Steps <= 0 {
 			break
 		}
+
 		if p, _ := m.View.Partition(o.Partition); m.Include(p.Topic) {
-			lag += m.Reader.Kafka(o).Records
+			lag.add(m.Reader.Kafka(o))
+			lag.CommittedMs = max(lag.CommittedMs, o.TimeMs())
+		} else {
+			lag.Excluded = true
 		}
 	}
-	return lag, m.steps < stepsMax
+
+	lag.Complete = m.Steps > 0
+	return lag
 }
 
 // candidates visits the topics that may match a pattern, judging by the text before its first wildcard.
 func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
-	m.steps++
-	if m.steps >= stepsMax {
+	m.Steps--
+	if m.Steps <= 0 {
 		return
 	}
 
@@ -66,15 +102,7 @@ func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
 
 	m.View.Topics(pattern[:wildcard], func(t *state.Topic) bool {
 		visit(t)
-		m.steps++
-		return m.steps < stepsMax && strings.HasPrefix(string(t.Name), pattern[:wildcard])
+		m.Steps--
+		return m.Steps > 0 && strings.HasPrefix(string(t.Name), pattern[:wildcard])
 	})
-}
-
-func (m *LagMeter) topicLag(g *state.Group, t *state.Topic) (lag uint64) {
-	m.steps += len(t.Partitions)
-	for _, id := range t.Partitions {
-		lag += m.Reader.Native(g, id).Records
-	}
-	return lag
 }

@@ -122,18 +122,18 @@ func appended(log *tier.Log, t *state.Topic) (bytes uint64) {
 }
 
 func totalLag(view *state.View, groups *group.Coordinators) (total uint64) {
-	meter := LagMeter{View: view, Reader: groups.LagReader(view), Include: func(topic.Name) bool { return true }}
+	meter := LagMeter{View: view, Reader: groups.LagReader(view), Steps: StepsMax,
+		Include: func(topic.Name) bool { return true }}
 	for g := range view.Groups("") {
-		lag, complete := meter.Lag(g)
-		total += lag
-		if !complete {
+		lag := meter.Lag(g)
+		total += lag.Records
+		if !lag.Complete {
 			break
 		}
 	}
 
 	for g := range view.KafkaGroups("") {
-		lag, _ := meter.KafkaLag(g)
-		total += lag
+		total += meter.KafkaLag(g).Records
 	}
 	return total
 }

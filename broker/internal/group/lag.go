@@ -19,6 +19,10 @@ const (
 	lagBytesMax = 16 << 20
 	lagWaitMax  = time.Second
 
+	// Up to these limits, a reader for many groups goes on to read the first batch of each position.
+	oldestReadsMax = 10_000
+	oldestBytesMax = 64 << 20
+
 	// lagCountBytes is the size of one read, and limits exact counting: after this many bytes of readable records,
 	// each further offset counts as one record.
 	lagCountBytes = 32 << 10
@@ -34,6 +38,7 @@ const (
 // nor records that are aborted, held up by an open transaction, expired, compacted away or left out by a filter.
 type Lag struct {
 	Records  uint64
+	Retries  uint64     // how many of the records have failed or were postponed
 	OldestMs int64      // the log time of the oldest record; 0 if there is none, or if it was not read
 	Origin   topic.Name // the topic from which the oldest record has come, if it has an origin and was read
 }
@@ -41,6 +46,9 @@ type Lag struct {
 // LagReader measures lag in one view, and reads only a limited amount to do so. Each offset that it has not read counts
 // as one record, and the next reader continues there. It is for use by one goroutine.
 type LagReader struct {
+	// ManyGroups lets the reader find the age of far more positions than it can count exactly.
+	ManyGroups bool
+
 	view   *state.View
 	store  *tier.Log
 	scans  *lagScans
@@ -115,6 +123,7 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 
 	lag := r.measure(at, cursor)
 	lag.Records += uint64(cursor.PendingReplayCount())
+	lag.Retries = uint64(cursor.RetryCount())
 	return lag
 }
 
@@ -152,7 +161,10 @@ func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
 	}
 
 	for more := true; more && scan.next < end && scan.bytes < lagCountBytes && r.mayRead(); {
-		more = r.read(&p, &scan, position.group, cursor)
+		more = r.read(&p, &scan, position.group, cursor, lagCountBytes)
+	}
+	if r.ManyGroups && scan.Records == 0 && scan.next < end && !r.Exhausted() {
+		r.read(&p, &scan, position.group, cursor, 1) // A read returns at least one batch.
 	}
 
 	// count has noted the time of a batch without readable records. The next record may come much later.
@@ -171,6 +183,11 @@ func (r *LagReader) mayRead() bool {
 	return r.reads < lagReadsMax && r.bytes < lagBytesMax && r.waited < lagWaitMax
 }
 
+// Exhausted reports whether a reader with ManyGroups has stopped looking for the oldest records.
+func (r *LagReader) Exhausted() bool {
+	return r.reads >= oldestReadsMax || r.bytes >= oldestBytesMax || r.waited >= lagWaitMax
+}
+
 // reserve waits for the memory of one read. A scrape must not hang on a busy node, so the wait is short.
 func (r *LagReader) reserve() bool {
 	began := time.Now()
@@ -184,7 +201,7 @@ func (r *LagReader) reserve() bool {
 
 // read continues a scan by one read, and reports whether it got further. It drops errors, because the code that
 // delivers the records reports them.
-func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, cursor *state.Cursor) bool {
+func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, cursor *state.Cursor, bytes int) bool {
 	if !r.reserve() {
 		return false
 	}
@@ -193,7 +210,7 @@ func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, curs
 	defer readBuffers.Put(pooled)
 
 	from := scan.next
-	rest, _, scanned, err := r.store.ReadLocal(r.view, p.ID, from, lagCountBytes, (*pooled)[:0])
+	rest, _, scanned, err := r.store.ReadLocal(r.view, p.ID, from, bytes, (*pooled)[:0])
 	*pooled = rest
 	r.reads++
 	r.bytes += scanned

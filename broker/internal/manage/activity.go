@@ -25,11 +25,11 @@ func Activity(c *session.Caller) activity.Report {
 	return report
 }
 
-// GroupLag is a group with its lag in the topics that the caller may use.
+// GroupLag is a group with its lag in one topic.
 type GroupLag struct {
 	protocol.GroupInfo
 	Lag      uint64
-	Complete bool // If it is false, the lag may be higher: some topics are hidden, or there are too many.
+	Complete bool // If it is false, the lag may be higher: there are too many partitions.
 }
 
 // TopicGroups yields the groups that consume a topic, with their lag in that topic, sorted by name. It omits groups
@@ -40,58 +40,32 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 
 	// A Kafka group has no list of topics. It consumes t if measuring it comes across an offset in t.
 	found := false
-	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view), Include: func(name topic.Name) bool {
+	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view), Steps: activity.StepsMax}
+	meter.Include = func(name topic.Name) bool {
 		found = found || name == t
 		return name == t
-	}}
+	}
 
 	for name, g := range allGroups(view, "") {
 		if g.native != nil && !g.native.Spec.Matches(t) || !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
 
-		var row GroupLag
+		var lag activity.Lag
 		found = g.native != nil
 		if found {
 			only := *g.native
 			only.Spec.Topics = []string{string(t)} // its patterns may match many topics
-			row.Lag, row.Complete = meter.Lag(&only)
+			lag = meter.Lag(&only)
 		} else {
-			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
+			lag = meter.KafkaLag(g.kafka)
 		}
 
 		if !found {
 			continue
 		}
 
-		row.GroupInfo = g.info(subject, view)
-		if !yield(row) {
-			return
-		}
-	}
-}
-
-// GroupLags measures the groups after from that the caller may describe, by name. It leaves out those that do not
-// match, and ends when yield returns false.
-func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
-	view := c.Node.Replica.View()
-	subject := c.Subject()
-	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view),
-		Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
-	for name, g := range allGroups(view, from) {
-		if !match(name) || !session.DescribingGroup.Decide(subject, name).Allow {
-			continue
-		}
-
-		row := GroupLag{GroupInfo: g.info(subject, view)}
-		if row.Kafka() {
-			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
-		} else {
-			row.Lag, row.Complete = meter.Lag(g.native)
-		}
-		row.Complete = row.Complete && g.isVisible(subject, view)
-
-		if !yield(row) {
+		if !yield(GroupLag{g.info(subject, view), lag.Records, lag.Complete}) {
 			return
 		}
 	}

@@ -24,6 +24,12 @@ func coversPatterns(subject *policy.Subject, patterns []string, verbs ...policy.
 	return true
 }
 
+// describesPatterns is coversPatterns for the topics of a group, with any right that lets the subject see a topic.
+func describesPatterns(subject *policy.Subject, g *state.Group) bool {
+	verbs := append([]policy.Verb{session.Describing.Verb}, session.Describing.Or...)
+	return coversPatterns(subject, g.Spec.Topics, verbs...)
+}
+
 // isVisible reports whether a subject may see all topics that the group consumes. If not, its lag is only a minimum.
 func (g anyGroup) isVisible(subject *policy.Subject, view *state.View) bool {
 	if g.kafka != nil {
@@ -35,8 +41,7 @@ func (g anyGroup) isVisible(subject *policy.Subject, view *state.View) bool {
 		return true
 	}
 
-	verbs := append([]policy.Verb{session.Describing.Verb}, session.Describing.Or...)
-	visible := coversPatterns(subject, g.native.Spec.Topics, verbs...)
+	visible := describesPatterns(subject, g.native)
 
 	// A deny rule may take single topics out of an allowed pattern.
 	view.TopicsOf(&g.native.Spec, func(t *state.Topic) bool {

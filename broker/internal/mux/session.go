@@ -77,9 +77,9 @@ func (s *Session) TopicGroups(t topic.Name, yield func(manage.GroupLag) bool) {
 	manage.TopicGroups(s.inner.Caller(), t, yield)
 }
 
-// GroupLags yields the lag of the groups that the caller may see; see manage.GroupLags.
-func (s *Session) GroupLags(from string, match func(topic.Name) bool, yield func(manage.GroupLag) bool) {
-	manage.GroupLags(s.inner.Caller(), from, match, yield)
+// SurveyGroups summarizes the groups that the caller may see; see manage.SurveyGroups.
+func (s *Session) SurveyGroups(ctx context.Context, match func(topic.Name) bool) (*manage.GroupSurvey, error) {
+	return manage.SurveyGroups(ctx, s.inner.Caller(), match)
 }
 
 // Context ends with the session, and its cause says why. The front end must then close the connection.

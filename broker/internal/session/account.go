@@ -43,6 +43,7 @@ type Account struct {
 	Unpacking Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
 	Matching  Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
 	Questions Budget // open questions to the leader about Kafka groups; it counts questions, not bytes
+	Surveys   Budget // running measurements of all groups, for the web page; it counts them, too
 	requests  Budget // open requests of a front end that reads several at once
 	streams   Budget // open streams, and their positions
 }
@@ -60,6 +61,9 @@ type Accounts struct {
 
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
 const accountsKept = 1024
+
+// surveysMax limits Account.Surveys. The time and memory of each grow with the number of groups.
+const surveysMax = 2
 
 // Limits of Account.Questions. The leader takes only 64 questions of a node at once, and an identity can make its own
 // groups slow to answer.
@@ -133,6 +137,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		Unpacking: Budget{max: 1},
 		Matching:  Budget{max: 1},
 		Questions: Budget{max: questionsMax, wait: questionWait},
+		Surveys:   Budget{max: surveysMax},
 		Unsent:    newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
 	}
 	account.rates.Store(&rates{})

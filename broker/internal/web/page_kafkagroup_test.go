@@ -75,6 +75,8 @@ func describeConsumerGroup(t *testing.T, s *pagetest.Site, k *kafkatest.Client) 
 	heartbeat(pagetest.Attack+"\x1b", leave)
 	ops.Do("POST", "/v1/groups/billing/reset", reset).Want(200)
 	seeGroup(t, s, "ops", "Lag 5", "Protocol consumer", "State Empty", "!wait")
+	see(t, get(ops, ""), 200, "no worker jobs billing Kafka")
+	see(t, get(ops, "groups"), 200, "billing Kafka orders.eu none 5 – – –")
 	get(ops, "metrics").Want(200, `waxwing_group_pending_records{group="billing"} 5`)
 }
 
@@ -102,4 +104,5 @@ func describeClassicGroup(t *testing.T, s *pagetest.Site, k *kafkatest.Client) {
 			{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}}})
 	seeGroup(t, s, "ops", "Protocol classic Assignor sticky", "State Stable", "orders.secret/0-9996", "more partitions")
 	seeGroup(t, s, "billing", "orders.eu/0-1,3", "!secret", "!more partitions")
+	see(t, get(s.Client("ops"), "groups"), 200, "billing Kafka orders.eu 1 5 – – –")
 }

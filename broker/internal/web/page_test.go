@@ -93,7 +93,7 @@ func onlyOwnRights(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 	billing := s.Client("billing")
 	see(t, get(billing, ""), 200, "needs the right observe", "orders.eu 2", "billing 10 ", "!secret", "!audit", "!22 in")
 	see(t, get(billing, "topics"), 200, "orders.eu", "!secret")
-	see(t, get(billing, "groups"), 200, "(parked) ≥ 10 ", "!audit")
+	see(t, get(billing, "groups"), 200, "billing orders.> none ≥ 10 ", "!audit")
 	see(t, get(billing, "group?name=billing"), 200, "Lag ≥ 10 ", "!secret")
 	see(t, get(billing, "clients"), 200, "needs the right observe", "needs the right admin", "!client/ops")
 	if page := see(t, get(billing, "policy"), 200, "allow subscribe orders.>"); strings.Contains(page, "client/ops") {
@@ -138,7 +138,8 @@ func badPageInput(t *testing.T, _ *pagetest.Site, ops *webtest.Client) {
 		"topic?name=orders.eu&by=time&q=", "topic?name=orders.eu&by=body&q=", "publish?topic=", "reset?group=",
 		"topic?name=orders.eu&published=", "topic?name=orders.eu&partition=", "topic?name=orders.eu&before=",
 		"record?topic=orders.eu&offset=", "record?topic=orders.eu&partition=", "group?name=billing&at=", "clients?q=",
-		"dead-letter?group=billing&at=", "confirm?group=billing&op=", "policy?identity=", "policy?verb=manage&resource="} {
+		"dead-letter?group=billing&at=", "confirm?group=billing&op=", "policy?identity=", "policy?verb=manage&resource=",
+		"groups?sort=", "groups?skip=", "groups?q="} {
 		for _, value := range []string{pagetest.Attack, "-1", "9223372036854775807", "1.9223372036854775807"} {
 			r := get(ops, path+url.QueryEscape(value))
 			see(t, r, min(r.Status, 404), "!Internal")

@@ -105,6 +105,26 @@ func (s *Site) Group(name, pattern, deadLetterTopic string) {
 	s.must(err)
 }
 
+// ManyGroups creates one group for each topic of ManyTopics, from g00000 on.
+func (s *Site) ManyGroups(count int) {
+	const atOnce = 16
+	var creating sync.WaitGroup
+	defer creating.Wait()
+
+	for first := range atOnce {
+		creating.Go(func() {
+			for i := first; i < count; i += atOnce {
+				spec := client.GroupSpec{Topics: []string{fmt.Sprintf("devices.d%05d", i)}}
+				_, err := s.Ops.Groups().Create(s.t.Context(), fmt.Sprintf("g%05d", i), spec, client.Start{})
+				if err != nil {
+					s.t.Error(err)
+					return
+				}
+			}
+		})
+	}
+}
+
 // Reject turns one record of a group into a dead one for each reason.
 func (s *Site) Reject(group string, reasons ...string) {
 	consumer, err := s.Ops.OpenConsumer(s.t.Context(), group, client.ConsumeOptions{Window: 1})

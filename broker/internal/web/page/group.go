@@ -14,8 +14,9 @@ type groupPage struct {
 	LagMax, Lost uint64
 	Partitions   int // the number of all partitions; Positions keeps only those with the most lag
 	Dead         *deadList
-	Done         string // the action that the caller has just confirmed
-	Count        int    // how many records that action has affected
+	DeadProblem  *problem // why the caller may not list the dead records
+	Done         string   // the action that the caller has just confirmed
+	Count        int      // how many records that action has affected
 	MayManage    bool
 
 	Expired, Filtered, Removed uint64
@@ -50,7 +51,12 @@ func loadGroup(req *pageRequest) (any, error) {
 	if p.Count, err = req.Int("count", 0, 0, math.MaxInt); err != nil {
 		return nil, err
 	}
-	if !p.Kafka() && req.lacksOn(session.Consuming, p.Name) == nil {
+	if p.Kafka() {
+		return p, nil
+	}
+
+	p.DeadProblem = req.lacksOn(session.Consuming, p.Name)
+	if p.DeadProblem == nil {
 		p.Dead, err = listDead(req, protocol.DeadList{Group: p.Name, Max: recordRows}, req.Query("at"))
 	}
 	return p, err

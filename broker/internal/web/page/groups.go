@@ -1,19 +1,108 @@
 package page
 
-import "github.com/waxwing-mq/waxwing/broker/internal/manage"
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
+)
+
+type groupRow = *manage.GroupSummary
+
+// groupOrders compare groups by each column of the list, the lowest first.
+var groupOrders = map[string]func(a, b groupRow) int{
+	"name":     func(a, b groupRow) int { return cmp.Compare(a.Name, b.Name) },
+	"waiting":  func(a, b groupRow) int { return cmp.Compare(a.Waiting, b.Waiting) },
+	"running":  func(a, b groupRow) int { return cmp.Compare(a.Running, b.Running) },
+	"retrying": func(a, b groupRow) int { return cmp.Compare(a.Retrying, b.Retrying) },
+	"dead":     func(a, b groupRow) int { return cmp.Compare(a.Dead, b.Dead) },
+	"oldest":   func(a, b groupRow) int { return cmp.Compare(a.AgeMs, b.AgeMs) },
+
+	// The largest backlog without a worker comes first. The overview links to this order.
+	"members": func(a, b groupRow) int {
+		return cmp.Or(cmp.Compare(a.Members, b.Members), cmp.Compare(b.Lag.Records, a.Lag.Records))
+	},
+}
+
+type groupsPage struct {
+	list[groupRow]
+	Survey      *manage.GroupSurvey
+	Sort        string // a key of groupOrders; with a minus before it, the highest come first
+	First, Last int    // the numbers of the rows, from 1
+	Previous    string // the URL of the page before; "" on the first page
+}
+
+// loadGroups measures and sorts all groups that match the search, and lists one page of them.
 func loadGroups(req *pageRequest) (any, error) {
+	p := &groupsPage{Sort: cmp.Or(req.Query("sort"), "name")}
+	p.Search = req.Query("q")
+
+	column, descending := strings.CutPrefix(p.Sort, "-")
+	compare := groupOrders[column]
+	if compare == nil {
+		return nil, apierror.Invalid("groups cannot be sorted by %.40q; use name, members, waiting, running, retrying, "+
+			"dead or oldest, with a minus before it for the highest first", p.Sort)
+	}
+
+	skip, err := req.Int("skip", 0, 0, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+
 	req.updateLive()
-	p := &list[manage.GroupLag]{Search: req.Query("q")}
-	req.Session.GroupLags(req.Query("after"), matcher(p.Search), func(g manage.GroupLag) bool {
-		// The page also ends before a group whose lag was measured only in part. The next page starts with that group, and
-		// measures it again.
-		if len(p.Rows) == listRows || len(p.Rows) > 0 && !g.Complete {
-			p.Next = link("groups", "q", p.Search, "after", p.Rows[len(p.Rows)-1].Name)
-			return false
+	p.Survey, err = req.Session.SurveyGroups(req.ctx, matcher(p.Search))
+	if err != nil {
+		return nil, err
+	}
+
+	// Equal groups stay in the order of their names, so that an update does not move them.
+	all := p.Survey.Groups
+	slices.SortStableFunc(all, func(a, b groupRow) int {
+		if descending {
+			return compare(b, a)
 		}
-		p.Rows = append(p.Rows, g)
-		return true
+		return compare(a, b)
 	})
+
+	// Groups may have been removed since the link was made. The last page then takes the place of an empty one.
+	if skip >= len(all) {
+		skip = max(len(all)-1, 0) / listRows * listRows
+	}
+
+	p.First = skip + 1
+	p.Last = min(skip+listRows, len(all))
+	p.Rows = all[skip:p.Last]
+
+	if skip > 0 {
+		p.Previous = link("groups", "q", p.Search, "sort", p.Sort, "skip", max(skip-listRows, 0))
+	}
+	if p.Last < len(all) {
+		p.Next = link("groups", "q", p.Search, "sort", p.Sort, "skip", p.Last)
+	}
 	return p, nil
+}
+
+// sortHeading is the heading of a column by which a list can be sorted.
+type sortHeading struct {
+	Title, Class, URL string
+	Order             string // the value of aria-sort; "" if the list is sorted by another column
+}
+
+// Heading returns a heading whose first click sorts as given, and whose second click reverses that.
+func (p *groupsPage) Heading(title, sort, class string) sortHeading {
+	h := sortHeading{Title: title, Class: class}
+	switch column := strings.TrimPrefix(sort, "-"); p.Sort {
+	case column:
+		h.Order = "ascending"
+		sort = "-" + column
+	case "-" + column:
+		h.Order = "descending"
+		sort = column
+	}
+
+	h.URL = link("groups", "q", p.Search, "sort", sort)
+	return h
 }

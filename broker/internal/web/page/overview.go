@@ -26,7 +26,21 @@ type overviewPage struct {
 	Charts         []historyChart
 	HasTopics      bool
 	Topics, Groups ranking
-	MoreGroups     bool // the lag of some groups was not measured
+
+	Survey         *manage.GroupSurvey
+	Dead, NoWorker trouble
+	Troubled       int // how many groups have either trouble
+}
+
+// trouble counts the groups that have one kind of trouble, and names the worst.
+type trouble struct {
+	Count int
+	Worst []groupRow
+}
+
+func troubleOf(groups []groupRow, size func(groupRow) uint64) trouble {
+	slices.SortStableFunc(groups, func(a, b groupRow) int { return cmp.Compare(size(b), size(a)) })
+	return trouble{len(groups), groups[:min(len(groups), rankingRows)]}
 }
 
 type nodeCard struct {
@@ -68,12 +82,32 @@ func loadOverview(req *pageRequest) (any, error) {
 		p.Topics.add(name, rate)
 	}
 
-	req.Session.GroupLags("", matcher(""), func(g manage.GroupLag) bool {
-		p.Groups.add(topic.Name(g.Name), float64(g.Lag))
-		p.MoreGroups = !g.Complete
-		return g.Complete
-	})
+	p.Survey, err = req.Session.SurveyGroups(req.ctx, matcher(""))
+	if err != nil {
+		return nil, err
+	}
+
+	p.rankGroups()
 	return p, nil
+}
+
+func (p *overviewPage) rankGroups() {
+	var dead, noWorker []groupRow
+	for _, g := range p.Survey.Groups {
+		p.Groups.add(g.Name, float64(g.Lag.Records))
+		if g.Dead > 0 {
+			dead = append(dead, g)
+		}
+		if g.NoWorker {
+			noWorker = append(noWorker, g)
+		}
+		if g.Dead > 0 || g.NoWorker {
+			p.Troubled++
+		}
+	}
+
+	p.Dead = troubleOf(dead, func(g groupRow) uint64 { return g.Dead })
+	p.NoWorker = troubleOf(noWorker, func(g groupRow) uint64 { return g.Lag.Records })
 }
 
 // loadNodesOnly is the overview of a node that serves no clients.
