@@ -17,11 +17,24 @@ func (n *Node) serveKafka(ctx, background context.Context) error {
 	if err := n.registerKafka(ctx); err != nil || n.listeners.kafka == nil {
 		return err
 	}
-	server := kafka.New(kafka.Options{Broker: n.broker, Identity: n.identity, Logger: n.log, API: n.options.Kafka})
-	n.stopKafka = tick.Start(background, func(ctx context.Context) {
-		logEnd(n.log, "kafka", server.Serve(ctx, n.listeners.kafka))
-	})
+
+	n.serveKafkaPort(background, n.listeners.kafka, "")
+	if n.listeners.secondKafka != nil {
+		n.serveKafkaPort(background, n.listeners.secondKafka, n.options.AdvertiseSecondKafka)
+	}
 	return nil
+}
+
+// serveKafkaPort serves one listener. If address is not empty, its clients get that instead of the registered one.
+func (n *Node) serveKafkaPort(background context.Context, l net.Listener, address string) {
+	options := n.options.Kafka
+	options.Address = address
+
+	server := kafka.New(kafka.Options{Broker: n.broker, Identity: n.identity, Logger: n.log, API: options})
+	stop := tick.Start(background, func(ctx context.Context) {
+		logEnd(n.log, "kafka", server.Serve(ctx, l))
+	})
+	n.stopKafka = append(n.stopKafka, stop)
 }
 
 // advertisedKafka is where Kafka clients reach this node, or "" if it has no Kafka port.

@@ -64,9 +64,9 @@ type Node struct {
 	serving atomic.Pointer[broker.Server]
 
 	listeners  listeners
-	advertised string // where clients reach this node
-	stopKafka  func() // ends Kafka's connections and waits for them; nil if Kafka is not served
-	stopPanics func() // ends the reports of panics
+	advertised string   // where clients reach this node
+	stopKafka  []func() // each ends the connections of a Kafka port and waits for them
+	stopPanics func()   // ends the reports of panics
 	work       sync.WaitGroup
 	cancel     context.CancelFunc
 	stopping   sync.Once
@@ -214,7 +214,10 @@ func (n *Node) listen() error {
 	if err := n.listenAt("listen.peer", at.Peer, &n.listeners.peer); err != nil {
 		return err
 	}
-	return n.listenAt("listen.kafka", at.Kafka, &n.listeners.kafka)
+	if err := n.listenAt("listen.kafka", at.Kafka, &n.listeners.kafka); err != nil {
+		return err
+	}
+	return n.listenAt("the second Kafka port", at.SecondKafka, &n.listeners.secondKafka)
 }
 
 // listenAt opens the port of a setting, unless it has no address.
@@ -424,8 +427,8 @@ func (n *Node) stop(ctx context.Context) error {
 		n.store.Replica.TransferLeadership(ctx)
 	}
 
-	if n.stopKafka != nil {
-		n.stopKafka()
+	for _, stop := range n.stopKafka {
+		stop()
 	}
 	if n.web != nil {
 		errs = append(errs, n.web.Shutdown(ctx))
@@ -442,7 +445,8 @@ func (n *Node) stop(ctx context.Context) error {
 		errs = append(errs, n.store.Replica.Shutdown(context.WithoutCancel(ctx)))
 	}
 
-	for _, l := range []net.Listener{n.listeners.client, n.listeners.peer, n.listeners.https, n.listeners.kafka} {
+	ports := n.listeners
+	for _, l := range []net.Listener{ports.client, ports.peer, ports.https, ports.kafka, ports.secondKafka} {
 		if l != nil {
 			l.Close()
 		}

@@ -26,6 +26,8 @@ type Options struct {
 	AdvertiseClient string // HOST:PORT by which clients reach the node. The default is a host that it listens on.
 	AdvertiseKafka  string // The same for Kafka clients. The default is the host for other clients.
 
+	AdvertiseSecondKafka string // The same for the clients of Listen.SecondKafka. It has no default.
+
 	Identity identity.Options     // certificate files
 	Storage  storage.Options      // sizes and rates
 	Replica  cluster.Options      // times and limits
@@ -82,6 +84,10 @@ type Addresses struct {
 	Peer   string // "" = no other node can connect
 	HTTPS  string // "" = no HTTPS API, no metrics and no health checks
 	Kafka  string // "" = no Kafka clients
+
+	// SecondKafka is a port for Kafka clients that know the node by another address. It is only for a node that is
+	// alone, because other nodes do not learn that address.
+	SecondKafka string
 }
 
 // ErrOptions matches errors that only other options can fix.
@@ -94,4 +100,4 @@ func (e optionsError) Unwrap() error        { return e.error }
 func (e optionsError) Is(target error) bool { return target == ErrOptions }
 
 // listeners are the open ports of a node. A port that is not configured is nil.
-type listeners struct{ client, peer, https, kafka net.Listener }
+type listeners struct{ client, peer, https, kafka, secondKafka net.Listener }

@@ -78,6 +78,9 @@ type Config struct {
 
 	origins     map[string]cli.Origin   // where the value of each key was set
 	itemOrigins map[string][]cli.Origin // where each item of a list was set, by the key of the list
+
+	// These have no key. Only `dev --container` sets them; see node.Addresses.
+	ListenSecondKafka, AdvertiseSecondKafka string
 }
 
 // setting is one key. Either text, number or list points to its field in a Config.

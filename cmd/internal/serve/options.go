@@ -23,7 +23,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 	o := node.Options{
 		ID: c.NodeID, DataDir: c.DataDir, Version: version,
 		Listen: node.Addresses{Client: c.ListenClient, Peer: c.ListenPeer, HTTPS: c.ListenHTTPS,
-			Kafka: c.ListenKafka},
+			Kafka: c.ListenKafka, SecondKafka: c.ListenSecondKafka},
 		AdvertiseKafka:  c.AdvertiseKafka,
 		AdvertiseClient: c.AdvertiseClient,
 		Identity:        c.Identity(),
@@ -38,6 +38,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 	}
 
 	o.RenewedExternally = c.Renewal == config.RenewalExternal
+	o.AdvertiseSecondKafka = c.AdvertiseSecondKafka
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
 
 	// In the configuration, 0 means no delay. In the options, 0 means the default, and a negative value means no delay.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net"
 	"strconv"
 )
@@ -27,7 +28,7 @@ func (c *Conn) Brokers() (list []Broker) {
 		if lost {
 			continue
 		}
-		host, text, _ := net.SplitHostPort(b.Address)
+		host, text, _ := net.SplitHostPort(cmp.Or(c.Options.Address, b.Address))
 		port, _ := strconv.ParseUint(text, 10, 16)
 		list = append(list, Broker{ID: b.Number, Host: host, Port: int32(port), Node: b.Node})
 	}

@@ -13,6 +13,9 @@ import (
 type Options struct {
 	PublisherHeader bool // fetched records get the header waxwing-publisher
 
+	// Address replaces the registered address of a node that is alone, unless it is empty.
+	Address string
+
 	// InitialRebalanceDelay is how long an empty group waits for more members after each one that joins. Zero means 3 s,
 	// and a negative value means no wait.
 	InitialRebalanceDelay time.Duration
