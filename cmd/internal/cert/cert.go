@@ -2,6 +2,7 @@ package cert
 
 import (
 	"crypto/x509"
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -28,6 +30,7 @@ type issueFlags struct {
 	dns, ips      []string
 	ttl, lastDay  string
 	noRenew       bool
+	groupReadable bool
 	to            destination
 }
 
@@ -54,6 +57,8 @@ func newCertIssue(a *cli.App) *cobra.Command {
 	flags.StringVar(&f.id, "id", "",
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
 	flags.StringVar(&f.ttl, "ttl", "30d", "lifetime, such as 24h or 30d")
+	flags.BoolVar(&f.groupReadable, "group-readable", false,
+		"let the file's group read the key, for a service that runs as another user")
 	f.addRole(c)
 	f.to.addFlags(c, "output", "o")
 	return c
@@ -126,8 +131,11 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	}
 
 	// The roots are brought up to date even if --if-missing keeps the certificate.
-	if err := writeRoots(f.to.roots(), authority.Roots(), f.to.force); err != nil || keep {
+	if err := writeRoots(f.to.roots(), authority.Roots(), f.to.force); err != nil {
 		return err
+	}
+	if keep {
+		return f.shareKey(files.Key)
 	}
 
 	issued, err := authority.Issue(r)
@@ -144,7 +152,23 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err := files.Write(issued.CertPEM, issued.KeyPEM); err != nil {
 		return err
 	}
+	if err := f.shareKey(files.Key); err != nil {
+		return err
+	}
 	return printFiles(a, files, f.to.roots())
+}
+
+// shareKey applies --group-readable. Renewals keep the mode of a key.
+func (f *issueFlags) shareKey(name string) error {
+	if !f.groupReadable {
+		return nil
+	}
+
+	key, err := safefile.Open(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(key.Chmod(0o640), key.Close())
 }
 
 // checkSuccessor refuses to replace the expired certificate in file by one that cannot do its job, because it has
