@@ -18,4 +18,5 @@ COPY --chown=65532:65532 deploy/docker/empty /ca
 COPY --chown=65532:65532 deploy/docker/empty /pki
 COPY --chown=65532:65532 deploy/docker/empty /tmp
 USER 65532:65532
+HEALTHCHECK --interval=5s --start-period=5m CMD ["/waxwing", "healthcheck", "--container"]
 ENTRYPOINT ["/waxwing"]

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
@@ -84,9 +85,15 @@ func (r *release) image(b binary) (v1.Image, error) {
 	base, err = mutate.ConfigFile(base, &v1.ConfigFile{OS: b.os, Architecture: b.arch, Created: v1.Time{Time: r.time},
 		RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{User: "65532:65532", Entrypoint: []string{"/waxwing"}, Env: []string{"PATH=/"},
-			Labels: map[string]string{"org.opencontainers.image.version": r.version}}})
+			Healthcheck: healthcheck(), Labels: map[string]string{"org.opencontainers.image.version": r.version}}})
 	if err != nil {
 		return nil, err
 	}
 	return mutate.AppendLayers(base, layer)
+}
+
+// healthcheck returns the Dockerfile's HEALTHCHECK.
+func healthcheck() *v1.HealthConfig {
+	return &v1.HealthConfig{Test: []string{"CMD", "/waxwing", "healthcheck", "--container"}, Interval: 5 * time.Second,
+		StartPeriod: 5 * time.Minute}
 }

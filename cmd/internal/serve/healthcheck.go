@@ -3,6 +3,7 @@ package serve
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -22,14 +23,27 @@ import (
 func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 	var f config.Flags
 	var page string
+	var container bool
+
+	check := func(c *cobra.Command) error {
+		if container && c.Flags().NFlag() > 1 {
+			return errors.New("--container takes no other flag, because it uses those of the container's command")
+		}
+		if container {
+			return checkContainer(c, a, &f)
+		}
+
+		conf, err := f.Load(a.Env)
+		if err != nil {
+			return err
+		}
+		return healthcheck(c.Context(), a, conf, page)
+	}
+
 	c := &cobra.Command{Use: "healthcheck -c FILE",
 		Short: "Check the health of a configured broker, for containers (exit code 0 or 1)",
 		Args:  cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
-			conf, err := f.Load(a.Env)
-			if err == nil {
-				err = healthcheck(c.Context(), a, conf, page)
-			}
-			if err != nil {
+			if err := check(c); err != nil {
 				return &cli.ExitError{Code: cli.ExitFailure, Err: err} // never exit code 2, which Docker reserves
 			}
 			return nil
@@ -37,6 +51,7 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 
 	f.Add(c)
 	c.Flags().StringVar(&page, "page", "/livez", "/livez (the process runs) or /readyz (it serves clients)")
+	c.Flags().BoolVar(&container, "container", false, "check the command that this container runs, as the image does")
 	return c
 }
 
