@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -46,6 +47,9 @@ type options struct {
 	nodes       int
 	noContext   bool
 	archive     bool
+
+	container      bool
+	advertiseKafka string
 }
 
 // NewCommand returns `waxwing dev`.
@@ -70,10 +74,22 @@ killed starts again with the next 'waxwing dev --nodes 3'.
 With --archive, the brokers keep an archive of the last hour in the folder's "bucket", so that topics can be
 tiered. The folder remembers this. Snapshots are then encrypted for its archive.key.
 
+With --container, in Waxwing's image, one broker listens on all addresses, and puts a client's certificate
+into the folder that is mounted at /pki. See docs/guides/container.md.
+
 For the tests of a program, use -o json --no-context --listen 127.0.0.1:0 and a temporary --dir. Once the
 brokers serve, one line of JSON has their addresses and the files of the client.`,
 		Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error { return runDev(c.Context(), a, o) },
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := checkFlags(c, o); err != nil {
+				return err
+			}
+
+			if o.container {
+				return explainPermission(runContainer(c.Context(), a, o))
+			}
+			return runDev(c.Context(), a, o)
+		},
 	}
 
 	c.Flags().StringVar(&o.dir, "dir", "",
@@ -83,7 +99,25 @@ brokers serve, one line of JSON has their addresses and the files of the client.
 	c.Flags().IntVar(&o.nodes, "nodes", 1, "number of brokers: 1, 3 or 5")
 	c.Flags().BoolVar(&o.noContext, "no-context", false, "leave your contexts alone")
 	c.Flags().BoolVar(&o.archive, "archive", false, "keep an archive in a folder, which tiered topics need")
+	c.Flags().BoolVar(&o.container, "container", false, "in the image: serve the host and other containers")
+	c.Flags().StringVar(&o.advertiseKafka, "advertise-kafka", defaultHostKafka,
+		"with --container: the HOST:PORT at which port 9093 is published")
 	return c
+}
+
+// checkFlags refuses the flags that would have no effect.
+func checkFlags(c *cobra.Command, o options) error {
+	if !o.container && c.Flags().Changed("advertise-kafka") {
+		return cli.UsageError("--advertise-kafka needs --container")
+	}
+
+	for _, name := range []string{"dir", "listen", "nodes", "no-context", "output"} {
+		if o.container && c.Flags().Changed(name) {
+			return cli.UsageError("--%s does not work with --container, which runs one broker with fixed ports and files; "+
+				"map them with Docker's -p and -v", name)
+		}
+	}
+	return nil
 }
 
 // runDev prepares the data folder and runs the broker or the cluster.
@@ -134,7 +168,7 @@ func folder(dir string, nodes int) (string, error) {
 		dir += "-" + strconv.Itoa(nodes)
 	}
 	if err := safefile.MkdirAll(dir, 0o700); err != nil {
-		return "", fmt.Errorf("%w; choose another folder with --dir", err)
+		return "", fmt.Errorf("%w; choose another folder with --dir, or in Waxwing's image add --container", err)
 	}
 	if err := writeOnce(filepath.Join(dir, ".gitignore"), []byte("*\n")); err != nil {
 		return "", err
@@ -150,11 +184,13 @@ func explainPort(err error) error {
 	return err
 }
 
+// noEnv is an empty environment.
+func noEnv(string) string { return "" }
+
 // serveDev runs a single broker in this process. Its settings are fixed, and the environment does not change them.
 func serveDev(ctx context.Context, a *cli.App, o options, files *Files) error {
 	self := launch.Node{ID: NodeName, Client: o.listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(o.listen),
 		Kafka: kafkaAddress(o.listen, 0)}
-	noEnv := func(string) string { return "" }
 	c, err := config.Load("", noEnv, files.Settings(filepath.Join(o.dir, dataDir), self, nil, a.Flags.Verbose))
 	if err != nil {
 		return err
@@ -250,7 +286,7 @@ func checkLoopback(listen string) error {
 	}
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 		return cli.UsageError("--listen %q: dev allows everything, so it only listens on loopback addresses; for others "+
-			"use 'waxwing serve'", listen)
+			"use 'waxwing serve', or in Waxwing's image 'dev --container'", listen)
 	}
 	return nil
 }
@@ -264,6 +300,7 @@ type Files struct {
 
 	authority *ca.Authority
 	archive   map[string]string // the settings of the archive; set by prepareArchive
+	shared    *clientFolder     // gets a copy of the client's files; nil outside a container
 }
 
 // NodeNames returns the names of count nodes.
@@ -279,8 +316,8 @@ func NodeNames(count int) []string {
 }
 
 // Prepare creates the CA, the certificates and the policy for the named nodes in dir. It keeps the files that exist,
-// but replaces certificates that expire soon.
-func Prepare(dir string, names []string) (*Files, error) {
+// but replaces certificates that expire soon. The nodes' certificates are for loopback and for hosts.
+func Prepare(dir string, names []string, hosts ...string) (*Files, error) {
 	pki := filepath.Join(dir, "pki")
 	if err := safefile.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -302,6 +339,15 @@ func Prepare(dir string, names []string) (*Files, error) {
 		f.Brokers[name] = own
 		broker := ca.Request{Name: name, Role: identity.RoleBroker, DNS: []string{"localhost"},
 			IPs: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}, TTL: certificateTTL}
+		for _, host := range hosts {
+			ip := net.ParseIP(host)
+			if ip == nil && !slices.Contains(broker.DNS, host) {
+				broker.DNS = append(broker.DNS, host)
+			} else if ip != nil && !slices.ContainsFunc(broker.IPs, ip.Equal) {
+				broker.IPs = append(broker.IPs, ip)
+			}
+		}
+
 		if err := issueIfDue(authority, broker, own); err != nil {
 			return nil, err
 		}

@@ -26,11 +26,16 @@ func kafkaAddress(listen string, i int) string {
 	return net.JoinHostPort(host, "0")
 }
 
+const kcatProperties = `security.protocol=ssl
+ssl.ca.location=%s
+ssl.certificate.location=%s
+ssl.key.location=%s
+`
+
 // kcatCommands writes the configuration of a librdkafka client, and returns the lines that publish and read with it.
 func (f *Files) kcatCommands(brokers string) (string, error) {
 	name := filepath.Join(filepath.Dir(f.Policy), "kcat.conf")
-	text := fmt.Appendf(nil, "security.protocol=ssl\nssl.ca.location=%s\nssl.certificate.location=%s\n"+
-		"ssl.key.location=%s\n", f.Roots, f.ClientCert, f.ClientKey)
+	text := fmt.Appendf(nil, kcatProperties, f.Roots, f.ClientCert, f.ClientKey)
 	flags := fmt.Sprintf("-t greetings.en -b %s -F %s", quote(brokers), quote(name))
 	return fmt.Sprintf("echo hello | kcat -P %s\nkcat -C -e %s\n", flags, flags), ca.WriteFile(name, text, 0o600)
 }

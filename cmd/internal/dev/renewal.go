@@ -2,8 +2,11 @@ package dev
 
 import (
 	"context"
+	"crypto/x509"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -12,9 +15,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// issueIfDue issues a certificate unless the existing one has a third of its lifetime left.
+// issueIfDue issues a certificate unless the existing one has a third of its lifetime left, and names all hosts.
 func issueIfDue(authority *ca.Authority, r ca.Request, f renew.Files) error {
-	if pair, err := identity.LoadPair(f.Cert, f.Key); err == nil && !renew.IsDue(pair.Leaf) {
+	if pair, err := identity.LoadPair(f.Cert, f.Key); err == nil && !renew.IsDue(pair.Leaf) && hasHosts(pair.Leaf, r) {
 		return nil
 	}
 	issued, err := authority.Issue(r)
@@ -24,10 +27,21 @@ func issueIfDue(authority *ca.Authority, r ca.Request, f renew.Files) error {
 	return f.Write(issued.CertPEM, issued.KeyPEM)
 }
 
+// hasHosts reports whether a certificate is valid for all names and addresses of a request.
+func hasHosts(leaf *x509.Certificate, r ca.Request) bool {
+	lacksName := func(name string) bool { return leaf.VerifyHostname(name) != nil }
+	lacksIP := func(ip net.IP) bool { return lacksName(ip.String()) }
+	return !slices.ContainsFunc(r.DNS, lacksName) && !slices.ContainsFunc(r.IPs, lacksIP)
+}
+
 // renewClient keeps the developer's certificate valid. The brokers renew their own.
 func (f *Files) renewClient(context.Context) error {
-	return issueIfDue(f.authority, ca.Request{Name: clientName, TTL: certificateTTL},
+	err := issueIfDue(f.authority, ca.Request{Name: clientName, TTL: certificateTTL},
 		renew.Files{Cert: f.ClientCert, Key: f.ClientKey})
+	if err != nil || f.shared == nil {
+		return err
+	}
+	return f.shared.write(f)
 }
 
 // startRenewal gives the brokers the issuing key, and renews the developer's certificate until stop is called.

@@ -1,0 +1,109 @@
+package dev
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
+)
+
+// clientFolder is the mounted folder from which clients take their certificate. It never has a key of the CA or the
+// broker.
+type clientFolder struct {
+	dir   string
+	kafka string // the address for Kafka clients on the host
+}
+
+// sharedMode lets everybody read a file, because the users of the host and of other containers are unknown here.
+const sharedMode = 0o644
+
+// claimLine begins the .gitignore of a folder whose files dev may replace.
+const claimLine = "# waxwing dev replaces these files at each start.\n"
+
+// claim marks the folder as dev's. It fails if that would replace other files, which may be somebody's only key.
+func (c *clientFolder) claim() error {
+	const marker = ".gitignore"
+	text, err := safefile.ReadFile(filepath.Join(c.dir, marker))
+	if err == nil && strings.HasPrefix(string(text), claimLine) {
+		return nil
+	}
+
+	files, err := c.contents("", "", "")
+	if err != nil {
+		return err
+	}
+
+	names := append(slices.Sorted(maps.Keys(files)), marker)
+	for _, name := range names {
+		if _, err := os.Lstat(filepath.Join(c.dir, name)); err == nil {
+			return cli.UsageError("%s has a file %s that dev did not write; mount an empty folder there", c.dir, name)
+		}
+	}
+
+	// Commands keep the addresses that they learn beside the contexts.
+	ignored := claimLine + strings.Join(names, "\n") + "\nmembers-*.json\n"
+	return ca.WriteFile(filepath.Join(c.dir, marker), []byte(ignored), sharedMode)
+}
+
+// write copies the client's current certificate into the folder, in each form.
+func (c *clientFolder) write(from *Files) error {
+	cert, certErr := safefile.ReadFile(from.ClientCert)
+	key, keyErr := safefile.ReadFile(from.ClientKey)
+	roots, rootsErr := safefile.ReadFile(from.Roots)
+	if err := errors.Join(certErr, keyErr, rootsErr); err != nil {
+		return err
+	}
+
+	files, err := c.contents(string(cert), string(key), string(roots))
+	if err != nil {
+		return err
+	}
+
+	for name, text := range files {
+		if err := ca.WriteFile(filepath.Join(c.dir, name), []byte(text), sharedMode); err != nil {
+			return fmt.Errorf("write %s for clients: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// contents returns the files by name. None has an absolute path, because each client sees the folder in another place.
+func (c *clientFolder) contents(cert, key, roots string) (map[string]string, error) {
+	entry := clientconfig.Entry{Servers: []string{"127.0.0.1:" + cli.ClientPort}, Cert: clientName + ".crt",
+		Key: clientName + ".key", CA: ca.RootsFile, KeyMode: clientconfig.KeyModeAny}
+
+	contexts, err := json.MarshalIndent(clientconfig.Contexts{Version: 1, Current: devContext,
+		Named: map[string]clientconfig.Entry{devContext: entry}}, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+
+	bootstrap := "bootstrap.servers=" + c.kafka + "\n"
+	oneLine := strings.NewReplacer("\n", `\n`).Replace
+
+	return map[string]string{
+		entry.Cert:            cert,
+		entry.Key:             key,
+		entry.CA:              roots,
+		clientconfig.FileName: string(contexts) + "\n",
+		"kcat.conf":           bootstrap + fmt.Sprintf(kcatProperties, entry.CA, entry.Cert, entry.Key),
+		"kafka.properties":    bootstrap + fmt.Sprintf(javaProperties, oneLine(roots), oneLine(cert), oneLine(key)),
+	}, nil
+}
+
+const javaProperties = `security.protocol=SSL
+ssl.truststore.type=PEM
+ssl.truststore.certificates=%s
+ssl.keystore.type=PEM
+ssl.keystore.certificate.chain=%s
+ssl.keystore.key=%s
+`
