@@ -21,12 +21,18 @@ updates:
   - package-ecosystem: maven
     directories:
       - /contrib/kafka-java
+      - /examples/java
       - /test/harness/apachekafka
       - /test/kafkaclients/driver/java
       - /test/kafkaclients/programs/testdata/*
     schedule: { interval: weekly }
     groups:
       java: { patterns: ["*"] }
+  - package-ecosystem: cargo
+    directory: /examples/rust
+    schedule: { interval: weekly }
+    groups:
+      rust: { patterns: ["*"] }
   - package-ecosystem: docker # A new Go is proposed here. A test then names the other places that pin it.
     directory: /deploy/docker
     schedule: { interval: weekly }

@@ -32,4 +32,6 @@ jobs:
       - run: make packages FOR=nightly
       - uses: mamba-org/setup-micromamba@v2 # for SeaweedFS and RabbitMQ
         if: matrix.part == 's3' || matrix.part == 'test-peers'
+      - uses: dtolnay/rust-toolchain@1.95.0 # for the example in Rust
+        if: matrix.part == 'kafka-clients' || matrix.part == 'kafka-programs'
       - run: make nightly PARTS=${{ matrix.part }} HALF=${{ matrix.half }}

@@ -1,3 +1,3 @@
 // Package programs runs programs of Kafka's ecosystem against three nodes, with the rules and settings that the
-// documentation gives for them. testdata has their sources and versions.
+// documentation gives for them. testdata has their sources and versions. It also runs the examples in Java and Rust.
 package programs
