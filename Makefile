@@ -197,7 +197,7 @@ browser: report ## the web page in Chromium
 life: report ## one cluster from `cluster init` to a restore, by the pages; STAGES=regex selects stages; needs root
 	$(TEST) -timeout 1h -run '^TestClusterLife$$' ./test/e2e -life='$(or $(STAGES),.)'
 
-compose: static ## the compose file, with the real binary; as root it starts a Docker engine if none runs
+compose: static ## one container and the compose file; as root it starts a Docker engine if none runs
 	@.ci/compose
 
 # The parts of `make nightly`.
@@ -227,7 +227,7 @@ kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; nee
 kafka-clients: report ## the matrix of Kafka clients, and the whole test suite of franz-go
 	$(call test_module,test/kafkaclients,nightly)
 
-kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first
+kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first, and the example in Rust
 	WAXWING_SUITE=nightly $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs
 
 s3: ## the archive and the tier against versitygw, which is compiled first, and against SeaweedFS

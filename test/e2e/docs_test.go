@@ -37,6 +37,7 @@ var testedCommands = []struct {
 	{"docs/runbooks/no-admin.md", `^\$ `, "TestNoAdminPage"},
 	{"docs/runbooks/clocks.md", `^\$ `, "TestClocksPage"},
 	{"docs/guides/compose.md", `.`, ".ci/compose"},
+	{"docs/guides/container.md", `.`, ".ci/container"},
 	{"docs/guides/apply.md", `^\$ waxwing `, "TestApplyPage"},
 	{"docs/operations/audit.md", `^waxwing audit verify `, "TestAuditFile"},
 	{"docs/runbooks/bad-entry.md", `^\$ `, "TestBadEntryPage"},
