@@ -118,7 +118,9 @@ func (f *Files) configureContainer(name, hostKafka string, verbose bool) (*confi
 func hostOfKafka(address string) (string, error) {
 	host, text, splitErr := net.SplitHostPort(address)
 	port, portErr := strconv.ParseUint(text, 10, 16)
-	if splitErr != nil || portErr != nil || port == 0 || host == "" || net.ParseIP(host).IsUnspecified() {
+	isHost := regexp.MustCompile(`^[\w.:-]+$`).MatchString(host) && !net.ParseIP(host).IsUnspecified()
+
+	if splitErr != nil || portErr != nil || port == 0 || !isHost {
 		return "", cli.UsageError("--advertise-kafka %q: give the HOST:PORT at which port 9093 is published, such as "+
 			"127.0.0.1:19093", address)
 	}
