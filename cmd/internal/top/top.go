@@ -24,8 +24,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	interval := units.Duration(2 * time.Second)
 	count := uint(0)
 	c := &cobra.Command{Use: "top", Short: "Watch the busiest topics and identities, and the lag of groups",
-		Long: `Show the busiest topics and identities, and the groups with most lag, until Ctrl-C. Rates are
-averages over 5 seconds. You see the topics and groups that you may describe; identities need the
+		Long: `Show the busiest topics and identities, and the groups with dead jobs or most lag, until Ctrl-C.
+Rates are averages over 5 seconds. You see the topics and groups that you may describe; identities need the
 right 'observe'. In a pipe or with -o json, it prints all rows, once unless -n is given.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(cmd *cobra.Command, _ []string) error {
 			if time.Duration(interval) < 100*time.Millisecond {
@@ -110,7 +110,7 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 		return v, err
 	}
 
-	slices.SortStableFunc(v.Groups, func(a, b client.GroupInfo) int { return cmp.Compare(b.Lag.Records, a.Lag.Records) })
+	slices.SortStableFunc(v.Groups, troubleFirst)
 
 	// Ask the policy first, because a denied request would leave a line in the audit log at each update.
 	if d, err := c.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
@@ -125,6 +125,11 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 
 	slices.SortFunc(v.Traffic, protocol.BusiestFirst)
 	return v, err
+}
+
+// troubleFirst sorts groups with dead jobs before those that are only behind, because a screen shows few of them.
+func troubleFirst(a, b client.GroupInfo) int {
+	return cmp.Or(cmp.Compare(min(b.Lag.Dead, 1), min(a.Lag.Dead, 1)), cmp.Compare(b.Lag.Records, a.Lag.Records))
 }
 
 // screen returns what replaces the content of a terminal. It overwrites each line, so nothing flickers.

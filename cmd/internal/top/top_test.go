@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // A line too many or too long would scroll the terminal.
@@ -21,8 +23,18 @@ func TestScreenFitsTheTerminal(t *testing.T) {
 	}
 
 	for line := range strings.SplitSeq(strings.TrimPrefix(screen, "\x1b[H"), "\x1b[K\n") {
-		if len(line) >= 60 {
+		if utf8.RuneCountInString(line) >= 60 {
 			t.Errorf("too long: %q", line)
 		}
+	}
+}
+
+func TestAGroupWithOnlyDeadJobsComesFirst(t *testing.T) {
+	dead := client.GroupInfo{Lag: &protocol.GroupLag{Dead: 1}}
+	behind := client.GroupInfo{Lag: &protocol.GroupLag{Records: 1000}}
+	healthy := client.GroupInfo{Lag: &protocol.GroupLag{}}
+
+	if troubleFirst(dead, behind) >= 0 || troubleFirst(behind, healthy) >= 0 {
+		t.Error("want dead jobs before a backlog, and that before a healthy group")
 	}
 }
