@@ -67,6 +67,10 @@ ssl.truststore.location=%s
 		args := slices.Concat(apachekafka.QuickJVM, []string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 			"-cp", classpath, step.tool, "--bootstrap-server", b.address, "--command-config", config},
 			strings.Fields(step.args))
+		if step.tool == consumerGroupsTool {
+			args = append(args, "--timeout", "120000") // Its default is too short for a JVM on a busy machine.
+		}
+
 		out, err := exec.CommandContext(t.Context(), "java", args...).CombinedOutput()
 
 		words := strings.Join(strings.Fields(string(out)), " ") + " "

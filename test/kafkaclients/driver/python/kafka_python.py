@@ -64,8 +64,14 @@ def join(job):
 
 
 def read(consumer):
-    for m in consumer:
-        driver.print_read(m.partition, m.offset, m.key, m.value, m.headers, m.timestamp)
+    while True:
+        try:
+            for m in consumer:
+                driver.print_read(m.partition, m.offset, m.key, m.value, m.headers, m.timestamp)
+        except ValueError as error:
+            # kafka-python 2.0 trips once over a connection that was closed while it had something to send.
+            if "Invalid file object" not in str(error):
+                raise
 
 
 logging.basicConfig()
