@@ -22,7 +22,9 @@ var testedCommands = []struct {
 }{
 	{"README.md", `^go (run ./cmd/waxwing demo|test ./...)`, "make check"},
 	{"README.md", `^go install ./cmd/waxwing`, "make static"},
-	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
+	{"README.md", `^\$ `, "TestReadmeUses"},
+	{"README.md", `^(waxwing|go mod) `, "TestReadmeWorker"},
+	{"README.md", `^(docker|-p) `, "TestReadmeContainer"},
 	{"docs/guides/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^\$ `, "TestArchivePage and TestStandbyPage"},
@@ -300,7 +302,7 @@ func (c *pageCommands) serve() {
 
 const gettingStarted = "docs/guides/getting-started.md"
 
-// TestReadmeCommands runs the quick start of the README, and the pages that continue it with own certificates.
+// TestReadmeCommands runs the pages that continue the README with own certificates.
 func TestReadmeCommands(t *testing.T) {
 	suite.Need(t, suite.Full)
 	w := newPageCommands(t)
@@ -308,7 +310,7 @@ func TestReadmeCommands(t *testing.T) {
 	w.write("policy.yaml", blockWith(t, gettingStarted, "bindings:").text)
 	var out strings.Builder
 
-	for _, page := range []string{"README.md", gettingStarted, "docs/operations/backup.md", "BENCHMARKS.md"} {
+	for _, page := range []string{gettingStarted, "docs/operations/backup.md", "BENCHMARKS.md"} {
 		for _, block := range blocksOf(t, page) {
 			for _, line := range block.commands() { // those with a prompt have other tests
 				if !block.excused && regexp.MustCompile(`^(echo .*)?waxwing `).MatchString(line) {
@@ -326,7 +328,8 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-// TestReadmeWorker compiles the Go worker of the README, and runs it. The libraries test the other two.
+// TestReadmeWorker compiles the Go worker of the README in a module of its own, and runs it. The libraries test the
+// other two.
 func TestReadmeWorker(t *testing.T) {
 	suite.Need(t, suite.Full, "the Go compiler")
 	w := newPageCommands(t)
@@ -335,7 +338,14 @@ func TestReadmeWorker(t *testing.T) {
 		func main() { if err := work(context.Background()); err != nil { panic(err) } }
 		func work(ctx context.Context) error {`+blockWith(t, "README.md", "c.Consume(").text+"}")
 
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", w.path("worker"), w.path("main.go"))
+	clone, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	useClone := strings.ReplaceAll(blockWith(t, "README.md", "go mod edit").text, "PATH/TO/CLONE", `"$0"`)
+
+	build := exec.CommandContext(t.Context(), "sh", "-ec", "go mod init worker\n"+useClone+"\ngo build", clone)
+	build.Dir = w.dir
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -349,14 +359,10 @@ func TestReadmeWorker(t *testing.T) {
 	check()
 }
 
-// readmeStep is step for the README, where some commands keep running in another terminal.
+// readmeStep is step for pages on which a subscriber keeps running in another terminal.
 func (c *pageCommands) readmeStep(line string) string {
 	c.t.Helper()
-	switch {
-	case strings.HasPrefix(line, "waxwing dev"):
-		c.broker, _ = c.dev()
-		return c.must("pub", "greetings.first", "x")
-	case strings.HasPrefix(line, "waxwing sub"):
+	if strings.HasPrefix(line, "waxwing sub") {
 		if c.t.Failed() {
 			c.t.FailNow() // it would wait for a message forever
 		}
