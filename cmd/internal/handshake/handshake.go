@@ -36,7 +36,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Long: `Connect to a broker and show every message of the TLS handshake: its time, its size, its content,
 and what it proves to the other side. The command records its own connection and decrypts it.
 
-Without HOST:PORT, it uses the server and the certificates of the current context. It closes the
+Without HOST:PORT, it uses the current context, and the first server that it can reach. It closes the
 connection after the handshake.`,
 		Example: `  waxwing handshake                          # with the broker of the current context
   waxwing handshake --resume                 # compare it with a resumed handshake
@@ -78,6 +78,29 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 		return listOf(c), err
 	}
 
+	if address != "" || o.public {
+		return o.runAt(ctx, a, address)
+	}
+
+	c, err := a.ClientOptions()
+	if err != nil {
+		return nil, fmt.Errorf("%w; %s", err, publicHint)
+	}
+
+	// A node may be down. A handshake that has begun is shown, even if it fails.
+	var failures []error
+	for _, server := range c.Servers {
+		captures, err := o.runAt(ctx, a, server)
+		if len(captures) > 0 || cli.ExitCode(ctx, err) != cli.ExitConnect {
+			return captures, err
+		}
+		failures = append(failures, err)
+	}
+	return nil, fmt.Errorf("%w; check the address and that the broker is running", errors.Join(failures...))
+}
+
+// runAt does the handshakes with one server.
+func (o *options) runAt(ctx context.Context, a *cli.App, address string) ([]*tlstrace.Capture, error) {
 	address, conf, timeout, err := o.target(a, address)
 	if err != nil {
 		return nil, err
@@ -137,10 +160,7 @@ func (o *options) target(a *cli.App, address string) (string, *tls.Config, time.
 		return address, conf, timeout, errors.Join(timeoutErr, err)
 	}
 
-	if address != "" {
-		a.Flags.Servers = []string{address}
-	}
-
+	a.Flags.Servers = []string{address}
 	c, err := a.ClientOptions()
 	if err != nil {
 		return "", nil, 0, fmt.Errorf("%w; %s", err, publicHint)
