@@ -25,6 +25,7 @@ type Conditions struct {
 	Durability  string   `json:"durability"`
 	Nodes       int      `json:"nodes"` // 0 = the identity has no right to ask
 	SameMachine bool     `json:"same_machine"`
+	Delay       string   `json:"delay,omitempty"`
 	Notes       []string `json:"notes,omitempty"`
 
 	Cores  int    `json:"cores"`
@@ -56,7 +57,7 @@ type Conditions struct {
 // in its version, durability and TLS settings.
 func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (Conditions, error) {
 	cond := Conditions{
-		Target: t.Name, Commit: commit(""), SameMachine: t.SameMachine, Notes: t.Notes,
+		Target: t.Name, Commit: commit(""), SameMachine: t.SameMachine, Delay: t.Delay, Notes: t.Notes,
 		Cores: runtime.NumCPU(), CPU: firstOf("/proc/cpuinfo", "model name"), Load: loadAverage(), Kernel: kernel(),
 		Go:    runtime.Version(),
 		Conns: o.Conns, Members: o.Members, Window: o.Window, Batch: o.BatchBytes, Topics: o.Topics,

@@ -72,6 +72,13 @@ func (m Outcome) findings() []*finding {
 	for _, f := range list {
 		if o.openLoop() {
 			f.sayf("The rate was set to %s records/s.", number(o.Rate))
+			f.Chart.Caption = append(f.Chart.Caption, fmt.Sprintf("The rate was set to %s records/s.", number(o.Rate)))
+		}
+		if m.Result.Interrupted {
+			f.Chart.Caption = append(f.Chart.Caption, "The measurement was interrupted.")
+		}
+		if delay := m.Result.Conditions.Delay; delay != "" {
+			f.Chart.Caption = append(f.Chart.Caption, "Added round trip: "+delay+".")
 		}
 
 		// The chart may be shown without the page, so it states its main conditions itself.

@@ -18,15 +18,15 @@ var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", 
 	{"server CPU", "broker CPU us"}}
 
 // WriteSummary shows how much faster resumed sessions and kept connections are, from a result of Handshake. For each
-// key exchange it writes a row for each way to publish, and compares them. The lines fit 100 columns, unless the
-// verification has failed or a limit was reached.
+// key exchange it writes a row for each way to publish, and compares them. The table fits 80 columns, unless a limit
+// was reached.
 func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(t, "Target: %s\n\n", r.Conditions.Target)
 	for _, kex := range exchanges {
 		fmt.Fprintf(t, "%d clients, key exchange %s", r.Conditions.Conns, kex)
 		for _, c := range summaryColumns {
-			fmt.Fprintf(t, "\t%13s", c[1])
+			fmt.Fprintf(t, "\t%7s", c[1])
 		}
 
 		modes := publishRows(r.spreads(), kex)
@@ -38,7 +38,7 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 
 			fmt.Fprintf(t, "\n%s", reuseNames[reuse])
 			for _, c := range summaryColumns {
-				fmt.Fprintf(t, "\t%13s", row.cell(c[0]))
+				fmt.Fprintf(t, "\t%*s", max(len(c[1]), 7), row.cell(c[0]))
 			}
 
 			if len(row.limits) > 0 {

@@ -20,6 +20,7 @@ type Target struct {
 	Own         bool           // the brokers were started for this run
 	SameMachine bool           // the brokers are known to run on this machine
 	OneProcess  bool           // the broker runs in this process
+	Delay       string         // the round trip that is added to any connections, for reports; "" = none
 	Notes       []string       // how the brokers differ from the defaults
 	ClientDelay time.Duration  // the round trip that Client.Dialer adds to connections; 0 = none
 

@@ -448,6 +448,7 @@ func TestBenchReportOfOneScenario(t *testing.T) {
 
 	for line, want := range map[string]string{
 		"handshake --conns 1" + briefly:   "median of 3 runs",
+		"pub --delay 1ms" + briefly:       "Added round trip: 1ms",
 		"compression" + briefly:           "json, compressed",
 		"jobs --members 1 --duration 1ms": "ideal queue",
 	} {
@@ -455,6 +456,12 @@ func TestBenchReportOfOneScenario(t *testing.T) {
 		if first := d.firstScreen("new/page.html"); !strings.Contains(first, want) {
 			t.Errorf("%s: want %q:\n%s", line, want, first)
 		}
+	}
+
+	before := d.firstScreen("new/page.html")
+	out, code := d.run("bench", "pub", "-s", "127.0.0.1:1", "--report", "new/page.html")
+	if code != cmdtest.ExitConnect || d.firstScreen("new/page.html") != before {
+		t.Errorf("without a broker: exit code %d, want that the earlier report stays: %s", code, out)
 	}
 
 	for _, path := range []string{"", "report.pdf", "new/page.html/below.html"} {

@@ -53,8 +53,7 @@ func prepareFile(name string) error {
 		return err
 	}
 
-	_, err := os.Lstat(name)
-	isNew := errors.Is(err, fs.ErrNotExist)
+	isNew := !exists(name)
 
 	file, err := safefile.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
@@ -72,13 +71,19 @@ func (f reportFiles) write(a *cli.App, report bench.Report) error {
 		return nil
 	}
 
+	// A mistyped address must not cost the results of an earlier run.
+	if len(report.Results()) == 0 && (exists(f.page) || exists(f.raw)) {
+		a.Warnf("nothing was measured, so the earlier report stays as it is")
+		return nil
+	}
+
 	page, err := report.Page()
 	if err != nil {
 		return fmt.Errorf("--report: %w", err)
 	}
 
 	err = writeReportFile(a, f.page, page)
-	if err != nil || f.raw == "" {
+	if err != nil || f.raw == "" || len(report.Results()) == 0 {
 		return err
 	}
 
@@ -101,6 +106,11 @@ func (f reportFiles) write(a *cli.App, report bench.Report) error {
 		return nil
 	}
 	return err
+}
+
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 func writeReportFile(a *cli.App, name string, content []byte) error {

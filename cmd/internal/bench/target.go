@@ -61,6 +61,7 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (
 		target.ClientDelay = f.delay
 	}
 	if f.delay > 0 {
+		target.Delay = f.delay.String()
 		target.Notes = append(target.Notes, fmt.Sprintf("the connections of %s have an added round trip of %v; "+
 			"the client's process relays them", strings.Join(f.delayOn, " and "), f.delay))
 	}
