@@ -3,7 +3,9 @@ package cert
 import (
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -125,6 +127,7 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 		return cli.UsageError("%w", err)
 	}
 
+	isNewFolder := missing(f.to.dir)
 	files, keep, err := f.to.prepare(name)
 	if err != nil {
 		return err
@@ -135,7 +138,7 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 		return err
 	}
 	if keep {
-		return f.shareKey(files.Key)
+		return f.shareKey(a, files, isNewFolder)
 	}
 
 	issued, err := authority.Issue(r)
@@ -152,23 +155,50 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err := files.Write(issued.CertPEM, issued.KeyPEM); err != nil {
 		return err
 	}
-	if err := f.shareKey(files.Key); err != nil {
+	if err := f.shareKey(a, files, isNewFolder); err != nil {
 		return err
 	}
 	return printFiles(a, files, f.to.roots())
 }
 
 // shareKey applies --group-readable. Renewals keep the mode of a key.
-func (f *issueFlags) shareKey(name string) error {
+func (f *issueFlags) shareKey(a *cli.App, files renew.Files, isNewFolder bool) error {
 	if !f.groupReadable {
 		return nil
 	}
 
-	key, err := safefile.Open(name)
+	if err := changeMode(files.Key, 0o640); err != nil {
+		return fmt.Errorf("--group-readable: %w", err)
+	}
+	if isNewFolder {
+		return changeMode(f.to.dir, 0o750)
+	}
+
+	// An existing folder may have other secrets, so its mode is the user's to change.
+	info, err := os.Stat(f.to.dir)
+	if err == nil && info.Mode()&0o011 == 0 {
+		a.Warnf("the group cannot enter the folder of the key; run: chmod g+x %s", f.to.dir)
+	}
+	return err
+}
+
+// changeMode refuses a link, which may lead to another key.
+func changeMode(name string, mode os.FileMode) error {
+	file, err := safefile.Open(name)
 	if err != nil {
 		return err
 	}
-	return errors.Join(key.Chmod(0o640), key.Close())
+	defer file.Close()
+
+	opened, openedErr := file.Stat()
+	named, namedErr := os.Lstat(name)
+	if err := errors.Join(openedErr, namedErr); err != nil {
+		return err
+	}
+	if !os.SameFile(opened, named) {
+		return fmt.Errorf("%s is a link; check where it leads, and change that mode yourself", name)
+	}
+	return file.Chmod(mode)
 }
 
 // checkSuccessor refuses to replace the expired certificate in file by one that cannot do its job, because it has

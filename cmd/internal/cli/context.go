@@ -73,7 +73,14 @@ func (a *App) changeContexts(change func(*Contexts) error) error {
 	if err != nil {
 		return err
 	}
-	if err := ca.WriteFile(name, append(text, '\n'), 0o600); err != nil {
+
+	// The contexts hold no secret, and those of `dev --container` are shared with other users.
+	mode := os.FileMode(0o600)
+	if info, err := os.Stat(name); err == nil {
+		mode |= info.Mode() & 0o044
+	}
+
+	if err := ca.WriteFile(name, append(text, '\n'), mode); err != nil {
 		return fmt.Errorf("save contexts: %w", err)
 	}
 	return nil
