@@ -311,6 +311,10 @@ func TestDevNodes(t *testing.T) {
 		t.Errorf("one node in the folder of three: exit code %d: %s", code, out)
 	}
 
+	if out, code := d.run("dev", "--dir", "kept", "--nodes", "3", "--listen", "127.0.0.1:1"); code != cmdtest.ExitUsage {
+		t.Errorf("another port for the same nodes: exit code %d: %s", code, out)
+	}
+
 	p, _ = d.dev("--dir", "kept", "--nodes", "3")
 	if _, now := d.contexts(); now != servers {
 		t.Errorf("the nodes have moved from %s to %s", servers, now)

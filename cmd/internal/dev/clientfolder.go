@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -26,12 +28,13 @@ type clientFolder struct {
 // sharedMode lets everybody read a file, because the users of the host and of other containers are unknown here.
 const sharedMode = 0o644
 
-// claimLine begins the .gitignore of a folder whose files dev may replace.
+const marker = ".gitignore"
+
+// claimLine begins the marker of a folder whose files dev may replace.
 const claimLine = "# waxwing dev replaces these files at each start.\n"
 
 // claim marks the folder as dev's. It fails if that would replace other files, which may be somebody's only key.
 func (c *clientFolder) claim() error {
-	const marker = ".gitignore"
 	text, err := safefile.ReadFile(filepath.Join(c.dir, marker))
 	if err == nil && strings.HasPrefix(string(text), claimLine) {
 		return nil
@@ -52,6 +55,22 @@ func (c *clientFolder) claim() error {
 	// Commands keep the addresses that they learn beside the contexts.
 	ignored := claimLine + strings.Join(names, "\n") + "\nmembers-*.json\n"
 	return ca.WriteFile(filepath.Join(c.dir, marker), []byte(ignored), sharedMode)
+}
+
+// lock keeps a second broker from replacing the files of this one, until the result is closed.
+func (c *clientFolder) lock() (io.Closer, error) {
+	file, err := safefile.Open(filepath.Join(c.dir, marker))
+	if err != nil {
+		return nil, err
+	}
+
+	// Other errors mean that the file system has no locks.
+	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		taken := cli.UsageError("another broker uses the folder at %s; stop it, or mount another folder", c.dir)
+		return nil, errors.Join(taken, file.Close())
+	}
+	return file, nil
 }
 
 // write copies the client's current certificate into the folder, in each form.

@@ -51,6 +51,13 @@ func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error 
 		return err
 	}
 
+	first := nodes.Nodes[0].Client
+	_, port, _ := net.SplitHostPort(o.listen) // checkLoopback has parsed it.
+	if o.listenGiven && port != "0" && !strings.HasSuffix(first, ":"+port) {
+		return cli.UsageError("--listen %s: the nodes in %s keep their addresses, from %s on; for another port, choose "+
+			"another folder with --dir", o.listen, o.dir, first)
+	}
+
 	running := make([]*launch.Process, 0, o.nodes)
 	defer func() { StopAll(running) }()
 

@@ -48,6 +48,12 @@ func runContainer(ctx context.Context, a *cli.App, o options) error {
 		return err
 	}
 
+	lock, err := shared.lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+
 	cli.SetUmask()
 	files, err := Prepare(containerDir, NodeNames(1), name, kafkaHost, "host.docker.internal")
 	if err == nil {

@@ -44,6 +44,7 @@ const (
 // options are the flags.
 type options struct {
 	dir, listen string
+	listenGiven bool
 	nodes       int
 	noContext   bool
 	archive     bool
@@ -88,6 +89,8 @@ brokers serve, one line of JSON has their addresses and the files of the client.
 			if o.container {
 				return explainPermission(runContainer(c.Context(), a, o))
 			}
+
+			o.listenGiven = c.Flags().Changed("listen")
 			return runDev(c.Context(), a, o)
 		},
 	}

@@ -39,6 +39,10 @@ func checkContainer(c *cobra.Command, a *cli.App, f *config.Flags) error {
 
 	switch running.Name() {
 	case "dev":
+		if !slices.Contains(flags, "--container") && !slices.Contains(flags, "--container=true") {
+			break
+		}
+
 		conf, err := config.Load(DevContainerConfig, func(string) string { return "" }, nil)
 		if err != nil {
 			return fmt.Errorf("'waxwing dev --container' has not started: %w", err)
