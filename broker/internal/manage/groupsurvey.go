@@ -42,6 +42,8 @@ type GroupSurvey struct {
 	Partial   bool            // a limit was reached, so some groups may have more lag, or an older one
 	NoMembers *apierror.Error // why the members of native groups are unknown, if they are
 
+	HiddenDead int // the number of groups whose dead-letter topic the caller may not use
+
 	subject *policy.Subject
 	view    *state.View
 }
@@ -140,6 +142,9 @@ func (s *GroupSurvey) countNative(g *GroupSummary, leases *protocol.GroupCount) 
 	dead, complete := countDead(s.subject, s.view, native, !g.MoreLag)
 	g.Dead = dead
 	g.MoreDead = !complete
+	if name := native.Spec.DeadLetterTopic(); name != "" && !session.MayUse(s.subject, name) {
+		s.HiddenDead++
+	}
 
 	g.MembersKnown = s.NoMembers == nil
 	g.NoWorker = g.MembersKnown && leases == nil && g.Lag.Records > 0

@@ -167,3 +167,18 @@ func TestFollowerClaimsNoMissingWorkerBeforeAnUpgrade(t *testing.T) {
 		see(t, get(webtest.Dial(t, s.Leader(), "ops"), "groups"), 200, "billing orders.eu none 2 0 0 1")
 	})
 }
+
+func TestOverviewSaysThatDeadLettersAreHidden(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		s := pagetest.New(t, brokertest.Options{Memory: true})
+		s.Publish("orders.eu", pagetest.Orders(1)...)
+		s.Group("billing", "orders.eu", "orders.secret")
+		s.Reject("billing", "broken")
+
+		for _, page := range []string{"", "groups"} {
+			see(t, get(s.Client("billing"), page), 200, "1 of the groups may have dead jobs")
+			see(t, get(s.Client("ops"), page), 200, "!cannot see")
+		}
+	})
+}
