@@ -64,6 +64,8 @@ func Explain(err error) *TLSError {
 		return &TLSError{What: "the server's certificate is not valid now", Which: subject(invalid.Cert),
 			Expected: "a time in its validity", Got: time.Now().UTC().Format(time.RFC3339),
 			Next: "renew the broker's certificate, or check this machine's clock", Err: err}
+	case errors.As(err, &refused) && refused.Reason == ReasonALPN:
+		return &TLSError{What: refused.Detail, Next: portsHint, Err: err}
 	case errors.As(err, &refused):
 		return &TLSError{What: "the server's certificate was refused: " + refused.Detail, Which: refused.Identity,
 			Next: "check the address, the CA file and the trust domain", Err: err}
@@ -96,6 +98,8 @@ func IsNoProtocol(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "remote error: tls: no application protocol")
 }
 
+const portsHint = "clients use 7420, while 7422 is for HTTPS and 9093 for Kafka"
+
 // remoteAlerts explains a broker's alerts, by Go's text for them.
 var remoteAlerts = []struct{ text, what, next string }{
 	{"expired certificate", "the broker refused your certificate, because it has expired or is not valid yet",
@@ -109,7 +113,7 @@ var remoteAlerts = []struct{ text, what, next string }{
 		"run `waxwing cert inspect --identity` on it"},
 	{"revoked certificate", "your certificate is revoked", "get a new certificate"},
 	{"no application protocol", "the server does not speak Waxwing's protocol on this port",
-		"check the port: clients use 7420, while 7422 is for HTTPS and 9093 for Kafka"},
+		"check the port: " + portsHint},
 	{"protocol version not supported", "the server does not speak TLS 1.3", "check host and port"},
 	{"handshake failure", "client and broker have no algorithm in common", "check the certificate's key type"},
 }

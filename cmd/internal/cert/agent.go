@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 type agentFlags struct {
@@ -45,7 +46,8 @@ If a renewal fails, the command prints the reason and keeps trying.`,
 	flags.StringVar(&f.pki, "pki", "", "folder of the CA (default: ask the brokers)")
 	flags.StringVar(&f.exec, "exec", "", "shell command to run after the files have changed")
 	flags.StringVar(&f.pem, "pem", "", "also keep the key and the chain in this one file, as Java needs them")
-	flags.DurationVar(&f.interval, "check-interval", renew.WatchInterval, "how often to check for a new CA")
+	f.interval = renew.WatchInterval
+	flags.Var((*units.Duration)(&f.interval), "check-interval", "how often to check for a new CA")
 	return c
 }
 

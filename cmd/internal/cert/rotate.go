@@ -135,7 +135,7 @@ The command needs the rights 'admin' and 'observe', and reads no key from DIR.`,
 				}
 			}
 		})}
-	c.Flags().DurationVar(&wait, "wait", 0, "wait this long until nobody does, or else exit with code 1")
+	c.Flags().Var((*units.Duration)(&wait), "wait", "wait this long until nobody does, or else exit with code 1")
 	return c
 }
 

@@ -55,6 +55,9 @@ func (a *App) CheckFlags() error {
 	if f.Output == "wide" {
 		return UsageError("-o wide: use --wide")
 	}
+	if f.Output == "beginning" || f.Output == "end" {
+		return UsageError("-o %s: this flag is the output format; use --from earliest or --from latest", f.Output)
+	}
 	if !slices.Contains(outputs, f.Output) {
 		return UsageError("-o %q: use one of %s", f.Output, strings.Join(outputs[1:], ", "))
 	}

@@ -15,6 +15,7 @@ var foreignCommands = map[string]string{
 	"queue":            "workers share a consumer group; see: waxwing group create --help",
 	"dead":             "use waxwing dlq",
 	"kv":               "use a compacted topic, and waxwing sub --latest-by-key",
+	"server":           "use waxwing cluster status to see the brokers, or waxwing dev to start one",
 	"benchmark":        "use waxwing bench",
 	"start":            "use waxwing dev to try a broker, or waxwing serve to run a configured one",
 	"run":              "use waxwing dev to try a broker, or waxwing serve to run a configured one",
@@ -45,6 +46,8 @@ var foreignFlags = []struct {
 	{nil, "insecure", "the broker's certificate is always checked: use --ca, and perhaps --server-name"},
 	{nil, "json j format", "use --output json"},
 
+	{[]string{"dev"}, "port p addr", "use --listen 127.0.0.1:PORT"},
+
 	{starters, "from-beginning beginning all earliest", "use --from earliest"},
 	{starters, "new latest", "use --from latest"},
 	{starters, "offset start-sequence deliver", "use --from with earliest, latest or an offset"},
@@ -52,7 +55,8 @@ var foreignFlags = []struct {
 	{readers, "last tail", "use --from tail:N"},
 	{readers, "max-messages num c", "use --count"},
 	{readers, "raw", "use --output raw"},
-	{[]string{"sub"}, "queue durable G", "use --group"},
+	{[]string{"sub"}, "queue durable G",
+		"run: waxwing group create GROUP --topic TOPIC, and then: waxwing sub --group GROUP"},
 	{[]string{"sub"}, "last-per-subject", "use --latest-by-key"},
 	{[]string{"sub"}, "timeout-ms", "use --wait with a duration such as 5s"},
 	{[]string{"sub"}, "e", "use --stop-at-end"},
@@ -71,6 +75,7 @@ var foreignFlags = []struct {
 
 	{groupSettings, "filter", "use --topic"},
 	{groupSettings, "max-pending", "use --max-in-flight"},
+	{groupSettings, "retries max-retries max-attempts", "use --max-deliver, which also counts the first delivery"},
 	{groupSettings, "wait", "use --ack-wait"},
 	{groupSettings, "dlq", "use --dead-letter"},
 	{[]string{"group"}, "reset-offsets", "use waxwing group reset"},

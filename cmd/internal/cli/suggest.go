@@ -93,6 +93,17 @@ func adviseOnCommand(c *cobra.Command, args []string) string {
 	if sub := closest(word, subcommands(c)); sub != nil {
 		return didYouMean(sub.Name())
 	}
+
+	// The word may be the name of a topic or a group, before which the command is missing.
+	if c.HasParent() {
+		var names []string
+		for _, sub := range c.Commands() {
+			if !sub.Hidden {
+				names = append(names, sub.Name())
+			}
+		}
+		return "it has " + strings.Join(names, ", ")
+	}
 	return "see: " + c.CommandPath() + " --help"
 }
 
@@ -128,6 +139,12 @@ func adviseOnFlag(c *cobra.Command, name string) string {
 	}
 	if slices.Contains(argumentFlags, name) && strings.Contains(c.Use, " ") && c.Flags().Lookup(name) == nil {
 		return "usage: " + c.UseLine()
+	}
+
+	for _, sub := range c.Commands() {
+		if !sub.Hidden && sub.Flags().Lookup(name) != nil {
+			return "it belongs to a subcommand, such as: " + sub.CommandPath()
+		}
 	}
 
 	flags := map[string]*pflag.Flag{}

@@ -77,7 +77,7 @@ func newGroupList(a *cli.App) *cobra.Command {
 			t := &cli.Table{
 				Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND", "LAG", "AGE", "MEMBERS",
 					"DEAD"},
-				Optional: []string{"PAUSED", "TOPICS", "KIND", "ACK WAIT"},
+				Optional: []string{"TOPICS", "KIND", "ACK WAIT"},
 			}
 			for info, err := range c.Groups().ListWithLag(ctx) {
 				if err != nil {

@@ -109,8 +109,8 @@ with --order key, --concurrency never runs two records of one key at the same ti
 			case o.group == "":
 				return Subscribe(c.Context(), a, &o)
 			case len(args) > 0 || choosesPosition:
-				return cli.UsageError("sub -g: the group defines the topics and positions; omit topics, --from, --partition " +
-					"and --local")
+				return cli.UsageError("sub -g: the group defines the topics and positions; omit topics, --from, --partition "+
+					"and --local. To move the group, run: waxwing group reset %s --to POSITION", o.group)
 			}
 			return consume(c.Context(), a, &o)
 		},
