@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // Conditions describe how figures were measured. Without them figures mean nothing.

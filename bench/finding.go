@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/internal/chart"
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // finding is the main result of a scenario, as sentences and as a chart.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
+	"github.com/waxwing-mq/waxwing/client/clientconfig"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // Handshake publishes one record at a time in three modes: with a full handshake for each, with a resumed handshake for

@@ -9,7 +9,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

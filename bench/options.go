@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 )
 
 // Scenario is what a bench measures.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 )
 
 var reuseOrder = []tlsbench.Reuse{tlsbench.None, tlsbench.Ticket, tlsbench.Conn}

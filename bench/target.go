@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // Target is what a bench measures.

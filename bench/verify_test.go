@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/waxwing-mq/waxwing/client/clientconfig"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 )
 
 // OptionsFromEnv returns the servers and certificates that the command waxwing would use. It reads WAXWING_SERVER

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/idempotency"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/idempotency"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
 

@@ -8,9 +8,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 )
 
 // Timeouts of snapshot requests, if the caller sets none.

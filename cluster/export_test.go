@@ -19,9 +19,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )

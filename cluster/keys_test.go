@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )

@@ -29,10 +29,10 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/ticketkey"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 )

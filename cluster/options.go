@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/archiver"
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 )
 
 // resetPolicy is a startup step. It proposes the policy that `waxwing policy reset` has left in the data folder, like

@@ -24,8 +24,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
 	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )

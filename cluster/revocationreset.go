@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // Revocations returns the revocations of view that this node enforces: all except those that a pending `waxwing revoke

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // Submit queues a command (package state) that a client has asked for, and returns; done gets its answer. The command

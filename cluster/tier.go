@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/cluster/internal/offloader"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
-	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/dname"
+	"github.com/waxwing-mq/waxwing/identity/dname"
 )
 
 // validChains holds every chain from a certificate to a trusted root. There is nearly always just one.

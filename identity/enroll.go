@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // The ALPN protocols in which an issuing node takes a certificate request on its client port.

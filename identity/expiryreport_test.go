@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/tlsmetrics"
+	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 )
 
 // TestExpiryMetrics: the metrics have the end of the node's certificate, and follow the revocation list.

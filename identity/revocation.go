@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/identity/dname"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/internal/btree"
-	"github.com/waxwing-mq/waxwing/internal/dname"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // revocationList is one list from tls.crl. It applies only to certificates that were signed with the same key as the

@@ -15,7 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/tlsmetrics"
+	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 )
 
 // list signs a revocation list, PEM, that is current for a time.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

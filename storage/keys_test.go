@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // values holds the entries that a builder writes to Badger in one step.

@@ -12,11 +12,11 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/waxwing-mq/waxwing/internal/background"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // pacer limits the speed of reading a segment. It is called with the number of bytes that were read. nil = no limit.

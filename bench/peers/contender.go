@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 )
 
 // contender is a system in a comparison. Each job gets fresh servers, so that no system pays for another's data or

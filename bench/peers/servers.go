@@ -7,8 +7,8 @@ import (
 	"net/netip"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 const trustDomain = "peers.example"

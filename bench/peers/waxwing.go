@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // startWait bounds the start of servers.

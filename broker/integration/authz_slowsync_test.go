@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 

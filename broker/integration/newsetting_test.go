@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 

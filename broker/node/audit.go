@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 

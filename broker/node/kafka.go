@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/audit"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"

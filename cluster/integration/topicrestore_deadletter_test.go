@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/topicrestore"
+	"github.com/waxwing-mq/waxwing/cmd/topicrestore"
 )
 
 func TestRunningMemberGetsAReplayAfterItsQueueAndDeadLettersReturn(t *testing.T) {

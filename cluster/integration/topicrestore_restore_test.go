@@ -15,8 +15,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/topicrestore"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/cmd/topicrestore"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cmd/topicrestore"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/topicrestore"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 

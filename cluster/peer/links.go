@@ -18,7 +18,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/logrepeat"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/internal/coalesce"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // epochZero is the time from which epochs count seconds. A plain count would repeat if a backup is restored twice.

@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // ResetPolicy leaves a policy in the folder of a stopped node, which proposes it at its next start. It touches neither

@@ -7,8 +7,8 @@ import (
 	"io"
 	"iter"
 
-	"github.com/waxwing-mq/waxwing/internal/snapshot"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // ErrScratch means that the temporary file of TopicSource.Read has failed, for example because its disk is full.

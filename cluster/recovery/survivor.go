@@ -13,10 +13,10 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // Survivor is the locked folder of a stopped node whose cluster has lost its majority for good. Recover turns that node

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 )
 
 // ErrTierDamaged means that an entry can be restored, but not all of its tiered records can be read then.

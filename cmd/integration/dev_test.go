@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // TestDevNodesKeepPorts: the reserved ports of nodes that have not started yet go to no other program, here one that

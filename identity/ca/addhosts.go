@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // AddHosts lets the issuing CA of a folder certify more hosts. The root signs the same key and name again, so all that

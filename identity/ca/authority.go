@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // Request says what certificate is wanted.

@@ -26,8 +26,10 @@ func TestArchitectureSeesFaults(t *testing.T) {
 	for name, c := range map[string]struct{ file, src, want string }{
 		"upwards": {"storage/x.go", `package storage; import _ "github.com/waxwing-mq/waxwing/broker"`,
 			"imports only go down"},
-		"sideways": {"internal/state/x.go", `package state; import _ "github.com/waxwing-mq/waxwing/internal/policy"`,
+		"sideways": {"cluster/state/x.go", `package state; import _ "github.com/waxwing-mq/waxwing/identity/policy"`,
 			"imports only go down"},
+		"upwards to a small library": {"identity/x.go", `package identity; import _ "` + Module + `/storage/keyring"`,
+			"storage is not below identity"},
 		"stranger": {"attic/x.go", `package attic`, "has no layer"},
 		"to a stranger": {"broker/x.go", `package broker; import _ "github.com/waxwing-mq/waxwing/attic"`,
 			"has no layer"},

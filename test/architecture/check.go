@@ -122,7 +122,17 @@ func checkLayers(file string, here component, to string, test bool) []string {
 	if isTestPackage(to) && !test {
 		return []string{fmt.Sprintf("%s: imports the test package %s outside a test", file, to)}
 	}
-	if test || mayImport(here, there) {
+	if test {
+		return nil
+	}
+
+	fromFolder, fromFloor := floorOf(here.path)
+	toFolder, toFloor := floorOf(to)
+	if fromFolder != toFolder && toFloor >= fromFloor {
+		return []string{fmt.Sprintf("%s: imports %s, but %s is not below %s; imports only go down", file, to, toFolder,
+			fromFolder)}
+	}
+	if mayImport(here, there) {
 		return nil
 	}
 
@@ -169,7 +179,7 @@ func checkFrontEnd(file string, src *ast.File) (problems []string) {
 		switch n := n.(type) {
 		case *ast.ImportSpec:
 			name = strings.TrimPrefix(strings.Trim(n.Path.Value, `"`), Module+"/")
-			back = allowed(name, backPackages)
+			back = allowed(name, backPackages) && !slices.Contains(valuesOnly, name)
 		case *ast.SelectorExpr:
 			name = types.ExprString(n)
 			back = slices.Contains(backTypes, name) || slices.Contains(backMethods, n.Sel.Name)

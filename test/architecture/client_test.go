@@ -12,10 +12,10 @@ import (
 // TestClientDependencies lists all that a program links by importing the client: no Prometheus, no protobuf and no
 // broker code.
 func TestClientDependencies(t *testing.T) {
-	ours := []string{"protocol/batch", "client", "identity", "internal/lineage", "internal/renew", "internal/clientconfig",
+	ours := []string{"protocol/batch", "client", "identity", "identity/lineage", "identity/renew", "client/clientconfig",
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
-		"internal/snapshot", "protocol/topic", "internal/units", "internal/recordjson", "internal/principal",
-		"internal/guard", "internal/toolchain", "internal/idempotency", "internal/dname",
+		"protocol/snapshot", "protocol/topic", "internal/units", "protocol/recordjson", "internal/principal",
+		"internal/guard", "internal/toolchain", "protocol/idempotency", "identity/dname",
 		"internal/safefile", "internal/secret", "internal/btree"}
 
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",

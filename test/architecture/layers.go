@@ -15,30 +15,43 @@ type component struct {
 	layer int    // index in layers
 }
 
-// layers lists the components of each layer, from the bottom to the top.
+// folders lists the top-level folders from the bottom to the top, as ARCHITECTURE.md draws them. Tests aside, a folder
+// imports only those on earlier lines.
+var folders = [][]string{
+	{"internal"},
+	{"protocol"},
+	{"identity"},
+	{"storage", "client"},
+	{"cluster"},
+	{"broker", "bench", "examples"},
+	{"cmd", "waxwingtest"},
+	{"test"},
+}
+
+// layers is a finer order, which also holds within a folder. It lists the components from the bottom to the top.
 var layers = [][]string{
 	// Small libraries.
-	{"internal/dname", "internal/safefile", "internal/secret"},
+	{"identity/dname", "internal/safefile", "internal/secret"},
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
-		"internal/keyring", "internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap",
-		"internal/coalesce", "internal/owner", "internal/stdlog", "internal/tick", "internal/toolchain", "internal/units",
-		"cluster/internal/logrepeat"},
-	{"internal/background", "internal/clientconfig"},
+		"internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap", "internal/coalesce",
+		"internal/tick", "internal/toolchain", "internal/units",
+		"storage/keyring", "cluster/internal/logrepeat", "cluster/internal/stdlog", "cmd/internal/owner"},
+	{"internal/background", "client/clientconfig"},
 
 	// Formats and identity.
-	{"protocol/topic", "internal/codec", "internal/bucket", "internal/lineage"},
-	{"protocol/batch", "internal/topicregex"},
-	{"internal/recordjson"},
-	{"protocol", "identity", "internal/snapshot"},
-	{"internal/renew", "internal/tlsmetrics", "internal/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
-		"internal/position", "internal/idempotency",
-		"internal/accept"},
-	{"internal/setting"},
+	{"protocol/topic", "internal/codec", "storage/bucket", "identity/lineage"},
+	{"protocol/batch", "protocol/topicregex"},
+	{"protocol/recordjson"},
+	{"protocol", "identity", "protocol/snapshot"},
+	{"identity/renew", "identity/tlsmetrics", "broker/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
+		"protocol/position", "protocol/idempotency",
+		"identity/accept"},
+	{"protocol/setting"},
 
 	// The state and its storage.
-	{"internal/state", "storage", "internal/policy", "internal/audit", "cluster/peer"},
-	{"internal/archive", "cluster/leader"},
-	{"internal/tier"},
+	{"cluster/state", "storage", "identity/policy", "broker/audit", "cluster/peer"},
+	{"cluster/archive", "cluster/leader"},
+	{"cluster/tier"},
 
 	// Replication, and the client. identity/workload is not below client, which must not depend on grpc-go.
 	{"cluster/internal/raftlog"},
@@ -59,11 +72,11 @@ var layers = [][]string{
 	{"broker/internal/group", "broker/internal/kafkagroup", "broker/internal/issuer"},
 	{"broker/internal/activity"},
 	{"cluster/recovery", "broker/internal/session"},
-	{"broker/internal/kafkasession", "internal/topicrestore"},
+	{"broker/internal/kafkasession", "cmd/topicrestore"},
 	{"broker/internal/manage", "broker/internal/reqreply", "broker/internal/schedule"},
-	{"internal/uiproxy", "broker", "examples", "internal/launch"},
+	{"cmd/uiproxy", "broker", "examples", "bench/launch"},
 	{"broker/internal/mux"},
-	{"broker/internal/web", "broker/internal/kafka", "internal/tlsbench"},
+	{"broker/internal/web", "broker/internal/kafka", "bench/tlsbench"},
 	{"broker/node", "waxwingtest"},
 
 	// Programs and tests.
@@ -85,13 +98,13 @@ type owner struct {
 var owners = []owner{
 	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},
 	{imports: "github.com/spf13/pflag", by: []string{"cmd"}},
-	{imports: "go.yaml.in/yaml", by: []string{"cmd", "internal/policy"}},
+	{imports: "go.yaml.in/yaml", by: []string{"cmd", "identity/policy"}},
 	{imports: "github.com/HdrHistogram/hdrhistogram-go", by: []string{"bench"}},
 	{imports: "github.com/prometheus/client_golang/prometheus/promhttp", by: []string{"broker/internal/web"}},
 	{imports: "github.com/hashicorp/raft", by: []string{"cluster"}},
 	{imports: "github.com/hashicorp/raft-wal", by: []string{"cluster"}},
-	{imports: "github.com/RoaringBitmap/roaring", by: []string{"internal/state"}},
-	{imports: "filippo.io/age", by: []string{"internal/archive"}},
+	{imports: "github.com/RoaringBitmap/roaring", by: []string{"cluster/state"}},
+	{imports: "filippo.io/age", by: []string{"cluster/archive"}},
 	{imports: "github.com/dgraph-io/badger", by: []string{"storage"}},
 	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity"}},
 	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", by: []string{"identity/workload"}},
@@ -99,14 +112,14 @@ var owners = []owner{
 	{imports: "github.com/vmihailenco/msgpack", by: []string{"internal/codec"}},
 	{imports: "github.com/klauspost/compress", by: []string{"protocol/batch", "broker/internal/kafka",
 		"broker/internal/web"}},
-	{imports: "github.com/minio/minio-go", by: []string{"internal/bucket"}},
+	{imports: "github.com/minio/minio-go", by: []string{"storage/bucket"}},
 	{imports: "github.com/pierrec/lz4", by: []string{"broker/internal/kafka"}},
-	{imports: "github.com/twmb/franz-go", by: []string{"broker/internal/kafka", "internal/kafkaprobe"}},
+	{imports: "github.com/twmb/franz-go", by: []string{"broker/internal/kafka", "broker/kafkaprobe"}},
 	{imports: "github.com/fsnotify/fsnotify", by: []string{"identity", "cmd"}},
 	{imports: "github.com/KimMachineGun/automemlimit", by: []string{"cmd"}},
 	{imports: "github.com/anishathalye/porcupine", by: []string{"test/harness/history"}},
-	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "internal/renew",
-		"cmd/internal/tlstrace", "internal/tlsbench", "internal/uiproxy", "internal/bucket"}},
+	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "identity/renew",
+		"cmd/internal/tlstrace", "bench/tlsbench", "cmd/uiproxy", "storage/bucket"}},
 }
 
 // selectors are calls and literals with an owner: "package.Name".
@@ -124,7 +137,7 @@ var selectors = []struct {
 	{"x509.ParsePKCS1PrivateKey", []string{"identity"}},
 	{"tls.X509KeyPair", []string{"identity"}},
 	{"tls.LoadX509KeyPair", []string{"identity"}},
-	{"http.Server", []string{"broker/internal/web", "internal/uiproxy"}},
+	{"http.Server", []string{"broker/internal/web", "cmd/uiproxy"}},
 	{"http.ListenAndServe", []string{"broker/internal/web"}},
 	{"http.Serve", []string{"broker/internal/web"}},
 	{"http.NewServeMux", []string{"broker/internal/web"}},
@@ -138,16 +151,18 @@ var frontEnds = []string{"broker/internal/web", "broker/internal/kafka"}
 // What front ends must not use, because it leads to the replica, the store or the policy in force.
 var (
 	backPackages = []string{"cluster", "storage", "broker/internal/authz", "broker/internal/group"}
-	backTypes    = []string{"session.Caller", "session.CallerOf", "session.Node", "broker.Session", "state.View"}
-	backMethods  = []string{"Authority", "Connect"} // of broker.Server
+	valuesOnly   = []string{"cluster/state", "cluster/tier"} // allowed for their types and errors
+	backTypes    = []string{"state.Machine", "tier.Log",
+		"session.Caller", "session.CallerOf", "session.Node", "broker.Session", "state.View"}
+	backMethods = []string{"Authority", "Connect"} // of broker.Server
 )
 
 // starters are the functions that start a broker, with the folders whose test code may call them. The first is
 // the harness that all other tests use.
 var starters = map[string][]string{
 	"node.Start":   {"test/harness/brokertest", "waxwingtest"},
-	"launch.Start": {"test/harness/processtest", "internal/launch", "client/main_test.go"}, // examples have no testing.T
-	"launch.Spawn": {"test/harness/processtest", "internal/launch"},
+	"launch.Start": {"test/harness/processtest", "bench/launch", "client/main_test.go"}, // examples have no testing.T
+	"launch.Spawn": {"test/harness/processtest", "bench/launch"},
 }
 
 // vague are package names that say nothing.
@@ -165,6 +180,12 @@ func componentOf(dir string) (component, bool) {
 	}
 
 	return best, best.path != ""
+}
+
+// floorOf returns the line of folders that has the top-level folder of dir.
+func floorOf(dir string) (folder string, floor int) {
+	folder, _, _ = strings.Cut(dir, "/")
+	return folder, slices.IndexFunc(folders, func(line []string) bool { return slices.Contains(line, folder) })
 }
 
 // within reports whether path is root or below it.

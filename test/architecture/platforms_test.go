@@ -32,7 +32,7 @@ func TestOtherPlatforms(t *testing.T) {
 		{"linux", "amd64", "./bench/peers", true},
 		{"darwin", "arm64", "./cmd/waxwing", true},
 		{"windows", "amd64", "./client", true},
-		{"windows", "amd64", "./internal/launch", false}, // shows that the check can fail
+		{"windows", "amd64", "./bench/launch", false}, // shows that the check can fail
 	} {
 		if err := typeCheck(listFor(t, p.os, p.arch, p.target), p.arch); (err == nil) != p.supported {
 			t.Errorf("%+v: %v", p, err)

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"

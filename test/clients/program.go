@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 )
 
 // Options are the settings of a program.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 )
 
 // TestFailedRestoreLeavesNothingBehind lets a restore fail in four ways, and then succeed.

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )

@@ -22,9 +22,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
-	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"

@@ -17,12 +17,12 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"

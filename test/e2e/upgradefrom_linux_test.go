@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
-	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"

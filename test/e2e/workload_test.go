@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/workloadtest"

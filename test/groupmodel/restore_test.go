@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/topicrestore"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/cmd/topicrestore"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 

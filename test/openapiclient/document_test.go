@@ -8,7 +8,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
-	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 func load(t *testing.T) *openapi3.T {

@@ -21,8 +21,8 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"

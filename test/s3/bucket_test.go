@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
 )
 

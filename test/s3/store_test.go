@@ -19,8 +19,8 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"github.com/waxwing-mq/waxwing/internal/bucket"
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )

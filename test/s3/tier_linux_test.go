@@ -23,8 +23,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"

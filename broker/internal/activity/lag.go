@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -3,7 +3,7 @@ package group
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 func TestACallerFromBeforeAResetLeavesTheNewCoordinatorAlone(t *testing.T) {

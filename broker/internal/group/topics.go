@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 )
 
 // Options are the parts of a node that the server works with.

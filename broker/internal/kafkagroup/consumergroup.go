@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // sessionsAfterFailover is how many session timeouts a member has to find a new leader. If the old one has fallen

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"

@@ -3,7 +3,7 @@ package kafkagroup
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 const (

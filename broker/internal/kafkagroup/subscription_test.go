@@ -9,7 +9,7 @@ import (
 	"weak"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )

@@ -3,7 +3,7 @@ package kafkasession
 import (
 	"hash/maphash"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

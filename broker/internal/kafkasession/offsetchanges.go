@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/audit"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -2,8 +2,8 @@ package manage
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 )
 
 // countDead counts the parked records of a group and its dead letters, without reading them. It includes the topics

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/setting"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // revokedIssuers says for the names of CAs whether their keys are revoked. The log knows only the name of a

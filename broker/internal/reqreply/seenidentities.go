@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/dname"
+	"github.com/waxwing-mq/waxwing/identity/dname"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"net"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 )
 
 // Handshakes are the limiters of the ports that clients use.

@@ -3,10 +3,10 @@ package session
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/topicregex"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topicregex"
 )
 
 // MayBeAssigned reports whether the broker may assign a topic to a subject's member of a Kafka group.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"

@@ -3,7 +3,7 @@ package session
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // Uses returns the current use of each limit of the cluster, and of this node's limit on connections.

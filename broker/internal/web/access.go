@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 )
 
 // access says who may read a monitoring endpoint: /metrics, /livez or /readyz.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 )
 
 // tlsListener gives http.Server only connections that have completed their TLS handshake, under the limits that all

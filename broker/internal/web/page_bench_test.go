@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"

@@ -15,7 +15,7 @@ var handlerBoundary = guard.Boundary{
 	Decoder: guard.HTTP,
 	Abort:   http.ErrAbortHandler,
 	Stateless: []string{"broker/internal/web", "broker/internal/apierror.", "protocol", "internal/codec.",
-		"internal/position.", "internal/recordjson.", "internal/setting.", "internal/units."},
+		"protocol/position.", "protocol/recordjson.", "protocol/setting.", "internal/units."},
 }
 
 // handleGuarded aborts the response after a panic. It sends no refusal, because the request may have taken effect.

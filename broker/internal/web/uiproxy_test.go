@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/uiproxy"
+	"github.com/waxwing-mq/waxwing/cmd/uiproxy"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
 )

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/internal/background"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

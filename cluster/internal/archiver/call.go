@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // rootsMax is how many CA roots a base remembers. A base that was signed under a forgotten root cannot be verified, and

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // A base names segment objects of any age, and an idle cluster keeps its base. So these objects are read again from

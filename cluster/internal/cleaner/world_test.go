@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"

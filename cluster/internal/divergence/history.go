@@ -4,7 +4,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // historyEntries is how far apart two nodes may be to be compared entry by entry.

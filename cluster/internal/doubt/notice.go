@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // Prefix begins the names of the notices for a cluster ID.

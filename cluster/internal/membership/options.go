@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/control"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // Options are what most types of this package need.

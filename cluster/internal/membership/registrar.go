@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // Registrar writes the nodes' descriptions of themselves into the replicated state, while this node leads.

@@ -3,7 +3,7 @@ package offloader
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // A sweep uses the newest GC snapshot that is older than archive.keep. Forgetting one earlier delays erasure.

@@ -12,10 +12,10 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/waxwing-mq/waxwing/internal/bucket"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // A cluster knows its ancestors, but not the clusters that were restored from it. So each restored cluster lists its

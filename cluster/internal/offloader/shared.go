@@ -6,9 +6,9 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tier"
 )
 
 // Offloading to a bucket that only the leader sees would turn three copies of a record into one. Equal settings do not

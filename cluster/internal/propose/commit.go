@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // TestSubmitterAppendsPublishThatIsAlone holds each Append, and looks whether Submit has returned meanwhile.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // An encrypted entry has its cipher's header before its own extensions, and the ciphertext as its data. The checksum

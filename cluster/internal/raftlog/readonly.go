@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // OpenReadOnly opens the log of a stopped node as the next start would find it. Nothing is written.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"

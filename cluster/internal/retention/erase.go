@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

@@ -3,7 +3,7 @@ package ticketkey
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // Due says whether a leader makes a ticket key now if the newest was made at one time and first seen at another, and

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 

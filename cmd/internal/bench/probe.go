@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // probeTimeMax is how long a probe publishes at most.

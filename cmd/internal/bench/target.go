@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/storage"
 )

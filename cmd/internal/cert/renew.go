@@ -17,9 +17,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/dname"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
-	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/identity/dname"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
-	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/dname"
+	"github.com/waxwing-mq/waxwing/identity/dname"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/clientconfig"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
-	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/client/clientconfig"
 )
 
 // AddFlags declares the global flags.

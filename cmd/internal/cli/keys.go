@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // keyCommandTimeout limits encryption.key_command.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/audit"
 )
 
 func TestAChangeThatCannotBeAuditedIsReported(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // Table is rows of cells with a header. A terminal shows aligned columns. In a pipe, tabs separate the cells, there is

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // singular maps settings that are lists to their flags. These take one item each time, so their names are singular.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
-	"github.com/waxwing-mq/waxwing/internal/owner"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // newClusterRecover returns `waxwing cluster recover`. It works on a data folder, and contacts no broker.

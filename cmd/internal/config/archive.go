@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // Archive returns the options of the archive in a checked configuration, or nil if it has none.

@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/secret"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // Flags are -c and a flag for each setting.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 func (c *configChecker) encryption() {

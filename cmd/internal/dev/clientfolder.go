@@ -12,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/waxwing-mq/waxwing/client/clientconfig"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 

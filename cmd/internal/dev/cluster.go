@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 

@@ -10,11 +10,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // The layout of `dev --container`. It is fixed, because Docker maps folders and ports to those of the host.

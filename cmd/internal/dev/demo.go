@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/examples/billing/collect"
 	"github.com/waxwing-mq/waxwing/examples/orders/publish"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // NewDemoCommand returns `waxwing demo`.

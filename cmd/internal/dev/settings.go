@@ -11,9 +11,9 @@ import (
 	"regexp"
 	"strconv"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 

@@ -7,8 +7,8 @@ import (
 	"net"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 )
 
 // kafkaPort does what a Kafka client does: it asks one broker for all brokers, and connects to each.

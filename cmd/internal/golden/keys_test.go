@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // derive returns a key that everybody knows. Released sets need it to stay as it is.

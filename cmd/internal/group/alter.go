@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 func newGroupAlter(a *cli.App) *cobra.Command {

@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
-	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // newPolicyReset returns `waxwing policy reset`. It works on the data folder of a stopped node, because the policy in

@@ -11,11 +11,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // lineBytesMax limits a line of input. The largest record that a broker can accept fits, even if JSON escapes

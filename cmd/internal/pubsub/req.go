@@ -9,8 +9,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // NewReqCommand returns `waxwing req`. It builds its record as pub does, and so shares pubOptions.

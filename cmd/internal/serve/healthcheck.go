@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/identity/workload"
-	"github.com/waxwing-mq/waxwing/internal/renew"
 )
 
 // NewHealthcheckCommand returns `waxwing healthcheck`.

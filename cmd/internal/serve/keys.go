@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // keyFileEvery is how often encryption.key_file is read.

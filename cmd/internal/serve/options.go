@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/audit"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/storage"
 )

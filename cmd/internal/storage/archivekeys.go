@@ -10,15 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // keyFlags say how the archive, or an encrypted backup, is decrypted and who may have signed it.

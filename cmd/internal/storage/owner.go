@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
-	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // adviseOnOwner tells root what is left to do if a restore has found no other user to act as.

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/keyring"
-	"github.com/waxwing-mq/waxwing/internal/owner"
+	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
+	"github.com/waxwing-mq/waxwing/storage/keyring"
 )
 
 // newStorageSkip returns `waxwing storage skip-entry`.

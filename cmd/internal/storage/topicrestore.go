@@ -13,15 +13,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/cmd/topicrestore"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
-	"github.com/waxwing-mq/waxwing/internal/setting"
-	"github.com/waxwing-mq/waxwing/internal/topicrestore"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // usage has the help text of each setting of a topic.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
 // ErrDown is the error of an injected fault.

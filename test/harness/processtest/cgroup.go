@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 )
 
 const cgroupRoot = "/sys/fs/cgroup"

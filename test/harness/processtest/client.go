@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // ClientFiles returns the files of a client. It issues a certificate if there is none.

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 )
 
 // Links relays the connections between nodes, so that a test can cut one off while clients still reach it.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )

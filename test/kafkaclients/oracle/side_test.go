@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
+	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 )
 
 // patience only ends a test that hangs.

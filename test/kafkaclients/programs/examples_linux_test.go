@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"

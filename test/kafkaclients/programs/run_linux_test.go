@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

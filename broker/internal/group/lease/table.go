@@ -6,8 +6,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/offsetmap"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // placement says which nodes are named as the replicas of a topic's partitions: those that a client has asked for,

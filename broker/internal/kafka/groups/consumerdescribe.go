@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
-	"github.com/waxwing-mq/waxwing/internal/topicregex"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topicregex"
 )
 
 var coordinatorCodes = map[error]int16{

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // settingsBody is the body of a call that creates or changes a topic or a group.

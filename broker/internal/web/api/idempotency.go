@@ -2,7 +2,7 @@ package api
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/internal/idempotency"
+	"github.com/waxwing-mq/waxwing/protocol/idempotency"
 )
 
 // IdempotencyParam is the header that Request.IdempotencyKey reads.

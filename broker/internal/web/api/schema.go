@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // schema is the part of JSON Schema that the OpenAPI document uses.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // setting describes a field of protocol.TopicSpec or protocol.GroupSpec from its row in the table of settings, and

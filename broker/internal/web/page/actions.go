@@ -9,10 +9,10 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/records"
-	"github.com/waxwing-mq/waxwing/internal/position"
-	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/position"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

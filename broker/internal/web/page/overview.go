@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )

@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // Both modes of the CloudEvents HTTP binding become the binary mode of its Kafka binding: the data is the body, and

@@ -7,9 +7,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/idempotency"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/idempotency"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // linesBytesMax limits an NDJSON body. If twice the largest record is more, that is the limit instead.

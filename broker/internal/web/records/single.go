@@ -12,9 +12,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/guard"
-	"github.com/waxwing-mq/waxwing/internal/idempotency"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/idempotency"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -4,8 +4,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/internal/idempotency"
-	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol/idempotency"
+	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
 // untracedDigestOf hashes the records of an NDJSON body without their trace headers, each with its line number.

@@ -1,0 +1,291 @@
+package state
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// Certificate has the attributes by which a certificate can be revoked.
+type Certificate struct {
+	Principal string
+	Serial    string // lower-case hex
+	Issuer    string // RFC 2253
+	SPKI      string // SHA-256 of the public key, lower-case hex
+	ExpiresMs int64  // unix ms
+
+	// Digest is the SHA-256 of the whole certificate, in lower-case hex. It is needed only for a certificate that is being
+	// issued, or that authorises issuing one.
+	Digest string
+}
+
+func (c *Certificate) fields(f *codec.Fields) {
+	codec.Str(f, &c.Principal, principalBytesMax)
+	codec.Str(f, &c.Serial, serialDigitsMax)
+	codec.Str(f, &c.Issuer, issuerBytesMax)
+	codec.Str(f, &c.SPKI, 64)
+	codec.UintMax(f, &c.ExpiresMs, timeMsMax)
+	codec.Str(f, &c.Digest, 64)
+}
+
+func (c *Certificate) bySerial() Revocation {
+	return Revocation{Kind: RevokeSerial, Value: c.Serial, Issuer: c.Issuer}
+}
+
+// Issued is a certificate of a lineage. A thief of the CA's key can forge a serial number in any lineage. So a renewal
+// inherits SinceMs and Enrolled only if the renewed certificate equals a recorded one in every field.
+type Issued struct {
+	Certificate
+	SinceMs  int64 // when the first certificate in its chain of renewals entered the log; log time, unix ms
+	Enrolled bool  // whether that first certificate was issued for a token
+}
+
+func (c *Issued) fields(f *codec.Fields) {
+	c.Certificate.fields(f)
+	codec.UintMax(f, &c.SinceMs, timeMsMax)
+	f.Bool(&c.Enrolled)
+}
+
+// Lineage is a certificate and its renewals (package lineage), the oldest first. Expired certificates are dropped at
+// the next renewal. A lineage is never empty and never changed in place.
+type Lineage []Issued
+
+const (
+	// LineageMax is how many certificates of a lineage can be valid at once. Regular renewal needs two.
+	LineageMax = 16
+
+	// lineageKept is how long a lineage is remembered after it has expired. By then it can no longer be renewed.
+	lineageKept = 31 * 24 * time.Hour
+)
+
+// ID identifies the lineage.
+func (l Lineage) ID() string { return lineage.ID(l[0].Serial) }
+
+func (l *Lineage) fields(f *codec.Fields) {
+	codec.Packed(f, (*[]Issued)(l), LineageMax, (*Issued).fields)
+}
+
+// valid reports whether the certificates belong together, and whether each can be revoked.
+func (l Lineage) valid() bool {
+	if len(l) == 0 {
+		return false
+	}
+
+	for _, cert := range l {
+		serial := cert.bySerial()
+		revocable := lineage.IsWaxwingSerial(cert.Serial) && serial.problem() == ""
+		belongs := lineage.ID(cert.Serial) == l.ID() && cert.Principal == l[0].Principal
+		if !revocable || !belongs {
+			return false
+		}
+	}
+	return true
+}
+
+// IssueCertificate records a certificate before its holder gets it. It uses up a token, or renews Previous. A repeat
+// changes nothing.
+type IssueCertificate struct {
+	Certificate Certificate
+	Token       [32]byte    // hash of the token in an enrolment
+	Previous    Certificate // zero in an enrolment
+}
+
+func (c *IssueCertificate) fields(f *codec.Fields) {
+	c.Certificate.fields(f)
+	f.Fixed(c.Token[:])
+	c.Previous.fields(f)
+}
+
+// onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a lineage. A lineage is a
+// certificate together with its renewals.
+func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
+	v := &m.next
+	enrolment := c.Previous == Certificate{}
+
+	// A certificate that Waxwing's CA has issued offline is not recorded yet. It enters the lineage together with its
+	// first renewal, and counts as known only from now on.
+	previous, recorded := v.Recorded(&c.Previous)
+	if !recorded {
+		previous = Issued{c.Previous, v.timeMs, enrolment}
+	}
+
+	added := Lineage{previous, {c.Certificate, previous.SinceMs, previous.Enrolled}}
+	if enrolment {
+		added = added[1:] // An enrolment has no previous certificate.
+	}
+	if !added.valid() {
+		return Result{Status: StatusInvalid, Text: "the serial number has no lineage; enrol again"}
+	}
+
+	// Revocation is checked first, so that not even a repeated command succeeds for a revoked certificate.
+	if v.Revoked(&added[0].Certificate) || v.Revoked(&c.Certificate) {
+		return Result{Status: StatusRevoked, Text: RevokedLineage}
+	}
+
+	if _, repeat := v.Recorded(&c.Certificate); repeat {
+		return Result{}
+	}
+
+	known, _ := btree.Get(&v.lineages, added.ID())
+	if !recorded && slices.ContainsFunc(known, func(k Issued) bool { return k.Serial == c.Previous.Serial }) {
+		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
+			"forged; follow docs/runbooks/stolen-issuing-key.md"}
+	}
+	if !enrolment {
+		return m.extendLineage(known, added)
+	}
+
+	token, ok := v.UsableToken(c.Token, v.timeMs)
+	if !ok || token.Principal != c.Certificate.Principal {
+		return Result{Status: StatusDenied, Text: UnusableToken}
+	}
+
+	// The token is used up only if the certificate is recorded. The origin lets RevokeSince find the certificate if the
+	// token's creator is revoked later.
+	r := m.extendLineage(known, added)
+	if r.Status.Done() {
+		used := *token
+		used.Used = true
+		m.putToken(used)
+		btree.Set(&v.origins, added.ID(), Origin{added.ID(), token.Creator, token.CreatedMs})
+	}
+	return r
+}
+
+// extendLineage adds certificates to the lineage known, which is nil if it is new. It drops expired certificates, and
+// earlier ones for the same key. A client that fails to save its certificate asks again with that key, and such retries
+// must not fill the lineage.
+func (m *Machine) extendLineage(known, added Lineage) Result {
+	l := slices.DeleteFunc(slices.Clone(known), func(c Issued) bool {
+		return c.ExpiresMs < m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
+	})
+	for _, c := range added {
+		if !slices.Contains(l, c) {
+			l = append(l, c)
+		}
+	}
+
+	// Expired lineages are normally dropped when a segment rotates. At the limit, that cannot wait.
+	full := func() bool { return known == nil && btree.Len(&m.next.lineages) >= m.limits.Lineages }
+	if full() {
+		m.dropExpiredLineages()
+	}
+
+	switch {
+	case !l.valid():
+		return Result{Status: StatusConflict, Text: "the serial number belongs to another identity"}
+	case len(l) > LineageMax:
+		return Result{Status: StatusLimit, Limit: "renewals", Text: fmt.Sprintf("%d renewals of this certificate are "+
+			"still valid, which is the limit; enrol each machine separately, and check its clock", LineageMax-1)}
+	case full():
+		return Result{Status: StatusLimit, Limit: "certificates", Text: fmt.Sprintf("the cluster keeps track of %d "+
+			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.Lineages)}
+	}
+
+	btree.Set(&m.next.lineages, l.ID(), l)
+	return Result{}
+}
+
+// dropExpiredLineages forgets the lineages that expired more than lineageKept ago. A lineage that has authorised
+// another one stays, so that Descendants can follow the whole chain.
+func (m *Machine) dropExpiredLineages() {
+	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
+	parents := map[string]bool{}
+	for o := range btree.All(&m.next.origins) {
+		parents[lineage.ID(o.By.Serial)] = true
+	}
+
+	btree.DeleteFunc(&m.next.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
+	btree.DeleteFunc(&m.next.origins, func(o Origin) bool {
+		_, exists := btree.Get(&m.next.lineages, o.Lineage)
+		return !exists
+	})
+}
+
+// Lineages yields the lineages in the order of their IDs, beginning at from.
+func (v *View) Lineages(from string) iter.Seq[Lineage] { return btree.From(&v.lineages, from) }
+
+// RevokedLineage is the error text for a certificate that View.Revoked reports.
+const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
+	"'waxwing cert enroll' or 'waxwing cert issue'"
+
+// Revoked reports whether the revocation list has a certificate's identity, its key, or a serial number of its lineage.
+func (v *View) Revoked(c *Certificate) bool {
+	return v.IdentityRevoked(c.Principal) || v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.lineageRevoked(c)
+}
+
+// IdentityRevoked reports whether an identity is revoked with all its certificates.
+func (v *View) IdentityRevoked(principal string) bool {
+	return v.listed(Revocation{Kind: RevokeIdentity, Value: principal})
+}
+
+func (v *View) listed(r Revocation) bool {
+	_, ok := btree.Get(&v.revocations, r.key())
+	return ok
+}
+
+// lineageRevoked reports whether a serial number in the lineage of c is revoked. It looks under every issuer in the
+// revocation list, because a lineage continues under the next CA.
+func (v *View) lineageRevoked(c *Certificate) bool {
+	first := func(from Revocation) (r Revocation) {
+		for r = range btree.From(&v.revocations, from.key()) {
+			break
+		}
+		return r
+	}
+
+	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
+		// All serial numbers of a lineage begin with its ID, so they are adjacent in the tree.
+		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
+		for key, found := range btree.Entries(&v.revocations, prefix.key()) {
+			if !strings.HasPrefix(key, prefix.key()) {
+				break
+			}
+			if lineage.Same(found.Issuer, found.Value, c.Issuer, c.Serial) {
+				return true
+			}
+		}
+
+		// Jump to the next issuer. In a key, byte 0 follows the issuer, so byte 1 sorts after all its entries.
+		r = first(Revocation{Kind: RevokeSerial, Issuer: r.Issuer + "\x01"})
+	}
+
+	return false
+}
+
+// Recorded finds exactly this certificate among those that a node has issued or renewed.
+func (v *View) Recorded(c *Certificate) (Issued, bool) {
+	l, _ := btree.Get(&v.lineages, lineage.ID(c.Serial))
+	for _, issued := range l {
+		if issued.Certificate == *c {
+			return issued, true
+		}
+	}
+
+	return Issued{}, false
+}
+
+// RevokedWith returns the revocations that are added together with r. Revoking a key also revokes the serial numbers of
+// the certificates issued for it. That covers their renewals, which may have other keys.
+func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
+	if r.Kind != RevokeSPKI {
+		return nil
+	}
+
+	for l := range v.Lineages("") {
+		i := slices.IndexFunc(l, func(c Issued) bool { return c.SPKI == r.Value })
+		if i >= 0 && !v.listed(l[i].bySerial()) {
+			serial := l[i].bySerial()
+			serial.Reason = "has the revoked key " + r.Value
+			more = append(more, serial)
+		}
+	}
+
+	return more
+}

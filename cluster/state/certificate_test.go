@@ -1,0 +1,114 @@
+package state_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+)
+
+const dayMs = 24 * 3600 * 1000
+
+// certificate is number n of a lineage. It expires after a day.
+func certificate(lineage, n int) state.Certificate {
+	serial := fmt.Sprintf("77786c31%016x%016x", lineage, n)
+	return state.Certificate{Principal: "orders", Serial: serial, Issuer: "CN=ca", SPKI: serial[8:] + serial[8:],
+		ExpiresMs: dayMs}
+}
+
+func createToken(n byte) []byte {
+	return state.Encode(&state.CreateToken{Token: state.Token{Hash: [32]byte{n}, Principal: "orders",
+		Hosts: []string{"a"}, ExpiresMs: dayMs}})
+}
+
+func enrol(token byte, c state.Certificate) []byte {
+	return state.Encode(&state.IssueCertificate{Token: [32]byte{token}, Certificate: c})
+}
+
+func renewal(old, next state.Certificate) []byte {
+	return state.Encode(&state.IssueCertificate{Previous: old, Certificate: next})
+}
+
+// want applies a command, and continues with a machine that was restored from a checkpoint.
+func (l *log) want(status state.Status, cmd []byte) {
+	l.t.Helper()
+	if r := l.apply(cmd)[0]; r.Status != status {
+		l.t.Fatalf("got %v (%s), want %v", r.Status, r.Text, status)
+	}
+	m, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.m.Adopt(m)
+}
+
+func TestTokens(t *testing.T) {
+	l := newLog(t, state.Limits{Tokens: 4})
+	other := certificate(1, 0)
+	other.Principal = "admin"
+	l.want(state.StatusOK, createToken(1))
+	l.want(state.StatusDenied, enrol(1, other))
+	l.want(state.StatusInvalid, enrol(1, state.Certificate{Principal: "orders", Serial: "1"}))
+	l.want(state.StatusOK, enrol(1, certificate(1, 0)))
+	l.want(state.StatusOK, enrol(1, certificate(1, 0))) // repeats change nothing
+	l.want(state.StatusOK, createToken(1))
+	l.want(state.StatusDenied, enrol(1, certificate(2, 0)))
+	l.want(state.StatusOK, createToken(2))
+	l.want(state.StatusLimit, createToken(3))
+	l.want(state.StatusOK, state.Encode(&state.CreateToken{Token: state.Token{Hash: [32]byte{9}, Creator: other,
+		ExpiresMs: dayMs}}))
+	l.at = dayMs
+	l.want(state.StatusDenied, enrol(2, certificate(2, 0)))
+	l.want(state.StatusOK, createToken(3))
+}
+
+// TestTokensOfARevokedCreatorMakeRoom: a thief has used up the limit.
+func TestTokensOfARevokedCreatorMakeRoom(t *testing.T) {
+	l := newLog(t, state.Limits{Tokens: 1})
+	l.want(state.StatusOK, state.Encode(&state.CreateToken{Token: state.Token{Creator: certificate(1, 0),
+		ExpiresMs: dayMs}}))
+	l.want(state.StatusLimit, createToken(1))
+	l.want(state.StatusOK, state.Encode(&state.RevokeSince{Revoke: state.Revoke{
+		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "orders"}}}))
+	l.want(state.StatusOK, createToken(1))
+}
+
+func TestLineages(t *testing.T) {
+	l := newLog(t, state.Limits{Lineages: 2})
+	for n := 1; n < state.LineageMax; n++ {
+		l.want(state.StatusOK, renewal(certificate(1, 0), certificate(1, n)))
+	}
+	l.want(state.StatusLimit, renewal(certificate(1, 0), certificate(1, 99)))
+	l.want(state.StatusInvalid, renewal(certificate(1, 0), certificate(2, 1)))
+	l.want(state.StatusOK, renewal(certificate(2, 0), certificate(2, 1)))
+	l.want(state.StatusLimit, renewal(certificate(3, 0), certificate(3, 1)))
+
+	l.at = 2 * dayMs // expired certificates make room, but their serial numbers still revoke the lineage
+	last := certificate(1, 99)
+	l.want(state.StatusOK, renewal(certificate(1, 5), last))
+	l.want(state.StatusOK, state.Encode(&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial,
+		Value: certificate(1, 0).Serial, Issuer: last.Issuer}}))
+	if !l.m.View().Revoked(&last) {
+		t.Error("the latest renewal is not revoked")
+	}
+	l.want(state.StatusRevoked, renewal(certificate(1, 7), certificate(1, 100)))
+	l.want(state.StatusOK, renewal(certificate(2, 1), certificate(2, 2)))
+
+	l.at = 33 * dayMs
+	l.want(state.StatusOK, state.Encode(&state.RotateSegment{Segment: 1}))
+	if left := slices.Collect(l.m.View().Lineages("")); len(left) > 0 {
+		t.Errorf("left: %v", left)
+	}
+}
+
+// TestCheckpointEndsAtChunkBoundary restores every state from just before to just after the first chunk is full.
+func TestCheckpointEndsAtChunkBoundary(t *testing.T) {
+	const itemBytes = 4000
+	l := newLog(t, state.Limits{})
+	for n := range state.CheckpointChunkBytes/itemBytes + 2 {
+		l.want(state.StatusOK, state.Encode(&state.CreateToken{Token: state.Token{
+			Hash: [32]byte{byte(n)}, Creator: state.Certificate{Issuer: strings.Repeat("x", itemBytes)}}}))
+	}
+}

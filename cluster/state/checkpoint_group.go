@@ -1,0 +1,165 @@
+package state
+
+import (
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Tags of the items that follow the header in the chunks of groups.
+const (
+	groupTag  = 0
+	cursorTag = 1
+	countTag  = 6 // the last item: the number of items between the header and it
+
+	// These items describe the cursor that precedes them.
+	settledTag    = 2 // settled ranges, as pairs of a gap and a length
+	attemptTag    = 3 // a failed or postponed delivery: offset, count, due time, reason, postponements if any
+	parkedTag     = 4 // a parked record
+	replayTag     = 5 // a record that will be delivered again; must come before the attempts
+	holderTag     = 7 // offset and holder of a detached lease
+	deadLetterTag = 8 // the offset of a record, and the position of its dead letter
+	skipCountsTag = 9 // the SkipCounts, from cluster version 2 on
+)
+
+// settledItemBytes is the size at which an item of settled ranges ends, and the next one begins.
+const settledItemBytes = 64 << 10
+
+// writeGroups writes the native groups and their cursors. It writes no chunk while the counter of group ids has its
+// initial value.
+func (c *Checkpoint) writeGroups(w *chunkWriter) {
+	v := c.view
+	if v.nextGroup == 1 {
+		return
+	}
+
+	w.begin(chunkGroups)
+	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(btree.Len(&v.groups))), new(uint64(btree.Len(&v.cursors)))))
+
+	w.items = 0
+	addAll(w, chunkGroups, v.Groups(""), func(g *Group) itemFields { return g.item })
+	for key, cur := range btree.Entries(&v.cursors, "") {
+		if w.ended {
+			return
+		}
+		cur.writeItems(w, readCursorKey(key))
+	}
+
+	w.put(numbers(new(uint64(countTag)), &w.items))
+}
+
+func (g *Group) item(f *codec.Fields) {
+	tag(f, groupTag)
+	codec.Str(f, &g.Name, topic.MaxBytes)
+	codec.Uint(f, &g.ID)
+	codec.UintMax(f, &g.CreatedMs, timeMsMax)
+	codec.Str(f, &g.CreatedBy, principalBytesMax)
+	codec.Str(f, &g.DeadLetterBy, principalBytesMax)
+	f.Bool(&g.Paused)
+	codec.Uint(f, &g.Resets)
+	setting.Group.Fields(f, &g.Spec, nil)
+}
+
+func (c *Cursor) item(key *cursorKey) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, cursorTag)
+		codec.Uint(f, &key.partition)
+		codec.Uint(f, &key.group)
+		codec.UintMax(f, &c.AckFloor, math.MaxInt64)
+		codec.UintMax(f, &c.start, math.MaxInt64)
+		f.Uints(&c.Lost, &c.Retries, &c.Dead, &c.Replays)
+	}
+}
+
+// recordItem is an item about the record at an offset.
+func recordItem(kind uint64, at *topic.Offset, rest itemFields) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, kind)
+		codec.UintMax(f, at, math.MaxInt64)
+		rest(f)
+	}
+}
+
+func (pendingReplay) fields(*codec.Fields) {}
+
+func (a *Attempt) fields(f *codec.Fields) {
+	codec.Uint(f, &a.Count)
+	f.Require(a.Count > 0, codec.ErrRange)
+	codec.UintMax(f, &a.DueMs, timeMsMax+DelayMsMax)
+	codec.Str(f, &a.Reason, retryReasonBytesMax)
+
+	// A record that was never postponed has the item of cluster version 1.
+	if a.Postponed > 0 || f.Reading() && !f.Missing() {
+		codec.UintMax(f, &a.Postponed, a.Count)
+		f.Require(a.Postponed > 0, codec.ErrRange)
+		f.Bool(&a.LastPostponed)
+	}
+}
+
+func (p *ParkedRecord) fields(f *codec.Fields) {
+	codec.Uint(f, &p.Count)
+	codec.UintMax(f, &p.AtMs, timeMsMax)
+	codec.Str(f, &p.Reason, reasonBytesMax)
+}
+
+func settledItem(packed *[]byte) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, settledTag)
+		f.BinInPlace(packed, 2*settledItemBytes)
+	}
+}
+
+// writeItems writes the cursor, and then its state for single records.
+func (c *Cursor) writeItems(w *chunkWriter, key cursorKey) {
+	w.add(c.item(&key))
+	if c.Skipped != (SkipCounts{}) {
+		w.add(c.Skipped.item)
+	}
+
+	// Settled ranges and replays come first. Restore checks each later item against Cursor.Settled, which depends on both.
+	c.writeSettled(w)
+	for at := range c.PendingReplays() {
+		w.add(recordItem(replayTag, &at, pendingReplay{}.fields))
+	}
+
+	for at, a := range c.Attempts() {
+		w.add(recordItem(attemptTag, &at, a.fields))
+	}
+
+	for at, p := range c.Parked() {
+		w.add(recordItem(parkedTag, &at, p.fields))
+	}
+
+	for at, h := range c.DetachedLeases() {
+		w.add(recordItem(holderTag, &at, h.fields))
+	}
+
+	for at, l := range sparseFrom(c.deadLetters, 0) {
+		w.add(recordItem(deadLetterTag, &at, l.fields))
+	}
+}
+
+// writeSettled writes the settled records as ranges. It does not serialise the bitmap, because equal bitmaps can have
+// different bytes.
+func (c *Cursor) writeSettled(w *chunkWriter) {
+	var packed []byte
+	flush := func() {
+		if len(packed) > 0 {
+			w.add(settledItem(&packed))
+			packed = packed[:0]
+		}
+	}
+
+	last := c.AckFloor
+	for from, end := range c.SettledAbove() {
+		packed = codec.AppendUint(codec.AppendUint(packed, uint64(from-last)), uint64(end-from))
+		last = end
+		if len(packed) >= settledItemBytes {
+			flush()
+		}
+	}
+	flush()
+}

@@ -1,0 +1,489 @@
+package state
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// cursorKey identifies the cursor of a group in a partition.
+type cursorKey struct {
+	partition topic.PartitionID
+	group     GroupID
+}
+
+// treeKey returns the key in View.cursors. It sorts by partition, so that a partition's cursors are adjacent.
+func (k cursorKey) treeKey() string { return pairKey(uint64(k.partition), uint64(k.group)) }
+
+func readCursorKey(key string) cursorKey {
+	b := []byte(key)
+	return cursorKey{topic.PartitionID(binary.BigEndian.Uint64(b)), GroupID(binary.BigEndian.Uint64(b[8:]))}
+}
+
+// Group looks a group up by name.
+func (v *View) Group(name topic.Name) (*Group, bool) { return btree.Get(&v.groups, name) }
+
+// Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
+func (v *View) Groups(from string) iter.Seq[*Group] {
+	return btree.From(&v.groups, topic.Name(from+"\x00")) // the lowest key after from
+}
+
+// Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
+// that the group consumes the topic.
+func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
+	part, ok := v.Partition(id)
+	if !ok {
+		return nil, false
+	}
+
+	if c, ok = btree.Get(&v.cursors, cursorKey{id, g}.treeKey()); !ok {
+		c = &Cursor{} // A group without a stored cursor starts at the first record.
+	}
+	return c.trimmed(part.Low), true
+}
+
+// TopicsOf yields the topics that a group consumes, by name, until yield returns false.
+func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
+	v.TopicsMatching(s.Topics, func(t *Topic) bool { return strings.HasPrefix(string(t.Name), "$") || yield(t) })
+}
+
+// TopicsMatching yields the topics that one of the patterns matches, by name, until yield returns false.
+func (v *View) TopicsMatching(patterns []string, yield func(*Topic) bool) {
+	if names, ok := literals(patterns); ok {
+		for _, name := range names {
+			if t, exists := v.Topic(name); exists && !yield(t) {
+				return
+			}
+		}
+		return
+	}
+
+	if matching, ok := v.lookUpPatterns(patterns); ok {
+		slices.Values(matching)(yield)
+		return
+	}
+
+	// Visit only the names with the patterns' common prefix, so that the topics of other tenants cost nothing. Topics
+	// excludes its starting name, so the walk starts one byte short of the prefix.
+	prefix := commonPrefix(patterns)
+	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
+		if !strings.HasPrefix(string(t.Name), prefix) {
+			return string(t.Name) < prefix
+		}
+
+		matches := func(pattern string) bool { return topic.Match(pattern, t.Name) }
+		return !slices.ContainsFunc(patterns, matches) || yield(t)
+	})
+}
+
+// commonPrefix returns a prefix of every name that the patterns match.
+func commonPrefix(patterns []string) string {
+	// A prefix of both the lowest and the highest pattern is a prefix of all patterns.
+	first := slices.Min(patterns)
+	last := slices.Max(patterns)
+
+	n := 0
+	for n < len(first) && n < len(last) && first[n] == last[n] {
+		if first[n] == '*' || first[n] == '>' {
+			break
+		}
+		n++
+	}
+	return strings.TrimSuffix(first[:n], ".")
+}
+
+// literals returns the names, sorted, if no pattern has a wildcard.
+func literals(patterns []string) ([]topic.Name, bool) {
+	names := make([]topic.Name, 0, len(patterns))
+	for _, p := range patterns {
+		name, err := topic.ParseName(p)
+		if err != nil {
+			return nil, false
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names, true
+}
+
+// onCreateGroup applies the command of cluster version 1, which lists no rights on queues. If it arrives just after the
+// upgrade was finalized, all queues that the group matches are therefore reviewed again.
+func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
+	return m.onCreateAttachedGroup(&CreateAttachedGroup{CreateGroup: *c}, e)
+}
+
+// onCreateAttachedGroup creates a native group, sets its start positions, and attaches it to queues. All checks come
+// before the first change, so a refused command leaves nothing behind.
+func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Result {
+	if _, err := topic.ParseName(string(c.Name)); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+	if err := setting.Group.Complete(&c.Spec, m.next.clusterVersion); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+
+	// Creating the same group again succeeds. It may still attach the group, because this caller can have other rights
+	// than the creator.
+	if g, ok := m.next.Group(c.Name); ok {
+		if setting.Group.Same(&g.Spec, &c.Spec) {
+			return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
+		}
+		return Result{Status: StatusExists,
+			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
+	}
+
+	// Native groups and Kafka groups share one namespace.
+	if _, ok := m.next.KafkaGroup(c.Name); ok {
+		return Result{Status: StatusExists,
+			Text: fmt.Sprintf("group %s is a Kafka group; choose another name, or remove it first", c.Name)}
+	}
+
+	all := tighter(m.limits.Groups, c.GroupsMax)
+	if r, ok := m.usage.groups.check(c.By, 1, all, identityLimit(all), LimitGroups, "groups"); !ok {
+		return r
+	}
+	if err := m.next.checkFilters(&c.Spec, &GroupSpec{}, &c.Rights); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+
+	starts := m.startPositions(&c.CreateGroup)
+	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
+
+	// A dry run (Machine.Try) only asks whether the command would be refused, so it ends after the last check.
+	if r, ok := m.checkGroupBytes(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.dryRun {
+		return r
+	}
+
+	g := &Group{Name: c.Name, ID: m.next.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
+		Spec: c.Spec}
+	m.next.nextGroup++
+	m.usage.addGroup(g)
+	m.setPositions(g, starts, true)
+
+	// The group is stored before it is attached, because the attacher looks up its creator.
+	m.setGroup(g, e)
+	attacher{m}.apply(plan)
+	return Result{Status: StatusOK, Created: true}
+}
+
+// startPositions returns the positions of a new group. Offset 0 needs no cursor, so a group with wildcards uses no
+// memory for the empty partitions that others create.
+func (m *Machine) startPositions(c *CreateGroup) (list []Position) {
+	if c.Start == StartAtPositions {
+		return c.Starts
+	}
+
+	m.next.TopicsOf(&c.Spec, func(t *Topic) bool {
+		for _, id := range t.Partitions {
+			at := m.parts[id].low
+			if c.Start == StartAtEnd {
+				// Start before open transactions. Otherwise the group would get only a part of their records.
+				at = max(at, m.next.Stable(id))
+			}
+			if at > 0 {
+				list = append(list, Position{id, at})
+			}
+		}
+		return true
+	})
+
+	return list
+}
+
+// onAlterGroup applies the command of cluster version 1, as onCreateGroup does.
+func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
+	return m.onAlterAttachedGroup(&AlterAttachedGroup{AlterGroup: *c}, e)
+}
+
+// onAlterAttachedGroup changes the settings of a group, and adapts its cursors and attachments to them.
+func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result {
+	old, r, ok := m.findGroup(c.Name)
+	if !ok {
+		return r
+	}
+
+	spec, err := setting.Group.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
+	if err := cmp.Or(err, m.next.checkFilters(&spec, &old.Spec, &c.Rights)); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+	if err := (protector{m}).checkGroupSettings(old, &spec); err != nil {
+		return protectionRefusal(err)
+	}
+
+	// Views share the old group, so a copy is changed. Its memory is charged to the creator, not to the caller.
+	g := *old
+	g.Spec = spec
+	starts := m.addedStarts(old, &g)
+	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
+	plan.onlyTunes = len(PatternsOf(&c.Spec)) == 0
+	history := m.next.historyAfter(old, &c.AlterGroup, &g.Spec)
+	growth := m.newPositions(old, starts)*positionBytes + plan.bytes
+	growth += history.bytes() - m.next.attachments.history(c.Name).bytes()
+	if r, ok := m.checkGroupBytes(old.CreatedBy, growth); !ok || m.dryRun {
+		return r
+	}
+
+	attacher{m}.storeHistory(history)
+	attacher{m}.apply(plan)
+
+	// Both settings decide which records reach the dead-letter topic, so the caller becomes responsible for that.
+	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
+	if c.Spec.DeadLetter != "" || newTopics {
+		g.DeadLetterBy = c.By
+	}
+
+	// A group's cursors in its dead-letter topic track which dead letters were replayed or purged. Cursors that were made
+	// for the other purpose would be misread, so they are dropped in both the old and the new topic.
+	if g.Spec.DeadLetter != old.Spec.DeadLetter {
+		m.flushCursors()
+		m.dropDeadLetterCursors(old)
+		hadCursors := m.dropDeadLetterCursors(&g)
+
+		// If the group has consumed its new dead-letter topic, its position there has just gone back, as in a reset.
+		wasConsumed := g.Spec.DeadLetter != "" && old.Spec.Matches(g.Spec.DeadLetterTopic())
+		if hadCursors || wasConsumed {
+			m.endDeliveries(&g)
+		}
+	}
+
+	if newTopics {
+		m.changeTopics(old, &g, starts)
+	}
+	if g.DeadLetterBy != old.DeadLetterBy || !setting.Group.Same(&g.Spec, &old.Spec) {
+		m.setGroup(&g, e)
+	}
+	return r
+}
+
+// addedStarts returns the start positions in the partitions that the altered group g consumes for the first time: their
+// first readable offsets. A cursor in the former dead-letter topic does not count as having consumed it.
+func (m *Machine) addedStarts(old, g *Group) (list []Position) {
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		if old.Spec.Matches(t.Name) {
+			return true
+		}
+
+		for _, id := range t.Partitions {
+			part := m.parts[id]
+			if _, known := m.peekCursor(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
+				list = append(list, Position{id, part.low})
+			}
+		}
+		return true
+	})
+	return list
+}
+
+// changeTopics gives a group its new topics. The group keeps its cursors in the topics that it leaves, so that it
+// continues where it stopped if they are added again.
+func (m *Machine) changeTopics(old, g *Group, starts []Position) {
+	m.next.TopicsOf(&old.Spec, func(t *Topic) bool {
+		if !g.Spec.Matches(t.Name) {
+			m.dropDetachedLeases(g, t)
+		}
+		return true
+	})
+	m.setPositions(g, starts, true)
+	m.nextGeneration(TopicChange{})
+}
+
+func (m *Machine) onPauseGroup(c *PauseGroup, e *Effects) Result {
+	old, r, ok := m.findGroup(c.Name)
+	if ok && old.Paused != c.Paused {
+		g := *old
+		g.Paused = c.Paused
+		m.setGroup(&g, e)
+	}
+	return r
+}
+
+// onResetGroup moves a group to the given positions, and invalidates all its deliveries.
+func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
+	old, r, ok := m.groupByID(c.Name, c.ID)
+	if !ok {
+		return r
+	}
+
+	// Resets works as a version number. A repeated or concurrent command must not move the group a second time.
+	r.Resets = old.Resets
+	if c.Resets != old.Resets {
+		r.Status = StatusConflict
+		r.Text = fmt.Sprintf("group %s was reset in the meantime; look at its positions again", c.Name)
+		return r
+	}
+
+	// A partition that was deleted meanwhile is no error; setPositions skips it.
+	for _, s := range c.Starts {
+		if part := m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
+			return Result{Status: StatusInvalid,
+				Text: fmt.Sprintf("group %s does not consume topic %s", c.Name, part.name)}
+		}
+	}
+
+	if err := (protector{m}).checkReset(old, c); err != nil {
+		return protectionRefusal(err)
+	}
+	if r, ok := m.checkNewCursors(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.dryRun {
+		return r
+	}
+
+	g := *old
+	m.endDeliveries(&g)
+	m.setPositions(&g, c.Starts, false)
+	m.setGroup(&g, e)
+	r.Resets = g.Resets
+	return r
+}
+
+// endDeliveries counts a reset: the coordinator of the group starts anew, and no earlier delivery can be settled.
+func (m *Machine) endDeliveries(g *Group) {
+	g.Resets++
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		m.dropDetachedLeases(g, t)
+		return true
+	})
+}
+
+func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
+	g, r, ok := m.findGroup(c.Name)
+	if !ok || m.dryRun {
+		return r
+	}
+
+	m.flushCursors()
+
+	// A group keeps its cursors in topics that it has left. Only if it has such cursors are all topics searched.
+	dropUntilNoneLeft := func(t *Topic) bool {
+		m.dropCursors(g, t)
+		return m.usage.uses[g.ID].cursors > 0
+	}
+	m.dropDeadLetterCursors(g)
+	m.next.TopicsOf(&g.Spec, dropUntilNoneLeft)
+	m.next.Topics("", dropUntilNoneLeft)
+
+	attacher{m}.forgetGroup(g.Name)
+	btree.Delete(&m.next.groups, g.Name)
+	m.usage.dropGroup(g)
+	e.Change |= ChangedGroups
+	return r
+}
+
+// dropCursors drops the cursors of a group in a topic, and reports whether it had any. Call flushCursors first, or the
+// cursors that the current entry has changed would come back.
+func (m *Machine) dropCursors(g *Group, t *Topic) (had bool) {
+	for _, id := range t.Partitions {
+		key := cursorKey{id, g.ID}
+		if c, ok := btree.Get(&m.next.cursors, key.treeKey()); ok {
+			btree.Delete(&m.next.cursors, key.treeKey())
+			m.next.indexDeaths(key, c, nil)
+			m.usage.dropCursor(key, c)
+			had = true
+		}
+	}
+	return had
+}
+
+// dropDeadLetterCursors drops the group's cursors in its dead-letter topic, and reports whether it had any.
+func (m *Machine) dropDeadLetterCursors(g *Group) bool {
+	t, ok := m.next.Topic(g.Spec.DeadLetterTopic())
+	return ok && m.dropCursors(g, t)
+}
+
+// findGroup finds the group that a command names. If ok is false, r is the answer.
+func (m *Machine) findGroup(name topic.Name) (g *Group, r Result, ok bool) {
+	if g, ok = m.next.Group(name); !ok {
+		if _, ok := m.next.KafkaGroup(name); ok {
+			return nil, NotNative(name), false
+		}
+		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no group %q", name)}, false
+	}
+	return g, Result{Status: StatusOK}, true
+}
+
+func (m *Machine) setGroup(g *Group, e *Effects) {
+	btree.Set(&m.next.groups, g.Name, g)
+	e.Change |= ChangedGroups
+}
+
+// setPositions moves the cursors of a group, within the readable range of each partition. It keeps the counters, and
+// the dead records below the new position; those above it will be delivered again anyway. fresh says that the
+// partitions are new to the group.
+func (m *Machine) setPositions(g *Group, starts []Position, fresh bool) {
+	for _, s := range starts {
+		part := m.parts[s.Partition]
+		if part == nil || !g.Spec.Matches(part.name) {
+			continue
+		}
+
+		c := m.editCursor(g, part)
+		floor := min(max(s.Offset, part.low), part.next)
+		if fresh { // Records that retention deleted before the group got the topic do not count as lost.
+			c.Lost = 0
+			c.start = floor
+		}
+
+		*c = Cursor{
+			AckFloor:    floor,
+			Lost:        c.Lost,
+			Retries:     c.Retries,
+			Dead:        c.Dead,
+			Replays:     c.Replays,
+			Skipped:     c.Skipped,
+			start:       min(c.start, floor),
+			parked:      sparseWithout(c.parked, c.edit, floor, part.next),
+			replays:     sparseWithout(c.replays, c.edit, floor, part.next),
+			deadLetters: sparseWithout(c.deadLetters, c.edit, floor, part.next),
+			edit:        c.edit,
+		}
+	}
+}
+
+// peekCursor returns a group's cursor for reading. known is false if the group has none yet.
+func (m *Machine) peekCursor(g *Group, part *partition) (c *Cursor, known bool) {
+	key := cursorKey{part.id, g.ID}
+	if c = m.changedCursors[key]; c != nil {
+		return c, true
+	}
+
+	if c, known = btree.Get(&m.next.cursors, key.treeKey()); !known {
+		c = &Cursor{}
+	}
+	return c.trimmed(part.low), known
+}
+
+// editCursor returns a copy of a group's cursor that the current entry may change. An entry copies each cursor only
+// once; flushCursors puts the copies into the view.
+func (m *Machine) editCursor(g *Group, part *partition) *Cursor {
+	key := cursorKey{part.id, g.ID}
+	if c := m.changedCursors[key]; c != nil {
+		return c
+	}
+
+	c, _ := m.peekCursor(g, part)
+	c = c.copy()
+	m.changedCursors[key] = c
+	return c
+}
+
+// flushCursors puts the cursors that the entry changed into the view.
+func (m *Machine) flushCursors() {
+	if len(m.changedCursors) == 0 {
+		return
+	}
+
+	for key, c := range m.changedCursors {
+		at := key.treeKey()
+		old, _ := btree.Get(&m.next.cursors, at)
+		btree.Set(&m.next.cursors, at, c)
+		m.next.indexDeaths(key, old, c)
+		m.usage.replaceCursor(key, old, c)
+	}
+	clear(m.changedCursors)
+}

@@ -1,0 +1,417 @@
+package state_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+// busyQueue is the log of a cluster with the queue q, which has offsets 1 to 19, and these groups:
+//
+//	workers   native, with every kind of state for single records, and the dead-letter topic dead
+//	detached  native, and not attached
+//	g         Kafka, with a commit
+type busyQueue struct{ *log }
+
+func newBusyQueue(t testing.TB, limits state.Limits) busyQueue {
+	const queue, deadLetters = 1, 2
+	l := busyQueue{newLog(t, limits)}
+	l.want(state.StatusOK, finalize)
+	l.want(state.StatusOK, createQueue)
+	l.create("dead", 1)
+	l.want(state.StatusOK, state.Encode(&state.ReviewQueue{Queue: "q", Seen: l.n}))
+	l.want(state.StatusOK, publish(queue, "p", 1, 0, 0, 20))
+
+	rights := state.QueueRights{Seen: l.n, Queues: []state.QueueRight{{Queue: 1, Consumes: true}}}
+	l.want(state.StatusOK, state.Encode(&state.CreateAttachedGroup{Rights: rights, CreateGroup: state.CreateGroup{
+		Name: "workers", Spec: state.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}}))
+	l.want(state.StatusOK, state.Encode(&state.CreateAttachedGroup{Rights: state.QueueRights{Seen: l.n},
+		CreateGroup: state.CreateGroup{Name: "detached", Spec: groupSpec("q"), By: "p"}}))
+	l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "g", By: "p", Rights: rights}))
+	l.want(state.StatusOK, commitOffsets("p", "", 0,
+		state.CommittedOffset{Partition: queue, Offset: 15, Metadata: []byte("note")}))
+
+	records, info := blob(1, "dead")
+	parked := &state.DeadLetter{Reason: "bad"}
+	copied := &state.DeadLetter{Target: deadLetters, Info: info, Records: records}
+	l.settle(
+		state.Settlement{Op: state.SettleDead, Offset: 1, Count: 1, DeadLetter: parked},
+		state.Settlement{Op: state.SettleDead, Offset: 3, Count: 1, DeadLetter: copied},
+		state.Settlement{Op: state.SettleDead, Offset: 5, Count: 1, DeadLetter: copied},
+		state.Settlement{Op: state.SettleAck, Count: 7},
+		state.Settlement{Op: state.SettleRetry, Offset: 7, Count: 1, DelayMs: 500, Reason: "busy"},
+		state.Settlement{Op: state.SettlePostpone, Offset: 8, Count: 1, DelayMs: 900},
+		state.Settlement{Op: state.SettleAck, Offset: 10, Count: 2})
+	l.replay(3, 0)
+	l.want(state.StatusOK, state.Encode(&state.DetachLeases{Group: "workers", ID: 1, Holder: state.HolderOf("p"),
+		Items: []state.Lease{{Partition: queue, Offset: 9, Attempt: 1}}}))
+	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: queue, Low: 1}}}))
+
+	return l
+}
+
+func (l busyQueue) topic(name topic.Name) *state.Topic {
+	t, _ := l.m.View().Topic(name)
+	return t
+}
+
+func (l busyQueue) cursor(group, name topic.Name) *state.Cursor {
+	g, _ := l.m.View().Group(group)
+	c, _ := l.m.View().Cursor(g.ID, l.topic(name).Partitions[0])
+	return c
+}
+
+// settle ends first deliveries of the group workers.
+func (l busyQueue) settle(items ...state.Settlement) {
+	for i := range items {
+		items[i].Partition = l.topic("q").Partitions[0]
+		if items[i].Op != state.SettleAck {
+			items[i].Attempt = 1
+		}
+	}
+
+	settle := state.Settle{Group: "workers", ID: 1, Items: items}
+	l.want(state.StatusOK, state.Encode(&state.SettleAndPostpone{Settle: settle}))
+}
+
+func (l busyQueue) replay(record, deadLetter topic.Offset) {
+	l.want(state.StatusOK, state.Encode(&state.ReplayDead{Group: "workers", ID: 1, Items: []state.ReplayItem{{
+		Record:     state.Position{Partition: l.topic("q").Partitions[0], Offset: record},
+		DeadLetter: state.Position{Partition: l.topic("dead").Partitions[0], Offset: deadLetter}}}}))
+}
+
+// describe returns all that must survive a restore.
+func (l busyQueue) describe() string {
+	view := l.m.View()
+	queue := view.Queue(l.topic("q"))
+	c := l.cursor("workers", "q")
+	kafka, _ := view.KafkaGroup("g")
+	offset, _ := kafka.Offset(queue.Partitions[0])
+
+	return fmt.Sprintln(queue.Spec.Queue, view.AwaitsReview("q"), queue.Groups(), queue.Needed(queue.Partitions[0]),
+		c.AckFloor, c.Lost, c.Retries, c.Dead, c.Replays, maps.Collect(c.Attempts()), maps.Collect(c.Parked()),
+		slices.Collect(c.PendingReplays()), l.cursor("workers", "dead").AckFloor, offset.Offset, offset.Metadata)
+}
+
+// removal is a removed topic on its way back.
+type removal struct {
+	l         busyQueue
+	topic     *state.Topic
+	partition state.Partition
+	pieces    [][]byte
+	as        topic.Name
+	denied    topic.Name
+	id        topic.Incarnation // set by begin
+}
+
+func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
+	t := l.topic(name)
+	partition, _ := l.m.View().Partition(t.Partitions[0])
+	pieces := l.m.View().ExportPositions(t, pruned...)
+
+	l.want(state.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
+	for _, group := range pruned {
+		l.want(state.StatusOK, state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: group}}))
+	}
+	l.at += 1_000
+
+	return &removal{l: l, topic: t, partition: partition, pieces: pieces, as: name}
+}
+
+// begin does all but the end. The records are one gap, since positions do not depend on them.
+func (r *removal) begin() {
+	r.id = r.l.apply(state.Encode(&state.BeginImport{Name: r.as, Source: state.ImportSource{Topic: r.topic.Name},
+		Spec: r.topic.Spec, Ranges: []state.OffsetRange{{From: r.partition.Low, End: r.partition.Next}},
+		CreatedMs: r.topic.CreatedMs, By: "admin"}))[0].Incarnation
+
+	gap := batch.VoidMeta(uint32(r.partition.Next - r.partition.Low))
+	gap.BaseOffset = r.partition.Low
+	r.l.want(state.StatusOK,
+		state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &gap, nil), By: "admin"}))
+
+	for number, piece := range r.pieces {
+		r.l.want(state.StatusOK, r.stage(number, piece))
+	}
+}
+
+func (r *removal) stage(number int, piece []byte) []byte {
+	return state.Encode(&state.StagePositions{Import: r.id, Number: uint64(number), Piece: piece, By: "admin"})
+}
+
+func (r *removal) plan() *state.Placement {
+	plan, err := r.l.m.View().PlanPlacement(r.id, r.as, func(group topic.Name) bool { return group != r.denied })
+	if err != nil {
+		r.l.t.Fatal(err)
+	}
+
+	return plan
+}
+
+func (r *removal) end(terms state.PlacementTerms) []byte {
+	return state.Encode(&state.EndImport{ID: r.id, Spec: r.topic.Spec, Terms: terms, By: "admin"})
+}
+
+func (r *removal) restore() {
+	r.begin()
+	r.l.want(state.StatusOK, r.end(r.plan().Terms))
+}
+
+func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
+	for _, test := range []struct {
+		name      string
+		before    func(busyQueue)
+		removed   []topic.Name // They are restored in the opposite order.
+		meanwhile []byte
+	}{
+		{name: "the queue", removed: []topic.Name{"q"}},
+		{name: "its dead-letter topic", removed: []topic.Name{"dead"}},
+		{name: "both", removed: []topic.Name{"q", "dead"}},
+		{name: "an expired Kafka group", removed: []topic.Name{"q"}, meanwhile: deleteKafkaGroup("g", false)},
+		{name: "a Kafka group with members", removed: []topic.Name{"q"}, meanwhile: setGeneration("g", 1, "m")},
+		{name: "a reset", removed: []topic.Name{"q"}, meanwhile: state.Encode(&state.ResetGroup{Name: "workers", ID: 1})},
+		{name: "an attachment without a commit", removed: []topic.Name{"q"}, meanwhile: deleteKafkaGroup("idle", false),
+			before: func(l busyQueue) {
+				l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "idle", By: "p",
+					Rights: state.QueueRights{Queues: []state.QueueRight{{Queue: 1}}}}))
+			}},
+		{name: "a review that was due", removed: []topic.Name{"q"}, before: func(l busyQueue) {
+			l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "late", Spec: groupSpec("q")}))
+		}},
+		{name: "a cursor of several pieces", removed: []topic.Name{"q"}, before: func(l busyQueue) {
+			l.want(state.StatusOK, publish(1, "p", 2, 0, 0, 1_000))
+
+			var items []state.Settlement
+			for at := topic.Offset(20); at < 1_000; at++ {
+				items = append(items, state.Settlement{Op: state.SettleDead, Offset: at, Count: 1,
+					DeadLetter: &state.DeadLetter{Reason: strings.Repeat("r", 600)}})
+			}
+			l.settle(items...)
+		}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			l := newBusyQueue(t, state.Limits{})
+			if test.before != nil {
+				test.before(l)
+			}
+			want := l.describe()
+
+			var removals []*removal
+			for _, name := range test.removed {
+				removals = append(removals, l.remove(name))
+			}
+			if test.meanwhile != nil {
+				l.want(state.StatusOK, test.meanwhile)
+			}
+			for _, r := range slices.Backward(removals) {
+				r.restore()
+			}
+
+			if got := l.describe(); got != want {
+				t.Errorf("got  %.500s\nwant %.500s", got, want)
+			}
+		})
+	}
+}
+
+// TestARestoredTopicKeepsTheEndsOfEarlierEpochs is about a Kafka consumer that has read its last record before a
+// recovery. It still commits with that epoch, and the broker moves such a commit back to the end of the epoch.
+func TestARestoredTopicKeepsTheEndsOfEarlierEpochs(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	first := l.topic("q").Partitions[0]
+	want := l.m.View().NextOffset(first)
+
+	l.apply(state.Encode(&state.Init{ClusterID: "first"}))
+	l.recover(100)
+	l.apply(publish(first, "later", 9, 0, 0, 2))
+
+	for range 2 {
+		l.remove("q").restore()
+		l.restart(state.Limits{})
+
+		_, got := l.m.View().EndOfEpoch(l.topic("q").Partitions[0], state.FirstEpoch)
+		if got != want {
+			t.Errorf("the first epoch ends at offset %d, want %d", got, want)
+		}
+	}
+}
+
+func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
+	remove := state.Encode(&state.DeleteGroup{Name: "workers"})
+	create := func(name topic.Name) []byte {
+		return state.Encode(&state.CreateGroup{Name: name, Spec: groupSpec("q")})
+	}
+	leave := func(deadLetter string) []byte {
+		return state.Encode(&state.AlterGroup{Name: "workers",
+			Spec: state.GroupSpec{Topics: []string{"t"}, DeadLetter: deadLetter}})
+	}
+
+	for loss, test := range map[string]struct {
+		changes  [][]byte
+		denied   topic.Name
+		ackFloor topic.Offset // of the group workers; 0 if it is gone
+	}{
+		"workers it was removed":                    {changes: [][]byte{remove}},
+		"workers it was removed and created again":  {changes: [][]byte{remove, create("workers")}, ackFloor: 1},
+		"workers it no longer consumes the topic":   {changes: [][]byte{leave("")}, ackFloor: 7},
+		"workers its dead-letter topic has changed": {changes: [][]byte{leave("q")}, ackFloor: 1},
+		"workers you lack the right manage on it":   {denied: "workers", ackFloor: 1},
+		"g a native group has taken its name": {changes: [][]byte{deleteKafkaGroup("g", false), create("g")},
+			ackFloor: 7},
+	} {
+		t.Run(loss, func(t *testing.T) {
+			l := newBusyQueue(t, state.Limits{})
+			r := l.remove("q")
+			r.begin()
+			announced := r.plan().Terms.Digest
+
+			for _, change := range test.changes {
+				l.want(state.StatusOK, change)
+			}
+			r.denied = test.denied
+			plan := r.plan()
+
+			l.want(state.StatusConflict, r.end(state.PlacementTerms{Digest: announced, Denied: plan.Terms.Denied}))
+			l.want(state.StatusOK, r.end(plan.Terms))
+
+			isQueue := l.topic("q").Spec.Queue
+			if fmt.Sprint(plan.Losses) != "[{"+loss+"}]" || plan.Queue || isQueue {
+				t.Errorf("got the losses %v; a queue was announced: %t, and made: %t", plan.Losses, plan.Queue, isQueue)
+			}
+			if test.ackFloor > 0 && l.cursor("workers", "q").AckFloor != test.ackFloor {
+				t.Errorf("got ack floor %d, want %d", l.cursor("workers", "q").AckFloor, test.ackFloor)
+			}
+		})
+	}
+}
+
+func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	deadLetters := l.remove("dead")
+	l.remove("q").restore()
+
+	checkDeadPartitions(t, l.m.View())
+	parked := slices.Sorted(maps.Keys(maps.Collect(l.cursor("workers", "q").Parked())))
+	if !slices.Equal(parked, []topic.Offset{1, 5}) {
+		t.Errorf("got the parked records %v, want 1 and 5", parked)
+	}
+
+	// A node must still be able to start if such a record is then replayed through its dead letter.
+	deadLetters.restore()
+	l.replay(5, 1)
+	l.restart(state.Limits{})
+}
+
+func TestACopyIsNoQueueAndNeedsConsentForItsGroups(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	r := l.remove("q")
+	head := r.pieces[0]
+	r.as, r.pieces = "copy", nil
+	r.begin()
+	l.want(state.StatusInvalid, r.stage(0, head))
+
+	terms := r.plan().Terms
+	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "all", Spec: groupSpec(">")}))
+	l.want(state.StatusConflict, r.end(terms))
+
+	terms.AllowOthers = true
+	l.want(state.StatusOK, r.end(terms))
+	if lost := l.cursor("all", "copy").Lost; lost > 0 || l.topic("copy").Spec.Queue {
+		t.Errorf("got %d lost records and %+v, want none and no queue", lost, l.topic("copy").Spec)
+	}
+}
+
+func TestAQueueFromBeforeTheUpgradeReturnsWithItsMatchingGroups(t *testing.T) {
+	l := busyQueue{newLog(t, state.Limits{})}
+	l.apply(createQueue, publish(1, "p", 1, 0, 0, 1), state.Encode(&state.CreateGroup{Name: "a", Spec: groupSpec(">")}))
+
+	r := l.remove("q")
+	l.want(state.StatusOK, finalize)
+	r.restore()
+
+	if l.m.View().Attachment("q", "a") == nil {
+		t.Error("the group is not attached")
+	}
+}
+
+func TestStagedPositionsAreOrderedLimitedAndFreed(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{PrincipalGroupBytes: 4_000})
+	r := l.remove("q")
+	large := make([]byte, 2_000)
+
+	r.begin()
+	terms := r.plan().Terms
+	l.want(state.StatusOK, r.stage(1, r.pieces[1]))
+	l.want(state.StatusConflict, r.stage(1, large))
+	l.want(state.StatusConflict, r.stage(3, large))
+	l.want(state.StatusOK, r.stage(2, large))
+	l.want(state.StatusLimit, r.stage(3, large))
+	l.want(state.StatusInvalid, r.end(terms))
+
+	// One entry has all steps, because a restart between them would count the memory anew.
+	abort := state.Encode(&state.AbortImport{ID: r.id, Name: "q", By: "admin"})
+	grow := state.Encode(&state.CommitOffsets{Group: "own", By: "admin",
+		Offsets: []state.CommittedOffset{{Partition: 2, Metadata: large[:1_000]}}})
+	results := l.apply(grow, abort, grow)
+	l.is(results[0].Status, state.StatusLimit)
+	l.is(results[2].Status, state.StatusOK)
+
+	// The creator of the groups has used up its memory meanwhile.
+	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: 2, Metadata: large[:1_000]}))
+	for i, status := 0, state.StatusOK; status == state.StatusOK; i++ {
+		small := &state.CommitOffsets{Group: topic.Name(fmt.Sprint("small", i)), By: "p",
+			Offsets: []state.CommittedOffset{{Partition: 2}}}
+		status = l.apply(state.Encode(small))[0].Status
+	}
+	r.begin()
+	l.want(state.StatusLimit, r.end(terms))
+	l.want(state.StatusOK, deleteKafkaGroup("g", false))
+	l.want(state.StatusOK, r.end(terms))
+}
+
+// Whatever an importer sends, the end changes all or nothing, and leaves a state from which a node can start.
+func TestDamagedPositionsLeaveAValidState(t *testing.T) {
+	damagePositions(t)
+	damagePositions(t, "workers")
+}
+
+func damagePositions(t *testing.T, pruned ...topic.Name) {
+	l := newBusyQueue(t, state.Limits{})
+	r := l.remove("q", pruned...)
+	checkpoint := encoded(l.m.Checkpoint())
+	intact := r.pieces[1]
+	r.begin()
+	terms := r.plan().Terms
+
+	outcomes := map[state.Status]int{}
+	for i := range intact {
+		for _, flip := range suite.Pick([]byte{0x10}, []byte{0x01, 0x10}, []byte{0x01, 0x02, 0x04, 0x10, 0x80}) {
+			machine, err := state.Restore(state.Limits{}, from(checkpoint))
+			if err != nil {
+				t.Fatal(err)
+			}
+			l.m = machine
+
+			r.pieces[1] = slices.Clone(intact)
+			r.pieces[1][i] ^= flip
+			r.begin()
+			status := l.apply(r.end(terms))[0].Status
+			outcomes[status]++
+
+			l.restart(state.Limits{})
+			if !status.Done() && (l.topic("q") != nil || committed(l.m.View()) != "") {
+				t.Fatalf("byte %d: the end was refused, but has left the topic or an offset", i)
+			}
+		}
+	}
+
+	if outcomes[state.StatusOK] == 0 || outcomes[state.StatusInvalid] == 0 {
+		t.Errorf("got %v, want both accepted and refused positions", outcomes)
+	}
+}

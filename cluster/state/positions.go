@@ -1,0 +1,368 @@
+package state
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// The positions of the groups in a removed topic travel to its import as pieces. A piece has whole items, as a chunk of
+// a checkpoint does. The items name partitions by their former ids:
+//
+//	+------+-------------+---------------------------------------+---------------+
+//	| head | groups, by  | cursors by partition and group, with  | Kafka offsets |
+//	|      | name        | their details (checkpoint_group.go)   |               |
+//	+------+-------------+---------------------------------------+---------------+
+
+// PositionsPieceBytesMax is the largest piece of positions.
+const PositionsPieceBytesMax = 2 * CheckpointChunkBytes
+
+// formerOffsetTag marks a Kafka offset among the items of cursors.
+const formerOffsetTag = 64
+
+// formerGroupsMax is the most groups that one import can place.
+const formerGroupsMax = 100_000
+
+// positionsHead describes the removed topic.
+type positionsHead struct {
+	pieces, groups    int
+	queue, unreviewed bool
+	partitions        []topic.PartitionID
+	otherEnds         []Position // the ends of the partitions of other topics in which pruned groups have cursors
+}
+
+func (h *positionsHead) item(f *codec.Fields) {
+	codec.UintMax(f, &h.pieces, 1<<30)
+	codec.UintMax(f, &h.groups, formerGroupsMax)
+	f.Bool(&h.queue)
+	f.Bool(&h.unreviewed)
+	codec.List(f, &h.partitions, setting.PartitionsMax, codec.Uint[topic.PartitionID])
+	codec.Packed(f, &h.otherEnds, PositionsMax, (*Position).fields)
+}
+
+// formerGroup is a group that used the removed topic.
+type formerGroup struct {
+	name      topic.Name
+	id        GroupID // 0 for a Kafka group
+	createdMs int64
+
+	// The creation time identifies the dead-letter topic even if it has been removed and restored, too.
+	deadLetter          topic.Name
+	deadLetterCreatedMs int64
+
+	attached   bool
+	attachment Attachment // without its names and its identity
+	lasting    bool       // as in groupHistory
+
+	pruned *prunedGroup // nil unless the group was pruned after the removal of the topic
+}
+
+func (g *formerGroup) item(f *codec.Fields) {
+	codec.Str(f, &g.name, topic.MaxBytes)
+	codec.Uint(f, &g.id)
+	codec.UintMax(f, &g.createdMs, timeMsMax)
+	codec.Str(f, &g.deadLetter, topic.MaxBytes)
+	codec.UintMax(f, &g.deadLetterCreatedMs, timeMsMax)
+	f.Bool(&g.attached)
+	g.attachment.committerFields(f)
+	f.Bool(&g.lasting)
+
+	if f.Reading() && !f.Missing() {
+		g.pruned = new(prunedGroup)
+	}
+	if g.pruned != nil {
+		g.pruned.fields(f)
+	}
+}
+
+func (o *CommittedOffset) formerItem(group *topic.Name) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, formerOffsetTag)
+		codec.Str(f, group, topic.MaxBytes)
+		f.Bool(&o.consumed)
+		o.fields(f)
+	}
+}
+
+// ExportPositions returns the positions and attachments of all groups in a topic, as the pieces for StagePositions.
+// Equal states give equal pieces. Leases, and offsets in open transactions, are left out.
+//
+// pruned names groups that were pruned later. Those that use the topic are exported whole, so that they can return.
+func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
+	pieces := [][]byte{nil} // The head is filled in last, because it counts the pieces.
+	w := chunkWriter{version: format.Checkpoint.Newest()}
+	w.begin(chunkPositions)
+	headerBytes := len(w.buf)
+	w.yield = func(chunk []byte) bool {
+		if len(chunk) > headerBytes {
+			pieces = append(pieces, bytes.Clone(chunk[headerBytes:]))
+		}
+		return true
+	}
+
+	keys := v.cursorKeys(t)
+	groups := v.formerGroups(t, keys)
+	native := map[GroupID]*Group{}
+	whole := map[GroupID]bool{}
+	for _, former := range groups {
+		g, isNative := v.Group(former.name)
+		if isNative && UsesTopic(&g.Spec, t.Name) && slices.Contains(pruned, g.Name) {
+			former.pruned = v.exportPruned(g)
+			whole[g.ID] = true
+		}
+
+		w.add(former.item)
+		native[former.id] = g
+	}
+
+	otherKeys, otherEnds := v.cursorsOutside(t, whole)
+	keys = append(keys, otherKeys...)
+	slices.SortFunc(keys, func(a, b cursorKey) int { return strings.Compare(a.treeKey(), b.treeKey()) })
+
+	for _, key := range keys {
+		v.exportedCursor(native[key.group], key.partition).writeItems(&w, key)
+	}
+
+	for _, former := range groups {
+		if g, ok := v.KafkaGroup(former.name); ok {
+			for _, o := range g.offsetsIn(t) {
+				w.add(o.formerItem(&g.Name))
+			}
+		}
+	}
+	w.flush()
+
+	head := positionsHead{pieces: len(pieces), groups: len(groups), queue: t.Spec.Queue,
+		unreviewed: v.AwaitsReview(t.Name), partitions: t.Partitions, otherEnds: otherEnds}
+	pieces[0] = codec.AppendStruct(nil, head.item)
+
+	return pieces
+}
+
+// cursorKeys returns the keys of the stored cursors in a topic, in order.
+func (v *View) cursorKeys(t *Topic) (keys []cursorKey) {
+	for _, id := range t.Partitions {
+		for treeKey := range btree.Entries(&v.cursors, cursorKey{partition: id}.treeKey()) {
+			key := readCursorKey(treeKey)
+			if key.partition != id {
+				break
+			}
+			keys = append(keys, key)
+		}
+	}
+
+	return keys
+}
+
+// cursorsOutside returns the keys of some groups' cursors in all topics but t, and the ends of their partitions. Beyond
+// PositionsMax partitions, a group starts at the first record.
+func (v *View) cursorsOutside(t *Topic, groups map[GroupID]bool) (keys []cursorKey, ends []Position) {
+	for treeKey := range btree.Entries(&v.cursors, "") {
+		key := readCursorKey(treeKey)
+		p, _ := v.Partition(key.partition)
+		if !groups[key.group] || p.Incarnation == t.Incarnation {
+			continue
+		}
+
+		if len(ends) == 0 || ends[len(ends)-1].Partition != p.ID {
+			if len(ends) == PositionsMax {
+				break
+			}
+			ends = append(ends, Position{p.ID, p.Next})
+		}
+		keys = append(keys, key)
+	}
+
+	return keys, ends
+}
+
+func (g *KafkaGroup) offsetsIn(t *Topic) (list []*CommittedOffset) {
+	for _, id := range t.Partitions {
+		if o, ok := g.Offset(id); ok {
+			list = append(list, o)
+		}
+	}
+
+	return list
+}
+
+// formerGroups returns, by name, the groups that use a topic, are attached to it, or have one of its cursors.
+func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup) {
+	hasCursor := map[GroupID]bool{}
+	for _, key := range cursors {
+		hasCursor[key.group] = true
+	}
+
+	names := v.MatchingGroups(t.Name)
+	for g := range v.Groups("") {
+		if hasCursor[g.ID] {
+			names = append(names, g.Name)
+		}
+	}
+	for _, a := range v.attachments.ofQueue(t.Name) {
+		names = append(names, a.Group)
+	}
+	slices.Sort(names)
+
+	for _, name := range slices.Compact(names) {
+		former := &formerGroup{name: name, lasting: v.attachments.history(name).lasting || !v.HasAttachments()}
+		g, isNative := v.Group(name)
+		if isNative {
+			former.id = g.ID
+			former.createdMs = g.CreatedMs
+			former.deadLetter = g.Spec.DeadLetterTopic()
+		}
+		if deadLetters, ok := v.Topic(former.deadLetter); ok {
+			former.deadLetterCreatedMs = deadLetters.CreatedMs
+		}
+
+		if a := v.Attachment(t.Name, name); a != nil {
+			former.attached = true
+			former.attachment = *a
+		} else if t.Spec.Queue && !v.HasAttachments() {
+			// The group gets the attachment that the upgrade would have given it.
+			former.attached = !isNative || UsesTopic(&g.Spec, t.Name)
+			former.attachment.Subscribers = !isNative
+		}
+
+		list = append(list, former)
+	}
+
+	return list
+}
+
+// exportedCursor returns a cursor without its leases. The dead-letter topic may have other ids by the time of the
+// import, so references to it name a partition by its number plus 1, or by 0 if the topic is gone already.
+func (v *View) exportedCursor(g *Group, id topic.PartitionID) *Cursor {
+	stored, _ := v.Cursor(g.ID, id)
+	c := stored.copy()
+	c.holders = nil
+	c.deadLetters = nil
+
+	for at, ref := range sparseFrom(stored.deadLetters, 0) {
+		part, exists := v.Partition(ref.Partition)
+		switch {
+		case !exists:
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{})
+		case v.canReplay(g, ref):
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{topic.PartitionID(part.Index + 1), ref.Offset})
+		}
+	}
+
+	return c
+}
+
+// StagePositions stores one piece of View.ExportPositions for the end of an import. Pieces come in order, and may be
+// repeated. Until the end no group is affected, and they count towards the importer's limit on the memory of groups.
+type StagePositions struct {
+	Import topic.Incarnation
+	Number uint64 // from 0
+	Piece  []byte
+	By     string
+}
+
+func (c *StagePositions) fields(f *codec.Fields) {
+	codec.Uint(f, &c.Import)
+	codec.Uint(f, &c.Number)
+	f.Bin(&c.Piece, PositionsPieceBytesMax)
+	f.Require(len(c.Piece) > 0, codec.ErrCount)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// key returns the key in View.positions.
+func (c *StagePositions) key() string { return pairKey(uint64(c.Import), c.Number) }
+
+// bytes estimates the memory of the stored piece.
+func (c *StagePositions) bytes() int {
+	const structs = 128
+	return structs + len(c.Piece) + len(c.By)
+}
+
+// follows reports whether all earlier pieces are staged.
+func (c *StagePositions) follows(v *View) bool {
+	_, hasPrevious := btree.Get(&v.positions, pairKey(uint64(c.Import), c.Number-1))
+	return c.Number == 0 || hasPrevious
+}
+
+func onStagePositions(m *Machine, c *StagePositions, _ *Effects) Result {
+	imp, r, ok := importer{m}.find(c.Import, c.By)
+	if !ok {
+		return r
+	}
+
+	old, repeated := btree.Get(&m.next.positions, c.key())
+	switch {
+	case imp.Name != imp.Source.Topic:
+		return Result{Status: StatusInvalid,
+			Text: fmt.Sprintf("%s is a copy of %s, so it takes no positions of groups", imp.Name, imp.Source.Topic)}
+	case repeated && bytes.Equal(old.Piece, c.Piece):
+		return Result{}
+	case repeated || !c.follows(&m.next):
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("piece %d of the positions in %s does not fit the "+
+			"pieces that were sent before; abort the import, and begin again", c.Number, imp.Name)}
+	}
+
+	if r, ok := m.checkGroupBytes(c.By, c.bytes()); !ok {
+		return r
+	}
+
+	btree.Set(&m.next.positions, c.key(), c)
+	m.usage.groupBytes.add(c.By, c.bytes())
+	importer{m}.noteProgress(imp)
+
+	return Result{}
+}
+
+// stagedPositions returns the pieces of an import, in order.
+func (v *View) stagedPositions(id topic.Incarnation) (list []*StagePositions) {
+	for piece := range btree.From(&v.positions, pairKey(uint64(id), 0)) {
+		if piece.Import != id {
+			break
+		}
+		list = append(list, piece)
+	}
+
+	return list
+}
+
+func (r *restorer) readStagedPositions(c *codec.Cursor) error {
+	piece := new(StagePositions)
+	if !read(c, piece.fields) {
+		return nil
+	}
+
+	view := &r.m.next
+	imp := view.ImportByID(piece.Import)
+	inOrder := btree.Append(&view.positions, piece.key(), piece)
+	if imp == nil || imp.Done || !inOrder || !piece.follows(view) {
+		return checkpointError("piece %d of positions has no import %d, or is out of order", piece.Number, piece.Import)
+	}
+
+	return nil
+}
+
+// positionsReader reads the items of staged pieces.
+type positionsReader struct {
+	in   codec.Cursor // the rest of the current piece
+	rest []*StagePositions
+}
+
+// more reports whether in has another item. It moves on to the next piece if necessary.
+func (r *positionsReader) more() bool {
+	if r.in.Err() == nil && !r.in.More() && len(r.rest) > 0 {
+		r.in = codec.NewCursor(r.rest[0].Piece)
+		r.rest = r.rest[1:]
+	}
+
+	return r.in.More()
+}
+
+// next reads an item, and reports whether there was a valid one.
+func (r *positionsReader) next(item itemFields) bool { return r.more() && read(&r.in, item) }

@@ -1,0 +1,110 @@
+package state_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
+	type spec = state.Spec
+	const day = 24 * time.Hour
+
+	var (
+		plain     = spec{}
+		limited   = spec{MaxAge: day, MaxBytes: 100, MaxRecords: 100}
+		compacted = spec{Compact: true, MinAge: day, TombstoneAge: 2 * day}
+		queue     = spec{Queue: true}
+
+		trim = state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: 1}}}
+		dead = []state.Span{{Position: state.Position{Partition: 1}, Count: 1}}
+	)
+
+	alter := func(change spec, reset ...string) []byte {
+		return state.Encode(&state.AlterTopic{Name: "t", Spec: change, Reset: reset})
+	}
+	reset := func(to topic.Offset) []byte {
+		return state.Encode(&state.ResetGroup{Name: "reads", ID: 1, Starts: []state.Position{{Partition: 1, Offset: to}}})
+	}
+	resetKafka := func(to topic.Offset) []byte {
+		offsets := []state.CommittedOffset{{Partition: 1, Offset: to}}
+		return state.Encode(&state.ResetOffsets{CommitOffsets: state.CommitOffsets{Group: "g", Offsets: offsets, By: "p"}})
+	}
+	purgeParked := state.Encode(&state.PurgeDead{Group: "reads", ID: 1, Items: dead})
+	purgeDeadLetters := state.Encode(&state.PurgeDead{Group: "fails", ID: 2, Items: dead, DeadLetter: "t"})
+
+	for _, c := range []struct {
+		name    string
+		spec    spec
+		cmd     []byte
+		refused bool
+	}{
+		{"removal", plain, state.Encode(&state.DeleteTopic{Name: "t"}), true},
+		{"purge", plain, state.Encode(&state.PurgeTopic{Name: "t", Trim: trim}), true},
+		{"reset of the setting", plain, alter(spec{}, "protected"), true},
+		{"first max_age", plain, alter(spec{MaxAge: day}), true},
+		{"lower max_age", limited, alter(spec{MaxAge: time.Hour}), true},
+		{"lower max_bytes", limited, alter(spec{MaxBytes: 99}), true},
+		{"lower max_records", limited, alter(spec{MaxRecords: 99}), true},
+		{"compact", plain, alter(spec{Compact: true}), true},
+		{"queue", plain, alter(queue), true},
+		{"reset of min_age", compacted, alter(spec{}, "min_age"), true},
+		{"reset of tombstone_age", compacted, alter(spec{}, "tombstone_age"), true},
+		{"purge of dead letters", plain, purgeDeadLetters, true},
+		{"purge of parked jobs", queue, purgeParked, true},
+		{"skipping jobs", queue, reset(1), true},
+		{"skipping jobs of a Kafka group", queue, resetKafka(2), true},
+
+		{"retention", limited, state.Encode(&trim), false},
+		{"repeated creation", plain, state.Encode(&state.CreateTopic{Name: "t"}), false},
+		{"higher limits", limited, alter(spec{MaxAge: 2 * day, Partitions: 2}, "max_bytes"), false},
+		{"end of compaction", compacted, alter(spec{}, "compact"), false},
+		{"end of the queue", queue, alter(spec{}, "queue"), false},
+		{"purge of parked records that stay", plain, purgeParked, false},
+		{"skipping records that stay", plain, reset(1), false},
+		{"reset that skips no job", queue, reset(0), false},
+		{"reset that skips no job of a Kafka group", queue, resetKafka(1), false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			l := newProtectedLog(t, c.spec)
+
+			want := state.StatusOK
+			if c.refused {
+				want = state.StatusConflict
+			}
+			l.want(want, c.cmd)
+
+			after, exists := l.m.View().Topic("t")
+			if !exists || !after.Spec.Protected {
+				t.Fatalf("the topic is %+v, want it protected", after)
+			}
+
+			if c.refused {
+				l.want(state.StatusOK, state.Encode(&state.UnprotectTopic{Name: "t"}))
+				l.want(state.StatusOK, c.cmd)
+			}
+		})
+	}
+}
+
+// newProtectedLog returns a log with the protected topic t, which has three records. The group "reads" is at offset 0,
+// the Kafka group g is at 1, and the group "fails" has t as its dead-letter topic.
+func newProtectedLog(t *testing.T, spec state.Spec) *log {
+	l := newLog(t, state.Limits{})
+	l.want(state.StatusOK, finalize)
+	id := l.create("t", 1)[0]
+	l.want(state.StatusOK, publish(id, "p", 1, 0, 0, 3))
+
+	failing := state.GroupSpec{Topics: []string{"other"}, DeadLetter: "t"}
+	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "reads", Spec: groupSpec("t")}))
+	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "fails", Spec: failing}))
+	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: id, Offset: 1}))
+
+	spec.Protected = true
+	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "t", Spec: spec}))
+	l.restart(state.Limits{})
+
+	return l
+}

@@ -1,0 +1,140 @@
+package state
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// Origin names the certificate that authorised a lineage by creating its token. An origin is kept as long as its
+// lineage, and a lineage is kept as long as another one descends from it.
+type Origin struct {
+	Lineage string      // the ID of the lineage
+	By      Certificate // the certificate that created the token
+	AtMs    int64       // Token.CreatedMs
+}
+
+func (o *Origin) fields(f *codec.Fields) {
+	codec.Str(f, &o.Lineage, serialDigitsMax)
+	o.By.fields(f)
+	codec.UintMax(f, &o.AtMs, timeMsMax)
+}
+
+// Origin returns the origin of a lineage. It is zero if the owner of the CA issued the first certificate directly.
+func (v *View) Origin(l Lineage) Origin {
+	o, _ := btree.Get(&v.origins, l.ID())
+	return o
+}
+
+// Descendants finds everything that a thief of the identity, key or certificate in r can have obtained. It returns the
+// lineages and unused tokens that the target of r authorised at sinceMs or later, and all that those lineages have
+// authorised in turn. Each lineage comes after its parent. A lineage is a certificate together with its renewals.
+func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, tokens []*Token) {
+	// A certificate also matches if r names another renewal in its lineage.
+	named := func(by *Certificate, atMs int64) bool {
+		renewals, _ := btree.Get(&v.lineages, lineage.ID(by.Serial))
+		return atMs >= sinceMs &&
+			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
+	}
+
+	// Collect the direct descendants, and index all other lineages by their parent.
+	var ids []string
+	children := map[string][]string{}
+	for o := range btree.All(&v.origins) {
+		parent := lineage.ID(o.By.Serial)
+		if named(&o.By, o.AtMs) {
+			ids = append(ids, o.Lineage)
+		} else {
+			children[parent] = append(children[parent], o.Lineage)
+		}
+	}
+
+	// Search breadth first, with ids as the queue. Each lineage is in only one of the lists, so it is queued at most once,
+	// and the loop ends.
+	descends := map[string]bool{}
+	for i := 0; i < len(ids); i++ {
+		l, _ := btree.Get(&v.lineages, ids[i])
+		lineages = append(lineages, l)
+		descends[ids[i]] = true
+		ids = append(ids, children[ids[i]]...)
+	}
+
+	for t := range v.Tokens("", v.timeMs) {
+		if named(&t.Creator, t.CreatedMs) || descends[lineage.ID(t.Creator.Serial)] {
+			tokens = append(tokens, t)
+		}
+	}
+	return lineages, tokens
+}
+
+// names reports whether the entry is about this certificate.
+func (r *Revocation) names(c Certificate) bool {
+	switch r.Kind {
+	case RevokeIdentity:
+		return r.Value == c.Principal
+	case RevokeSPKI:
+		return r.Value == c.SPKI
+	}
+	return lineage.Same(r.Issuer, r.Value, c.Issuer, c.Serial)
+}
+
+// RevokedBy returns the entries that revoking r adds, with or without its descendants since a time.
+func (v *View) RevokedBy(r Revocation, descendants bool, sinceMs int64) []Revocation {
+	list := append(v.RevokedWith(&r), r)
+	if !descendants {
+		return list
+	}
+
+	lineages, _ := v.Descendants(&r, sinceMs)
+	for _, l := range lineages {
+		entry := l[len(l)-1].bySerial()
+		entry.Reason = codec.CutText("descends from "+r.Value, reasonBytesMax)
+		list = append(list, entry)
+	}
+	return list
+}
+
+// RevokeSince revokes Entry and its Descendants since SinceMs, and removes their tokens. It does so in one step, so
+// that no descendant can undo the revocation or create further ones. It may exceed the limit of the revocation list, or
+// a thief could escape by creating many descendants.
+//
+// If UndoMs is set, it first takes back the revocations that were added from SinceMs to UndoMs. Entry may then be
+// empty.
+type RevokeSince struct {
+	Revoke          // Remove is ignored.
+	SinceMs, UndoMs int64
+}
+
+func (c *RevokeSince) fields(f *codec.Fields) {
+	c.Revoke.fields(f)
+	codec.UintMax(f, &c.SinceMs, timeMsMax)
+	codec.UintMax(f, &c.UndoMs, timeMsMax)
+}
+
+// Undoes reports whether the command takes an entry back.
+func (c *RevokeSince) Undoes(r Revocation) bool {
+	return c.UndoMs > 0 && c.SinceMs <= r.AtMs && r.AtMs <= c.UndoMs
+}
+
+func (m *Machine) onRevokeSince(c *RevokeSince, e *Effects) Result {
+	v := &m.next
+	undoOnly := c.UndoMs > 0 && c.Entry.Kind == 0
+	if reason := c.Entry.problem(); reason != "" && !undoOnly {
+		return Result{Status: StatusInvalid, RevocationVersion: v.revVersion, Text: reason}
+	}
+
+	btree.DeleteFunc(&v.revocations, c.Undoes)
+	if !undoOnly {
+		_, tokens := v.Descendants(&c.Entry, c.SinceMs)
+		for _, t := range tokens {
+			m.removeToken(*t)
+		}
+		m.addRevocations(v.RevokedBy(c.Entry, true, c.SinceMs), &c.Revoke)
+	}
+
+	v.revVersion++
+	e.Change |= ChangedRevocations
+	return Result{RevocationVersion: v.revVersion}
+}

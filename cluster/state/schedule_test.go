@@ -1,0 +1,242 @@
+package state_test
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// later schedules a record of a producer.
+func later(part topic.PartitionID, principal string, sequence uint64, dueMs int64) []byte {
+	records, info := blob(1, "body")
+	return state.AppendSchedule(nil,
+		&state.Schedule{DueMs: dueMs,
+			Publish: state.Publish{Producer: [16]byte{1}, Principal: principal, SPKI: [32]byte{7}, PolicyVersion: 3,
+				Batches: []state.PublishBatch{{Partition: part, Sequence: sequence, Info: info,
+					Records: records}}}})
+}
+
+func release(id topic.Offset) []byte {
+	records, _ := blob(1, "body")
+	return state.Encode(&state.PublishScheduled{ID: id, PolicyVersion: 5, SPKI: [32]byte{7}, Records: records})
+}
+
+func move(id topic.Offset) []byte {
+	records, _ := blob(1, "body")
+	return state.Encode(&state.RequeueScheduled{ID: id, PolicyVersion: 5, SPKI: [32]byte{7}, Records: records})
+}
+
+func due(v *state.View, ms int64) (ids []topic.Offset) {
+	for _, s := range v.Due(ms, math.MaxInt) {
+		ids = append(ids, s.ID)
+	}
+	return ids
+}
+
+// TestScheduled: a scheduled record is invisible until one entry delivers it and removes it from the schedule. Its
+// bytes are freed once no older record is scheduled.
+func TestScheduled(t *testing.T) {
+	l := newLog(t, state.Limits{Scheduled: 3, PrincipalScheduled: 3})
+	target := l.create("orders", 1)[0]
+	at := l.at
+	expect := func(name string, cmd []byte, status state.Status, offset topic.Offset, text string) {
+		t.Helper()
+		if r := l.apply(cmd)[0]; r.Status != status || r.Status.Done() && r.Offset != offset ||
+			!strings.Contains(r.Text, text) {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+	expect("first", later(target, "a", 0, at+3_000), state.StatusOK, 0, "")
+	expect("second", later(target, "a", 1, at+1_000), state.StatusOK, 1, "")
+	expect("second again", later(target, "a", 1, at+9_000), state.StatusDuplicate, 1, "")
+	expect("a gap", later(target, "a", 5, at), state.StatusSequence, 0, "neither")
+	expect("no such partition", later(99, "a", 2, at), state.StatusNotFound, 0, "")
+	expect("too far ahead", later(target, "a", 2, at+state.ScheduleAheadMax+1), state.StatusInvalid, 0, "a year")
+	expect("third", later(target, "a", 2, at+2_000), state.StatusOK, 2, "")
+	expect("too many of one", later(target, "a", 3, at), state.StatusLimit, 0, "at most 3 records that wait")
+	expect("of another, up to its equal share", later(target, "b", 0, at+2_000), state.StatusOK, 3, "")
+	expect("too many", later(target, "b", 1, at), state.StatusLimit, 0, "at most 3 records that wait")
+
+	v := l.m.View()
+	home := v.SchedulePartition()
+	if got := due(v, at+2_000); len(got) != 3 || got[0] != 1 || got[1] != 2 || got[2] != 3 {
+		t.Errorf("due are %v", got)
+	}
+	v.Topics("", func(tp *state.Topic) bool {
+		if tp.Name != "orders" {
+			t.Errorf("everybody sees topic %s", tp.Name)
+		}
+		return true
+	})
+	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
+	expect("a group reads what waits",
+		state.Encode(
+			&state.Settle{Group: "g", ID: 1,
+				Items: []state.Settlement{{Op: state.SettleAck, Partition: home, Count: 1}}}), state.StatusInvalid, 0,
+		"does not consume")
+
+	expect("delivered", release(1), state.StatusOK, 0, "")
+	var b batch.Batch
+	if _, err := batch.Parse(l.e.Appends[0].Raw, &b); err != nil || len(l.e.Appends) != 1 || b.Partition != target ||
+		b.Publisher != "a" || b.PolicyVersion != 5 || b.Origin == nil ||
+		b.Origin.Publisher != "a" || b.Origin.Offset != 1 || b.Origin.TimeMs != at || b.Origin.Topic != "orders" {
+		t.Errorf("%+v, %+v, %v", b.Meta, b.Origin, err)
+	}
+	if len(l.e.Trimmed) != 0 {
+		t.Errorf("trimmed to %v, and record 0 waits", l.e.Trimmed)
+	}
+	expect("delivered again", release(1), state.StatusNotFound, 0, "there is no scheduled record 1")
+	expect("repeated after it was delivered", later(target, "a", 1, at), state.StatusDuplicate, 1, "")
+	expect("not one's own", state.Encode(&state.CancelScheduled{ID: 0, By: "b"}),
+		state.StatusNotFound, 0, "")
+	expect("cancelled", state.Encode(&state.CancelScheduled{ID: 0, By: "a"}), state.StatusOK, 0, "")
+	if len(l.e.Trimmed) != 1 || l.e.Trimmed[0] != (state.LowOffset{Partition: home, Low: 2}) {
+		t.Errorf("trimmed to %v, record 2 is the oldest", l.e.Trimmed)
+	}
+	expect("held", state.Encode(
+		&state.PostponeScheduled{ID: 2, NextMs: at + 8_000, Reason: "no right"}), state.StatusOK, 0, "")
+	if got := due(l.m.View(), at+7_000); len(got) != 1 || got[0] != 3 {
+		t.Errorf("due are %v", got)
+	}
+
+	m, err := state.Restore(state.Limits{Scheduled: 3, PrincipalScheduled: 3}, from(encoded(l.m.Checkpoint())))
+	if err != nil || m.Digest() != l.m.Digest() {
+		t.Fatal(err)
+	}
+	l.m = m
+	if s, ok := m.View().ScheduledRecord(2); !ok || s.Postponed != "no right" || s.NextMs != at+8_000 ||
+		s.DueMs != at+2_000 {
+		t.Errorf("%+v", s)
+	}
+	expect("the count outlives a restart", later(target, "a", 3, at), state.StatusOK, 4, "")
+	l.apply(state.Encode(&state.DeleteTopic{Name: "orders"}))
+	for _, id := range []topic.Offset{2, 3, 4} {
+		expect("its topic is gone", release(id), state.StatusNotFound, 0, "there is no scheduled record")
+	}
+	if part, _ := l.m.View().Partition(home); part.Low != 5 || part.Next != 5 || l.m.View().ScheduleCount() != 0 {
+		t.Errorf("%+v, %d wait", part, l.m.View().ScheduleCount())
+	}
+}
+
+// TestScheduledBytes: scheduled records are limited in bytes as well, and an identity below its equal share is never
+// refused.
+func TestScheduledBytes(t *testing.T) {
+	l := newLog(t, state.Limits{ScheduledBytes: 60, PrincipalScheduledBytes: 40})
+	target := l.create("orders", 1)[0]
+	until := func(by string) (n uint64, r state.Result) {
+		for ; r.Status == state.StatusOK; n++ {
+			r = l.apply(later(target, by, n, l.at))[0]
+		}
+		return n - 1, r
+	}
+
+	a, r := until("a")
+	if a == 0 || r.Limit != state.LimitScheduledBytes || !strings.Contains(r.Text, "one identity can have 40 bytes") {
+		t.Errorf("%d of one identity: %+v", a, r)
+	}
+
+	b, r := until("b")
+	if b == 0 || r.Limit != state.LimitScheduledBytes || !strings.Contains(r.Text, "at most 60 bytes") {
+		t.Errorf("%d of another one: %+v", b, r)
+	}
+}
+
+// TestScheduleMoves: a record that is due much later does not keep delivered records on the disk. It is moved before
+// they far outnumber the scheduled ones, keeps its id, and is delivered once.
+func TestScheduleMoves(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	target := l.create("orders", 1)[0]
+	l.apply(later(target, "patient", 0, l.at+1_000_000))
+	stuck := func() (ids []topic.Offset) {
+		for _, s := range l.m.View().StaleScheduled(math.MaxInt) {
+			ids = append(ids, s.ID)
+		}
+		return ids
+	}
+
+	n := uint64(0)
+	for ; len(stuck()) == 0; n++ {
+		if n > 2_000 {
+			t.Fatal("one record keeps 2000 others, and nobody moves it")
+		}
+		l.apply(later(target, "hasty", n, l.at), release(topic.Offset(n+1)))
+	}
+
+	for range 2 { // a repeat is harmless
+		if r := l.apply(move(0))[0]; r.Status != state.StatusOK {
+			t.Fatalf("%+v", r)
+		}
+	}
+
+	home, _ := l.m.View().Partition(l.m.View().SchedulePartition())
+	if s, ok := l.m.View().ScheduledRecord(0); !ok || s.At != home.Next-1 || home.Low != s.At || len(stuck()) != 0 {
+		t.Errorf("%+v waits, in %+v", s, home)
+	}
+
+	m, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
+	if err != nil || m.Digest() != l.m.Digest() {
+		t.Fatal(err)
+	}
+
+	l.m = m
+	for i, want := range []state.Status{state.StatusOK, state.StatusNotFound} {
+		if r := l.apply(release(0))[0]; r.Status != want {
+			t.Errorf("delivery %d: %+v", i, r)
+		}
+	}
+
+	if r := l.apply(move(0))[0]; r.Status != state.StatusNotFound {
+		t.Errorf("moved after it was delivered: %+v", r)
+	}
+}
+
+// TestTrimKeepsScheduled: no Trim deletes a record that waits. Its checkpoint could not be restored.
+func TestTrimKeepsScheduled(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	l.apply(later(l.create("orders", 1)[0], "a", 0, l.at+60_000))
+	l.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: l.m.View().SchedulePartition(), Low: 1}}}))
+	if _, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint()))); err != nil || len(l.e.Trimmed) > 0 {
+		t.Errorf("trimmed to %v; restore: %v", l.e.Trimmed, err)
+	}
+}
+
+func TestScheduledBytesAreLimitedExactly(t *testing.T) {
+	record, _ := blob(1, "body")
+	for limit, want := range map[int]state.Status{
+		2*len(record) + 1: state.StatusOK,
+		2 * len(record):   state.StatusOK,
+		2*len(record) - 1: state.StatusLimit,
+	} {
+		l := newLog(t, state.Limits{PrincipalScheduledBytes: limit})
+		target := l.create("orders", 1)[0]
+
+		l.want(state.StatusOK, later(target, "a", 0, l.at))
+		l.want(want, later(target, "a", 1, l.at))
+	}
+}
+
+func TestPublishersOfDueRecordsTakeTurns(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	target := l.create("orders", 1)[0]
+	for i := range int64(6) {
+		l.apply(later(target, "busy", uint64(i), 2_000-i))
+	}
+	l.apply(later(target, "other", 0, 3_000), later(target, "other", 1, 9_000))
+
+	for _, want := range [][]topic.Offset{{5, 4, 3, 6}, {2, 1, 0}, nil} {
+		var got []topic.Offset
+		for _, s := range l.m.View().Due(3_000, 4) {
+			got = append(got, s.ID)
+			l.apply(release(s.ID))
+		}
+
+		if !slices.Equal(got, want) {
+			t.Fatalf("a round has the records %v, want %v", got, want)
+		}
+	}
+}

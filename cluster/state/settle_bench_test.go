@@ -1,0 +1,36 @@
+package state_test
+
+import (
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// BenchmarkSettle applies a settlement of 100 records of a group, each after a gap that the next one closes.
+func BenchmarkSettle(b *testing.B) {
+	const run = 100
+	l := newLog(b, state.Limits{})
+	part := l.create("t", 1)[0]
+	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+	published, at := uint64(0), topic.Offset(0)
+	b.ReportAllocs()
+
+	for b.Loop() {
+		if uint64(at)+2*run > published {
+			b.StopTimer()
+			l.apply(publish(part, "p", 1, 0, published, 60_000))
+			published += 60_000
+			b.StartTimer()
+		}
+
+		l.apply(state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{
+			{Op: state.SettleAck, Partition: part, Offset: at + run/2, Count: run / 2},
+			{Op: state.SettleAck, Partition: part, Offset: at, Count: run / 2}}}))
+		at += run
+	}
+
+	if c, _ := l.m.View().Cursor(1, part); c.AckFloor != at {
+		b.Fatalf("the floor is %d, want %d", c.AckFloor, at)
+	}
+}

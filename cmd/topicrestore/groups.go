@@ -1,0 +1,88 @@
+package topicrestore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	// recentRemovalAge is how long before a topic a group may have been removed, and still be named.
+	recentRemovalAge = time.Hour
+
+	// recentRemovalsShown limits the names in that warning.
+	recentRemovalsShown = 20
+)
+
+// prunedGroups returns the groups whose first removal after that of the topic was a prune.
+func (r *restore) prunedGroups() (names []topic.Name) {
+	removed := map[string]bool{}
+	for _, c := range r.laterGroupRemovals {
+		if c.Action == state.ActionPruneGroup && !removed[c.Target] {
+			names = append(names, topic.Name(c.Target))
+		}
+		removed[c.Target] = true
+	}
+
+	return names
+}
+
+// warnOfRemovedGroups names the groups that were removed shortly before the topic, the latest first. The state has
+// forgotten them, so it does not say which topics they had.
+func (r *restore) warnOfRemovedGroups() {
+	var names []string
+	for _, c := range slices.Backward(r.history.GroupRemovals) {
+		isRecent := c.Index <= r.source.Index && r.result.Time.Sub(c.Time) <= recentRemovalAge
+		_, existed := r.source.View.GroupCreator(topic.Name(c.Target))
+		hasExpired := c.By == ""
+		if !isRecent || existed || hasExpired || slices.Contains(names, c.Target) {
+			continue
+		}
+
+		if len(names) == recentRemovalsShown {
+			names = append(names, "and more, which 'archive ls' lists")
+			break
+		}
+		names = append(names, c.Target)
+	}
+
+	if len(names) > 0 {
+		r.warnf("groups that were removed in the hour before the topic do not return: %s; if one consumed it, reset it "+
+			"after you create it again, or it repeats or skips jobs", strings.Join(names, ", "))
+	}
+}
+
+// warnOfPlacedGroup says what a native group lacks, although it gets its positions back.
+func (r *restore) warnOfPlacedGroup(ctx context.Context, former *state.Group) {
+	// Other errors, such as a missing right, cost only a warning.
+	now, err := r.client.Groups().Get(ctx, string(former.Name))
+	isRevived := errors.Is(err, client.ErrNotFound)
+	isNew := err == nil && now.Created.UnixMilli() != former.CreatedMs
+
+	hasOtherTopics := false
+	r.source.View.TopicsOf(&former.Spec, func(t *state.Topic) bool {
+		hasOtherTopics = t.Name != r.source.Topic.Name
+		return !hasOtherTopics
+	})
+	if isRevived && hasOtherTopics {
+		r.warnf("group %s also returns to its other topics as it was at the removal; the jobs that these have deleted "+
+			"since then do not return, and 'group show' counts them as lost", former.Name)
+	}
+
+	deadLetters := former.Spec.DeadLetter
+	if deadLetters != "" && isNew {
+		r.warnf("group %s was created again, so it will not list its dead letters in %s; to get them back, remove the "+
+			"group first", former.Name, deadLetters)
+	}
+	if deadLetters != "" && deadLetters != r.name {
+		if _, err := r.client.Topics().Get(ctx, deadLetters); errors.Is(err, client.ErrNotFound) {
+			r.warnf("the dead-letter topic %s of group %s is gone, too; restore that first", deadLetters, former.Name)
+		}
+	}
+}

@@ -1,0 +1,186 @@
+package renew
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Holder gets certificates from an issuing node, and stores the roots that come with each answer.
+type Holder struct {
+	Files  Files
+	CAFile string
+	CAPEM  []byte // the roots, if they are not in a file
+
+	// Ask sends a request. It must have authenticated the node, because the answer decides whom the holder trusts.
+	Ask func(*protocol.CertRequest) (*protocol.CertIssued, error)
+}
+
+// Enroll gets a first certificate.
+func (h *Holder) Enroll() error { return h.get(h.Files.Create, func([]byte) error { return nil }) }
+
+// Renew gets the next certificate. If only the roots cannot be stored, it replaces the certificate and returns an
+// error. After ErrClock, the certificate is unchanged.
+func (h *Holder) Renew() error { return h.get(h.Files.Renew, h.Files.checkSuccessor) }
+
+// get asks for a certificate and stores it with replace, if check accepts it. A failure to store the roots does not
+// discard the certificate, which is already issued.
+func (h *Holder) get(replace func(Sign) error, check func(chainPEM []byte) error) error {
+	var rootsErr error
+	err := replace(func(csr []byte) ([]byte, error) {
+		answer, err := h.ask(csr)
+		if err != nil {
+			return nil, err
+		}
+		rootsErr = h.storeRoots(answer)
+		return answer.Chain, check(answer.Chain)
+	})
+	return cmp.Or(err, rootsErr)
+}
+
+// Check stores the current roots, and then renews the certificate if the node has a new CA, or finds it urgent.
+func (h *Holder) Check() (renewed bool, err error) {
+	answer, err := h.ask(nil)
+	if err == nil {
+		err = h.storeRoots(answer)
+	}
+	if err != nil || !answer.Renew {
+		return false, err
+	}
+	err = h.Renew()
+	return err == nil, err
+}
+
+// ask sends a request; with a nil csr it asks only for the roots. The request lists the roots of Waxwing's CA that the
+// holder trusts, so that the node can say which of them are retired.
+func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
+	m := &protocol.CertRequest{CSR: csr}
+	roots, _ := identity.ReadCertificates(h.CAFile) // storeRoots reports the error
+	for _, root := range roots {
+		key := identity.SPKIHash(root)
+		if lineage.IsWaxwingSerial(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
+			m.Roots = append(m.Roots, key[:]...)
+		}
+	}
+	return h.Ask(m)
+}
+
+// storeRoots updates CAFile with the roots of an answer. CAPEM cannot be updated, so a root that it lacks is an error.
+func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
+	if len(answer.Roots) == 0 {
+		return nil
+	}
+
+	roots, err := identity.ParseCertificates("the roots of the broker", answer.Roots)
+	switch {
+	case err != nil:
+	case len(h.CAPEM) == 0:
+		err = UpdateRoots(h.CAFile, roots, answer.Retired)
+	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
+		err = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
+	}
+
+	if err != nil {
+		return fmt.Errorf("store the roots of the brokers: %w", err)
+	}
+	return nil
+}
+
+// UpdateRoots adds roots to a PEM file, which may be missing. It removes only those whose SPKIHash is in retired, and
+// keeps all other text.
+func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
+	file = identity.ResolveLinks(file)
+	old, err := safefile.ReadFile(file)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if text := withRoots(old, roots, retired); !bytes.Equal(text, old) {
+		// Several processes may share the file and hold no common lock, so the temporary name is random.
+		return writeVia(file+"."+rand.Text()+".tmp", file, text, modelOf(file), 0o644)
+	}
+	return nil
+}
+
+// withRoots returns the PEM text old without the retired certificates, and with the roots that it lacks appended.
+// retired is a concatenation of key hashes.
+func withRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []byte) {
+	old = identity.CleanPEM(old)
+	missing := slices.Clone(roots)
+	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
+		keep := true
+		if c, err := identity.ParseCertificates("", pem.EncodeToMemory(block)); err == nil {
+			key := identity.SPKIHash(c[0])
+			keep = !bytes.Contains(retired, key[:])
+			missing = slices.DeleteFunc(missing, c[0].Equal)
+		}
+		if keep {
+			// Copy the original bytes, which keeps any comment before the block.
+			text = append(text, old[:len(old)-len(rest)]...)
+		}
+		old = rest
+	}
+
+	text = append(text, old...)
+	if len(missing) > 0 && len(text) > 0 && text[len(text)-1] != '\n' {
+		text = append(text, '\n')
+	}
+	return append(text, identity.CertificatesPEM(missing...)...)
+}
+
+// WatchInterval is the default time between two checks for a new CA.
+const WatchInterval = time.Minute
+
+// Watch calls check at each signal of wake, and after a random time of at most interval, until ctx ends. failed gets
+// each error that differs from the one before.
+func Watch(ctx context.Context, interval time.Duration, wake <-chan struct{}, check func(context.Context) error,
+	failed func(error)) {
+	for reported := ""; ; {
+		select {
+		case <-time.After(interval - mathrand.N(interval/4+1)): // jitter keeps holders from asking all at once
+		case <-wake:
+		case <-ctx.Done():
+			return
+		}
+
+		if err := check(ctx); err == nil {
+			reported = ""
+		} else if ctx.Err() == nil && err.Error() != reported && !errors.Is(err, ErrBusy) {
+			reported = err.Error()
+			failed(err)
+		}
+	}
+}
+
+// Combine writes the key and the chain into one file, with the owner and mode of the key's file.
+func (f Files) Combine(file string) error {
+	text, err := f.combined()
+	if err != nil {
+		return err
+	}
+	if old, err := safefile.ReadFile(file); bytes.Equal(old, text) || errors.Is(err, safefile.ErrLink) {
+		return err
+	}
+
+	// The owner must be that of the key which was read, even if somebody exchanges the file meanwhile.
+	key, model, err := readWithInfo(f.Key)
+	if err != nil || !identity.IsPair(text, key) {
+		return cmp.Or(err, ErrBusy)
+	}
+
+	file = identity.ResolveLinks(file)
+	return writeVia(file+".tmp", file, text, model, 0o600)
+}
