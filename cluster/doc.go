@@ -40,4 +40,6 @@
 //	recovery     checks, recovers and restores stopped nodes
 //
 // Only this package and those below it see types of hashicorp/raft.
+//
+// This package is not part of the promised API, and may change in any release.
 package cluster

@@ -8,4 +8,7 @@
 // Source.Peer returns the *RefusedError that the broker sends as a typed frame, because a TLS alert cannot say why.
 //
 // Package policy decides what a principal may do.
+//
+// This package is not part of the promised API, and may change in any release, except for the types and constants
+// that client and waxwingtest expose.
 package identity

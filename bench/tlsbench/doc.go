@@ -4,4 +4,6 @@
 //
 // Its connections say HELLO and publish one record at a time. Identity and the checks of the broker's certificate are
 // those of every client (package identity).
+//
+// This package is not part of the promised API, and may change in any release.
 package tlsbench

@@ -9,4 +9,6 @@
 // of fixed size, and lines that do not fit are counted and reported.
 //
 // The package does not decide which events are worth a line. Whoever has the node's key can write another history.
+//
+// This package is not part of the promised API, and may change in any release.
 package audit

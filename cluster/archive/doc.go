@@ -14,4 +14,6 @@
 // Names, and the segments that a base needs, can be read without the private key, because nodes do not have it.
 //
 // The package does not decide when objects are written or deleted, and does not apply entries.
+//
+// This package is not part of the promised API, and may change in any release.
 package archive

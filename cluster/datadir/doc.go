@@ -13,4 +13,6 @@
 //	raft/       package cluster/internal/raftlog
 //	storage/    package storage
 //	REMOVED, OUTDATED, DIVERGED, RESTORING   why no node may start here
+//
+// This package is not part of the promised API, and may change in any release.
 package datadir

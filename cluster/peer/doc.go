@@ -10,4 +10,6 @@
 //     hashicorp/raft's NetworkTransport does not close what it accepted; this package does.
 //
 // It does not know what is sent over a link, nor who is a member: its owner says so.
+//
+// This package is not part of the promised API, and may change in any release.
 package peer

@@ -7,4 +7,6 @@
 // until the operation is repeated.
 //
 // It does not talk to other nodes.
+//
+// This package is not part of the promised API, and may change in any release.
 package recovery

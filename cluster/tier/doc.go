@@ -48,4 +48,6 @@
 //   - Downloads are bounded in number and memory, for the node and for each identity. Nothing is cached on disk.
 //
 // The package does not decide when objects are written or deleted; package offloader does.
+//
+// This package is not part of the promised API, and may change in any release.
 package tier

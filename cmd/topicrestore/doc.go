@@ -5,4 +5,6 @@
 // the name has had no records since. So no offset gets a second record. Everything else is a copy under a new name.
 //
 // The package keeps nothing on disk. The cluster knows how far an import is, so any machine can resume it.
+//
+// This package is not part of the promised API, and may change in any release.
 package topicrestore

@@ -5,4 +5,6 @@
 //   - The path must start with a secret. A cookie would not do, because browsers send it to every port of a host.
 //   - Host must be the proxy's own address, which defeats DNS rebinding.
 //   - The request must not come from another origin. Other ports of localhost are other origins.
+//
+// This package is not part of the promised API, and may change in any release.
 package uiproxy

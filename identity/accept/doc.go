@@ -2,4 +2,6 @@
 // Each port has a Limiter of its own, so a flood on one port takes nothing from another.
 //
 // The package does not count or log refusals, and it knows hosts only by their addresses.
+//
+// This package is not part of the promised API, and may change in any release.
 package accept

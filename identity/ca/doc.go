@@ -6,4 +6,6 @@
 // A folder holds roots.crt (what everybody trusts), root.key (keep it offline), ca.crt and ca.key
 // (the issuing CA), ca.json (trust domain) and crl.pem (once something was revoked). Keys are ECDSA P-256, PKCS#8, mode
 // 0600. Between Rotate and Retire, ca.crt also has the replaced issuing CAs, and roots.crt the replaced roots.
+//
+// This package is not part of the promised API, and may change in any release.
 package ca

@@ -7,4 +7,6 @@
 //	+---------+-----------------------+----------------+
 //
 // Any other serial number is a lineage by itself.
+//
+// This package is not part of the promised API, and may change in any release.
 package lineage

@@ -15,4 +15,6 @@
 //
 // The package does not replicate or store documents, and knows neither topics nor certificates: a principal is text
 // that package identity has verified.
+//
+// This package is not part of the promised API, and may change in any release.
 package policy

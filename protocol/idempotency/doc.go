@@ -2,4 +2,6 @@
 // libraries of all releases must get the same values, so none of these formulas can change.
 //
 // It remembers nothing: package state keeps the keys.
+//
+// This package is not part of the promised API, and may change in any release.
 package idempotency

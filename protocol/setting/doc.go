@@ -3,4 +3,6 @@
 // Kafka's configs all follow from a row. CONTRIBUTING.md shows how to add one.
 //
 // The state machine uses the tables, so a row never changes once it is released: replicas must agree on results.
+//
+// This package is not part of the promised API, and may change in any release.
 package setting

@@ -6,4 +6,6 @@
 // beside the data, under a CRC. That tells a missing key (ErrNoKey) from damage (ErrAltered).
 //
 // A nil Ring has no keys, and a nil Cipher leaves data as it is. All methods can be called concurrently.
+//
+// This package is not part of the promised API, and may change in any release.
 package keyring

@@ -2,4 +2,6 @@
 // has one owner. The tables in layers.go mirror docs/internals/design.md section 1.
 //
 // It reads import declarations and a few calls as syntax; it does not type-check.
+//
+// This package is not part of the promised API, and may change in any release.
 package architecture

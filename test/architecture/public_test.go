@@ -1,32 +1,44 @@
 package architecture_test
 
 import (
-	"os/exec"
+	"go/parser"
+	"go/token"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestFewPackagesCanBeImported: what can be imported cannot change after a release, so new packages are internal.
-func TestFewPackagesCanBeImported(t *testing.T) {
-	suite.Need(t, suite.Check)
-	out, err := exec.Command("go", "list", "-C", root, "-find", "-f",
-		`{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+// unstable is the sentence in the comment of each package that can be imported, but is not promised.
+const unstable = "This package is not part of the promised API, and may change in any release"
 
-	hidden := regexp.MustCompile(`/internal/|/waxwing/(test|examples)/`)
-	var public []string
-	for path := range strings.FieldsSeq(string(out)) {
-		if !hidden.MatchString(path) {
-			public = append(public, path)
+func TestPackagesSayWhetherTheyArePromised(t *testing.T) {
+	comments := map[string]string{}
+	for name, text := range files(t, "*.go") {
+		dir := path.Dir(name)
+		if strings.HasSuffix(name, "_test.go") || notImportable.MatchString(dir) {
+			continue
+		}
+
+		src, err := parser.ParseFile(token.NewFileSet(), name, text, parser.PackageClauseOnly|parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if src.Name.Name != "main" {
+			comments[dir] += src.Doc.Text()
 		}
 	}
 
-	if len(public) < 4 || len(public) > 20 {
-		t.Errorf("%d packages can be imported, want at most 20: %v", len(public), public)
+	if comments["client"] == "" {
+		t.Fatal("the test does not see the package client")
+	}
+	for dir, comment := range comments {
+		promised := dir == "client" || dir == "waxwingtest"
+		if says := strings.Contains(comment, unstable); says == promised {
+			t.Errorf("%s: promised is %v, and it is %v that its comment says %q", dir, promised, says, unstable)
+		}
 	}
 }
+
+// notImportable also matches contrib, whose modules follow the libraries that they adapt.
+var notImportable = regexp.MustCompile(`(^|/)(internal|testdata|contrib)(/|$)`)

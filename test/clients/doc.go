@@ -9,4 +9,6 @@
 // A program finds brokers and certificate in the variables of the command line, and otherwise has its library's
 // defaults. Its last argument, which is optional, is the timeout of calls in milliseconds. At the end of its input it
 // closes the client, and must then exit by itself.
+//
+// This package is not part of the promised API, and may change in any release.
 package clients

@@ -23,4 +23,6 @@
 // A seed fixes the draws, but not the order in which goroutines run. If a failure does not return at once, repeat it:
 //
 //	go test ./test/groupmodel -first-seed 17 -seeds 1 -count 20
+//
+// This package is not part of the promised API, and may change in any release.
 package groupmodel

@@ -6,4 +6,6 @@
 // own with it; a panic, a time-out or a skip is not enough. A crash only counts if the file names its signal.
 //
 // No file of the project is changed: the compiler reads patched copies. The package does not invent faults.
+//
+// This package is not part of the promised API, and may change in any release.
 package mutant

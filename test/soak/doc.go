@@ -8,4 +8,6 @@
 // of observation needs a field in History, and a row in the test of the checker that makes it fail.
 //
 // It is a module of its own because it needs a Kafka client.
+//
+// This package is not part of the promised API, and may change in any release.
 package soak

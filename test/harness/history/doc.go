@@ -14,4 +14,6 @@
 // which unknown operations happened.
 //
 // The package is for tests and imports nothing of the project. A Recorder is safe for concurrent use.
+//
+// This package is not part of the promised API, and may change in any release.
 package history

@@ -1,5 +1,7 @@
 // Package logtest fails a test whose nodes log an error or advice for a fault, unless the test expects it. The fixtures
 // of clusters use it, so every test of a start, failover, catch-up or upgrade also looks for false alarms.
+//
+// This package is not part of the promised API, and may change in any release.
 package logtest
 
 import (

@@ -5,4 +5,6 @@
 // deadlines, Close and half-dead peers behave as net.Conn says. Network.Hold blocks one direction between two hosts:
 // data waits until Release, like packets that are retransmitted until they arrive. Network.RoundTrip adds
 // distance. Apart from that it is not a simulation of a network: nothing is dropped or reordered.
+//
+// This package is not part of the promised API, and may change in any release.
 package memnet

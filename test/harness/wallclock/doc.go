@@ -6,4 +6,6 @@
 // the copy maps a file, and the runtime adds the number in that file to every reading of the wall clock.
 //
 // It works on linux/amd64, and skips the test on other processors.
+//
+// This package is not part of the promised API, and may change in any release.
 package wallclock

@@ -2,6 +2,8 @@
 // Its last argument is a Job in JSON. It reads a Record from each line of its input and prints one Event per line.
 //
 // Drivers keep the defaults of their library, except that they wait and retry for as long as a slow machine needs.
+//
+// This package is not part of the promised API, and may change in any release.
 package driver
 
 import (
