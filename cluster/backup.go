@@ -53,7 +53,7 @@ func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, erro
 		return retention.Readable(m.View(), m.View().TimeMs()), nil
 	}
 
-	if s.Export, err = r.options.Log.Pin().Export(number, head, readable); err != nil {
+	if s.Export, err = r.options.Log.Exporter.Pin().Export(number, head, readable); err != nil {
 		return nil, err
 	}
 	return s, nil

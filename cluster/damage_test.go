@@ -90,7 +90,7 @@ func newDirImage(t *testing.T) *dirImage {
 	if err := n.Log.WaitSealed(t.Context(), 4); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Log.VerifySegment(t.Context(), "0000000002-0000000002", 0); err != nil {
+	if _, err := n.Log.Scrubber.VerifySegment(t.Context(), "0000000002-0000000002", 0); err != nil {
 		t.Fatal(err)
 	}
 
@@ -249,7 +249,7 @@ func (i *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome
 	}
 
 	for _, st := range n.Log.Status() {
-		st, err := n.Log.VerifySegment(t.Context(), st.Name, 0)
+		st, err := n.Log.Scrubber.VerifySegment(t.Context(), st.Name, 0)
 		if err != nil {
 			t.Errorf("%s: verify: %v", what, err)
 		}
@@ -476,8 +476,8 @@ func TestD05RunTimeFlips(t *testing.T) {
 		}
 
 		seen.add(kind, o)
-		if (o != harmless) != (n.Log.CheckSegments() != nil) {
-			t.Errorf("%s: %s, and the damage that is known: %v", what, o, n.Log.CheckSegments())
+		if (o != harmless) != (n.Log.Scrubber.CheckSegments() != nil) {
+			t.Errorf("%s: %s, and the damage that is known: %v", what, o, n.Log.Scrubber.CheckSegments())
 		}
 		if err := n.Stop(); err != nil {
 			t.Errorf("%s: stop: %v", what, err)

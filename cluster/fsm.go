@@ -341,7 +341,8 @@ func (f *fsm) install(listing *storage.Listing) error {
 
 	// The new state is built in a separate machine, so that a bad checkpoint leaves the current state untouched.
 	var m *state.Machine
-	err = f.log.Install(listing, func(chunks iter.Seq2[[]byte, error]) (ranges []storage.PartitionRange, err error) {
+	err = f.log.Importer.Install(listing, func(chunks iter.Seq2[[]byte, error]) (ranges []storage.PartitionRange,
+		err error) {
 		if m, err = RestoreState(f.limits, chunks, listing.Point.Index, listing.Head()); err != nil {
 			return nil, err
 		}

@@ -156,7 +156,7 @@ func installedExactly(t *testing.T, dir string) {
 		c.same(c.nodes["n1"], to)
 		for _, s := range to.Log.Status() {
 			if s.State == storage.StateSealed {
-				if s, err := to.Log.VerifySegment(t.Context(), s.Name, 0); err != nil || s.Error != "" {
+				if s, err := to.Log.Scrubber.VerifySegment(t.Context(), s.Name, 0); err != nil || s.Error != "" {
 					t.Errorf("%+v, %v", s, err)
 				}
 			}

@@ -184,13 +184,13 @@ func TestRule6Stream(t *testing.T) {
 		p := createTopic(t, n.Replica, "orders")
 		n.big(t, p, 0, 4)
 		c.seal(c.followers()...)
-		late, _ := n.Log.Listing()
+		late, _ := n.Log.Exporter.Listing()
 		n.big(t, p, 4, 8)
 		h := c.seal(c.followers()...)
 		n.big(t, p, 8, 12)
 		to := c.followers()[0]
 		c.settle(to)
-		li, _ := n.Log.Listing()
+		li, _ := n.Log.Exporter.Listing()
 		_, last := bounds(t, to.Replica.Store())
 		digest, files := to.Replica.Digest(), listFiles(t, c.dir(to.id)+"/storage")
 		ahead := *li

@@ -275,7 +275,7 @@ func TestInstallDamagedSource(t *testing.T) {
 			if s.State != storage.StateSealed {
 				continue
 			}
-			if s, err := to.Log.VerifySegment(t.Context(), s.Name, 0); err != nil || s.Error != "" {
+			if s, err := to.Log.Scrubber.VerifySegment(t.Context(), s.Name, 0); err != nil || s.Error != "" {
 				t.Errorf("%+v, %v", s, err)
 			}
 		}

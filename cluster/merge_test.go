@@ -38,7 +38,7 @@ func newestMerge(nodes []*member) (generation uint64) {
 }
 
 func hasLayout(view *state.View, log *storage.Log) bool {
-	li, _ := log.Listing()
+	li, _ := log.Exporter.Listing()
 	return slices.EqualFunc(li.Segments, view.Layout().Segments,
 		func(e storage.ListedSegment, id plan.ID) bool { return e.ID == id })
 }

@@ -126,8 +126,8 @@ func TestReplicasDiffer(t *testing.T) {
 			}
 
 			for _, m := range c.allNodes() {
-				if m.Log.NeedsRepair() {
-					t.Errorf("%s: %v", m.id, m.Log.CheckSegments())
+				if m.Log.Repairer.NeedsRepair() {
+					t.Errorf("%s: %v", m.id, m.Log.Scrubber.CheckSegments())
 				}
 
 				want := "the same"
@@ -144,7 +144,7 @@ func TestReplicasDiffer(t *testing.T) {
 			flipFile(t, one(t, to, "*.sst"), 20, 1)
 			c.scrubbed(odd)
 			time.Sleep(10 * time.Minute)
-			if !odd.Log.NeedsRepair() || words.lines("segments repaired") > 0 {
+			if !odd.Log.Repairer.NeedsRepair() || words.lines("segments repaired") > 0 {
 				t.Error("a segment with other batches came in the place of a damaged one")
 			}
 		}

@@ -173,7 +173,8 @@ func (m *minority) checkRecovers(t *testing.T, node *member, what string) outcom
 	}
 
 	for _, s := range node.Log.Status() {
-		if _, err := node.Log.VerifySegment(t.Context(), s.Name, 0); err != nil && !errors.Is(err, storage.ErrNoSegment) {
+		_, err := node.Log.Scrubber.VerifySegment(t.Context(), s.Name, 0)
+		if err != nil && !errors.Is(err, storage.ErrNoSegment) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

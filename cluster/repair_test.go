@@ -37,14 +37,14 @@ func (s *replicaSet) repaired(m *member) {
 		s.t.Fatal(err)
 	}
 
-	for wait := 0; m.Log.NeedsRepair(); wait++ {
+	for wait := 0; m.Log.Repairer.NeedsRepair(); wait++ {
 		if wait > 1200 {
-			s.t.Fatalf("%s is not repaired: %v", m.id, m.Log.CheckSegments())
+			s.t.Fatalf("%s is not repaired: %v", m.id, m.Log.Scrubber.CheckSegments())
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
 
-	if err := m.Log.CheckSegments(); err != nil {
+	if err := m.Log.Scrubber.CheckSegments(); err != nil {
 		s.t.Errorf("%s needs no repair, and still: %v", m.id, err)
 	}
 }
@@ -53,7 +53,7 @@ func (s *replicaSet) repaired(m *member) {
 func (s *replicaSet) whole(m *member) {
 	s.t.Helper()
 	for _, status := range m.Log.Status() {
-		segmentStatus, err := m.Log.VerifySegment(s.t.Context(), status.Name, 0)
+		segmentStatus, err := m.Log.Scrubber.VerifySegment(s.t.Context(), status.Name, 0)
 		if err != nil || segmentStatus.Error != "" || segmentStatus.State == storage.StateCorrupt {
 			s.t.Errorf("%+v, %v", segmentStatus, err)
 		}
@@ -95,8 +95,8 @@ func (s *replicaSet) scrubbed(m *member) {
 	if err := m.Replica.WaitReady(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
-	m.Log.Scrub()
-	for m.Log.ScrubStatus().Due > 0 {
+	m.Log.Scrubber.Request()
+	for m.Log.Scrubber.Status().Due > 0 {
 		time.Sleep(10 * time.Millisecond)
 	}
 }
@@ -201,14 +201,14 @@ func TestRepairLate(t *testing.T) {
 		}
 
 		for _, m := range both { // only now, or the first node could fetch the intact segment of the second
-			if s, err := m.Log.VerifySegment(t.Context(), second, 0); err != nil || s.Error == "" {
+			if s, err := m.Log.Scrubber.VerifySegment(t.Context(), second, 0); err != nil || s.Error == "" {
 				t.Fatalf("%+v, %v", s, err)
 			}
 		}
 
 		links := c.segments.fetched(both[0].id)
 		time.Sleep(30 * time.Minute)
-		if !both[0].Log.NeedsRepair() || !both[1].Log.NeedsRepair() {
+		if !both[0].Log.Repairer.NeedsRepair() || !both[1].Log.Repairer.NeedsRepair() {
 			t.Fatal("repaired from a damaged segment")
 		}
 		if got := c.segments.fetched(both[0].id) - links; got > 64<<10 {
@@ -335,7 +335,7 @@ func TestRepairUnderLoad(t *testing.T) {
 
 			s := sealed[r.IntN(len(sealed))]
 			flipFile(t, one(t, s.Dir, []string{"MANIFEST", "*.sst"}[r.IntN(2)]), 10, 3)
-			m.Log.Scrub()
+			m.Log.Scrubber.Request()
 			for range 3 {
 				c.leader().fill(t, p, next, next+7)
 				next += 7

@@ -35,10 +35,10 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	if err := os.WriteFile(table[0], b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if st, err := n.Log.VerifySegment(t.Context(), name, 0); err != nil || st.Error == "" {
+	if st, err := n.Log.Scrubber.VerifySegment(t.Context(), name, 0); err != nil || st.Error == "" {
 		t.Fatalf("%+v, %v", st, err)
 	}
-	if err := n.Log.CheckSegments(); err == nil ||
+	if err := n.Log.Scrubber.CheckSegments(); err == nil ||
 		!strings.Contains(err.Error(), "the raft log still has their entries") {
 		t.Errorf("damage: %v", err)
 	}
@@ -81,7 +81,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Log.CheckSegments(); err != nil {
+	if err := n.Log.Scrubber.CheckSegments(); err != nil {
 		t.Errorf("healed, and still: %v", err)
 	}
 }

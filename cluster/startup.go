@@ -95,7 +95,7 @@ func (s *startup) checkCoverage(context.Context) (bool, error) {
 	defer s.fsm.applying.Unlock()
 
 	view := s.fsm.machine.View()
-	if s.options.Log.FindMissingRanges() {
+	if s.options.Log.Repairer.FindMissingRanges() {
 		if err := s.reportMissing(view); err != nil {
 			return false, err
 		}

@@ -103,7 +103,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.Stuck = status.Stuck.Error()
 	} else if _, removed := r.oldKeys(); len(removed) > 0 {
 		f.Stuck = "it still needs the encryption key " + removed[0] + "; put it back before a restart"
-	} else if err := r.options.Log.CheckSegments(); err != nil {
+	} else if err := r.options.Log.Scrubber.CheckSegments(); err != nil {
 		f.Stuck, _, _ = strings.Cut(err.Error(), "\n")
 	}
 

@@ -95,11 +95,11 @@ func (l *Log) Compact(ctx context.Context) (err error) {
 	// Segments of the layout that this node cannot produce itself must be fetched from another node.
 	if _, lacking := l.replica().Pending(); !slices.Equal(lacking, l.compactor.lacking) {
 		l.compactor.lacking = lacking
-		l.repairs.wake()
+		l.Repairer.wake()
 	}
 
 	// The MANIFEST is outdated after a deletion on a full disk, or if the start found other folders than it lists.
-	if err == nil && l.edits.unsaved.Load() && l.repairs.isComplete() {
+	if err == nil && l.edits.unsaved.Load() && l.Repairer.isComplete() {
 		err = l.commit(edit{})
 	}
 	return err
@@ -107,7 +107,7 @@ func (l *Log) Compact(ctx context.Context) (err error) {
 
 // compactStep deletes what it can, and then carries out one merge. It reports whether there was one.
 func (l *Log) compactStep(ctx context.Context) (bool, error) {
-	if err := errors.Join(l.deleteStrays(), l.deleteObsolete(false)); err != nil {
+	if err := errors.Join(l.Repairer.deleteStrays(), l.deleteObsolete(false)); err != nil {
 		return false, err
 	}
 

@@ -25,7 +25,7 @@ func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 	if errors.Is(err, errGone) {
 		return bytes, nil
 	} else if err != nil {
-		return 0, l.noteDamage(s, err)
+		return 0, l.Scrubber.noteDamage(s, err)
 	}
 	defer s.release()
 
@@ -38,5 +38,5 @@ func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 		return nil
 	})
 
-	return bytes, l.noteDamage(s, err)
+	return bytes, l.Scrubber.noteDamage(s, err)
 }

@@ -3,6 +3,9 @@
 // signals when a partition grows. Its owner decides where segments end, and provides the checkpoint that is stored with
 // each.
 //
+// Log appends, reads, seals and merges. Its parts do the rest: Scrubber (scrub.go), Repairer (missing.go, repair.go),
+// Importer (receive.go, install.go) and Exporter (pin.go, listing.go, export.go).
+//
 // Invariants:
 //   - The offsets of a partition are dense.
 //   - An appended batch is readable immediately, until it is trimmed or its partition is dropped.

@@ -92,11 +92,11 @@ func (l *Log) commitLocked(e edit) error {
 	l.head.Store(headOf(sealed, m.installed))
 
 	for _, s := range e.add {
-		l.checkedNow(s)
+		l.Scrubber.checkedNow(s)
 	}
 
 	if len(e.remove) > 0 {
-		l.saveScrub()
+		l.Scrubber.save()
 	}
 
 	l.compactor.wake()

@@ -166,7 +166,7 @@ func (l *Log) FollowsLayout(upTo uint64) bool {
 	retired := slices.ContainsFunc(l.pins.retired, func(s *segment) bool { return s.First <= upTo })
 	l.pins.mu.Unlock()
 
-	l.repairs.mu.Lock()
-	defer l.repairs.mu.Unlock()
-	return !retired && len(l.repairs.strays) == 0
+	l.Repairer.mu.Lock()
+	defer l.Repairer.mu.Unlock()
+	return !retired && len(l.Repairer.strays) == 0
 }

@@ -111,9 +111,9 @@ func (e *Export) write(segments []*segment) error {
 
 	for i, s := range segments {
 		// Look the segment up again: a repair may have replaced the pinned copy by an intact one.
-		s = e.pin.log.forCopy(s.name())
+		s = e.pin.log.Exporter.forCopy(s.name())
 		if err := e.writeSegment(s, i == len(segments)-1); err != nil {
-			return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.noteDamage(s, err))
+			return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.Scrubber.noteDamage(s, err))
 		}
 	}
 

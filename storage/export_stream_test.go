@@ -20,7 +20,7 @@ import (
 // exported opens an export of everything up to rotation n.
 func exported(t testing.TB, l *storage.Log, n uint64) *storage.Export {
 	t.Helper()
-	e, err := l.Pin().Export(n, snapshot.Head{Cluster: "c", Node: "n1"}, nil)
+	e, err := l.Exporter.Pin().Export(n, snapshot.Head{Cluster: "c", Node: "n1"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestExport(t *testing.T) {
 	if err != nil || !bytes.Equal(again, stream) {
 		t.Errorf("a second export of the same rotation differs: %d and %d bytes, %v", len(again), len(stream), err)
 	}
-	if _, err := l.Pin().Export(5, snapshot.Head{}, nil); err == nil {
+	if _, err := l.Exporter.Pin().Export(5, snapshot.Head{}, nil); err == nil {
 		t.Error("an export of a rotation that is not sealed")
 	}
 }
@@ -139,7 +139,7 @@ func TestHoldKeepsSegments(t *testing.T) {
 		t.Errorf("%d segments once the export was read: %v", got, names(l))
 	}
 
-	h := l.Pin()
+	h := l.Exporter.Pin()
 	l.Trim(1, 100)
 	h.Release()
 	h.Release()

@@ -153,7 +153,7 @@ func (l *Log) ApplyMerge(m *plan.Merge) error {
 // Lead applies and carries out the merges that next plans, as a leader would.
 func (l *Log) Lead(ctx context.Context, next func() *plan.Merge) error {
 	l.Layout()
-	l.FindMissingRanges()
+	l.Repairer.FindMissingRanges()
 	for range 100 {
 		if err := l.Compact(ctx); err != nil {
 			return err

@@ -48,14 +48,14 @@ func (p *Pin) exportPart(list []*segment, head snapshot.Head, write func(*Export
 	e.Reader, e.pipe = io.Pipe()
 
 	// Look the segment up again: a repair may have replaced the pinned copy by an intact one.
-	s := p.log.forCopy(list[len(list)-1].name())
+	s := p.log.Exporter.forCopy(list[len(list)-1].name())
 	e.work.Go(func() {
 		err := e.flush(e.encoder.Begin(e.buf, &e.head))
 		if err == nil {
 			err = write(e, s)
 		}
 		if err != nil {
-			e.pipe.CloseWithError(fmt.Errorf("export segment %s: %w", s.name(), p.log.noteDamage(s, err)))
+			e.pipe.CloseWithError(fmt.Errorf("export segment %s: %w", s.name(), p.log.Scrubber.noteDamage(s, err)))
 			return
 		}
 		e.pipe.CloseWithError(e.flush(e.encoder.End(e.buf)))

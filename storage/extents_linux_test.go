@@ -31,11 +31,11 @@ func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, summaryFile), summary.append(nil), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if l.segmentFor(&e).summary.Load().Extents.file != nil {
+	if l.Importer.segmentFor(&e).summary.Load().Extents.file != nil {
 		t.Error("a look has made a file")
 	}
 
-	list, err := l.segmentsFor([]ListedSegment{e}, l.segmentFor)
+	list, err := l.Importer.segmentsFor([]ListedSegment{e}, l.Importer.segmentFor)
 	if err != nil || list[0].summary.Load().Extents.file == nil {
 		t.Errorf("the extents of a segment to install are not in a file: %v", err)
 	}

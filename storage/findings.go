@@ -42,15 +42,15 @@ func (rows *scrubRows) fields(f *codec.Fields) {
 	})
 }
 
-// saveScrub writes the file. It does not fsync it: if the file is lost, the segments are only checked again.
-func (l *Log) saveScrub() {
-	name := filepath.Join(l.options.Dir, scrubFile)
-	l.saving.Lock()
-	defer l.saving.Unlock()
+// save writes the file. It does not fsync it: if the file is lost, the segments are only checked again.
+func (sc *Scrubber) save() {
+	name := filepath.Join(sc.log.options.Dir, scrubFile)
+	sc.saving.Lock()
+	defer sc.saving.Unlock()
 
 	var rows scrubRows
-	for _, s := range sealedOf(l.set.segments()) {
-		rows = append(rows, scrubRow{s.base(), l.scrub.finding(s)})
+	for _, s := range sealedOf(sc.log.set.segments()) {
+		rows = append(rows, scrubRow{s.base(), sc.finding(s)})
 	}
 
 	err := os.WriteFile(name+".tmp", scrubFormat.append(nil, format.First, rows.fields), 0o600)
@@ -58,7 +58,7 @@ func (l *Log) saveScrub() {
 		err = os.Rename(name+".tmp", name)
 	}
 	if err != nil {
-		l.options.Logger.Warn("the times of segment checks cannot be saved", "error", err)
+		sc.log.options.Logger.Warn("the times of segment checks cannot be saved", "error", err)
 	}
 }
 
@@ -72,16 +72,16 @@ func checkScrubVersion(root string) error {
 	return nil
 }
 
-// loadScrub loads the results of earlier checks for the existing segments. A missing or damaged file does not stop the
+// load loads the results of earlier checks for the existing segments. A missing or damaged file does not stop the
 // start: the segments then count as checked when they were sealed.
-func (l *Log) loadScrub(sealed []*segment) {
-	text, err := os.ReadFile(filepath.Join(l.options.Dir, scrubFile))
+func (sc *Scrubber) load(sealed []*segment) {
+	text, err := os.ReadFile(filepath.Join(sc.log.options.Dir, scrubFile))
 	var known map[string]finding
 	if err == nil {
 		known, err = parseFindings(text)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		l.options.Logger.Warn("the times of segment checks are unknown: segments count as checked when they were sealed",
+		sc.log.options.Logger.Warn("the times of segment checks are unknown: segments count as checked when they were sealed",
 			"error", err)
 	}
 
@@ -100,11 +100,11 @@ func (l *Log) loadScrub(sealed []*segment) {
 			f.postpone()
 		}
 
-		l.scrub.note(s, func(now *finding) { *now = f })
+		sc.note(s, func(now *finding) { *now = f })
 		if f.damage != "" {
-			l.repairs.wake()
-			l.options.Logger.Error("a segment was found damaged before: records in it are refused, not skipped",
-				"segment", s.name(), "dir", s.dir, "error", f.damage, "do", l.advice(f.held))
+			sc.log.Repairer.wake()
+			sc.log.options.Logger.Error("a segment was found damaged before: records in it are refused, not skipped",
+				"segment", s.name(), "dir", s.dir, "error", f.damage, "do", sc.advice(f.held))
 		}
 	}
 }

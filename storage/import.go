@@ -359,7 +359,6 @@ func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, er
 		l.options.SegmentBytes = min(max(l.options.SegmentBytes, int64(s.Bytes)), segmentBytesMax)
 	}
 
-	l.scrub.init()
 	l.metrics = newMetrics(nil, l)
 
 	b := &rebuilder{log: l, checkpoint: o.Checkpoint}

@@ -27,6 +27,9 @@ type PartitionRange struct {
 	Low, Next topic.Offset
 }
 
+// Importer receives the segments of another node, and installs them in the log. Restore imports a snapshot instead.
+type Importer struct{ log *Log }
+
 // Install replaces the content of the log by the segments of a listing. Segments that the log already has are kept,
 // received ones are added, and everything else is deleted, including the active segment and queued batches.
 // MissingSegments must return none for the listing, and the listing must be ahead of everything that was appended.
@@ -34,24 +37,25 @@ type PartitionRange struct {
 // Install from the goroutine that appends, while Run is running.
 //
 // After an error that wraps ErrFailed, the process must end. After any other error, the log is unchanged.
-func (l *Log) Install(listing *Listing, state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) error {
-	l.repairs.swapping.Lock() // a repair must not replace segments that the listing names
-	defer l.repairs.swapping.Unlock()
-	defer l.PauseCompaction()() // nor must a merge
+func (im *Importer) Install(listing *Listing,
+	state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) error {
+	im.log.Repairer.swapping.Lock() // a repair must not replace segments that the listing names
+	defer im.log.Repairer.swapping.Unlock()
+	defer im.log.PauseCompaction()() // nor must a merge
 
-	l.compactor.mu.Lock() // waits for a merge that is already running
-	list, err := l.segmentsFor(listing.Segments, l.segmentFor)
-	l.compactor.mu.Unlock()
+	im.log.compactor.mu.Lock() // waits for a merge that is already running
+	list, err := im.segmentsFor(listing.Segments, im.segmentFor)
+	im.log.compactor.mu.Unlock()
 
 	var ranges []PartitionRange
 	if err == nil {
-		ranges, err = state(l.checkpointOf(list[len(list)-1]))
+		ranges, err = state(im.log.checkpointOf(list[len(list)-1]))
 	}
 	if err == nil {
 		err = fitRanges(ranges, list, listing.Complete)
 	}
 	if err == nil {
-		err = l.whilePaused(func() error { return l.install(list, ranges) })
+		err = im.log.whilePaused(func() error { return im.install(list, ranges) })
 	}
 
 	if err != nil {
@@ -61,78 +65,80 @@ func (l *Log) Install(listing *Listing, state func(chunks iter.Seq2[[]byte, erro
 }
 
 // MissingSegments returns the segments of a listing that are yet to be received.
-func (l *Log) MissingSegments(listing *Listing) (list []ListedSegment) {
-	return slices.DeleteFunc(slices.Clone(listing.Segments), func(e ListedSegment) bool { return l.segmentFor(&e) != nil })
+func (im *Importer) MissingSegments(listing *Listing) (list []ListedSegment) {
+	isHere := func(e ListedSegment) bool { return im.segmentFor(&e) != nil }
+	return slices.DeleteFunc(slices.Clone(listing.Segments), isHere)
 }
 
 // MakeRoom makes sure that the disk can take the missing segments of a listing, which is ahead of this log. If they do
 // not fit beside the log's own segments, it deletes those that the install would delete: first the ones that the other
 // node has deleted, then the ones that it has merged. The two newest stay, because a start needs them. Until the
 // install, readers of deleted segments get ErrCorrupt. If the disk is still too full, the error wraps ENOSPC.
-func (l *Log) MakeRoom(listing *Listing) error {
+func (im *Importer) MakeRoom(listing *Listing) error {
 	// Files that an earlier attempt has received need no more space.
 	need := uint64(0)
-	for _, e := range l.MissingSegments(listing) {
-		for _, f := range filesNow(filepath.Join(l.options.Dir, installDir, e.Name())) {
+	for _, e := range im.MissingSegments(listing) {
+		for _, f := range filesNow(filepath.Join(im.log.options.Dir, installDir, e.Name())) {
 			e.Disk -= min(e.Disk, uint64(f.Size))
 		}
 		need += e.Disk
 	}
 
-	l.compactor.mu.Lock()
-	defer l.compactor.mu.Unlock()
+	im.log.compactor.mu.Lock()
+	defer im.log.compactor.mu.Unlock()
 
 	// The first pass deletes only segments that the other node has deleted. The second also takes those that it has
 	// merged, whose records may still have readers here.
 	for _, alsoMerged := range []bool{false, true} {
-		if need == 0 || roomFor(l.options.Dir, need+l.Space().Guard) == nil {
+		if need == 0 || roomFor(im.log.options.Dir, need+im.log.Space().Guard) == nil {
 			return nil
 		}
 
-		head, _ := l.Head()
-		obsolete := slices.DeleteFunc(slices.Clone(l.committed()), func(s *segment) bool {
+		head, _ := im.log.Head()
+		obsolete := slices.DeleteFunc(slices.Clone(im.log.committed()), func(s *segment) bool {
 			if s.Last > plan.Old(head.Number) {
 				return true // a start needs it
 			}
-			if e := listing.find(s.ID); e != nil && l.segmentFor(e) == s {
+			if e := listing.find(s.ID); e != nil && im.segmentFor(e) == s {
 				return true // the install keeps it
 			}
 			return !alsoMerged && slices.ContainsFunc(listing.Segments, func(e ListedSegment) bool { return e.Overlaps(s.ID) })
 		})
-		if len(obsolete) == 0 || l.compactor.paused.Load() > 0 {
+		if len(obsolete) == 0 || im.log.compactor.paused.Load() > 0 {
 			continue
 		}
-		if err := l.commit(edit{remove: obsolete}); err != nil {
-			l.fail(err)
+		if err := im.log.commit(edit{remove: obsolete}); err != nil {
+			im.log.fail(err)
 			return err
 		}
 
-		l.options.Logger.Info("outdated segments deleted, to make room for the current ones", "segments", len(obsolete))
+		im.log.options.Logger.Info("outdated segments deleted, to make room for the current ones", "segments", len(obsolete))
 
 		// The log may now lack readable records, and must no longer count as complete.
-		l.FindMissingRanges()
-		l.repairs.wake()
-		if err := l.sweep(); err != nil {
+		im.log.Repairer.FindMissingRanges()
+		im.log.Repairer.wake()
+		if err := im.log.sweep(); err != nil {
 			return err
 		}
 	}
 
 	// There is nothing more to delete, so accept less free space than the guard.
-	return roomFor(l.options.Dir, need+l.receiveSpare())
+	return roomFor(im.log.options.Dir, need+im.receiveSpare())
 }
 
 // segmentFor returns a listed segment: the log's own if it is intact, else a received one, else nil.
-func (l *Log) segmentFor(e *ListedSegment) *segment {
-	for _, s := range sealedOf(l.set.segments()) {
-		if s.ID == e.ID && e.is(s.summary.Load()) && l.scrub.finding(s).damage == "" {
+func (im *Importer) segmentFor(e *ListedSegment) *segment {
+	for _, s := range sealedOf(im.log.set.segments()) {
+		if s.ID == e.ID && e.is(s.summary.Load()) && im.log.Scrubber.finding(s).damage == "" {
 			return s
 		}
 	}
-	return l.received(installDir, e)
+	return im.received(installDir, e)
 }
 
 // segmentsFor finds all listed segments, and takes the extents of received ones into the index.
-func (l *Log) segmentsFor(listed []ListedSegment, find func(*ListedSegment) *segment) (list []*segment, err error) {
+func (im *Importer) segmentsFor(listed []ListedSegment,
+	find func(*ListedSegment) *segment) (list []*segment, err error) {
 	for _, e := range listed {
 		s := find(&e)
 		if s == nil {
@@ -140,8 +146,8 @@ func (l *Log) segmentsFor(listed []ListedSegment, find func(*ListedSegment) *seg
 		}
 
 		// Only received segments are outside their final folder.
-		if s.dir != s.path(l.options.Dir) {
-			l.extents.keep(s.summary.Load())
+		if s.dir != s.path(im.log.options.Dir) {
+			im.log.extents.keep(s.summary.Load())
 		}
 		list = append(list, s)
 	}
@@ -167,48 +173,49 @@ func fitRanges(ranges []PartitionRange, list []*segment, complete bool) error {
 }
 
 // install commits the segments, and starts a new active one after them. The loops of Run are paused.
-func (l *Log) install(list []*segment, ranges []PartitionRange) error {
+func (im *Importer) install(list []*segment, ranges []PartitionRange) error {
 	// The old layout does not fit the new segments. Compaction rests until the owner calls SetLayout.
-	l.compactor.layout.Store(nil)
-	l.queue.empty()
-	if err := l.releaseBuilders(); err != nil {
+	im.log.compactor.layout.Store(nil)
+	im.log.queue.empty()
+	if err := im.log.releaseBuilders(); err != nil {
 		return err
 	}
 
 	isListed := func(s *segment) bool { return slices.Contains(list, s) }
 	e := edit{
 		install: true,
-		add:     slices.DeleteFunc(slices.Clone(list), l.set.has),
-		remove:  slices.DeleteFunc(slices.Clone(l.set.segments()), isListed),
+		add:     slices.DeleteFunc(slices.Clone(list), im.log.set.has),
+		remove:  slices.DeleteFunc(slices.Clone(im.log.set.segments()), isListed),
 	}
-	if err := l.withFolders(e.add, func() error { return l.commit(e) }); err != nil {
+	if err := im.withFolders(e.add, func() error { return im.log.commit(e) }); err != nil {
 		return err
 	}
 
-	l.placePartitions(ranges)
-	l.FindMissingRanges()
-	l.sealed.broadcast()
+	im.placePartitions(ranges)
+	im.log.Repairer.FindMissingRanges()
+	im.log.sealed.broadcast()
 
-	head, _ := l.Head()
-	l.options.Logger.Info("segments installed", "index", head.Point.Index, "segments", len(list), "received", len(e.add))
-	return errors.Join(l.sweep(), os.RemoveAll(filepath.Join(l.options.Dir, installDir)), l.beginActive(),
-		l.measureSpace())
+	head, _ := im.log.Head()
+	im.log.options.Logger.Info("segments installed", "index", head.Point.Index, "segments", len(list),
+		"received", len(e.add))
+	return errors.Join(im.log.sweep(), os.RemoveAll(filepath.Join(im.log.options.Dir, installDir)), im.log.beginActive(),
+		im.log.measureSpace())
 }
 
 // placePartitions moves the partitions to their new ranges, and drops all others.
-func (l *Log) placePartitions(ranges []PartitionRange) {
+func (im *Importer) placePartitions(ranges []PartitionRange) {
 	placed := map[topic.PartitionID]bool{}
 	for _, p := range ranges {
 		placed[p.Partition] = true
-		for _, w := range l.partitionOrNew(p.Partition).place(p) {
+		for _, w := range im.log.partitionOrNew(p.Partition).place(p) {
 			w.Wake()
 		}
 	}
 
-	l.index.lowMoved()
-	for p := range l.parts.all {
-		if !placed[p.id] && p != &l.gone {
-			l.DropPartition(p.id)
+	im.log.index.lowMoved()
+	for p := range im.log.parts.all {
+		if !placed[p.id] && p != &im.log.gone {
+			im.log.DropPartition(p.id)
 		}
 	}
 }

@@ -50,10 +50,10 @@ func (l *Log) KeysInUse() map[keyring.ID]int {
 	}
 	l.pins.mu.Unlock()
 
-	l.repairs.mu.Lock()
-	defer l.repairs.mu.Unlock()
+	l.Repairer.mu.Lock()
+	defer l.Repairer.mu.Unlock()
 
-	for _, st := range l.repairs.strays {
+	for _, st := range l.Repairer.strays {
 		if st.Key != (keyring.ID{}) {
 			count[st.Key]++
 		}

@@ -32,12 +32,12 @@ func TestRekey(t *testing.T) {
 	l := open(t, o)
 	want := bytes.Join(segmentsOf(t, l, 3, 10, 500, 1, 2)[1], nil)
 	l.Layout()
-	before, _ := l.Listing()
+	before, _ := l.Exporter.Listing()
 	state := checkpointOf(t, l)
 
 	for _, letters := range []string{"a", "ba"} {
 		setKeys(t, o.Keys, letters)
-		pin := l.Pin()
+		pin := l.Exporter.Pin()
 		if err := l.Compact(t.Context()); err != nil || l.KeysInUse()[o.Keys.Current()] > 0 {
 			t.Fatalf("files have changed while they are copied: %v", err)
 		}
@@ -47,7 +47,7 @@ func TestRekey(t *testing.T) {
 			t.Fatalf("the keys in use are %v: %v", l.KeysInUse(), err)
 		}
 
-		after, _ := l.Listing()
+		after, _ := l.Exporter.Listing()
 		got, err := readAll(l, 1, 0)
 		if err != nil || !bytes.Equal(got, want) || len(before.Differences(after)) > 0 ||
 			!slices.Equal(checkpointOf(t, l), state) {
@@ -82,9 +82,9 @@ func TestRepairEncrypted(t *testing.T) {
 	want := bytes.Join(segmentsOf(t, r.own, 3, 10, 500, 1)[1], nil)
 	segmentsOf(t, r.other, 3, 10, 500, 1)
 	r.own.Layout()
-	r.own.FindMissingRanges()
+	r.own.Repairer.FindMissingRanges()
 	flipIn(t, r.dir, "0000000001-0000000001", "000001.vlog", 200, 1)
-	if st, err := r.own.VerifySegment(t.Context(), "0000000001-0000000001", 0); err != nil || st.Error == "" {
+	if st, err := r.own.Scrubber.VerifySegment(t.Context(), "0000000001-0000000001", 0); err != nil || st.Error == "" {
 		t.Fatalf("%+v, %v", st, err)
 	}
 

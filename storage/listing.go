@@ -136,8 +136,8 @@ func (li *Listing) check() error {
 }
 
 // Listing returns the currently sealed segments. ok is false if there are none.
-func (l *Log) Listing() (listing *Listing, ok bool) {
-	return listingOf(l.repairs.isComplete(), l.committed())
+func (ex *Exporter) Listing() (listing *Listing, ok bool) {
+	return listingOf(ex.log.Repairer.isComplete(), ex.log.committed())
 }
 
 // Listing returns the pinned segments. ok is false if there are none.

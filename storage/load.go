@@ -75,7 +75,7 @@ func (l *Log) load() error {
 
 	// Keep the received segments that are ahead of this log, so that an interrupted install need not fetch them again.
 	head, _ := l.Head()
-	if err := l.keepReceived(func(id plan.ID) bool { return id.Last > head.Number }); err != nil {
+	if err := l.Importer.keepReceived(func(id plan.ID) bool { return id.Last > head.Number }); err != nil {
 		return fmt.Errorf("delete the files received from another node: %w", err)
 	}
 	return l.beginActive()
@@ -109,10 +109,10 @@ func (l *Log) adopt(found *scanResult) error {
 	listed := slices.EqualFunc(found.sealed, found.folders, func(s *segment, d folder) bool { return s.folder == d })
 	l.edits.unsaved.Store(!listed || found.manifestErr != nil)
 	l.edits.installed = found.installed
-	l.repairs.strays = found.strays
+	l.Repairer.strays = found.strays
 	l.set.change(func([]*segment) []*segment { return found.sealed })
 	l.head.Store(headOf(found.sealed, found.installed))
-	l.loadScrub(found.sealed)
+	l.Scrubber.load(found.sealed)
 	return durable.SyncDir(l.options.Dir) // the last process may have ended before its MANIFEST was durable
 }
 

@@ -135,6 +135,11 @@ func (o *Options) setDefaults() {
 // Log stores the batches of one raft log. Its methods can be called concurrently, except Append, Rotate,
 // RestorePartition, Trim and DropPartition: only one goroutine at a time may call any of these.
 type Log struct {
+	Scrubber Scrubber // finds damage
+	Repairer Repairer // replaces what is damaged or missing
+	Importer Importer // takes segments in
+	Exporter Exporter // gives segments out
+
 	options   Options
 	parts     partitionTable
 	gone      partition // used for all dropped partitions
@@ -169,11 +174,6 @@ type Log struct {
 	edits     edits
 	disk      space
 
-	scrub     scrub
-	repairs   repairs
-	saving    sync.Mutex    // held while the file SCRUB is written
-	verifying chan struct{} // cap 1. Held by VerifySegment.
-
 	compressor batch.Compressor // Guarded by compactor.mu.
 }
 
@@ -200,11 +200,8 @@ func Open(o Options) (*Log, error) {
 	l.sealing = make(chan sealing, sealQueue)
 	l.swaps = make(chan *swap)
 	l.onSeal = func(Head) {}
-	l.verifying = make(chan struct{}, 1)
 	l.adapts = adapts
 	l.scheduler = background.New(runtime.GOMAXPROCS(0))
-	l.scrub.init()
-	l.repairs.signal = make(chan struct{}, 1)
 	l.pins.count = map[plan.ID]int{}
 
 	// Without a queue the writer waits for the sealer, which saves the memory of the waiting segments.
@@ -237,6 +234,11 @@ func Open(o Options) (*Log, error) {
 // newLog returns a log without segments or background work. That is enough to read the folder of a stopped log.
 func newLog(o Options) *Log {
 	l := &Log{options: o}
+	l.Scrubber = Scrubber{log: l, signal: make(chan struct{}, 1), verifying: make(chan struct{}, 1)}
+	l.Repairer = Repairer{log: l, signal: make(chan struct{}, 1)}
+	l.Importer = Importer{log: l}
+	l.Exporter = Exporter{log: l}
+
 	l.options.setDefaults()
 	l.extents = newExtentStore(&l.options)
 	l.opens.options = &l.options

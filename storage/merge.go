@@ -42,7 +42,7 @@ func (l *Log) merge(ctx context.Context, m *plan.Merge, inputs []*segment) error
 	}
 
 	l.options.Logger.Warn("segments were not merged", "error", err)
-	replacedOrDamaged := func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).damage != "" }
+	replacedOrDamaged := func(s *segment) bool { return !l.set.has(s) || l.Scrubber.finding(s).damage != "" }
 	if !slices.ContainsFunc(inputs, replacedOrDamaged) {
 		inputs[0].mergeFailed.Store(true) // the inputs are intact, so another attempt would end in the same way
 	}
@@ -82,7 +82,7 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 		var chunks [][]byte
 		for chunk, err := range l.checkpointOf(last) {
 			if err != nil {
-				return l.noteDamage(last, err)
+				return l.Scrubber.noteDamage(last, err)
 			}
 			chunks = append(chunks, slices.Clone(chunk))
 		}
@@ -187,7 +187,7 @@ type copier struct {
 func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 	db, err := s.acquire()
 	if err != nil {
-		return c.log.noteDamage(s, err)
+		return c.log.Scrubber.noteDamage(s, err)
 	}
 	defer s.release()
 
@@ -203,7 +203,8 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 			return r.run(txn)
 		})
 		if err != nil {
-			return fmt.Errorf("partition %d at %d, in segment %s: %w", e.Partition, at, s.name(), c.log.noteDamage(s, err))
+			return fmt.Errorf("partition %d at %d, in segment %s: %w", e.Partition, at, s.name(),
+				c.log.Scrubber.noteDamage(s, err))
 		}
 
 		if c.remover != nil {

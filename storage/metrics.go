@@ -38,9 +38,9 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 	gauge("waxwing_storage_queue_bytes", "Batches that Badger does not have yet.",
 		func() float64 { return float64(l.queue.size()) })
 	gauge("waxwing_storage_damaged_segments", "Sealed segments that are known to be damaged.",
-		func() float64 { return float64(l.ScrubStatus().Damaged) })
+		func() float64 { return float64(l.Scrubber.Status().Damaged) })
 	gauge("waxwing_storage_scrub_oldest_seconds", "Time since the oldest check of a sealed segment.",
-		func() float64 { return l.ScrubStatus().age().Seconds() })
+		func() float64 { return l.Scrubber.Status().age().Seconds() })
 	gauge("waxwing_storage_segments", "Segments on disk, the active one included.",
 		func() float64 { return float64(len(l.set.segments())) })
 	gauge("waxwing_storage_free_bytes", "Free space of the file system that holds the data.",

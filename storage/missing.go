@@ -10,8 +10,10 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// repairs tracks the records and segments that a log lacks. Damaged segments are tracked by the scrub instead.
-type repairs struct {
+// Repairer tracks the records and segments that a log lacks, and plans their repair from other nodes. Damaged segments
+// are found by the Scrubber.
+type Repairer struct {
+	log      *Log
 	signal   chan struct{} // cap 1. There may be something to repair.
 	swapping sync.Mutex    // held while segments are replaced by those of other nodes
 
@@ -22,44 +24,44 @@ type repairs struct {
 	unavailable []plan.ID       // Guarded by mu. Segments of the layout that no node has.
 }
 
-func (r *repairs) wake() { tick.Wake(r.signal) }
+func (rp *Repairer) wake() { tick.Wake(rp.signal) }
 
 // isComplete reports whether the log is known to have every readable record.
-func (r *repairs) isComplete() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.checked && r.missing == nil
+func (rp *Repairer) isComplete() bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.checked && rp.missing == nil
 }
 
-func (r *repairs) missingRecords() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.missing
+func (rp *Repairer) missingRecords() error {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.missing
 }
 
-func (r *repairs) isUnavailable(id plan.ID) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Contains(r.unavailable, id)
+func (rp *Repairer) isUnavailable(id plan.ID) bool {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return slices.Contains(rp.unavailable, id)
 }
 
 // FindMissingRanges looks in all partitions for records that should be readable, but are in no segment. It reports
 // whether there are any. Readers of these records get ErrCorrupt. Call it after the replay of the raft log.
-func (l *Log) FindMissingRanges() bool {
+func (rp *Repairer) FindMissingRanges() bool {
 	var missing error
-	for p := range l.parts.all {
+	for p := range rp.log.parts.all {
 		low, end := p.bounds()
-		if missing = l.CheckCoverage(p.id, low, end); missing != nil {
+		if missing = rp.log.CheckCoverage(p.id, low, end); missing != nil {
 			break
 		}
 	}
 
-	l.repairs.mu.Lock()
-	defer l.repairs.mu.Unlock()
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
 
-	l.repairs.checked = true
-	l.repairs.missing = missing
-	l.compactor.wake()
+	rp.checked = true
+	rp.missing = missing
+	rp.log.compactor.wake()
 	return missing != nil
 }
 
@@ -102,26 +104,26 @@ func missingRange(list []*segment, r PartitionRange, tail plan.Span) (gap plan.S
 }
 
 // unreadable returns the segments that the start could not read, while records are missing.
-func (l *Log) unreadable() []SegmentStatus {
-	l.repairs.mu.Lock()
-	defer l.repairs.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(l.repairs.strays), func(st SegmentStatus) bool {
-		return l.repairs.missing == nil || st.State != StateCorrupt || l.set.named(st.Name) != nil
+func (rp *Repairer) unreadable() []SegmentStatus {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(rp.strays), func(st SegmentStatus) bool {
+		return rp.missing == nil || st.State != StateCorrupt || rp.log.set.named(st.Name) != nil
 	})
 }
 
 // deleteStrays deletes the folders that the start left out of the log. Such a folder may have the only copy of some
 // records, so it stays until intact sealed segments have all readable ones. The caller holds compactor.mu.
-func (l *Log) deleteStrays() error {
-	r := l.replica()
+func (rp *Repairer) deleteStrays() error {
+	r := rp.log.replica()
 	if !r.Complete {
 		return nil
 	}
 
-	head, _ := l.Head()
-	l.repairs.mu.Lock()
-	strays := slices.Clone(l.repairs.strays)
-	l.repairs.mu.Unlock()
+	head, _ := rp.log.Head()
+	rp.mu.Lock()
+	strays := slices.Clone(rp.strays)
+	rp.mu.Unlock()
 
 	// Going backwards keeps the indexes valid while elements are deleted.
 	for i, st := range slices.Backward(strays) {
@@ -130,9 +132,9 @@ func (l *Log) deleteStrays() error {
 		}
 
 		// Forget the folder before deleting it, because a new segment may then take its name.
-		l.repairs.mu.Lock()
-		l.repairs.strays = slices.Delete(l.repairs.strays, i, i+1)
-		l.repairs.mu.Unlock()
+		rp.mu.Lock()
+		rp.strays = slices.Delete(rp.strays, i, i+1)
+		rp.mu.Unlock()
 		if err := remove(st.Dir); err != nil {
 			return err
 		}

@@ -41,8 +41,9 @@ func TestNewerBatch(t *testing.T) {
 			flipIn(t, dir, first, "000001.vlog", at+5+int64(i), c^b.Raw[5+i])
 		}
 		_, _, _, err := l.Read(b.Partition, b.BaseOffset, 1, nil)
-		l.VerifySegment(t.Context(), first, 0)
-		if damage := l.CheckSegments(); err == nil || errors.Is(err, storage.ErrNewer) != newer || (damage == nil) != newer {
+		l.Scrubber.VerifySegment(t.Context(), first, 0)
+		damage := l.Scrubber.CheckSegments()
+		if err == nil || errors.Is(err, storage.ErrNewer) != newer || (damage == nil) != newer {
 			t.Errorf("newer %v: read: %v; damage: %v", newer, err, damage)
 		}
 	}

@@ -16,6 +16,10 @@ type pins struct {
 	retired []*segment      // Guarded by mu. No longer part of the log, and not deleted yet.
 }
 
+// Exporter lists, pins and reads the sealed segments for other nodes, snapshots and the archive. Many goroutines may
+// use it.
+type Exporter struct{ log *Log }
+
 // Pin keeps the folders of sealed segments while they are copied, even if the segments leave the log.
 type Pin struct {
 	log      *Log
@@ -25,13 +29,13 @@ type Pin struct {
 }
 
 // Pin pins the segments that are sealed now. Call Release when they are no longer needed.
-func (l *Log) Pin() *Pin {
-	complete := l.repairs.isComplete()
-	l.pins.mu.Lock()
-	defer l.pins.mu.Unlock()
-	pin := &Pin{log: l, segments: l.committed(), complete: complete}
+func (ex *Exporter) Pin() *Pin {
+	complete := ex.log.Repairer.isComplete()
+	ex.log.pins.mu.Lock()
+	defer ex.log.pins.mu.Unlock()
+	pin := &Pin{log: ex.log, segments: ex.log.committed(), complete: complete}
 	for _, s := range pin.segments {
-		l.pins.count[s.ID]++
+		ex.log.pins.count[s.ID]++
 	}
 	return pin
 }
@@ -56,8 +60,8 @@ func (p *Pin) Release() {
 // Repaired reports whether the log has replaced damaged or missing segments since it was pinned. A new pin is then
 // better to copy from.
 func (p *Pin) Repaired() bool {
-	replaced := func(s *segment) bool { return p.log.scrub.finding(s).damage != "" && !p.log.set.has(s) }
-	return !p.complete && p.log.repairs.isComplete() || slices.ContainsFunc(p.segments, replaced)
+	replaced := func(s *segment) bool { return p.log.Scrubber.finding(s).damage != "" && !p.log.set.has(s) }
+	return !p.complete && p.log.Repairer.isComplete() || slices.ContainsFunc(p.segments, replaced)
 }
 
 // KeepsDeleted reports whether some of the segments have left the log, so that only pins keep them on the disk. bytes
@@ -105,11 +109,11 @@ func (p *pins) takeUnpinned() *segment {
 
 // forCopy finds a sealed segment for an export or for another node. It prefers the newest folder with that name, and
 // also finds retired segments. It returns nil if there is none.
-func (l *Log) forCopy(name string) *segment {
+func (ex *Exporter) forCopy(name string) *segment {
 	d, ok := parseFolder(name)
-	l.pins.mu.Lock()
-	defer l.pins.mu.Unlock()
-	for _, s := range slices.Backward(slices.Concat(l.pins.retired, l.set.segments())) {
+	ex.log.pins.mu.Lock()
+	defer ex.log.pins.mu.Unlock()
+	for _, s := range slices.Backward(slices.Concat(ex.log.pins.retired, ex.log.set.segments())) {
 		if ok && s.ID == d.ID && s.summary.Load() != nil {
 			return s
 		}

@@ -25,7 +25,7 @@ func (l *Log) replica() *replica {
 	head, _ := l.Head()
 	r.Layout = *layout
 	r.Old = plan.Old(head.Number)
-	r.Complete = l.repairs.isComplete()
+	r.Complete = l.Repairer.isComplete()
 	r.Usage = func(id plan.ID) plan.Usage { return l.index.usage(r.segments[id]) }
 
 	for _, s := range l.committed() {
@@ -34,7 +34,7 @@ func (l *Log) replica() *replica {
 
 		// Rebuilding a damaged segment from the raft log needs the checkpoint of the segment before it. So neither that
 		// segment nor a later one counts as old.
-		f := l.scrub.finding(s)
+		f := l.Scrubber.finding(s)
 		if f.held {
 			r.Old = min(r.Old, plan.Old(s.Last))
 		}
@@ -87,7 +87,7 @@ func (l *Log) PlanMerge(expiring Expiring) *plan.Merge {
 	r := l.planner(expiring)
 	m := r.Choose(l.options.SegmentBytes)
 	if m == nil {
-		m = r.ChooseAgain(func(id plan.ID) bool { return !l.options.Replicated || l.repairs.isUnavailable(id) })
+		m = r.ChooseAgain(func(id plan.ID) bool { return !l.options.Replicated || l.Repairer.isUnavailable(id) })
 	} else if n := l.opens.fitting(r.segmentsOf(m.Inputs)); n < len(m.Inputs) {
 		m = r.MergeOf(m.Inputs[:n])
 	}

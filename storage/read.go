@@ -81,7 +81,7 @@ func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, ds
 	// Damage is recorded even if the read has got past it. If there are intact records, the caller gets them, and meets
 	// the error when it reads the damaged offset itself.
 	if err = cmp.Or(r.damage, err); err != nil {
-		err = fmt.Errorf("read partition %d at %d, in segment %s: %w", id, r.next, s.name(), l.noteDamage(s, err))
+		err = fmt.Errorf("read partition %d at %d, in segment %s: %w", id, r.next, s.name(), l.Scrubber.noteDamage(s, err))
 		if r.records == 0 {
 			return dst, from, 0, err
 		}
@@ -113,7 +113,7 @@ func (l *Log) acquire(id topic.PartitionID, offset topic.Offset) (*segment, *bad
 		}
 
 		if err != nil {
-			return nil, nil, Extent{}, fmt.Errorf("read partition %d at %d: %w", id, offset, l.noteDamage(s, err))
+			return nil, nil, Extent{}, fmt.Errorf("read partition %d at %d: %w", id, offset, l.Scrubber.noteDamage(s, err))
 		}
 		return s, db, extent, nil
 	}

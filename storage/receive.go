@@ -43,37 +43,37 @@ const (
 var ErrWrongSegment = errors.New("the other node's segment is not the requested one")
 
 // received returns a segment that was received completely, or nil.
-func (l *Log) received(from string, e *ListedSegment) *segment {
-	dir := filepath.Join(l.options.Dir, from, e.Name())
-	summary, err := readSummary(dir, e.ID, l.options.Keys)
+func (im *Importer) received(from string, e *ListedSegment) *segment {
+	dir := filepath.Join(im.log.options.Dir, from, e.Name())
+	summary, err := readSummary(dir, e.ID, im.log.options.Keys)
 	if err != nil || !e.is(summary) {
 		return nil
 	}
 
 	s := newSealed(dir, summary)
-	l.opens.makeReadable(s, summary)
+	im.log.opens.makeReadable(s, summary)
 	return s
 }
 
 // withFolders chooses the final folders of received segments, and calls commit. It holds Log.space meanwhile, so that
 // no new segment takes one of these names.
-func (l *Log) withFolders(received []*segment, commit func() error) error {
-	l.space.Lock()
-	defer l.space.Unlock()
+func (im *Importer) withFolders(received []*segment, commit func() error) error {
+	im.log.space.Lock()
+	defer im.log.space.Unlock()
 	for _, s := range received {
-		s.folder = freeFolder(l.options.Dir, s.ID)
+		s.folder = freeFolder(im.log.options.Dir, s.ID)
 	}
 	return commit()
 }
 
 // DeleteReceived deletes received segments that are not in the listing.
-func (l *Log) DeleteReceived(listing *Listing) error {
-	return l.keepReceived(func(id plan.ID) bool { return listing.find(id) != nil })
+func (im *Importer) DeleteReceived(listing *Listing) error {
+	return im.keepReceived(func(id plan.ID) bool { return listing.find(id) != nil })
 }
 
 // keepReceived deletes the segments that were received for an install, except those that keep selects.
-func (l *Log) keepReceived(keep func(plan.ID) bool) error {
-	dir := filepath.Join(l.options.Dir, installDir)
+func (im *Importer) keepReceived(keep func(plan.ID) bool) error {
+	dir := filepath.Join(im.log.options.Dir, installDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -102,10 +102,10 @@ type Receiver struct {
 }
 
 // Receive returns a Receiver for a segment from MissingSegments. The caller must close it.
-func (l *Log) Receive(want ListedSegment) *Receiver { return l.receive(installDir, want) }
+func (im *Importer) Receive(want ListedSegment) *Receiver { return im.receive(installDir, want) }
 
-func (l *Log) receive(dir string, want ListedSegment) *Receiver {
-	return &Receiver{log: l, want: want, dir: filepath.Join(l.options.Dir, dir, want.Name()),
+func (im *Importer) receive(dir string, want ListedSegment) *Receiver {
+	return &Receiver{log: im.log, want: want, dir: filepath.Join(im.log.options.Dir, dir, want.Name()),
 		limit: rate.NewLimiter(receiveBytesPerSecond, receiveBurst)}
 }
 
@@ -142,7 +142,7 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 		missing -= r.receivedBytes(f)
 	}
 
-	if err := roomFor(r.log.options.Dir, uint64(missing)+r.log.receiveSpare()); err != nil {
+	if err := roomFor(r.log.options.Dir, uint64(missing)+r.log.Importer.receiveSpare()); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 
@@ -156,7 +156,9 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 
 // receiveSpare returns the space that must stay free after a segment was received. It is less than the guard, because a
 // node must be able to catch up with a disk that is as full as those of the other nodes.
-func (l *Log) receiveSpare() uint64 { return uint64(LogFileBytes(l.options.SegmentBytes)) + guardSpare }
+func (im *Importer) receiveSpare() uint64 {
+	return uint64(LogFileBytes(im.log.options.SegmentBytes)) + guardSpare
+}
 
 // parseSummary reads another node's file SEALED, which must describe this segment.
 func (s *ListedSegment) parseSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
@@ -326,12 +328,12 @@ var ErrNoFile = errors.New("the segment has no such file")
 // ReadFile reads a part of a file of a sealed segment, for another node: up to len(b) bytes from offset on. It also
 // returns the size of the file. A pinned segment can be read even after it has left the log. Errors wrap
 // ErrNoSegment, ErrNoFile or ErrCorrupt.
-func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, size int64, err error) {
-	s := l.forCopy(segment)
+func (ex *Exporter) ReadFile(segment, name string, offset int64, b []byte) (n int, size int64, err error) {
+	s := ex.forCopy(segment)
 	if s == nil {
 		return 0, 0, fmt.Errorf("segment %s: %w", segment, ErrNoSegment)
 	}
-	if f := l.scrub.finding(s); f.damage != "" {
+	if f := ex.log.Scrubber.finding(s); f.damage != "" {
 		return 0, 0, fmt.Errorf("segment %s: %w: %s", segment, ErrKnownCorrupt, f.damage)
 	}
 
@@ -344,7 +346,7 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 	f, err := os.Open(filepath.Join(s.dir, name))
 	if err != nil {
 		// A missing file is no damage if the segment was deleted meanwhile.
-		if !l.set.has(s) {
+		if !ex.log.set.has(s) {
 			return 0, 0, fmt.Errorf("segment %s: %w", segment, ErrNoSegment)
 		}
 		return 0, 0, asDamage(err)
@@ -364,6 +366,6 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 }
 
 // checkedNow records that a segment was just verified.
-func (l *Log) checkedNow(s *segment) {
-	l.scrub.note(s, func(f *finding) { *f = finding{checked: time.Now()} })
+func (sc *Scrubber) checkedNow(s *segment) {
+	sc.note(s, func(f *finding) { *f = finding{checked: time.Now()} })
 }

@@ -29,27 +29,27 @@ type Repair struct {
 	routine bool
 }
 
-// RepairSignal returns a channel that gets a signal when there may be something new to repair.
-func (l *Log) RepairSignal() <-chan struct{} { return l.repairs.signal }
+// Signal returns a channel that gets a signal when there may be something new to repair.
+func (rp *Repairer) Signal() <-chan struct{} { return rp.signal }
 
 // NeedsRepair reports whether the log needs segments of another node.
-func (l *Log) NeedsRepair() bool {
-	_, lacking := l.replica().Pending()
-	return len(lacking) > 0 || l.CheckSegments() != nil
+func (rp *Repairer) NeedsRepair() bool {
+	_, lacking := rp.log.replica().Pending()
+	return len(lacking) > 0 || rp.log.Scrubber.CheckSegments() != nil
 }
 
 // Repairs returns the repairs that are possible with another node's segments. If inputs is set, it instead returns the
 // repairs that fetch segments which the other node has not merged yet.
-func (l *Log) Repairs(listing *Listing, inputs bool) (list []*Repair) {
-	planned := sealedOf(l.set.segments())
-	own := l.replica()
+func (rp *Repairer) Repairs(listing *Listing, inputs bool) (list []*Repair) {
+	planned := sealedOf(rp.log.set.segments())
+	own := rp.log.replica()
 	var other []plan.ID
 	for _, e := range listing.Segments {
 		other = append(other, e.ID)
 	}
 
 	for _, ids := range own.Repairs(other, inputs) {
-		r := &Repair{log: l, planned: planned, routine: l.repairs.missingRecords() == nil}
+		r := &Repair{log: rp.log, planned: planned, routine: rp.missingRecords() == nil}
 		for _, id := range ids {
 			r.want = append(r.want, *listing.find(id))
 			r.routine = r.routine && !slices.ContainsFunc(own.Damaged, id.Overlaps)
@@ -62,11 +62,11 @@ func (l *Log) Repairs(listing *Listing, inputs bool) (list []*Repair) {
 
 // NoteUnavailable records which of the segments that this node lacks are in none of the listings of all other nodes.
 // PlanMerge then replaces the merges that should have written these segments.
-func (l *Log) NoteUnavailable(all []*Listing) {
-	_, lacking := l.replica().Pending()
-	l.repairs.mu.Lock()
-	defer l.repairs.mu.Unlock()
-	l.repairs.unavailable = slices.DeleteFunc(lacking, func(id plan.ID) bool {
+func (rp *Repairer) NoteUnavailable(all []*Listing) {
+	_, lacking := rp.log.replica().Pending()
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.unavailable = slices.DeleteFunc(lacking, func(id plan.ID) bool {
 		return slices.ContainsFunc(all, func(listing *Listing) bool { return listing.find(id) != nil })
 	})
 }
@@ -81,7 +81,7 @@ func (r *Repair) Routine() bool { return r.routine }
 func (r *Repair) SetRepairing(now bool) {
 	for _, s := range sealedOf(r.log.set.segments()) {
 		if slices.ContainsFunc(r.want, func(e ListedSegment) bool { return s.Overlaps(e.ID) }) {
-			r.log.scrub.note(s, func(f *finding) { f.repairing = now && f.damage != "" })
+			r.log.Scrubber.note(s, func(f *finding) { f.repairing = now && f.damage != "" })
 		}
 	}
 }
@@ -123,31 +123,36 @@ func (s *ListedSegment) fits(o ListedSegment) bool {
 }
 
 // Received reports whether a segment was received completely before.
-func (r *Repair) Received(want ListedSegment) bool { return r.log.received(repairDir, &want) != nil }
+func (r *Repair) Received(want ListedSegment) bool {
+	return r.log.Importer.received(repairDir, &want) != nil
+}
 
 // Receive returns a Receiver for one of the segments in Want. The caller must close it.
-func (r *Repair) Receive(want ListedSegment) *Receiver { return r.log.receive(repairDir, want) }
+func (r *Repair) Receive(want ListedSegment) *Receiver {
+	return r.log.Importer.receive(repairDir, want)
+}
 
 // Swap puts the received segments in the place of those that they overlap. Readers of those can finish. If the error
 // wraps ErrFailed, the process must end. After any other error, nothing has changed.
 func (r *Repair) Swap() error {
 	l := r.log
-	if l.compactor.paused.Load() > 0 || !l.repairs.swapping.TryLock() {
+	if l.compactor.paused.Load() > 0 || !l.Repairer.swapping.TryLock() {
 		return ErrTryLater
 	}
-	defer l.repairs.swapping.Unlock()
+	defer l.Repairer.swapping.Unlock()
 
-	add, err := l.segmentsFor(r.want, func(e *ListedSegment) *segment { return l.received(repairDir, e) })
+	received := func(e *ListedSegment) *segment { return l.Importer.received(repairDir, e) }
+	add, err := l.Importer.segmentsFor(r.want, received)
 	if err != nil {
 		return err
 	}
 
-	err = l.withFolders(add, func() error { return r.replace(add) })
+	err = l.Importer.withFolders(add, func() error { return r.replace(add) })
 	if err == nil {
 		if !r.routine {
 			l.metrics.repaired.Add(float64(len(add)))
 		}
-		l.FindMissingRanges()
+		l.Repairer.FindMissingRanges()
 	} else if !isShortage(err) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, ErrTryLater) {
 		// These three errors leave the log unchanged. After any other, the disk and the memory may disagree.
 		err = fmt.Errorf("%w: repair of segment %s: %w", ErrFailed, add[0].ID, err)
@@ -170,10 +175,10 @@ func (r *Repair) replace(add []*segment) error {
 }
 
 // DeleteUnusedRepairs deletes segments that were received for repairs. Call it when no repair is needed any more.
-func (l *Log) DeleteUnusedRepairs() error {
-	dir := filepath.Join(l.options.Dir, repairDir)
+func (rp *Repairer) DeleteUnusedRepairs() error {
+	dir := filepath.Join(rp.log.options.Dir, repairDir)
 	if _, err := os.Lstat(dir); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(os.RemoveAll(dir), durable.SyncDir(l.options.Dir))
+	return errors.Join(os.RemoveAll(dir), durable.SyncDir(rp.log.options.Dir))
 }

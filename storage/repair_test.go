@@ -38,7 +38,7 @@ func newReplicas(t *testing.T) *replicas {
 	r.want = bytes.Join(segmentsOf(t, r.own, 6, 10, 500, 1)[1], nil)
 	segmentsOf(t, r.other, 6, 10, 500, 1)
 	r.own.Layout()
-	r.own.FindMissingRanges()
+	r.own.Repairer.FindMissingRanges()
 	t.Cleanup(func() {
 		if r.own != nil {
 			_ = r.own.Close()
@@ -70,7 +70,7 @@ func (r *replicas) restart() {
 	if err := r.own.RestorePartition(1, 0, 120); err != nil {
 		r.t.Fatal(err)
 	}
-	r.own.FindMissingRanges()
+	r.own.Repairer.FindMissingRanges()
 }
 
 // merge applies a merge of the segments first to last to both logs. Only the given ones carry it out.
@@ -95,7 +95,7 @@ func (r *replicas) damage(names ...string) {
 			r.t.Fatal(table, err)
 		}
 		flipIn(r.t, r.dir, name, filepath.Base(table[0]), 100, 1)
-		if st, err := r.own.VerifySegment(r.t.Context(), name, 0); err != nil || st.Error == "" {
+		if st, err := r.own.Scrubber.VerifySegment(r.t.Context(), name, 0); err != nil || st.Error == "" {
 			r.t.Fatalf("%+v, %v", st, err)
 		}
 	}
@@ -104,12 +104,12 @@ func (r *replicas) damage(names ...string) {
 // repair runs all repairs that are possible from the other log, until the first error.
 func (r *replicas) repair() (done int, err error) {
 	r.t.Helper()
-	li, ok := r.other.Listing()
+	li, ok := r.other.Exporter.Listing()
 	if !ok {
 		r.t.Fatal("nothing is sealed")
 	}
 
-	for _, repair := range append(r.own.Repairs(li, false), r.own.Repairs(li, true)...) {
+	for _, repair := range append(r.own.Repairer.Repairs(li, false), r.own.Repairer.Repairs(li, true)...) {
 		if err := r.give(repair); err != nil {
 			return done, err
 		}
@@ -150,7 +150,7 @@ func (r *replicas) give(repair *storage.Repair) error {
 func fileOf(l *storage.Log, segment, name string) (all []byte, err error) {
 	b := make([]byte, 1<<20)
 	for {
-		n, size, err := l.ReadFile(segment, name, int64(len(all)), b)
+		n, size, err := l.Exporter.ReadFile(segment, name, int64(len(all)), b)
 		if err != nil {
 			return nil, err
 		}
@@ -203,8 +203,8 @@ func (r *replicas) right(segments string) {
 		if got, err := readAll(r.own, 1, 0); err != nil || !bytes.Equal(got, r.want) {
 			r.t.Errorf("%d bytes%s, %v; want %d", len(got), when, err, len(r.want))
 		}
-		if r.own.NeedsRepair() || r.own.CheckSegments() != nil {
-			r.t.Errorf("damage%s: %v", when, r.own.CheckSegments())
+		if r.own.Repairer.NeedsRepair() || r.own.Scrubber.CheckSegments() != nil {
+			r.t.Errorf("damage%s: %v", when, r.own.Scrubber.CheckSegments())
 		}
 		if got := strings.Join(sealedNames(r.own), " "); segments != "" && got != segments {
 			r.t.Errorf("segments%s: %s, want %s", when, got, segments)
@@ -218,7 +218,7 @@ func (r *replicas) right(segments string) {
 			r.t.Error(err)
 		}
 
-		if err := r.own.DeleteUnusedRepairs(); err != nil {
+		if err := r.own.Repairer.DeleteUnusedRepairs(); err != nil {
 			r.t.Error(err)
 		}
 	}
@@ -351,8 +351,8 @@ func TestRepairMissing(t *testing.T) {
 			}
 
 			r.restart()
-			if !r.own.NeedsRepair() || !errors.Is(r.own.CheckSegments(), storage.ErrCorrupt) {
-				t.Errorf("damage: %v", r.own.CheckSegments())
+			if !r.own.Repairer.NeedsRepair() || !errors.Is(r.own.Scrubber.CheckSegments(), storage.ErrCorrupt) {
+				t.Errorf("damage: %v", r.own.Scrubber.CheckSegments())
 			}
 			if _, _, _, err := r.own.Read(1, 25, 1, nil); !errors.Is(err, storage.ErrCorrupt) {
 				t.Errorf("read of a missing record: %v", err)
@@ -365,7 +365,7 @@ func TestRepairMissing(t *testing.T) {
 				}
 			}
 
-			if want := map[string]int{"SEALED": 2}[name]; listed != want || r.own.ScrubStatus().Damaged != want {
+			if want := map[string]int{"SEALED": 2}[name]; listed != want || r.own.Scrubber.Status().Damaged != want {
 				t.Errorf("%d are listed as damaged, want %d", listed, want)
 			}
 			if n, err := r.repair(); n != 2 || err != nil {
@@ -421,7 +421,7 @@ func TestRepairRefused(t *testing.T) {
 			if n, err := r.repair(); n != 0 || !errors.Is(err, c.want) {
 				t.Errorf("%d repairs, %v; want %v", n, err, c.want)
 			}
-			if !r.own.NeedsRepair() {
+			if !r.own.Repairer.NeedsRepair() {
 				t.Error("it is whole again")
 			}
 
@@ -448,7 +448,7 @@ func TestRepairHeld(t *testing.T) {
 
 	e := exported(t, r.own, 6)
 	resume()
-	pin := r.own.Pin()
+	pin := r.own.Exporter.Pin()
 	before := pin.Repaired()
 	flipIn(t, r.dir, second, "000001.sst", 100, 1) // undo the damage: the export needs this input
 	if n, err := r.repair(); n != 2 || err != nil {
@@ -507,7 +507,7 @@ func TestC03RepairSteps(t *testing.T) {
 					}
 
 					for _, s := range r.own.Status() {
-						if _, err := r.own.VerifySegment(t.Context(), s.Name, 0); err != nil {
+						if _, err := r.own.Scrubber.VerifySegment(t.Context(), s.Name, 0); err != nil {
 							t.Error(err)
 						}
 					}
@@ -550,8 +550,8 @@ func TestInstallKeepsExport(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	li, _ := r.other.Listing()
-	lacking := r.own.MissingSegments(li)
+	li, _ := r.other.Exporter.Listing()
+	lacking := r.own.Importer.MissingSegments(li)
 	if len(lacking) != 2 {
 		t.Fatalf("%d are lacking", len(lacking))
 	}
@@ -561,7 +561,7 @@ func TestInstallKeepsExport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := receive(t, r.own.Receive(w), r.other, w.Name(), sealed); err != nil {
+		if err := receive(t, r.own.Importer.Receive(w), r.other, w.Name(), sealed); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -575,13 +575,13 @@ func TestInstallKeepsExport(t *testing.T) {
 		return []storage.PartitionRange{{Partition: 1, Next: 140}}, nil // the trim came after the checkpoint
 	}
 
-	if err := r.own.Install(li, state); !errors.Is(err, storage.ErrCorrupt) {
+	if err := r.own.Importer.Install(li, state); !errors.Is(err, storage.ErrCorrupt) {
 		t.Fatalf("install from a log that may have lost records: %v", err)
 	}
 
-	r.other.FindMissingRanges()
-	li, _ = r.other.Listing()
-	if err := r.own.Install(li, state); err != nil || r.own.LowOffset(1) != 34 {
+	r.other.Repairer.FindMissingRanges()
+	li, _ = r.other.Exporter.Listing()
+	if err := r.own.Importer.Install(li, state); err != nil || r.own.LowOffset(1) != 34 {
 		t.Fatal(r.own.LowOffset(1), err)
 	}
 	if got := strings.Join(sealedNames(r.own), " "); got != "1-3.1 4-4 5-5 6-6 7-7" {
@@ -611,18 +611,18 @@ func (r *replicas) installMerged() {
 	fill(t, r.other, 1, 10, 500)
 	rotate(t, r.other, 7, 700)
 	flush(t, r.other)
-	r.other.FindMissingRanges()
+	r.other.Repairer.FindMissingRanges()
 	check(t, r.other.ApplyMerge(r.other.PlanRun(2, 2)), r.other.Compact(t.Context()))
-	li, _ := r.other.Listing()
-	for _, w := range r.own.MissingSegments(li) {
+	li, _ := r.other.Exporter.Listing()
+	for _, w := range r.own.Importer.MissingSegments(li) {
 		sealed, err := fileOf(r.other, w.Name(), storage.SealedFile)
-		check(t, err, receive(t, r.own.Receive(w), r.other, w.Name(), sealed))
+		check(t, err, receive(t, r.own.Importer.Receive(w), r.other, w.Name(), sealed))
 	}
 
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.own.Run(ctx) }()
-	err := r.own.Install(li, func(iter.Seq2[[]byte, error]) ([]storage.PartitionRange, error) {
+	err := r.own.Importer.Install(li, func(iter.Seq2[[]byte, error]) ([]storage.PartitionRange, error) {
 		return []storage.PartitionRange{{Partition: 1, Next: 140}}, nil
 	})
 	stop()
@@ -634,8 +634,8 @@ func TestRepairAfterInstall(t *testing.T) {
 	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	r.damage("0000000002-0000000002")
-	li, _ := r.other.Listing()
-	repair := r.own.Repairs(li, false)[0]
+	li, _ := r.other.Exporter.Listing()
+	repair := r.own.Repairer.Repairs(li, false)[0]
 	want := repair.Want()[0]
 	sealed, err := fileOf(r.other, want.Name(), storage.SealedFile)
 	check(t, err, receive(t, repair.Receive(want), r.other, want.Name(), sealed))
@@ -654,7 +654,7 @@ func TestExportAfterInstall(t *testing.T) {
 	suite.Need(t, suite.Check)
 	r := newReplicas(t)
 	r.installMerged()
-	if e, err := r.own.Pin().Export(6, snapshot.Head{}, nil); !errors.Is(err, storage.ErrInstalled) {
+	if e, err := r.own.Exporter.Pin().Export(6, snapshot.Head{}, nil); !errors.Is(err, storage.ErrInstalled) {
 		t.Errorf("export: %v", err)
 		if err == nil {
 			e.Close()

@@ -229,7 +229,7 @@ func (l *Log) boundary(p *partition, s *segment, q boundaryQuery) (at topic.Offs
 		return 0, nil // it was merged in the meantime; the next call finds the new segment
 	}
 	if err != nil {
-		return 0, l.noteDamage(s, err)
+		return 0, l.Scrubber.noteDamage(s, err)
 	}
 	defer s.release()
 
@@ -246,5 +246,5 @@ func (l *Log) boundary(p *partition, s *segment, q boundaryQuery) (at topic.Offs
 	if err == nil {
 		p.boundary.Store(&boundaryAnswer{q, at})
 	}
-	return at, l.noteDamage(s, err)
+	return at, l.Scrubber.noteDamage(s, err)
 }

@@ -22,10 +22,13 @@ const (
 	scrubRetryAfter = 10 * time.Second // delay after a check that could not be completed, and after new damage
 )
 
-// scrub checks sealed segments in the background, starting with the one whose last check is the oldest. The results are
-// saved in the file SCRUB, so that they survive a restart.
-type scrub struct {
-	signal chan struct{} // cap 1. A pass was requested, or a segment was sealed or found damaged.
+// Scrubber checks sealed segments in the background, starting with the one whose last check is the oldest. The results
+// are saved in the file SCRUB, so that they survive a restart. Many goroutines may use it.
+type Scrubber struct {
+	log       *Log
+	saving    sync.Mutex    // held while the file SCRUB is written
+	verifying chan struct{} // cap 1. Held by VerifySegment.
+	signal    chan struct{} // cap 1. A pass was requested, or a segment was sealed or found damaged.
 
 	mu        sync.Mutex
 	requested time.Time // Guarded by mu. When a pass was last requested.
@@ -59,18 +62,16 @@ func (f *finding) next(interval time.Duration) time.Time {
 	return f.again
 }
 
-func (sc *scrub) init() { sc.signal = make(chan struct{}, 1) }
+func (sc *Scrubber) wake() { tick.Wake(sc.signal) }
 
-func (sc *scrub) wake() { tick.Wake(sc.signal) }
-
-func (sc *scrub) finding(s *segment) finding {
+func (sc *Scrubber) finding(s *segment) finding {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	return s.finding
 }
 
 // note changes a finding and returns the previous one.
-func (sc *scrub) note(s *segment, change func(*finding)) (before finding) {
+func (sc *Scrubber) note(s *segment, change func(*finding)) (before finding) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	before = s.finding
@@ -79,44 +80,44 @@ func (sc *scrub) note(s *segment, change func(*finding)) (before finding) {
 }
 
 // setCurrent records the name of the segment that is being checked.
-func (sc *scrub) setCurrent(name string) {
+func (sc *Scrubber) setCurrent(name string) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	sc.current = name
 }
 
-// scrubLoop checks segments that are due until ctx ends.
-func (l *Log) scrubLoop(ctx context.Context) {
-	limit := rate.NewLimiter(rate.Limit(l.options.ScrubBytesPerSecond), ScrubBytesPerSecondMin)
+// run checks segments that are due until ctx ends.
+func (sc *Scrubber) run(ctx context.Context) {
+	limit := rate.NewLimiter(rate.Limit(sc.log.options.ScrubBytesPerSecond), ScrubBytesPerSecondMin)
 	for ctx.Err() == nil {
-		s, wait := l.due(time.Now())
+		s, wait := sc.due(time.Now())
 		if s == nil {
 			select {
 			case <-ctx.Done():
 			case <-time.After(wait):
-			case <-l.scrub.signal:
+			case <-sc.signal:
 			}
 			continue
 		}
 
-		l.scrub.setCurrent(s.name())
-		err := l.check(ctx, s, limit)
-		l.scrub.setCurrent("")
+		sc.setCurrent(s.name())
+		err := sc.check(ctx, s, limit)
+		sc.setCurrent("")
 
 		// check has reported any damage. After other errors the segment is still due, so pause before the next attempt.
 		if err != nil && !errors.Is(err, ErrCorrupt) && ctx.Err() == nil {
-			l.options.Logger.Warn("a segment was not checked; retrying", "segment", s.name(), "error", err)
+			sc.log.options.Logger.Warn("a segment was not checked; retrying", "segment", s.name(), "error", err)
 			tick.Pause(ctx, scrubRetryAfter)
 		}
 	}
 }
 
 // due returns the segment to check now, or nil and the time until the next check.
-func (l *Log) due(now time.Time) (oldest *segment, wait time.Duration) {
+func (sc *Scrubber) due(now time.Time) (oldest *segment, wait time.Duration) {
 	var oldestFinding finding
-	interval := l.options.ScrubInterval
-	for _, s := range sealedOf(l.set.segments()) {
-		f := l.scrub.finding(s)
+	interval := sc.log.options.ScrubInterval
+	for _, s := range sealedOf(sc.log.set.segments()) {
+		f := sc.finding(s)
 
 		// Requested checks come first. Among equals, the earliest time wins.
 		earlier := f.next(interval).Before(oldestFinding.next(interval))
@@ -138,12 +139,12 @@ func (l *Log) due(now time.Time) (oldest *segment, wait time.Duration) {
 // check verifies a sealed segment and records the result. If limit is nil, it reads as fast as possible. If the segment
 // is damaged, the error wraps ErrCorrupt. Nothing is recorded after any other error, or for a segment that has left the
 // log meanwhile.
-func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error {
+func (sc *Scrubber) check(ctx context.Context, s *segment, limit *rate.Limiter) error {
 	pace := func(n int) error {
-		l.metrics.scrubbed.Add(float64(n))
+		sc.log.metrics.scrubbed.Add(float64(n))
 
 		// Stop reading a segment that has left the log.
-		if !l.set.has(s) {
+		if !sc.log.set.has(s) {
 			return errGone
 		}
 		if limit == nil {
@@ -153,27 +154,27 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 	}
 
 	began := time.Now()
-	err := l.verifyOnce(ctx, s, pace, l.scheduler.Task(nil))
+	err := sc.verifyOnce(ctx, s, pace, sc.log.scheduler.Task(nil))
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case !l.set.has(s):
+	case !sc.log.set.has(s):
 		return nil // deleted or merged in the meantime; a merged segment was verified when it was sealed
 	case err == nil:
-		l.markIntact(s, began)
+		sc.markIntact(s, began)
 	case errors.Is(err, ErrCorrupt):
-		l.markDamaged(s, err)
-		l.scrub.note(s, func(f *finding) {
+		sc.markDamaged(s, err)
+		sc.note(s, func(f *finding) {
 			f.checked = time.Now()
-			f.due = f.due && l.scrub.requested.After(began) // a pass that was requested meanwhile needs another check
+			f.due = f.due && sc.requested.After(began) // a pass that was requested meanwhile needs another check
 			f.postpone()
 		})
 	default:
 		return err
 	}
 
-	l.metrics.checks.Inc()
-	l.saveScrub()
+	sc.log.metrics.checks.Inc()
+	sc.save()
 	return err
 }
 
@@ -190,20 +191,20 @@ func awaitBytes(ctx context.Context, limit *rate.Limiter, bytes int) error {
 
 // markIntact records that a check found no damage in a segment. If a pass was requested after the check began, the
 // segment stays due.
-func (l *Log) markIntact(s *segment, began time.Time) {
-	before := l.scrub.note(s, func(f *finding) {
-		*f = finding{checked: time.Now(), due: f.due && l.scrub.requested.After(began)}
+func (sc *Scrubber) markIntact(s *segment, began time.Time) {
+	before := sc.note(s, func(f *finding) {
+		*f = finding{checked: time.Now(), due: f.due && sc.requested.After(began)}
 	})
 	if before.damage != "" {
-		l.options.Logger.Info("a segment that was damaged has passed its check: the read error was temporary",
+		sc.log.options.Logger.Info("a segment that was damaged has passed its check: the read error was temporary",
 			"segment", s.name())
 	}
 }
 
 // markDamaged records that a sealed segment is damaged, and logs it once, with advice. The segment is not merged any
 // more. If the raft log still has its entries, it must keep them from now on.
-func (l *Log) markDamaged(s *segment, err error) {
-	if s.summary.Load() == nil || !l.set.has(s) {
+func (sc *Scrubber) markDamaged(s *segment, err error) {
+	if s.summary.Load() == nil || !sc.log.set.has(s) {
 		return
 	}
 
@@ -213,8 +214,8 @@ func (l *Log) markDamaged(s *segment, err error) {
 	}
 
 	// The raft log always has the entries of the newest sealed segment, but not those of older ones.
-	held := l.isHead(s)
-	before := l.scrub.note(s, func(f *finding) {
+	held := sc.log.isHead(s)
+	before := sc.note(s, func(f *finding) {
 		if f.damage == "" {
 			f.postpone()
 		}
@@ -225,31 +226,31 @@ func (l *Log) markDamaged(s *segment, err error) {
 		return
 	}
 
-	l.repairs.wake()
-	l.scrub.wake()
-	l.saveScrub()
-	l.options.Logger.Error("a segment is damaged: records in it are refused, not skipped", "segment", s.name(), "dir",
-		s.dir, "error", err, "do", l.advice(held))
+	sc.log.Repairer.wake()
+	sc.wake()
+	sc.save()
+	sc.log.options.Logger.Error("a segment is damaged: records in it are refused, not skipped", "segment", s.name(), "dir",
+		s.dir, "error", err, "do", sc.advice(held))
 }
 
 // noteDamage records damage if err, from a read of the segment, is caused by damage. It returns err.
-func (l *Log) noteDamage(s *segment, err error) error {
+func (sc *Scrubber) noteDamage(s *segment, err error) error {
 	if errors.Is(err, ErrCorrupt) {
-		l.metrics.damaged.Inc()
-		l.markDamaged(s, err)
+		sc.log.metrics.damaged.Inc()
+		sc.markDamaged(s, err)
 	}
 	return err
 }
 
 // advice returns what the operator should do about a damaged segment.
-func (l *Log) advice(held bool) string {
-	if l.options.Replicated {
+func (sc *Scrubber) advice(held bool) string {
+	if sc.log.options.Replicated {
 		return "nothing: it will be fetched from another node"
 	}
 	if held {
 		return fmt.Sprintf("stop the node, move this folder and every newer one out of %s, and start the node: the "+
 			"raft log still has their entries, and rebuilds them",
-			filepath.Join(l.options.Dir, segmentsDir))
+			filepath.Join(sc.log.options.Dir, segmentsDir))
 	}
 	return "restore the data folder from a backup; until then, undamaged records of the segment can be read"
 }
@@ -261,9 +262,9 @@ func (l *Log) isHead(s *segment) bool {
 
 // RepairLogStart returns the first entry of the raft log that is needed to rebuild a damaged segment. ok is false if
 // there is no such segment.
-func (l *Log) RepairLogStart() (from uint64, ok bool) {
-	for _, s := range l.set.segments() {
-		if summary := s.summary.Load(); summary != nil && l.scrub.finding(s).held {
+func (sc *Scrubber) RepairLogStart() (from uint64, ok bool) {
+	for _, s := range sc.log.set.segments() {
+		if summary := s.summary.Load(); summary != nil && sc.finding(s).held {
 			return summary.From, true // the oldest
 		}
 	}
@@ -271,23 +272,22 @@ func (l *Log) RepairLogStart() (from uint64, ok bool) {
 }
 
 // CheckSegments returns an error that names the damaged segments and missing records, or nil if there are none.
-func (l *Log) CheckSegments() error {
+func (sc *Scrubber) CheckSegments() error {
 	var errs []error
-	for _, s := range l.set.segments() {
-		if f := l.scrub.finding(s); f.damage != "" {
-			errs = append(errs, fmt.Errorf("segment %s is damaged; %s: %s", s.name(), l.advice(f.held), f.damage))
+	for _, s := range sc.log.set.segments() {
+		if f := sc.finding(s); f.damage != "" {
+			errs = append(errs, fmt.Errorf("segment %s is damaged; %s: %s", s.name(), sc.advice(f.held), f.damage))
 		}
 	}
-	return errors.Join(append(errs, l.repairs.missingRecords())...)
+	return errors.Join(append(errs, sc.log.Repairer.missingRecords())...)
 }
 
-// Scrub requests a check of all sealed segments. It runs in the background, at the configured rate.
-func (l *Log) Scrub() {
-	sc := &l.scrub
+// Request requests a check of all sealed segments. It runs in the background, at the configured rate.
+func (sc *Scrubber) Request() {
 	sc.mu.Lock()
 	sc.requested = time.Now()
 	sc.mu.Unlock()
-	for _, s := range sealedOf(l.set.segments()) {
+	for _, s := range sealedOf(sc.log.set.segments()) {
 		sc.note(s, func(f *finding) { f.due = true })
 	}
 	sc.wake()
@@ -305,21 +305,20 @@ type ScrubStatus struct {
 	Interval       time.Duration
 }
 
-// ScrubStatus returns the progress of the scrub.
-func (l *Log) ScrubStatus() ScrubStatus {
-	st := ScrubStatus{BytesPerSecond: l.options.ScrubBytesPerSecond, Interval: l.options.ScrubInterval}
+// Status returns the progress of the scrub.
+func (sc *Scrubber) Status() ScrubStatus {
+	st := ScrubStatus{BytesPerSecond: sc.log.options.ScrubBytesPerSecond, Interval: sc.log.options.ScrubInterval}
 
 	// Segments that the start could not read are not in the set, but count as damaged.
-	st.Damaged = len(l.unreadable())
-	sc := &l.scrub
+	st.Damaged = len(sc.log.Repairer.unreadable())
 
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 
 	st.Segment = sc.current
 	st.Asked = sc.requested
-	since := time.Now().Add(-l.options.ScrubInterval)
-	for _, s := range sealedOf(l.set.segments()) {
+	since := time.Now().Add(-sc.log.options.ScrubInterval)
+	for _, s := range sealedOf(sc.log.set.segments()) {
 		st.Sealed++
 		f := s.finding
 		if f.damage != "" {
@@ -350,18 +349,18 @@ var ErrNoSegment = errors.New("there is no such segment; it may have been delete
 
 // VerifySegment checks one sealed segment now, at a limited rate (0 = no limit), and returns its status, which includes
 // any damage. If the segment is not sealed yet, only its status is returned. Concurrent calls wait for each other.
-func (l *Log) VerifySegment(ctx context.Context, name string, bytesPerSecond int64) (SegmentStatus, error) {
-	s := l.set.named(name)
+func (sc *Scrubber) VerifySegment(ctx context.Context, name string, bytesPerSecond int64) (SegmentStatus, error) {
+	s := sc.log.set.named(name)
 	if s == nil {
 		return SegmentStatus{}, fmt.Errorf("segment %s: %w", name, ErrNoSegment)
 	}
 	if s.summary.Load() == nil {
-		return l.statusOf(s), nil
+		return sc.log.statusOf(s), nil
 	}
 
 	select {
-	case l.verifying <- struct{}{}:
-		defer func() { <-l.verifying }()
+	case sc.verifying <- struct{}{}:
+		defer func() { <-sc.verifying }()
 	case <-ctx.Done():
 		return SegmentStatus{}, context.Cause(ctx)
 	}
@@ -372,11 +371,11 @@ func (l *Log) VerifySegment(ctx context.Context, name string, bytesPerSecond int
 	}
 
 	// Damage is no error of this call: it is part of the status.
-	if err := l.check(ctx, s, limit); err != nil && !errors.Is(err, ErrCorrupt) {
+	if err := sc.check(ctx, s, limit); err != nil && !errors.Is(err, ErrCorrupt) {
 		return SegmentStatus{}, fmt.Errorf("segment %s: %w", name, err)
 	}
-	if !l.set.has(s) {
+	if !sc.log.set.has(s) {
 		return SegmentStatus{}, fmt.Errorf("segment %s: %w", name, ErrNoSegment)
 	}
-	return l.statusOf(s), nil
+	return sc.log.statusOf(s), nil
 }

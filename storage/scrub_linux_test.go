@@ -23,7 +23,7 @@ func TestScrubReadsAnOpenSegmentFromDisk(t *testing.T) {
 	}
 
 	read := diskreads.During(t, func() {
-		_, err := l.VerifySegment(t.Context(), first, 0)
+		_, err := l.Scrubber.VerifySegment(t.Context(), first, 0)
 		check(t, err)
 	})
 

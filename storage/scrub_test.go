@@ -86,14 +86,14 @@ func TestScrubSchedule(t *testing.T) {
 		l, stop := running(t, o)
 		time.Sleep(20 * time.Hour)
 		synctest.Wait()
-		if st := l.ScrubStatus(); st.Due != 0 || st.Sealed != 2 || time.Since(st.Oldest) != 20*time.Hour {
+		if st := l.Scrubber.Status(); st.Due != 0 || st.Sealed != 2 || time.Since(st.Oldest) != 20*time.Hour {
 			t.Errorf("after 20 hours: %+v", st)
 		}
 		time.Sleep(5 * time.Hour)
 		synctest.Wait()
-		if st := l.ScrubStatus(); st.Due != 0 || time.Since(st.Oldest) > time.Hour+time.Minute ||
-			l.CheckSegments() != nil {
-			t.Errorf("after 25 hours: %+v, %v", st, l.CheckSegments())
+		if st := l.Scrubber.Status(); st.Due != 0 || time.Since(st.Oldest) > time.Hour+time.Minute ||
+			l.Scrubber.CheckSegments() != nil {
+			t.Errorf("after 25 hours: %+v, %v", st, l.Scrubber.CheckSegments())
 		}
 		stop()
 
@@ -101,19 +101,19 @@ func TestScrubSchedule(t *testing.T) {
 			l, stop = running(t, o)
 			time.Sleep(7 * time.Hour)
 			synctest.Wait()
-			if st := l.ScrubStatus(); time.Since(st.Oldest) > 23*time.Hour {
+			if st := l.Scrubber.Status(); time.Since(st.Oldest) > 23*time.Hour {
 				t.Errorf("between restarts: %+v", st)
 			}
 			stop()
 		}
 		flipIn(t, dir, first, "000001.vlog", 60_000, 1)
 		l, stop = running(t, o)
-		if said.Len() > 0 || l.CheckSegments() != nil {
+		if said.Len() > 0 || l.Scrubber.CheckSegments() != nil {
 			t.Errorf("before anything was read: %s", said.String())
 		}
 		time.Sleep(3 * time.Hour)
 		synctest.Wait()
-		if err := l.CheckSegments(); err == nil || !strings.Contains(err.Error(), first) ||
+		if err := l.Scrubber.CheckSegments(); err == nil || !strings.Contains(err.Error(), first) ||
 			!strings.Contains(err.Error(), "restore the data folder from a backup") {
 			t.Errorf("damage: %v", err)
 		}
@@ -123,15 +123,16 @@ func TestScrubSchedule(t *testing.T) {
 		stop()
 
 		l, stop = running(t, o)
-		if st := l.Status(); l.CheckSegments() == nil || st[0].Error == "" || st[1].Error != "" {
+		if st := l.Status(); l.Scrubber.CheckSegments() == nil || st[0].Error == "" || st[1].Error != "" {
 			t.Errorf("forgotten over a restart: %+v", st)
 		}
 		flipIn(t, dir, first, "000001.vlog", 60_000, 1) // undo the damage
-		l.Scrub()
+		l.Scrubber.Request()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if st := l.ScrubStatus(); l.CheckSegments() != nil || st.Due != 0 || st.Damaged != 0 || st.Segment != "" {
-			t.Errorf("after a pass: %v, %+v", l.CheckSegments(), st)
+		if st := l.Scrubber.Status(); l.Scrubber.CheckSegments() != nil || st.Due != 0 || st.Damaged != 0 ||
+			st.Segment != "" {
+			t.Errorf("after a pass: %v, %+v", l.Scrubber.CheckSegments(), st)
 		}
 		stop()
 	})
@@ -159,7 +160,7 @@ func TestPassingReadError(t *testing.T) {
 
 			time.Sleep(c.lasts)
 			synctest.Wait()
-			if l.CheckSegments() == nil {
+			if l.Scrubber.CheckSegments() == nil {
 				t.Fatalf("damage is forgotten within %v", c.lasts)
 			}
 			if c.restart {
@@ -170,8 +171,8 @@ func TestPassingReadError(t *testing.T) {
 			flip()
 			time.Sleep(c.within)
 			synctest.Wait()
-			if _, err := readAll(l, 3, 0); err != nil || l.CheckSegments() != nil {
-				t.Fatalf("%v after an error of %v: read: %v; check: %v", c.within, c.lasts, err, l.CheckSegments())
+			if _, err := readAll(l, 3, 0); err != nil || l.Scrubber.CheckSegments() != nil {
+				t.Fatalf("%v after an error of %v: read: %v; check: %v", c.within, c.lasts, err, l.Scrubber.CheckSegments())
 			}
 		}
 	})
@@ -186,12 +187,12 @@ func TestScrubAtOnce(t *testing.T) {
 		defer stop()
 
 		for _, damaged := range []bool{false, true} {
-			l.Scrub()
-			for synctest.Wait(); l.ScrubStatus().Due > 0; synctest.Wait() {
+			l.Scrubber.Request()
+			for synctest.Wait(); l.Scrubber.Status().Due > 0; synctest.Wait() {
 				time.Sleep(time.Microsecond)
 			}
-			if got := l.CheckSegments() != nil; got != damaged {
-				t.Errorf("damaged %v: %v", damaged, l.CheckSegments())
+			if got := l.Scrubber.CheckSegments() != nil; got != damaged {
+				t.Errorf("damaged %v: %v", damaged, l.Scrubber.CheckSegments())
 			}
 			flipIn(t, dir, first, "000001.vlog", 60_000, 1)
 		}
@@ -205,7 +206,7 @@ func TestScrubRate(t *testing.T) {
 		sealedDir(t, dir) // 1.3 MB each
 		l, stop := running(t, storage.Options{Dir: dir, TailBytes: 1,
 			ScrubBytesPerSecond: storage.ScrubBytesPerSecondMin})
-		l.Scrub()
+		l.Scrubber.Request()
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		var bytes int64
@@ -219,7 +220,7 @@ func TestScrubRate(t *testing.T) {
 		}
 
 		began := time.Now()
-		for l.ScrubStatus().Due > 0 {
+		for l.Scrubber.Status().Due > 0 {
 			time.Sleep(10 * time.Millisecond)
 			synctest.Wait()
 		}
@@ -229,10 +230,10 @@ func TestScrubRate(t *testing.T) {
 			t.Errorf("%d bytes took %v, want about %v", bytes, took, least)
 		}
 
-		l.Scrub()
+		l.Scrubber.Request()
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
-		if st := l.ScrubStatus(); st.Segment == "" || st.Due == 0 || st.DueBytes == 0 {
+		if st := l.Scrubber.Status(); st.Segment == "" || st.Due == 0 || st.DueBytes == 0 {
 			t.Errorf("in a pass: %+v", st)
 		}
 		stop() // in the middle of it: or the bubble would not end
@@ -247,7 +248,7 @@ func TestScrubOfALargeSegment(t *testing.T) {
 		rotate(t, l, 1, 1)
 		flush(t, l)
 
-		status, err := l.VerifySegment(t.Context(), first, storage.ScrubBytesPerSecondMin)
+		status, err := l.Scrubber.VerifySegment(t.Context(), first, storage.ScrubBytesPerSecondMin)
 		if err != nil || status.Error != "" {
 			t.Errorf("the check has failed: %v, with the damage %q", err, status.Error)
 		}
@@ -267,17 +268,17 @@ func TestScrubAskedInACheck(t *testing.T) {
 
 			l, stop := running(t, storage.Options{Dir: dir, TailBytes: 1,
 				ScrubBytesPerSecond: storage.ScrubBytesPerSecondMin})
-			l.Scrub()
+			l.Scrubber.Request()
 			time.Sleep(time.Millisecond)
 			synctest.Wait()
-			reading := l.ScrubStatus().Segment
-			l.Scrub()
-			for l.ScrubStatus().Segment == reading {
+			reading := l.Scrubber.Status().Segment
+			l.Scrubber.Request()
+			for l.Scrubber.Status().Segment == reading {
 				time.Sleep(10 * time.Millisecond)
 				synctest.Wait()
 			}
 
-			if st := l.ScrubStatus(); reading == "" || st.Due != 2 {
+			if st := l.Scrubber.Status(); reading == "" || st.Due != 2 {
 				t.Errorf("damaged %v: after %q: %+v", damaged, reading, st)
 			}
 			stop()
@@ -316,7 +317,7 @@ func TestD05FlipUnderReaders(t *testing.T) {
 	}
 
 	flipIn(t, dir, first, filepath.Base(table[0]), 100, 1)
-	st, err := l.VerifySegment(t.Context(), first, 0)
+	st, err := l.Scrubber.VerifySegment(t.Context(), first, 0)
 	if err != nil || !strings.Contains(st.Error, "CRC-32C of "+filepath.Base(table[0])) {
 		t.Errorf("verify: %+v, %v", st, err)
 	}
@@ -390,23 +391,23 @@ func TestVerifySegment(t *testing.T) {
 	sealedDir(t, dir)
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	before := time.Now()
-	st, err := l.VerifySegment(t.Context(), first, 0)
+	st, err := l.Scrubber.VerifySegment(t.Context(), first, 0)
 	if err != nil || st.Error != "" || st.State != storage.StateSealed ||
 		st.Checked.Before(before.Truncate(time.Millisecond)) {
 		t.Errorf("%+v, %v", st, err)
 	}
-	if st, err := l.VerifySegment(t.Context(), "0000000003-0000000003", 0); err != nil ||
+	if st, err := l.Scrubber.VerifySegment(t.Context(), "0000000003-0000000003", 0); err != nil ||
 		st.State != storage.StateActive || !st.Checked.IsZero() {
 		t.Errorf("active: %+v, %v", st, err)
 	}
 
-	if _, err := l.VerifySegment(t.Context(), "0000000009-0000000009", 0); !errors.Is(err, storage.ErrNoSegment) {
+	if _, err := l.Scrubber.VerifySegment(t.Context(), "0000000009-0000000009", 0); !errors.Is(err, storage.ErrNoSegment) {
 		t.Errorf("no such segment: %v", err)
 	}
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := l.VerifySegment(ctx, first, 1); !errors.Is(err, context.Canceled) {
+	if _, err := l.Scrubber.VerifySegment(ctx, first, 1); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
 }
@@ -418,8 +419,8 @@ func TestDamagedStays(t *testing.T) {
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	segmentsOf(t, l, 5, 10, 1000, 1)
 	flipIn(t, dir, second, "000001.vlog", 5000, 1)
-	if _, err := l.VerifySegment(t.Context(), second, 0); err != nil || l.CheckSegments() == nil {
-		t.Fatalf("%v, %v", err, l.CheckSegments())
+	if _, err := l.Scrubber.VerifySegment(t.Context(), second, 0); err != nil || l.Scrubber.CheckSegments() == nil {
+		t.Fatalf("%v, %v", err, l.Scrubber.CheckSegments())
 	}
 
 	perSegment := slices.Collect(l.Status()[0].Extents.All())[0].Next
@@ -435,7 +436,7 @@ func TestDamagedStays(t *testing.T) {
 	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
 		t.Fatal(err)
 	}
-	if st := l.Status(); st[0].Name == second || l.CheckSegments() != nil {
+	if st := l.Status(); st[0].Name == second || l.Scrubber.CheckSegments() != nil {
 		t.Errorf("nothing in it can be read, and it is still there: %+v", st[0])
 	}
 }
@@ -445,7 +446,7 @@ func TestFindingsFile(t *testing.T) {
 	dir := t.TempDir()
 	want := sealedDir(t, dir)
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
-	if _, err := l.VerifySegment(t.Context(), first, 0); err != nil {
+	if _, err := l.Scrubber.VerifySegment(t.Context(), first, 0); err != nil {
 		t.Fatal(err)
 	}
 
@@ -479,7 +480,7 @@ func TestFindingsFile(t *testing.T) {
 	l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 	place(t, l)
 	if got, err := readAll(l, topic.PartitionID(1), 0); err != nil || !bytes.Equal(got, want[1]) ||
-		l.CheckSegments() != nil {
-		t.Errorf("%v, %v", err, l.CheckSegments())
+		l.Scrubber.CheckSegments() != nil {
+		t.Errorf("%v, %v", err, l.Scrubber.CheckSegments())
 	}
 }

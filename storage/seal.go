@@ -99,8 +99,8 @@ func (l *Log) seal(s sealing, retry retryFunc) error {
 	l.extents.keep(summary)
 	b.seg.becomeSealed(summary)
 	l.opens.add(b.seg)
-	l.checkedNow(b.seg) // the read-back was a complete check
-	l.scrub.wake()
+	l.Scrubber.checkedNow(b.seg) // the read-back was a complete check
+	l.Scrubber.wake()
 
 	took := time.Since(start)
 	l.metrics.sealed(summary, took)

@@ -35,7 +35,7 @@ type segment struct {
 	mergeFailed atomic.Bool                // a merge of it has failed; not merged until the next start
 	expiresMs   atomic.Int64               // Contents.ExpiresMs, until it is sealed
 	damaged     atomic.Bool                // a read found a bad block, so Badger would hang in Close
-	finding     finding                    // Guarded by scrub.mu.
+	finding     finding                    // Guarded by Scrubber.mu.
 
 	mu      sync.Mutex
 	free    *sync.Cond                    // signals that users is 0 or blocked is false

@@ -28,7 +28,7 @@ func TestMergeWaitsForDescriptors(t *testing.T) {
 		}
 	}
 
-	check(t, l.CheckSegments())
+	check(t, l.Scrubber.CheckSegments())
 	if l.Status()[0].Last != 3 {
 		t.Errorf("segments %v, want the first three merged", names(l))
 	}

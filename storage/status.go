@@ -104,7 +104,7 @@ func (l *Log) statusOf(s *segment) SegmentStatus {
 		st.State = StateActive
 	}
 	if st.State == StateSealed {
-		f := l.scrub.finding(s)
+		f := l.Scrubber.finding(s)
 		st.Checked = f.checked
 		st.Error = f.damage
 		st.Repairing = f.repairing
@@ -163,7 +163,7 @@ func (l *Log) Segment(name string) (SegmentStatus, error) {
 
 // Status returns all segments, oldest first, including unreadable ones whose records are missing.
 func (l *Log) Status() []SegmentStatus {
-	out := l.unreadable()
+	out := l.Repairer.unreadable()
 	for _, s := range l.set.segments() {
 		out = append(out, l.statusOf(s))
 	}

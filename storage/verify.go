@@ -183,7 +183,8 @@ func (v *verifier) end() error {
 // Verify checks the log's folder of a stopped node, and calls report for each segment. It changes nothing. An error
 // means that the folder itself could not be read, or that the process lacks a key, file descriptors or memory.
 func Verify(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus)) error {
-	return inspect(ctx, dir, keys, report, func(l *Log, s *segment) error { return l.verifyOnce(ctx, s, nil, nil) })
+	check := func(l *Log, s *segment) error { return l.Scrubber.verifyOnce(ctx, s, nil, nil) }
+	return inspect(ctx, dir, keys, report, check)
 }
 
 // List is like Verify, but reads only the file SEALED of each segment, and none of its records.
@@ -232,9 +233,9 @@ func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(Se
 // verifyOnce verifies a sealed segment and its file SEALED. It drops the files from the page cache before, so that it
 // reads the disk, and after that, so that the cache keeps what readers need. If a read is running at that moment, the
 // pages that readers have mapped stay in the cache.
-func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
+func (sc *Scrubber) verifyOnce(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
 	summary := s.summary.Load()
-	if err := l.checkSummary(s.dir, summary); err != nil {
+	if err := sc.log.checkSummary(s.dir, summary); err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
 	}
 
@@ -242,7 +243,7 @@ func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *back
 	s.closeIdle()
 	forget(s.dir, summary)
 	defer forget(s.dir, summary)
-	return l.verifyFolder(ctx, s.dir, summary, pace, task)
+	return sc.log.verifyFolder(ctx, s.dir, summary, pace, task)
 }
 
 // verifyFolder compares the database in a folder with a summary.

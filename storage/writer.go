@@ -75,7 +75,7 @@ func (l *Log) loops(ctx context.Context) error {
 	wg.Go(func() { defer stop(); errs[2] = l.compactLoop(ctx) })
 	wg.Go(func() { l.next.loop(ctx) })
 	wg.Go(func() { l.spaceLoop(ctx) })
-	wg.Go(func() { l.scrubLoop(ctx) })
+	wg.Go(func() { l.Scrubber.run(ctx) })
 	wg.Go(func() { l.readAheadLoop(ctx) })
 	errs[1] = l.writeLoop(ctx)
 	stop()

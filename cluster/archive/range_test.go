@@ -59,7 +59,7 @@ func sealedLog(t *testing.T, thin topic.PartitionID) *storage.Log {
 func TestOnePartitionOfASegmentCanBeReadByRange(t *testing.T) {
 	const thin topic.PartitionID = 2
 	s, log := newSite(t), sealedLog(t, thin)
-	pin := log.Pin()
+	pin := log.Exporter.Pin()
 	defer pin.Release()
 	ids, _ := pin.Segments()
 	export := must(pin.ExportSegment(ids[0], snapshot.Head{Cluster: "A", Node: "n1"}))

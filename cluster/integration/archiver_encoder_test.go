@@ -36,9 +36,9 @@ func TestReplicasMayHaveDifferentEncoders(t *testing.T) {
 		compactCompressedBatch(s)
 
 		sizes := map[uint64]bool{}
-		first, _ := s.Nodes["n1"].Log.Listing()
+		first, _ := s.Nodes["n1"].Log.Exporter.Listing()
 		for id, n := range s.Nodes {
-			listing, _ := n.Log.Listing()
+			listing, _ := n.Log.Exporter.Listing()
 			last := listing.Segments[len(listing.Segments)-1]
 			if last.Generation == 0 || last.ID != first.Segments[len(first.Segments)-1].ID {
 				t.Fatalf("the last segment of %s is not the compacted one: %+v", id, listing.Segments)
@@ -79,7 +79,7 @@ func verifyMixedBase(s *archivetest.Site, one, another *brokertest.Node) {
 	ctx, catalog := s.T.Context(), s.Catalog()
 	w := archive.Writer{Cluster: catalog.Cluster, Node: one.ID, Recipients: s.Recipients, Signer: one.Identity.Signer()}
 	head := snapshot.Head{Cluster: catalog.Cluster, Node: one.ID}
-	segments, rest := one.Log.Pin(), another.Log.Pin()
+	segments, rest := one.Log.Exporter.Pin(), another.Log.Exporter.Pin()
 	defer segments.Release()
 	defer rest.Release()
 	var base archive.Base

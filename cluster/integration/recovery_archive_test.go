@@ -129,7 +129,7 @@ func (h *archivedHistory) put(t *testing.T, s *archive.Envelope) {
 }
 
 func (h *archivedHistory) putBase(t *testing.T) {
-	pin := h.node.Log.Pin()
+	pin := h.node.Log.Exporter.Pin()
 	defer pin.Release()
 
 	view, head := h.node.Replica.View(), snapshot.Head{Cluster: h.writer.Cluster, Node: h.writer.Node}

@@ -18,7 +18,7 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 	log, replica := c.Node.Store.Local, c.Node.Replica.Status()
 	space := log.Space()
 	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
-		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard,
+		Scrub: scrubInfo(log.Scrubber.Status()), Free: space.Free, Total: space.Total, Guard: space.Guard,
 		Keys: c.Node.Replica.Keys()}}
 	limit := pageOf(m.Max, pageEntriesMax)
 	bytes := 0
@@ -79,7 +79,7 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 			storage.ScrubBytesPerSecondMin)
 	}
 
-	st, err := c.Node.Store.Local.VerifySegment(c.Context(), m.Segment, perSecond)
+	st, err := c.Node.Store.Local.Scrubber.VerifySegment(c.Context(), m.Segment, perSecond)
 	if err != nil {
 		return nil, storageError(c, err)
 	}
@@ -89,10 +89,10 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 // Scrub returns the progress of the scrub, and can start a new pass.
 func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *apierror.Error) {
 	if m.Start {
-		c.Node.Store.Local.Scrub()
+		c.Node.Store.Local.Scrubber.Request()
 		c.Node.Logger.Info("scrub of all sealed segments requested", "by", c.Peer.Principal)
 	}
-	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.Local.ScrubStatus())}, nil
+	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.Local.Scrubber.Status())}, nil
 }
 
 // Erase begins to take deleted records off the disks of all nodes.

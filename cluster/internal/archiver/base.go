@@ -161,7 +161,7 @@ func (u *baseUpload) seal(ctx context.Context, index uint64) error {
 
 // withPin calls use with the sealed segments. It stops use if the pin keeps publishers or erasure waiting.
 func (u *baseUpload) withPin(ctx context.Context, use func(context.Context, *storage.Pin, []plan.ID) error) error {
-	pin := u.Log.Pin()
+	pin := u.Log.Exporter.Pin()
 	defer pin.Release()
 
 	ids, ok := pin.Segments()

@@ -93,7 +93,7 @@ func (t *LogTrimmer) deleteBefore(keep uint64) {
 	}
 
 	keep = min(keep, plan.KeepLog(h.From, h.Point.Index, 0))
-	if from, ok := t.Log.RepairLogStart(); ok {
+	if from, ok := t.Log.Scrubber.RepairLogStart(); ok {
 		keep = min(keep, max(from, 2)-1) // a damaged segment is filled again from here
 	}
 

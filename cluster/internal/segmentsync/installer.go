@@ -131,7 +131,7 @@ func (in *Installer) offer(listing *storage.Listing) error {
 	// If the newest segment already ends at that entry, the leader repeats a finished install, and nothing is missing.
 	var missing []storage.ListedSegment
 	if h, _ := in.options.Log.Head(); h.Point.Index != listing.Point.Index {
-		missing = in.options.Log.MissingSegments(listing)
+		missing = in.options.Log.Importer.MissingSegments(listing)
 	}
 
 	in.mu.Lock()
@@ -188,7 +188,7 @@ func (in *Installer) DeleteUnused() bool {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return !in.fetching && in.options.Log.DeleteReceived(&storage.Listing{}) == nil
+	return !in.fetching && in.options.Log.Importer.DeleteReceived(&storage.Listing{}) == nil
 }
 
 // isReady says whether id names the list that is about to be installed.
@@ -244,11 +244,11 @@ const (
 // missing. To make room, it trims the raft log, and may delete local segments that the install would replace.
 func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
 	// Segments that were received for an earlier list, and are not in this one, only take space.
-	if err := in.options.Log.DeleteReceived(listing); err != nil {
+	if err := in.options.Log.Importer.DeleteReceived(listing); err != nil {
 		return false, err
 	}
 
-	missing := in.options.Log.MissingSegments(listing)
+	missing := in.options.Log.Importer.MissingSegments(listing)
 	in.mu.Lock()
 	in.missing = missing
 	in.mu.Unlock()
@@ -259,7 +259,7 @@ func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
 
 	// No other node needs old entries from a node that is this far behind, so they can make room.
 	in.options.TrimLog()
-	if err := in.options.Log.MakeRoom(listing); err != nil {
+	if err := in.options.Log.Importer.MakeRoom(listing); err != nil {
 		return false, fmt.Errorf("the disk cannot hold the segments of the cluster; enlarge it, or shorten retention: %w",
 			err)
 	}
@@ -301,7 +301,7 @@ func (in *Installer) fetch(want storage.ListedSegment, listing *storage.Listing)
 			began := time.Now()
 			err := in.options.connect(in.ctx, from, func(c *client) error {
 				in.far.Store(time.Since(began) >= farDial)
-				return c.fetch(in.ctx, in.options.Log.Receive(want), want, restart)
+				return c.fetch(in.ctx, in.options.Log.Importer.Receive(want), want, restart)
 			})
 			if err == nil {
 				return nil

@@ -60,7 +60,7 @@ func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 	}
 
 	// Take the new pin before releasing the old one, so that no segment is unprotected in between.
-	pin := p.log.Pin()
+	pin := p.log.Exporter.Pin()
 	listing, ok := pin.Listing()
 	if !ok || listing.Point.Index != newest.Index {
 		pin.Release()
@@ -93,7 +93,7 @@ func (p *Pin) use(node string) {
 }
 
 func (p *Pin) beginLocked() {
-	p.storage = p.log.Pin()
+	p.storage = p.log.Exporter.Pin()
 	p.timer = time.AfterFunc(pinIdle, p.Release)
 }
 

@@ -50,7 +50,7 @@ func (r *Repairer) Run(ctx context.Context) {
 	for {
 		select {
 		case <-timer.C:
-		case <-r.log.RepairSignal(): // new damage: try at once, and report it anew
+		case <-r.log.Repairer.Signal(): // new damage: try at once, and report it anew
 			r.reported = false
 			backoff.Reset()
 		case <-ctx.Done():
@@ -83,13 +83,13 @@ type source struct {
 
 // needed says whether something is damaged or missing. If not, it deletes what was fetched for repairs.
 func (r *Repairer) needed() bool {
-	if r.log.NeedsRepair() {
-		r.log.FindMissingRanges()
-		if r.log.NeedsRepair() { // missing records may have been trimmed
+	if r.log.Repairer.NeedsRepair() {
+		r.log.Repairer.FindMissingRanges()
+		if r.log.Repairer.NeedsRepair() { // missing records may have been trimmed
 			return true
 		}
 	}
-	if err := r.log.DeleteUnusedRepairs(); err != nil {
+	if err := r.log.Repairer.DeleteUnusedRepairs(); err != nil {
 		r.options.Logger.Warn("cannot delete the files fetched for a repair", "error", err)
 	}
 	return false
@@ -123,7 +123,7 @@ func (r *Repairer) round(ctx context.Context) {
 	// Only if all members have answered is it certain that none of them has a segment. Merges whose output no node has are
 	// then planned anew.
 	if len(errs) == 0 {
-		r.log.NoteUnavailable(listings)
+		r.log.Repairer.NoteUnavailable(listings)
 	}
 
 	// Ask all members for the output of a merge first. Only then fall back on its inputs, which must be merged again.
@@ -135,10 +135,10 @@ func (r *Repairer) round(ctx context.Context) {
 		}
 	}
 
-	if r.needed() && r.log.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
+	if r.needed() && r.log.Scrubber.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
 		r.reported = true
 		r.options.Logger.Error("no node can repair the damage now; retrying", "every", repairPauseMax,
-			"damage", r.log.CheckSegments(), "error", errors.Join(errs...))
+			"damage", r.log.Scrubber.CheckSegments(), "error", errors.Join(errs...))
 	}
 }
 
@@ -147,7 +147,7 @@ func (r *Repairer) repairAllFrom(ctx context.Context, s source, inputs bool, dis
 	var errs []error
 	tried := map[string]bool{}
 	for ctx.Err() == nil {
-		list := r.log.Repairs(s.listing, inputs)
+		list := r.log.Repairer.Repairs(s.listing, inputs)
 		i := slices.IndexFunc(list, func(repair *storage.Repair) bool { return !tried[repair.Want()[0].Name()] })
 		if i < 0 {
 			break
@@ -236,7 +236,7 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 // segments in which two other nodes differ from each other. Intact copies are never replaced: a difference means a bug,
 // and a repair would destroy the evidence (docs/decisions/0095).
 func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[string]bool) {
-	own, _ := r.log.Listing()
+	own, _ := r.log.Exporter.Listing()
 	differ := map[string]bool{}
 	segments := map[string]bool{}
 	for _, s := range sources {
@@ -251,7 +251,7 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 			agree := agreeing(own, sources, &d)
 
 			// Read the local copy again. If it turns out to be damaged, it gets repaired.
-			st, err := r.log.VerifySegment(ctx, d.Segment, storage.ScrubBytesPerSecondDefault)
+			st, err := r.log.Scrubber.VerifySegment(ctx, d.Segment, storage.ScrubBytesPerSecondDefault)
 			r.options.Logger.Error("a segment differs from that of another node: one of them is wrong", "segment",
 				d.Segment, "state_differs", d.States, "digest", d.Own.String(), "node", s.ID, "its_digest",
 				d.Other.String(),

@@ -80,7 +80,7 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 		s.Pin.use(node)
 	}
 
-	n, size, err := s.log.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
+	n, size, err := s.log.Exporter.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
 	switch {
 	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: err.Error()}
@@ -102,7 +102,7 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 // listingPart reads a part of the list of sealed segments. If the list changes between two parts, its checksum does not
 // match.
 func listingPart(log *storage.Log, offset uint64, buf []byte) protocol.Message {
-	listing, ok := log.Listing()
+	listing, ok := log.Exporter.Listing()
 	if !ok {
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: "nothing is sealed yet"}
 	}

@@ -61,7 +61,7 @@ func writeAlone(t *testing.T, to string) {
 	g := start(t, dir, 0, nil)
 	save(dir, "skip.json", must(json.Marshal(skipped)))
 	g.write(dir, to, "alone")
-	listing, _ := g.Log.Listing()
+	listing, _ := g.Log.Exporter.Listing()
 	save(to, "listing.bin", listing.Append(nil))
 	save(to, "listing.bin.txt", describeListing(listing))
 }
