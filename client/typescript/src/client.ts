@@ -1,5 +1,6 @@
 import { type ConsumeOptions, type Handler, Worker } from "./consumer.js";
 import { Core, closed } from "./core.js";
+import { decodeRecord, type ReplyFields } from "./decode.js";
 import { checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import { type Consumer, type ConsumerOptions, Fetcher } from "./fetcher.js";
 import { manage } from "./keys.js";
@@ -14,7 +15,7 @@ import type { Stream } from "./stream.js";
 import { type SubscribeOptions, Subscriber, type Subscription } from "./subscription.js";
 import { checkTracer, sendTraced, type Tracing, tracedHandler } from "./tracing.js";
 import { type CallOptions, callOptions, checkOptions, checkTimeout } from "./wait.js";
-import { decoder, Kind, type RecordFields } from "./wire.js";
+import { Kind } from "./wire.js";
 import type { Part, Scheduled } from "./writer.js";
 
 interface Placement extends RecordOptions {
@@ -226,21 +227,12 @@ export class Client implements AsyncDisposable {
   #request({ topic, bytes }: Part, options: CallOptions): Promise<Received> {
     const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000); // the protocol's limit
     return this.#link.run(`request to ${topic}`, true, { ...options, timeout }, async (wait) => {
-      type Reply = [
-        responder: string,
-        spki: unknown,
-        policy: number,
-        failed: boolean,
-        text: string,
-        record: Uint8Array,
-      ];
-
       const fields = [topic, Math.ceil(timeout) || 1, bytes];
-      const [responder, , , failed, text, record] = await this.#link.ask<Reply>(wait, [Kind.request, ...fields], true);
-      if (!failed) return new Received(decoder.decode(record) as RecordFields, responder);
+      const reply = await this.#link.ask<ReplyFields>(wait, [Kind.request, ...fields], true);
+      if (!reply.failed) return new Received(decodeRecord(reply.record), reply.responder);
 
       wait.uncertain = true; // the handler may have done a part of its work
-      throw new WaxwingError("handler_failed", `${responder} answered: ${text}`);
+      throw new WaxwingError("handler_failed", `${reply.responder} answered: ${reply.text}`);
     });
   }
 

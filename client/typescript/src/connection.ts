@@ -1,10 +1,10 @@
 import { isIP } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
 import { type Credentials, checkBroker, checkIssuers } from "./credentials.js";
-import { advised, brokerError, textOf, WaxwingError } from "./errors.js";
+import { decodeFrame, errorOf, type Frame, type Limits, refusalOf, type Welcome } from "./decode.js";
+import { advised, textOf, WaxwingError } from "./errors.js";
 import { nameOf, type Server, type Target } from "./options.js";
-import type { ErrorFields, Event, Limits, Request, Welcome } from "./wire.js";
-import { decoder, EventType, encode, errorOf, errorOfEvent, Kind } from "./wire.js";
+import { EventType, encode, Kind, type Request } from "./wire.js";
 
 /** Silence is counted in ticks, so a blocked or frozen process does not blame the broker. */
 export const tickMs = 250;
@@ -18,7 +18,7 @@ const protocol = "waxwing/1";
 export type Answer<T> = T | WaxwingError;
 
 interface Listener {
-  onFrame(connection: Connection, kind: number, fields: unknown[]): void;
+  onFrame(connection: Connection, frame: Frame): void;
   onEnd(connection: Connection, error: WaxwingError): void;
 }
 
@@ -28,7 +28,7 @@ export class Connection {
   readonly server: string;
   readonly welcome: Promise<Welcome>;
   /** Until WELCOME brings the broker's limits, only a frame of the size of HELLO is allowed. */
-  limits: Limits = [8192, 0, 0, 0, 0];
+  limits: Limits = { frameBytes: 8192, batchBytes: 0, recordBytes: 0, batchRecords: 0, windowBytes: 0 };
   /** The cluster's ID. It is empty until WELCOME has arrived. */
   cluster = "";
   /** From the last MEMBERS, which may come before the link uses the connection. */
@@ -85,17 +85,16 @@ export class Connection {
     this.welcome = new Promise((resolve, reject) => {
       this.#expect(0, (answer: Answer<Welcome>) => {
         if (answer instanceof WaxwingError) return reject(answer);
-        const [, , cluster, , , , , , , limits, accepted] = answer;
-        this.cluster = cluster;
-        this.limits = limits;
-        this.#reportsProgress = accepted?.includes("progress");
+        this.cluster = answer.cluster;
+        this.limits = answer.limits;
+        this.#reportsProgress = answer.features?.includes("progress");
         resolve(answer);
       });
     });
 
     socket.once("secureConnect", () => {
       if (socket.alpnProtocol !== protocol) this.close(advised("tls", "this is not a Waxwing port for clients", {}));
-      else socket.write(frame(1, [Kind.hello, [1], "waxwing-mq/node", features]));
+      else socket.write(encodeFrame(1, [Kind.hello, [1], "waxwing-mq/node", features]));
     });
   }
 
@@ -104,10 +103,11 @@ export class Connection {
   }
 
   /** Sends a request. The callback is called once, and never before this returns. */
-  ask<T>(request: Request, callback: (answer: Answer<T>) => void): void {
-    const bytes = frame(this.#lastId + 1, request);
-    if (this.ended || bytes.length - 4 > this.limits[0]) {
-      const text = this.ended?.message ?? `the request has ${bytes.length} bytes; at most ${this.limits[0]} fit`;
+  ask<T extends Frame>(request: Request, callback: (answer: Answer<T>) => void): void {
+    const bytes = encodeFrame(this.#lastId + 1, request);
+    if (this.ended || bytes.length - 4 > this.limits.frameBytes) {
+      const text =
+        this.ended?.message ?? `the request has ${bytes.length} bytes; at most ${this.limits.frameBytes} fit`;
       const error = new WaxwingError(this.ended ? "connection" : "too_large", text, { outcome: "rejected" });
       queueMicrotask(() => callback(error));
       return;
@@ -119,7 +119,7 @@ export class Connection {
 
   /** Sends a frame whose answer does not matter. */
   tell(request: Request, id = 0): void {
-    if (!this.ended) this.#socket.write(frame(id, request));
+    if (!this.ended) this.#socket.write(encodeFrame(id, request));
   }
 
   #expect(bytes: number, callback: (answer: Answer<never>) => void): void {
@@ -196,13 +196,9 @@ export class Connection {
         if (this.#neededBytes > 4 + frameBytesMax) throw new Error(`it has ${this.#neededBytes} bytes`);
         if (rest.length < this.#neededBytes) break;
 
-        const [kind, id, ...fields] = decoder.decode(rest.subarray(4, this.#neededBytes)) as [
-          number,
-          number,
-          ...unknown[],
-        ];
+        const { id, frame } = decodeFrame(rest.subarray(4, this.#neededBytes));
         rest = rest.subarray(this.#neededBytes);
-        this.#onFrame(kind, id, fields);
+        this.#onFrame(id, frame);
       }
     } catch (cause) {
       this.close(new WaxwingError("malformed", `read a frame of the broker: ${textOf(cause)}`, { cause }));
@@ -212,19 +208,19 @@ export class Connection {
     this.#bufferedBytes = rest.length;
   }
 
-  #onFrame(kind: number, id: number, fields: unknown[]): void {
+  #onFrame(id: number, frame: Frame): void {
+    const { kind } = frame;
     const request = this.#requests.get(id);
     if (kind === Kind.ping) {
-      this.tell([Kind.pong, fields[0]], id);
+      this.tell([Kind.pong, frame.payload], id);
     } else if (kind === Kind.refused) {
-      const [code, text, , transient] = fields as [number, string, string, boolean?];
-      this.close(brokerError(code, text, { transient }));
-    } else if (kind === Kind.event && fields[0] === EventType.closing) {
-      this.close(errorOfEvent(fields as Event));
+      this.close(refusalOf(frame));
+    } else if (kind === Kind.event && frame.type === EventType.closing) {
+      this.close(refusalOf(frame));
     } else if (id === 0) {
-      this.#listener.onFrame(this, kind, fields);
+      this.#listener.onFrame(this, frame);
     } else if (request) {
-      const answer = kind === Kind.error ? errorOf(fields as ErrorFields) : (fields as never);
+      const answer = kind === Kind.error ? errorOf(frame) : (frame as never);
       this.#requests.delete(id);
       this.unansweredBytes -= request.bytes;
       request.callback(answer);
@@ -235,7 +231,7 @@ export class Connection {
   }
 }
 
-function frame(id: number, [kind, ...fields]: Request): Buffer {
+function encodeFrame(id: number, [kind, ...fields]: Request): Buffer {
   const bytes = encode([kind, id, ...fields], 4);
   bytes.writeUInt32BE(bytes.length - 4);
   return bytes;

@@ -1,9 +1,10 @@
+import { decodeRecord, type Other, type RecordFields } from "./decode.js";
 import { advised, WaxwingError } from "./errors.js";
 import { fill, type Keys, keysOf, manage } from "./keys.js";
 import type { Link } from "./link.js";
 import { Received } from "./record.js";
 import { type CallOptions, callOptions, checkOptions } from "./wait.js";
-import { decoder, Kind, type RecordFields } from "./wire.js";
+import { Kind } from "./wire.js";
 
 /** A record that its group does not get any more, because it was rejected or delivered too often. */
 export interface DeadRecord extends Received {
@@ -38,6 +39,7 @@ const shape = {
   gone: false, item: { id: 0, offset: 0, deadLetterId: 0, deadLetterOffset: 0 },
 };
 
+const noContent: RecordFields = { key: null, headers: null, body: null, ttl: null, eventTime: null };
 const ops = { replay: 1, purge: 2 };
 const itemsMax = 1000; // the protocol's limit for one DEAD_SETTLE
 
@@ -60,8 +62,8 @@ export async function* listDead(link: Link, group: string, options: ListDeadOpti
 
 function deadRecordOf(keys: Keys): DeadRecord {
   const { time, ...facts } = fill(shape, keys);
-  const record = keys.record ? decoder.decode(keys.record as Uint8Array) : [null, null, null, null];
-  return Object.assign(new Received(record as RecordFields, facts.publisher), facts, { timestamp: time });
+  const record = keys.record ? decodeRecord(keys.record as Uint8Array) : noContent;
+  return Object.assign(new Received(record, facts.publisher), facts, { timestamp: time });
 }
 
 /** Replays or purges dead records, and returns how many were still dead. */
@@ -85,8 +87,8 @@ export async function settleDead(
     let count = 0;
     for (let i = 0; i < items.length; i += itemsMax) {
       const keys = { group, op: ops[op], items: items.slice(i, i + itemsMax) };
-      const [answer] = await link.ask<[{ count?: number }]>(wait, [Kind.deadSettle, keys]);
-      count += answer.count ?? 0;
+      const answer = await link.ask<Other>(wait, [Kind.deadSettle, keys]);
+      count += fill(0, answer.keys.count);
       wait.uncertain = true; // a later failure does not undo this part
     }
     return count;

@@ -1,4 +1,5 @@
 import { Context } from "./context.js";
+import type { RecordFields, Run } from "./decode.js";
 import { checkDelay, checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import {
@@ -14,7 +15,6 @@ import {
 import { type Details, Op } from "./settlements.js";
 import { stopped } from "./stream.js";
 import { checkOptions, checkTimeout, Wait } from "./wait.js";
-import type { RecordFields, Run } from "./wire.js";
 
 export interface ConsumerOptions {
   /** The most unsettled records that the consumer holds. Default: 4,096; at most 10,000. */

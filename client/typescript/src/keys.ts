@@ -1,5 +1,6 @@
 // Management requests, whose only field is a map with keys in snake case.
 import { isDate } from "node:util/types";
+import type { Other } from "./decode.js";
 import type { Link } from "./link.js";
 import { type CallOptions, callOptions, checkOptions } from "./wait.js";
 import { Kind, linearizable } from "./wire.js";
@@ -25,8 +26,8 @@ export function manage(link: Link, what: string, options: CallOptions, kind: num
     checkOptions(options, callOptions);
 
     const all = read ? { ...keys, after: linearizable } : keys;
-    const [answer] = await link.ask<[Keys]>(wait, [kind, all], sentOnce.includes(kind));
-    return answer;
+    const answer = await link.ask<Other>(wait, [kind, all], sentOnce.includes(kind));
+    return answer.keys;
   });
 }
 

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Answer, Connection, tickMs } from "./connection.js";
 import { outsideOfCalls } from "./context.js";
 import { type Credentials, loadCredentials } from "./credentials.js";
+import type { Event, Fence, Frame, Members } from "./decode.js";
 import { type Code, failure, stackOf, WaxwingError } from "./errors.js";
 import { type ClientOptions, resolveTarget, type Server, type Target } from "./options.js";
 import { Outage } from "./outage.js";
@@ -10,7 +11,7 @@ import { Round } from "./round.js";
 import { Servers } from "./servers.js";
 import type { Stream } from "./stream.js";
 import { backoff, type CallOptions, Condition, checkTimeout, Wait } from "./wait.js";
-import { type Event, EventType, type Fence, Kind, type Request } from "./wire.js";
+import { EventType, Kind, type Request } from "./wire.js";
 
 const reloadTicks = 2000 / tickMs;
 /**
@@ -129,7 +130,7 @@ export class Link {
   }
 
   /** Sends a request until it has a definite answer. With `once`, it stops when an attempt may have had an effect. */
-  async ask<T>(wait: Wait, request: Request, once = false): Promise<T> {
+  async ask<T extends Frame>(wait: Wait, request: Request, once = false): Promise<T> {
     for (let failures = 0; ; failures++) {
       const connection = await this.connected(wait);
 
@@ -160,16 +161,21 @@ export class Link {
     for (const connection of this.#open) connection.close(error);
   }
 
-  /** Handles a frame that is not the answer to a request. `throttled` is repeated about once a second. */
-  onFrame(connection: Connection, kind: number, fields: unknown[]): void {
-    if (kind === Kind.fence) this.#keepFence(fields as Fence);
-    else if (kind === Kind.members) this.#onMembers(connection, fields as [string, string[]]);
-    else if (kind !== Kind.event) this.streams.get(fields[0] as number)?.onFrame(connection, kind, fields);
-    else if (fields[0] === EventType.throttled) this.throttledUntil = performance.now() + 3000;
-    else this.streams.get(fields[1] as number)?.onEvent(connection, fields as Event);
+  /** Handles a frame that is not the answer to a request. */
+  onFrame(connection: Connection, frame: Frame): void {
+    if (frame.kind === Kind.fence) this.#keepFence(frame);
+    else if (frame.kind === Kind.members) this.#onMembers(connection, frame);
+    else if (frame.kind === Kind.event) this.#onEvent(connection, frame);
+    else if ("sub" in frame) this.streams.get(frame.sub)?.onFrame(connection, frame);
   }
 
-  #onMembers(connection: Connection, [cluster, addresses]: [string, string[]]): void {
+  #onEvent(connection: Connection, event: Event): void {
+    // The broker repeats `throttled` about once a second.
+    if (event.type === EventType.throttled) this.throttledUntil = performance.now() + 3000;
+    else this.streams.get(event.sub)?.onEvent(connection, event);
+  }
+
+  #onMembers(connection: Connection, { cluster, addresses }: Members): void {
     if (!this.#target?.discovery || cluster !== connection.cluster || addresses.length === 0) return;
 
     connection.members = addresses;
@@ -307,14 +313,14 @@ export class Link {
     this.#open.add(connection);
     this.#dialing.add(connection);
     try {
-      const [, , , , , identity, , , , , features, , , , replacedBy, fences] = await connection.welcome;
+      const { identity, features, replacedBy, fences } = await connection.welcome;
       if (!this.#servers.allows(server, connection.cluster)) {
         const text = `this learned address now belongs to another cluster, ${connection.cluster}`;
         throw new WaxwingError("wrong_cluster", text);
       }
       if (!features.includes("plain")) throw new WaxwingError("unsupported", "the broker is too old; upgrade it");
 
-      for (const fence of fences ?? []) this.#keepFence(fence);
+      for (const fence of fences) this.#keepFence(fence);
       const successor = replacedBy || (await this.#presentFence(connection));
       if (successor) {
         throw new WaxwingError(
@@ -349,7 +355,7 @@ export class Link {
 
   /** Keeps a FENCE statement, to present it to the replaced cluster. At the limit, the oldest is dropped. */
   #keepFence(fence: Fence): void {
-    this.#fences.set(fence[0], fence);
+    this.#fences.set(fence.old, fence);
     if (this.#fences.size > fencesMax) this.#fences.delete(this.#fences.keys().next().value as string);
   }
 
@@ -358,8 +364,8 @@ export class Link {
     const fence = this.#fences.get(connection.cluster);
     if (!fence) return undefined;
 
-    const answer = await new Promise((resolve) => connection.ask([Kind.fence, ...fence], resolve));
-    if (!(answer instanceof WaxwingError)) return fence[1];
+    const answer = await new Promise((resolve) => connection.ask([Kind.fence, ...fence.statement], resolve));
+    if (!(answer instanceof WaxwingError)) return fence.replacement;
     if (answer.code === "invalid" || answer.code === "conflict") return undefined;
     throw new WaxwingError("no_quorum", `the cluster cannot decide whether it is fenced: ${answer.message}`);
   }

@@ -2,13 +2,14 @@ import { randomBytes } from "node:crypto";
 import { clearInterval, setImmediate, setInterval } from "node:timers";
 import type { Connection } from "./connection.js";
 import type { Context } from "./context.js";
+import type { Event, Frame, RecordFields, Run, Settled } from "./decode.js";
 import { failure, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
 import { Message, recordsOf } from "./record.js";
-import { type Details, Op, refuse, type Settlement, Settlements } from "./settlements.js";
+import { type Details, fieldsOf, Op, refuse, type Settlement, Settlements } from "./settlements.js";
 import { Stream, stopped } from "./stream.js";
-import { type Event, EventType, Kind, linearizable, type RecordFields, type Request, type Run } from "./wire.js";
+import { EventType, Kind, linearizable, type Request } from "./wire.js";
 
 /** A record that a group has leased to this member. */
 export class Delivery extends Message {
@@ -23,9 +24,9 @@ export class Delivery extends Message {
   /** @internal */
   constructor(record: RecordFields, run: Run, index: number) {
     super(record, run, index);
-    this.partitionId = run[3];
-    this.postponed = run[13] ?? 0;
-    this.attempt = run[6] - this.postponed;
+    this.partitionId = run.partitionId;
+    this.postponed = run.postponed;
+    this.attempt = run.attempt - this.postponed;
   }
 
   /** @internal The broker's number of this delivery. */
@@ -169,8 +170,8 @@ export abstract class Member<D extends Delivery> extends Stream {
     if (connection !== this.connection) return;
 
     // The broker is holding up this connection's requests, and extends the leases itself meanwhile.
-    if (event[0] === EventType.extended) this.#confirmedAt = performance.now();
-    if (event[0] !== EventType.recall) return;
+    if (event.type === EventType.extended) this.#confirmedAt = performance.now();
+    if (event.type !== EventType.recall) return;
 
     // A recall takes back all records that have not started. On a slow link it comes right behind the records that the
     // program waits for, so start those first.
@@ -190,10 +191,10 @@ export abstract class Member<D extends Delivery> extends Stream {
     this.connection?.tell([Kind.demand, this.id, demand, false, []]);
   }
 
-  onFrame(connection: Connection, kind: number, fields: unknown[]): void {
-    if (connection !== this.connection || kind !== Kind.leased || this.stopping) return;
+  onFrame(connection: Connection, frame: Frame): void {
+    if (connection !== this.connection || frame.kind !== Kind.leased || this.stopping) return;
 
-    const [, resets, ackWait, runs, canPostpone = false] = fields as [number, number, number, Run[], boolean?];
+    const { resets, ackWait, runs, canPostpone } = frame;
     this.canPostpone = canPostpone;
     this.#resets = resets;
     if (ackWait !== this.#ackWait) {
@@ -291,7 +292,7 @@ export abstract class Member<D extends Delivery> extends Stream {
     while (this.accepted) {
       const items = this.#settlements.next();
       if (!items) return;
-      this.connection?.ask<[number, number[]]>([Kind.settle, this.id, items.map((item) => item.fields)], (answer) => {
+      this.connection?.ask<Settled>([Kind.settle, this.id, items.map(fieldsOf)], (answer) => {
         if (!this.#settlements.inFlight(items)) return; // they were queued again or dropped meanwhile
         if (answer instanceof WaxwingError && (answer.transient || answer.outcome === "unknown")) {
           return this.onRefused(answer);
@@ -299,7 +300,7 @@ export abstract class Member<D extends Delivery> extends Stream {
 
         this.#settlements.answered(items);
         if (answer instanceof WaxwingError) this.#onNotSettled(items, answer);
-        else this.#onSettled(items, answer[1]);
+        else this.#onSettled(items, answer.stale);
         if (this.stopping) this.changed.wake();
         this.#settle();
       });
@@ -318,7 +319,7 @@ export abstract class Member<D extends Delivery> extends Stream {
     const numbers = new Set(stale);
     let number = 0;
     for (const item of items) {
-      const [, , , count] = item.fields;
+      const { count } = item;
       let late = 0;
       for (let i = 0; i < count; i++) {
         const confirm = item.confirms[i];
@@ -336,7 +337,7 @@ export abstract class Member<D extends Delivery> extends Stream {
   }
 
   /** Reports that the broker has refused `late` records of a settlement for which no call waits. */
-  #onLate({ first, fields: [op, , , count] }: Settlement, late: number): void {
+  #onLate({ first, op, count }: Settlement, late: number): void {
     if (op === Op.extend) {
       const work = this.running.get(first);
       if (work) this.lose(work, "lost", "the lease has ended");

@@ -1,13 +1,14 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers";
 import type { Answer, Connection } from "./connection.js";
+import { errorOf, type Published, type PublishedBatch, type ResolvedTopic, type TopicsResolved } from "./decode.js";
 import { failure, type Outcome, WaxwingError } from "./errors.js";
 import type { Link, User } from "./link.js";
 import type { Outbox } from "./outbox.js";
 import { Queue } from "./queue.js";
 import { tooLarge } from "./record.js";
 import { aborted, backoff, type CallOptions, checkTimeout, onAbort, timedOut } from "./wait.js";
-import { errorOf, Kind, linearizable, type Published, type Resolved, type Stored } from "./wire.js";
+import { Kind, linearizable } from "./wire.js";
 
 /** Says where a record is stored. It is durable on a majority of the nodes. */
 export interface Ack {
@@ -216,7 +217,7 @@ export class Producer implements User {
 
   /** Makes the next batches of each busy topic, and sends all batches that are not in flight, in few frames. */
   #send(connection: Connection): void {
-    const [frameBytes, , , , windowBytes] = connection.limits;
+    const { frameBytes, windowBytes } = connection.limits;
     const now = performance.now();
     let frame: Batch[] = [];
     let bytes = 0;
@@ -259,10 +260,12 @@ export class Producer implements User {
   /** Asks the broker for the topic's incarnation and number of partitions. The broker may create the topic. */
   #resolve(topic: Topic, connection: Connection): void {
     topic.resolving = true;
-    connection.ask<Resolved>([Kind.topicResolve, [topic.name], true, linearizable], (answer) => {
+    connection.ask<TopicsResolved>([Kind.topicResolve, [topic.name], true, linearizable], (answer) => {
       topic.resolving = false;
       if (!(answer instanceof WaxwingError)) {
-        [topic.incarnation, topic.partitions] = answer[1][0];
+        const [resolved] = answer.topics as [ResolvedTopic];
+        topic.incarnation = resolved.incarnation;
+        topic.partitions = resolved.partitions;
         topic.knownUntil = performance.now() + topicKnownMs;
         topic.numbers.clear(); // after a long pause, the broker may have forgotten the producer
 
@@ -285,7 +288,7 @@ export class Producer implements User {
   /** Takes records from the topic's queue, and makes one numbered batch for each of their partitions. */
   #makeBatches(topic: Topic, { limits }: Connection): void {
     const lists = new Map<number, Pending[]>();
-    const [, batchBytes, , batchRecords] = limits;
+    const { batchBytes, batchRecords } = limits;
     let room = Math.min(roundBytes, batchBytes);
     let recordsMax = batchRecords;
     let count = 0;
@@ -333,13 +336,14 @@ export class Producer implements User {
 
     connection.ask<Published>([Kind.publish, batches[0]?.producer, false, fields], (answer) => {
       // An ERROR applies to all batches. PUBLISHED has a result for each, and its errors name their batch.
-      const results: Answer<Stored>[] = answer instanceof WaxwingError ? batches.map(() => answer) : answer[1];
+      const results: Answer<PublishedBatch>[] =
+        answer instanceof WaxwingError ? batches.map(() => answer) : answer.batches;
       if (!(answer instanceof WaxwingError)) {
-        for (const error of answer[2]) results[error[7] ?? 0] = errorOf(error);
+        for (const error of answer.errors) results[error.part] = errorOf(error);
       }
 
       for (const [i, batch] of batches.entries()) {
-        const result = results[i] as Answer<Stored>;
+        const result = results[i] as Answer<PublishedBatch>;
         batch.inFlight = false;
         if (!batch.topic.batches.has(batch)) continue; // all its records have timed out or were aborted
         if (result instanceof WaxwingError) this.#onFailed(batch, result);
@@ -351,7 +355,7 @@ export class Producer implements User {
     });
   }
 
-  #onStored(batch: Batch, [, first, timestamp, duplicate]: Stored): void {
+  #onStored(batch: Batch, { offset: first, timestamp, duplicate }: PublishedBatch): void {
     const { topic, partition, records } = batch;
     topic.batches.delete(batch);
 

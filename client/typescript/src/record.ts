@@ -1,6 +1,7 @@
 import { isUint8Array } from "node:util/types";
+import { decodeRecords, type Limits, type RecordFields, type Run } from "./decode.js";
 import { checkInteger, WaxwingError } from "./errors.js";
-import { decoder, encode, type Limits, type RecordFields, type Run } from "./wire.js";
+import { encode } from "./wire.js";
 
 /** Text is sent as UTF-8. `null` differs from an empty value: as a body it says that the key was deleted. */
 export type Bytes = string | Uint8Array | null;
@@ -28,17 +29,23 @@ export function bytesOf(name: string, value: Bytes): Uint8Array | null {
 /** Returns a copy, so the caller may change its buffers at once. */
 export function encodeRecord(body: Bytes, options: RecordOptions, key = bytesOf("key", options.key ?? null)): Buffer {
   const { headers, ttl, eventTime } = options;
-  const record: RecordFields = [
+  return encodeFields({
     key,
-    headers ? flatten(headers) : null,
-    bytesOf("body", body),
-    ttl === undefined ? null : checkInteger("ttl", ttl, 1, 9_223_372_036_854),
-  ];
-  if (eventTime !== undefined) record.push(checkInteger("eventTime", eventTime, Number.MIN_SAFE_INTEGER));
-  return encode(record);
+    headers: headers ? flatten(headers) : null,
+    body: bytesOf("body", body),
+    ttl: ttl === undefined ? null : checkInteger("ttl", ttl, 1, 9_223_372_036_854),
+    eventTime: eventTime === undefined ? null : checkInteger("eventTime", eventTime, Number.MIN_SAFE_INTEGER),
+  });
 }
 
-function flatten(headers: NonNullable<RecordOptions["headers"]>): RecordFields[1] {
+/** The reverse of `decodeRecord`. */
+export function encodeFields({ key, headers, body, ttl, eventTime }: RecordFields): Buffer {
+  const fields = [key, headers, body, ttl];
+  if (eventTime !== null) fields.push(eventTime);
+  return encode(fields);
+}
+
+function flatten(headers: NonNullable<RecordOptions["headers"]>): RecordFields["headers"] {
   const flat = [];
   for (const [name, value] of Symbol.iterator in headers ? headers : Object.entries(headers)) {
     flat.push(name, bytesOf(`header ${name}`, value));
@@ -46,7 +53,7 @@ function flatten(headers: NonNullable<RecordOptions["headers"]>): RecordFields[1
   return flat.length > 0 ? flat : null;
 }
 
-export function tooLarge(record: Uint8Array, [, , most]: Limits): WaxwingError | undefined {
+export function tooLarge(record: Uint8Array, { recordBytes: most }: Limits): WaxwingError | undefined {
   if (record.length <= most) return undefined;
   return new WaxwingError("too_large", `the record has ${record.length} bytes; the broker takes at most ${most}`);
 }
@@ -85,15 +92,15 @@ export class Received {
 
   /** @internal */
   constructor(record: RecordFields, publisher: string) {
-    const headers = record[1];
+    const { headers } = record;
     for (let i = 0; headers && i < headers.length; i += 2) {
       this.headers.push([headers[i] as string, bufferOf(headers[i + 1] as Uint8Array | null)]);
     }
 
-    this.key = bufferOf(record[0]);
-    this.body = bufferOf(record[2]);
-    this.ttl = record[3] ?? undefined;
-    this.eventTime = record[4] ?? undefined;
+    this.key = bufferOf(record.key);
+    this.body = bufferOf(record.body);
+    this.ttl = record.ttl ?? undefined;
+    this.eventTime = record.eventTime ?? undefined;
     this.publisher = publisher;
   }
 
@@ -148,17 +155,15 @@ export class Message extends Received {
 
   /** @internal */
   constructor(record: RecordFields, run: Run, index: number) {
-    super(record, run[8]);
-    this.topic = run[0];
-    this.partition = run[1];
-    this.#incarnation = run[2];
-    this.offset = run[4] + index;
-    this.timestamp = run[7];
+    super(record, run.publisher);
+    this.topic = run.topic;
+    this.partition = run.partition;
+    this.#incarnation = run.incarnation;
+    this.offset = run.offset + index;
+    this.timestamp = run.timestamp;
 
-    if (run[11][0]) {
-      const [topic, partition, offset, timestamp, publisher, , reason, attempts] = run[11][0];
-      this.origin = { topic, partition, offset, timestamp, publisher, reason, attempts };
-    }
+    // The records of a run share its origin, and the program may change the one that it gets.
+    if (run.origin) this.origin = { ...run.origin };
   }
 
   /** The position after this record. */
@@ -168,9 +173,9 @@ export class Message extends Received {
 }
 
 export function recordsOf(run: Run): RecordFields[] {
-  const records = [...decoder.decodeMulti(run[12])] as RecordFields[];
+  const records = decodeRecords(run.records);
 
   // There may be more records than the count, which a subscription with stopAtEnd lowers.
-  if (records.length >= run[5]) return records;
-  throw new WaxwingError("malformed", `a run of ${run[5]} records has ${records.length}`);
+  if (records.length >= run.count) return records;
+  throw new WaxwingError("malformed", `a run of ${run.count} records has ${records.length}`);
 }

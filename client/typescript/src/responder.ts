@@ -1,12 +1,13 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import type { Connection } from "./connection.js";
 import { Context } from "./context.js";
+import { decodeRecord, type Frame } from "./decode.js";
 import { checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { type Bytes, encodeRecord, Received, type RecordOptions, tooLarge } from "./record.js";
 import { checkHandler, Stream, stopped } from "./stream.js";
 import { checkOptions, checkTimeout, timedOut } from "./wait.js";
-import { decoder, Kind, type RecordFields, type Request } from "./wire.js";
+import { Kind, type Request } from "./wire.js";
 
 /** A request. Its `publisher` is the caller. */
 export interface Call extends Received {
@@ -34,12 +35,6 @@ export interface Responder extends AsyncDisposable {
   done(): Promise<void>;
   close(): Promise<void>;
 }
-
-// biome-ignore format: a table
-type CallFields = [
-  sub: number, call: number, topic: string, timeout: number, publisher: string, spki: Uint8Array, policy: number,
-  record: Uint8Array,
-];
 
 export class Answerer extends Stream implements Responder {
   readonly #pattern: string;
@@ -82,15 +77,15 @@ export class Answerer extends Stream implements Responder {
     });
   }
 
-  onFrame(connection: Connection, kind: number, fields: unknown[]): void {
-    if (kind !== Kind.call) return;
+  onFrame(connection: Connection, frame: Frame): void {
+    if (frame.kind !== Kind.call) return;
 
-    const [, id, topic, timeout, publisher, , , record] = fields as CallFields;
+    const { id, topic, timeout, publisher, record } = frame;
     const controller = new AbortController();
     const context = this.#context.copy();
     const abort = (reason: WaxwingError) => context.run(() => controller.abort(reason));
 
-    const received = new Received(decoder.decode(record) as RecordFields, publisher);
+    const received = new Received(decodeRecord(record), publisher);
     const call = Object.assign(received, { topic, signal: controller.signal });
     const timer = setTimeout(() => abort(timedOut(undefined)), timeout).unref();
 

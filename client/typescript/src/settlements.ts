@@ -14,20 +14,26 @@ export interface Details {
 }
 
 export interface Settlement {
+  op: number;
   first: Delivery;
+  partitionId: number;
+  /** It covers `count` consecutive records from this offset. */
+  offset: number;
+  count: number;
+  /** The broker's number of their delivery. */
+  number: number;
+  delay: number | undefined;
+  reason: string;
   /** One for each record if the program waits for the answer, and otherwise none. */
   confirms: Confirm[];
   /** It was sent before and got no answer, so it may have counted already. */
   repeated: boolean;
-  // biome-ignore format: a table
-  fields: [
-    op: number, id: number, offset: number, count: number, attempt: number, hasDelay: boolean, delay: number,
-    reason: string,
-  ];
 }
 
-/** Indexes into the fields of a settlement. */
-const Field = { op: 0, id: 1, offset: 2, count: 3, attempt: 4 } as const;
+/** Returns a settlement as an item of SETTLE. */
+export function fieldsOf({ op, partitionId, offset, count, number, delay, reason }: Settlement): unknown[] {
+  return [op, partitionId, offset, count, number, delay !== undefined, delay ?? 0, reason];
+}
 
 const framesMax = 4;
 const frameItemsMax = 1000;
@@ -44,29 +50,24 @@ export class Settlements {
 
   /** No frame can be sent and an extension is already waiting, so more extensions would only pile up. */
   get congested(): boolean {
-    return this.#sent.size === framesMax && this.#waiting.some((item) => item.fields[Field.op] === Op.extend);
+    return this.#sent.size === framesMax && this.#waiting.some((item) => item.op === Op.extend);
   }
 
   add(op: number, first: Delivery, { reason = "", delay, confirm }: Details = {}): void {
     const { partitionId, offset, number } = first;
-    const previous = this.#waiting.at(-1);
-    const last = previous?.fields;
+    const last = this.#waiting.at(-1);
     if (last && op === Op.ack) {
-      const follows = last[Field.id] === partitionId && last[Field.offset] + last[Field.count] === offset;
-      const sameKind = last[Field.op] === op && last[Field.attempt] === number;
-      if (follows && sameKind && last[Field.count] < frameRecordsMax) {
-        last[Field.count]++;
-        if (confirm) previous.confirms.push(confirm);
+      const follows = last.partitionId === partitionId && last.offset + last.count === offset;
+      const sameKind = last.op === op && last.number === number;
+      if (follows && sameKind && last.count < frameRecordsMax) {
+        last.count++;
+        if (confirm) last.confirms.push(confirm);
         return;
       }
     }
 
-    this.#waiting.push({
-      first,
-      confirms: confirm ? [confirm] : [],
-      repeated: false,
-      fields: [op, partitionId, offset, 1, number, delay !== undefined, delay ?? 0, reason],
-    });
+    const confirms = confirm ? [confirm] : [];
+    this.#waiting.push({ op, first, partitionId, offset, count: 1, number, delay, reason, confirms, repeated: false });
   }
 
   /** Takes the items of the next frame, if one may be sent. */
@@ -74,8 +75,8 @@ export class Settlements {
     if (this.#waiting.length === 0 || this.#sent.size === framesMax) return undefined;
 
     let records = 0;
-    const end = this.#waiting.findIndex(({ fields }, i) => {
-      records += fields[Field.count];
+    const end = this.#waiting.findIndex(({ count }, i) => {
+      records += count;
       return i === frameItemsMax || records > frameRecordsMax;
     });
 
@@ -112,13 +113,13 @@ export class Settlements {
    * the same number, and the release would hit that delivery.
    */
   dropReleases(): void {
-    this.#waiting = this.#waiting.filter((item) => item.fields[Field.op] !== Op.release);
+    this.#waiting = this.#waiting.filter((item) => item.op !== Op.release);
   }
 
   /** Lists the records whose settlement the broker has not confirmed, so the member still holds them. */
   held(): number[][] {
-    return this.#final().flatMap(({ fields: [, id, offset, length, attempt] }) =>
-      Array.from({ length }, (_, i) => [id, offset + i, attempt]),
+    return this.#final().flatMap(({ partitionId, offset, count, number }) =>
+      Array.from({ length: count }, (_, i) => [partitionId, offset + i, number]),
     );
   }
 
@@ -128,7 +129,7 @@ export class Settlements {
   }
 }
 
-function isOutcome({ fields: [op] }: Settlement): boolean {
+function isOutcome({ op }: Settlement): boolean {
   return op !== Op.extend && op !== Op.release;
 }
 

@@ -1,10 +1,11 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import { isGeneratorFunction } from "node:util/types";
 import type { Connection } from "./connection.js";
+import { type Event, type Frame, refusalOf } from "./decode.js";
 import { failure, WaxwingError } from "./errors.js";
 import type { Link, User } from "./link.js";
 import { backoff, type CallOptions, Condition, onAbort } from "./wait.js";
-import { type Event, EventType, errorOfEvent, Kind, type Request } from "./wire.js";
+import { EventType, Kind, type Request } from "./wire.js";
 
 const warnAfter = 30; // refusals in a row: about 10 s, longer than an election
 
@@ -40,8 +41,8 @@ export abstract class Stream implements User {
 
   /** Returns the frame that registers the stream. */
   protected abstract register(connection: Connection): Request;
-  protected onAccepted(_answer: unknown[]): void {}
-  abstract onFrame(connection: Connection, kind: number, fields: unknown[]): void;
+  protected onAccepted(_answer: Frame): void {}
+  abstract onFrame(connection: Connection, frame: Frame): void;
   /** Finishes the work that has begun, and ends. It never rejects. */
   abstract stop(): Promise<void>;
 
@@ -85,7 +86,7 @@ export abstract class Stream implements User {
     const request = this.register(connection);
     if (this.ended) return; // register may have ended the stream
 
-    connection.ask<unknown[]>(request, (answer) => {
+    connection.ask(request, (answer) => {
       if (id !== this.id || this.connection !== connection) return; // it answers an earlier registration
       if (answer instanceof WaxwingError) return this.onRefused(answer);
 
@@ -109,7 +110,7 @@ export abstract class Stream implements User {
   }
 
   onEvent(connection: Connection, event: Event): void {
-    if (connection === this.connection && event[0] === EventType.subClosed) this.onRefused(errorOfEvent(event));
+    if (connection === this.connection && event.type === EventType.subClosed) this.onRefused(refusalOf(event));
   }
 
   /** Registers again after a pause if `again` is set, and otherwise ends the stream. */

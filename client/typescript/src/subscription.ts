@@ -1,11 +1,12 @@
 import type { Connection } from "./connection.js";
+import type { Event, Frame, Position, RecordFields, Run, Subscribed } from "./decode.js";
 import { checkInteger, failure, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
 import { type Cursor, Message, recordsOf } from "./record.js";
 import { Stream, stopped } from "./stream.js";
 import { aborted, type CallOptions, checkOptions, Wait } from "./wait.js";
-import { type Event, EventType, Kind, linearizable, type RecordFields, type Request, type Run } from "./wire.js";
+import { EventType, Kind, linearizable, type Request } from "./wire.js";
 
 /** Where reading begins in each partition. `offset` needs exactly one partition. Times are in milliseconds. */
 export type Start =
@@ -45,9 +46,6 @@ export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
   close(): Promise<void>;
 }
 
-type Position = [topic: string, partition: number, incarnation: number, next: number, end?: number];
-type Records = [sub: number, bytes: number, records: number, runs: Run[], positions: Position[]];
-
 const windowBytes = 4 << 20;
 const windowRecords = 1 << 20; // more than half a window of the smallest records, so only bytes limit
 const cursorsMax = 10_000; // the protocol's limit for one SUBSCRIBE
@@ -86,7 +84,7 @@ export class Subscriber extends Stream implements Subscription {
     this.#start = startOf(options.from ?? "latest");
     checkInteger("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
     for (const { topic, partition, incarnation, offset } of options.cursors ?? []) {
-      this.#advance([[topic, partition, incarnation, checkInteger("the offset of a cursor", offset)]]);
+      this.#advance([{ topic, partition, incarnation, next: checkInteger("the offset of a cursor", offset) }]);
     }
   }
 
@@ -99,12 +97,13 @@ export class Subscriber extends Stream implements Subscription {
     this.#credit = Math.max(windowBytes - this.#buffered, 0);
     this.#spentRecords = 0;
 
-    const cursors = this.#listCursors(limits[0] - otherFieldsBytes);
+    const cursors = this.#listCursors(limits.frameBytes - otherFieldsBytes);
     if (this.#unlisted.size > 0 && this.#cluster === undefined && this.#options.from !== "earliest") {
       this.end(new WaxwingError("invalid", `more than ${cursors.length} cursors need the option from: "earliest"`));
     }
 
-    const fields = [...start, this.#credit, windowRecords, cursors, linearizable];
+    const positions = cursors.map((cursor) => [cursor.topic, cursor.partition, cursor.incarnation, cursor.next]);
+    const fields = [...start, this.#credit, windowRecords, positions, linearizable];
     return [Kind.subscribe, this.id, this.#patterns, ...fields, partition !== undefined, partition ?? 0];
   }
 
@@ -115,7 +114,7 @@ export class Subscriber extends Stream implements Subscription {
       return;
     }
 
-    for (const topic of new Set([...this.#cursors.values()].map(([topic]) => topic))) {
+    for (const topic of new Set([...this.#cursors.values()].map(({ topic }) => topic))) {
       this.#queue.push(new WaxwingError("recreated", `the cluster of topic ${topic} was replaced`));
     }
     this.#cursors.clear();
@@ -128,7 +127,7 @@ export class Subscriber extends Stream implements Subscription {
     let bytes = 0;
     this.#unlisted.clear();
     for (const [key, cursor] of this.#cursors) {
-      bytes += cursorBytes + cursor[0].length;
+      bytes += cursorBytes + cursor.topic.length;
       if (bytes <= room && listed.length < cursorsMax) listed.push(cursor);
       else this.#unlisted.add(key);
     }
@@ -139,49 +138,48 @@ export class Subscriber extends Stream implements Subscription {
   #repeatsBelow(topic: string, partition: number, incarnation: number): number {
     const key = keyOf(topic, partition);
     const cursor = this.#cursors.get(key);
-    return this.#unlisted.has(key) && cursor?.[2] === incarnation ? cursor[3] : 0;
+    return this.#unlisted.has(key) && cursor?.incarnation === incarnation ? cursor.next : 0;
   }
 
-  protected override onAccepted([, assignments]: unknown[]): void {
-    const positions = assignments as Position[];
+  protected override onAccepted({ assignments }: Subscribed): void {
     if (this.#cluster === undefined) {
       // The broker's events about the caller's cursors would come too late for stopAtEnd.
-      const incarnations = new Map(positions.map(([topic, , incarnation]) => [topic, incarnation]));
-      for (const [key, [topic, , incarnation]] of this.#cursors) {
+      const incarnations = new Map(assignments.map(({ topic, incarnation }) => [topic, incarnation]));
+      for (const [key, { topic, incarnation }] of this.#cursors) {
         if (!this.#unlisted.has(key) && incarnation !== incarnations.get(topic)) this.#onDeleted(topic, incarnation);
       }
       if (this.#options.stopAtEnd) {
-        this.#ends = new Map(positions.map(([topic, partition, , , end]) => [keyOf(topic, partition), end ?? 0]));
+        this.#ends = new Map(assignments.map(({ topic, partition, end }) => [keyOf(topic, partition), end]));
       }
     }
     this.#cluster = this.connection?.cluster;
 
     // The broker cannot report what has happened at a cursor that it has not seen.
-    for (const [topic, partition, incarnation, next] of positions) {
+    for (const { topic, partition, incarnation, next } of assignments) {
       const key = keyOf(topic, partition);
       const cursor = this.#cursors.get(key);
       if (!cursor || !this.#unlisted.has(key)) continue;
 
-      if (cursor[2] !== incarnation) this.#onDeleted(topic, cursor[2]);
+      if (cursor.incarnation !== incarnation) this.#onDeleted(topic, cursor.incarnation);
       else this.#onGap(topic, partition, next);
     }
 
     // A cursor that exists stays, so that the event about a gap or a deleted topic survives another reconnect.
-    this.#advance(positions.map((p) => this.#cursors.get(keyOf(p[0], p[1])) ?? p));
+    this.#advance(assignments.map((p) => this.#cursors.get(keyOf(p.topic, p.partition)) ?? p));
     this.#grant();
   }
 
-  onFrame(connection: Connection, kind: number, fields: unknown[]): void {
-    if (connection !== this.connection || kind !== Kind.records) return;
+  onFrame(connection: Connection, frame: Frame): void {
+    if (connection !== this.connection || frame.kind !== Kind.records) return;
 
-    const [, bytes, records, runs, positions] = fields as Records;
+    const { bytes, records, runs, positions } = frame;
     for (const run of runs) {
-      // With stopAtEnd, lower the run's count (field 5) so that, from its offset (field 4), it stops at the end.
-      const end = this.#ends ? (this.#ends.get(keyOf(run[0], run[1])) ?? 0) : Infinity;
-      run[5] = Math.min(run[5], end - run[4]);
+      // With stopAtEnd, lower the run's count so that it stops at the end.
+      const end = this.#ends ? (this.#ends.get(keyOf(run.topic, run.partition)) ?? 0) : Infinity;
+      run.count = Math.min(run.count, end - run.offset);
 
-      const first = Math.max(this.#repeatsBelow(run[0], run[1], run[2]) - run[4], 0);
-      if (first < run[5]) this.#queue.push({ run, first });
+      const first = Math.max(this.#repeatsBelow(run.topic, run.partition, run.incarnation) - run.offset, 0);
+      if (first < run.count) this.#queue.push({ run, first });
     }
 
     this.#queue.push(bytes);
@@ -195,10 +193,10 @@ export class Subscriber extends Stream implements Subscription {
 
   /** Moves the cursors. With stopAtEnd, it ends the subscription once no partition is left to read. */
   #advance(positions: Position[]): void {
-    for (const [topic, partition, incarnation, offset] of positions) {
+    for (const { topic, partition, incarnation, next: offset } of positions) {
       const key = keyOf(topic, partition);
       const next = Math.max(offset, this.#repeatsBelow(topic, partition, incarnation));
-      this.#cursors.set(key, [topic, partition, incarnation, next]);
+      this.#cursors.set(key, { topic, partition, incarnation, next });
       if (next >= (this.#ends?.get(key) ?? Infinity)) this.#ends?.delete(key);
     }
     if (this.#ends?.size === 0) this.end(stopped());
@@ -207,11 +205,11 @@ export class Subscriber extends Stream implements Subscription {
   override onEvent(connection: Connection, event: Event): void {
     if (connection !== this.connection) return;
 
-    const [type, , topic, partition, value, , text] = event;
+    const { type, topic, partition, value, text } = event;
     const cursor = this.#cursors.get(keyOf(topic, partition));
-    if (type === EventType.assigned && cursor?.[2] !== value) {
-      if (cursor) this.#onDeleted(topic, cursor[2]);
-      this.#advance([[topic, partition, value, 0]]);
+    if (type === EventType.assigned && cursor?.incarnation !== value) {
+      if (cursor) this.#onDeleted(topic, cursor.incarnation);
+      this.#advance([{ topic, partition, incarnation: value, next: 0 }]);
     } else if (type === EventType.gap) {
       this.#onGap(topic, partition, value);
     } else if (type === EventType.recreated) {
@@ -230,10 +228,10 @@ export class Subscriber extends Stream implements Subscription {
 
   #onGap(topic: string, partition: number, next: number): void {
     const cursor = this.#cursors.get(keyOf(topic, partition));
-    if (cursor && next <= this.#repeatsBelow(topic, partition, cursor[2])) return;
+    if (cursor && next <= this.#repeatsBelow(topic, partition, cursor.incarnation)) return;
 
     this.#queue.push(new WaxwingError("trimmed", `${topic}/${partition} has a gap before offset ${next}`));
-    if (cursor) this.#advance([[topic, partition, cursor[2], next]]);
+    if (cursor) this.#advance([{ ...cursor, next }]);
   }
 
   #onDeleted(topic: string, incarnation: number): void {
@@ -244,7 +242,7 @@ export class Subscriber extends Stream implements Subscription {
   #forget(topic: string, incarnation?: number): boolean {
     const before = this.#cursors.size;
     for (const [key, cursor] of this.#cursors) {
-      if (cursor[0] !== topic || cursor[2] !== (incarnation ?? cursor[2])) continue;
+      if (cursor.topic !== topic || cursor.incarnation !== (incarnation ?? cursor.incarnation)) continue;
       this.#cursors.delete(key);
       this.#ends?.delete(key);
     }
@@ -263,7 +261,7 @@ export class Subscriber extends Stream implements Subscription {
 
   /** Returns a record that has arrived. Runs are decoded only here, so waiting records take just their bytes. */
   #take(): Message | undefined {
-    while (!this.#run || this.#index === this.#run[5]) {
+    while (!this.#run || this.#index === this.#run.count) {
       const item = this.#queue.shift();
       if (item === undefined) return undefined;
 

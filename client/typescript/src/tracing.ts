@@ -1,9 +1,9 @@
+import { decodeRecord } from "./decode.js";
 import { WaxwingError } from "./errors.js";
 import type { Ack } from "./producer.js";
-import type { Message } from "./record.js";
+import { encodeFields, type Message } from "./record.js";
 import type { Call } from "./responder.js";
 import { checkHandler } from "./stream.js";
-import { decoder, encode, type RecordFields } from "./wire.js";
 import type { Part } from "./writer.js";
 
 /** See "Idempotency keys" in PROTOCOL.md. */
@@ -64,13 +64,13 @@ export function sendTraced<T>(
   if (!tracer) return send();
 
   const spans = records.map((record) => {
-    const [key, headers, ...rest] = decoder.decode(record.bytes) as RecordFields;
-    const span = tracer.startSend(record.topic, headers ?? []);
-    const encodeWith = (flat: FlatHeaders) => encode([key, flat.length > 0 ? flat : null, ...rest]);
+    const fields = decodeRecord(record.bytes);
+    const span = tracer.startSend(record.topic, fields.headers ?? []);
+    const encodeWith = (flat: FlatHeaders) => encodeFields({ ...fields, headers: flat.length > 0 ? flat : null });
     record.bytes = encodeWith(span.headers);
 
     // An older cluster only compares digests, so it would take a repeat in another span for a conflict.
-    record.untraced = () => encodeWith(withoutHeaders(headers ?? [], traceHeaders));
+    record.untraced = () => encodeWith(withoutHeaders(fields.headers ?? [], traceHeaders));
     return span;
   });
 

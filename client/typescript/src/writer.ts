@@ -1,11 +1,19 @@
 import { createHash, randomBytes } from "node:crypto";
+import type {
+  PlainPublished,
+  Published,
+  PublishedBatch,
+  ResolvedTopic,
+  ScheduledFields,
+  TopicsResolved,
+} from "./decode.js";
 import { checkInteger, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
 import type { Outbox } from "./outbox.js";
 import { type Ack, type Outgoing, partitionOf, sharedProducerError, topicKnownMs } from "./producer.js";
 import { hashKey } from "./record.js";
 import { type CallOptions, Condition, type Wait } from "./wait.js";
-import { Kind, linearizable, type Published, type Resolved, type Stored } from "./wire.js";
+import { Kind, linearizable } from "./wire.js";
 
 export interface Scheduled {
   id: number;
@@ -23,8 +31,6 @@ export interface Part extends Outgoing {
   untraced?: () => Buffer;
 }
 
-type Layout = [incarnation: number, partitions: number];
-
 const producersMax = 16;
 const topicsMax = 1024;
 const none = Buffer.alloc(16); // as a key or a digest, it means that there is no idempotency key
@@ -33,7 +39,7 @@ const none = Buffer.alloc(16); // as a key or a digest, it means that there is n
 export class Writer {
   readonly #link: Link;
   readonly #outbox: Outbox;
-  readonly #topics = new Map<string, { layout: Layout; until: number }>();
+  readonly #topics = new Map<string, { layout: ResolvedTopic; until: number }>();
   /** The producer IDs that no request is using, each with its last epoch. */
   readonly #idle: { id: Buffer; epoch: number }[] = [];
   readonly #freed = new Condition();
@@ -51,7 +57,7 @@ export class Writer {
       const keyless = randomBytes(4).readUInt32BE();
       const batches = new Map<string, { incarnation: number; partition: number; parts: [Part, ...Part[]] }>();
       for (const part of parts) {
-        const [incarnation, partitions] = await this.#layout(wait, part.topic);
+        const { incarnation, partitions } = await this.#layout(wait, part.topic);
         const partition = partitionOf(part, partitions, keyless);
         const batch = batches.get(`${partition} ${part.topic}`);
 
@@ -75,17 +81,17 @@ export class Writer {
           const blob = Buffer.concat(parts.map((part) => part.bytes));
           return [topic, partition, incarnation, epoch, 0, 0, ...expect, parts.length, blob];
         });
-        const [, stored] = await this.#link.ask<Published>(wait, [Kind.publish, id, true, fields]);
+        const { batches: stored } = await this.#link.ask<Published>(wait, [Kind.publish, id, true, fields]);
 
         // Without a retry, a duplicate means that a copy of this process has used the same numbers.
-        const duplicate = stored[0]?.[3];
+        const duplicate = stored[0]?.duplicate;
         if (duplicate && !wait.uncertain) throw sharedProducerError();
         return stored;
       });
 
       const acks = new Map<Part, Ack>();
       for (const [i, { partition, parts }] of [...batches.values()].entries()) {
-        const [, first, timestamp] = stored[i] as Stored;
+        const { offset: first, timestamp } = stored[i] as PublishedBatch;
         for (const [n, part] of parts.entries()) {
           acks.set(part, { topic: part.topic, partition, offset: first + n, timestamp, duplicate: false });
         }
@@ -102,13 +108,13 @@ export class Writer {
     return this.#write([part], { ...options, timeout }, async (wait) => {
       const key = keyOf("1", idempotencyKey);
       const digest = digestOf(`${topic} ${part.partition ?? -1}`, part.untraced?.() ?? bytes);
-      const [incarnation, partitions] = await this.#layout(wait, topic);
+      const { incarnation, partitions } = await this.#layout(wait, topic);
       const first = partitionOf(part, partitions, key.readUInt32BE());
 
-      type PlainPublished = [applied: number, duplicate: boolean, time: number, memo: number, offsets: [number]];
       const fields = [topic, incarnation, key, digest, memoOf(partitions, first), [[first, 1, bytes]]];
       const answer = await this.#link.ask<PlainPublished>(wait, [Kind.plainPublish, ...fields]);
-      const [, duplicate, timestamp, memo, [offset]] = answer;
+      const { duplicate, timestamp, memo } = answer;
+      const [offset] = answer.offsets as [number];
 
       // The topic may have grown since the first call. The memo has the number of partitions at that time.
       const partition = partitionOf(part, Math.floor(memo / 2 ** 32) || 1, key.readUInt32BE());
@@ -122,16 +128,16 @@ export class Writer {
       const key = options.idempotencyKey === undefined ? none : keyOf("0", options.idempotencyKey);
       const label = `"${topic}" due ${at} ${delay} in ${part.partition ?? -1}`;
       const digest = key === none ? none : digestOf(label, part.untraced?.() ?? bytes);
-      const [incarnation, partitions] = await this.#layout(wait, topic);
+      const { incarnation, partitions } = await this.#layout(wait, topic);
       const partition = partitionOf(part, partitions, hashKey(key === none ? randomBytes(4) : key));
 
       // With a key, a duplicate is a success. So a copy of this process must not use this epoch for another key.
       return this.#withProducerId(wait, 1 + key.readUInt32BE(), async (producer, epoch) => {
         const fields = [topic, partition, incarnation, at, delay, producer, epoch, 0, key, digest, bytes];
-        const [id, due, repeat] = await this.#link.ask<[number, number, boolean]>(wait, [Kind.schedule, ...fields]);
-        const duplicate = repeat && !wait.uncertain;
+        const answer = await this.#link.ask<ScheduledFields>(wait, [Kind.schedule, ...fields]);
+        const duplicate = answer.duplicate && !wait.uncertain;
         if (duplicate && key === none) throw sharedProducerError();
-        return { id, topic, due, duplicate };
+        return { id: answer.id, topic, due: answer.due, duplicate };
       });
     });
   }
@@ -155,12 +161,13 @@ export class Writer {
     });
   }
 
-  async #layout(wait: Wait, topic: string): Promise<Layout> {
+  async #layout(wait: Wait, topic: string): Promise<ResolvedTopic> {
     const known = this.#topics.get(topic);
     if (known && known.until > performance.now()) return known.layout;
 
     try {
-      const [, [layout]] = await this.#link.ask<Resolved>(wait, [Kind.topicResolve, [topic], true, linearizable]);
+      const answer = await this.#link.ask<TopicsResolved>(wait, [Kind.topicResolve, [topic], true, linearizable]);
+      const [layout] = answer.topics as [ResolvedTopic];
       if (this.#topics.size >= topicsMax) this.#topics.clear();
       this.#topics.set(topic, { layout, until: performance.now() + topicKnownMs });
       return layout;
