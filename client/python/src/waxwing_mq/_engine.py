@@ -12,7 +12,7 @@ import os
 import random
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import Any, Literal, Protocol, TypeVar
 
 from . import _wire as wire
 from ._config import Config, Server
@@ -30,9 +30,6 @@ from ._wire import Fields
 from .errors import ClosedError, ConfigError, Failure, RefusedError, UnavailableError, WaxwingError, unknown
 from .records import Duration
 
-if TYPE_CHECKING:
-    from ._stream import Stream
-
 T = TypeVar("T")
 State = Literal["idle", "connecting", "connected", "reconnecting", "refused", "closed"]
 
@@ -45,6 +42,19 @@ _RETIRE_SECONDS = 300
 def backoff(failures: int, most: float = 1) -> float:
     """Returns the seconds to wait before a retry: from 50 ms, doubled for each failure up to `most`, with jitter."""
     return min(0.05 * 2.0 ** min(failures, 10), most) * random.uniform(0.5, 1)
+
+
+class OpenStream(Protocol):
+    """What the engine needs of a subscription, a group member or a responder. `Stream` implements it."""
+
+    what: str
+
+    def attach(self) -> None: ...
+    def detach(self) -> None: ...
+    def tick(self) -> None: ...
+    def on_push(self, connection: Connection, kind: int, fields: Fields) -> None: ...
+    async def stop(self, grace: float | None) -> None: ...
+    def end(self, error: BaseException | None) -> None: ...
 
 
 class Engine:
@@ -62,7 +72,7 @@ class Engine:
 
         self.connection: Connection | None = None
         self.connections: set[Connection] = set()  # Includes connections that are being opened or retired.
-        self.streams: dict[int, Stream] = {}
+        self.streams: dict[int, OpenStream] = {}
         self.stream_ids = itertools.count(1)
         self.changed = Signal()
         self.problem = "no broker has answered"  # The explanation that a call gives if it times out.

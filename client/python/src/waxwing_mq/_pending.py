@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
+from ._loop import Loop
 from ._native import monotonic
 from ._signal import SLEEP_SECONDS_MAX, Signal
 from ._wire import seconds
 from .errors import unknown
 from .records import Duration
-
-if TYPE_CHECKING:
-    from ._engine import Engine
 
 T = TypeVar("T")
 
@@ -22,6 +20,18 @@ _STALLED_SLEEPS = 4
 
 STALLED = "the client does not run; look for a __del__, a signal handler or a hook that blocks"
 _INTERRUPTED = "a signal handler or __del__ has interrupted the client, so it cannot wait for it (use send there)"
+
+
+class Runner(Protocol):
+    """What a waiting caller needs of the engine. `Engine` implements it."""
+
+    loop: Loop
+    ticks: int
+
+    def deadline(self, timeout: float | None) -> float: ...
+    def waits_for_caller(self) -> bool: ...
+    def soon(self, function: Callable[..., object], *arguments: object) -> None: ...
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]: ...
 
 
 class Watchdog:
@@ -33,7 +43,7 @@ class Watchdog:
 
     __slots__ = ("_deadline", "_engine", "_sleeps", "_ticks")
 
-    def __init__(self, engine: Engine, timeout: Duration | None = None) -> None:
+    def __init__(self, engine: Runner, timeout: Duration | None = None) -> None:
         self._engine = engine
         self._deadline = engine.deadline(None if timeout is None else seconds("timeout", timeout, zero=True))
         self._ticks = engine.ticks
@@ -69,7 +79,7 @@ class Pending(Generic[T]):
     It replaces concurrent.futures.Future, whose locks do not work between a greenlet and a real thread.
     """
 
-    def __init__(self, engine: Engine, work: Coroutine[Any, Any, T], timeout: Duration | None) -> None:
+    def __init__(self, engine: Runner, work: Coroutine[Any, Any, T], timeout: Duration | None) -> None:
         self._engine = engine
         self._timeout = timeout
         self._signal = Signal()

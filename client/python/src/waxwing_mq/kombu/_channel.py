@@ -10,7 +10,7 @@ import time
 import uuid
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn, Protocol
 
 from kombu.exceptions import ChannelError
 from kombu.message import Message
@@ -26,9 +26,6 @@ from ._namespace import Binding, Namespace
 from ._private import PrivateQueue
 from ._settings import unsupported
 from ._shared import Outcome, Prefetch, Received, SharedQueue, received_of
-
-if TYPE_CHECKING:
-    from ._transport import Transport
 
 EXCHANGE_TYPES = frozenset(["direct", "topic", "fanout"])
 
@@ -104,11 +101,24 @@ class Reader:
         self.queue.cancel()
 
 
+class ChannelOwner(Protocol):
+    """What the channels of one connection share. `Transport` implements it."""
+
+    channels: list[Channel]
+    exchanges: dict[str, str]
+    private: dict[str, PrivateQueue]
+
+    @property
+    def namespace(self) -> Namespace: ...
+    def delete_private(self, name: str) -> None: ...
+    def wake(self) -> None: ...
+
+
 class Channel(base.StdChannel):
     """Like any channel of kombu, it is for one thread. But any thread may acknowledge or reject a message."""
 
-    def __init__(self, transport: Transport, channel_id: int) -> None:
-        self.connection: Transport | None = transport  # kombu takes None to mean that the channel is closed.
+    def __init__(self, transport: ChannelOwner, channel_id: int) -> None:
+        self.connection: ChannelOwner | None = transport  # kombu takes None to mean that the channel is closed.
         self.channel_id = channel_id
         self.readers: dict[str, Reader] = {}  # By consumer tag.
         self.wake = transport.wake
