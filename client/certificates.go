@@ -17,9 +17,13 @@ type Certificates struct{ c *Client }
 func (c *Client) Certificates() *Certificates { return &Certificates{c} }
 
 // TokenSpec says which certificate a token is for.
+//
+// For its fields, see [protocol.TokenSpec].
 type TokenSpec = protocol.TokenSpec
 
 // Token allows one call of Enroll.
+//
+// For its fields, see [protocol.Token].
 type Token = protocol.Token
 
 // CreateToken creates a token. Its secret is made here, and the brokers only learn its hash. The token becomes invalid
@@ -37,6 +41,8 @@ func (c *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, 
 }
 
 // PendingToken describes a token without its secret, and says who has created it.
+//
+// For its fields, see [protocol.PendingToken].
 type PendingToken = protocol.PendingToken
 
 // ListTokens iterates over the tokens that are neither used, removed nor expired. An error ends the iteration.
@@ -66,6 +72,8 @@ func (c *Certificates) RemoveToken(ctx context.Context, id string) error {
 
 // Certificate is a certificate that a broker has issued or renewed. To revoke it, pass Serial and Issuer to
 // Revocations.Add; that also revokes its earlier and later renewals.
+//
+// For its fields, see [protocol.CertInfo].
 type Certificate = protocol.CertInfo
 
 // List iterates over the certificates, each one followed by its renewals. Expired ones disappear after a while. An

@@ -406,6 +406,8 @@ func (c *Client) identity() string {
 }
 
 // Limits are the sizes and counts that a broker accepts.
+//
+// For its fields, see [protocol.Limits].
 type Limits = protocol.Limits
 
 // Welcome is what a broker has told the client when it connected.

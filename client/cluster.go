@@ -8,6 +8,8 @@ import (
 )
 
 // MemberRole is a node's role in the cluster.
+//
+// For its definition, see [protocol.MemberRole].
 type MemberRole = protocol.MemberRole
 
 // Roles.
@@ -19,9 +21,13 @@ const (
 )
 
 // MemberInfo describes a node of the cluster. Its NodeFigures are zero if Error is set.
+//
+// For its fields, see [protocol.MemberInfo].
 type MemberInfo = protocol.MemberInfo
 
 // ClusterInfo is the cluster as one node sees it.
+//
+// For its fields, see [protocol.Cluster].
 type ClusterInfo = protocol.Cluster
 
 // Cluster shows and changes the nodes of the cluster. Get it from Client.Cluster.

@@ -10,6 +10,8 @@ import (
 )
 
 // Connection is a client's connection to a node.
+//
+// For its fields, see [protocol.ClientInfo].
 type Connection = protocol.ClientInfo
 
 // Clients lists the client connections of all nodes. It also returns the nodes that did not answer, whose connections
@@ -39,6 +41,8 @@ func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []stri
 }
 
 // IdentityTraffic is what an identity publishes and reads, over all nodes and protocols.
+//
+// For its fields, see [protocol.IdentityTraffic].
 type IdentityTraffic = protocol.IdentityTraffic
 
 // Traffic lists the identities that are connected or have had traffic, sorted by identity. It also returns the nodes

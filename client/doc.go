@@ -88,7 +88,9 @@
 // [Client.Topics] and [Client.Groups] create, show and change topics and groups. In a [TopicSpec] or a [GroupSpec],
 // zero stands for the default. MaxBytes and MaxRecords are limits per partition. Alter changes the settings that are
 // not zero, and resets those that it gets by name. The structs are those of package protocol, and their JSON is that of
-// the HTTPS API.
+// the HTTPS API. The comment of each alias links to its fields. In a terminal, this shows them:
+//
+//	go doc github.com/waxwing-mq/waxwing/protocol.GroupSpec
 //
 // # Contexts
 //

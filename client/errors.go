@@ -97,6 +97,8 @@ func sentinel(c protocol.Code) error {
 }
 
 // TLSError explains a TLS failure: the problem, the certificate, the expected and the actual value, and the remedy.
+//
+// For its fields, see [identity.TLSError].
 type TLSError = identity.TLSError
 
 // DeniedError says that the policy does not allow a request, and which rule decided.

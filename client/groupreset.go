@@ -15,6 +15,8 @@ type GroupReset struct {
 }
 
 // ResetMove says how a reset moves a group in one partition.
+//
+// For its fields, see [protocol.GroupMove].
 type ResetMove = protocol.GroupMove
 
 // ResetPlan is the effect of a reset that has not happened yet. Pass it to Reset.

@@ -10,9 +10,13 @@ import (
 )
 
 // GroupSpec holds the settings of a consumer group. Topics is required.
+//
+// For its fields, see [protocol.GroupSpec].
 type GroupSpec = protocol.GroupSpec
 
 // HeaderFilter is a header that a record must have to be delivered.
+//
+// For its fields, see [protocol.HeaderFilter].
 type HeaderFilter = protocol.HeaderFilter
 
 // OrderKey as GroupSpec.Order delivers the records of one key to one member at a time and in order, including
@@ -20,13 +24,19 @@ type HeaderFilter = protocol.HeaderFilter
 const OrderKey = protocol.OrderKey
 
 // GroupPosition is the position of a group in a partition.
+//
+// For its fields, see [protocol.GroupPosition].
 type GroupPosition = protocol.GroupPosition
 
 // GroupInfo describes a group. Lists leave out the positions, and only Get and ListWithLag set Lag and Members.
 // Members.Known is false if a local Get could not ask the leader.
+//
+// For its fields, see [protocol.GroupInfo].
 type GroupInfo = protocol.GroupInfo
 
 // GroupMember is a member of a group.
+//
+// For its fields, see [protocol.GroupMember].
 type GroupMember = protocol.GroupMember
 
 // Groups manages consumer groups. Get it from Client.Groups.

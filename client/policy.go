@@ -7,6 +7,8 @@ import (
 )
 
 // PolicyDocument is a version of the policy.
+//
+// For its fields, see [protocol.Policy].
 type PolicyDocument = protocol.Policy
 
 // PolicyChange replaces the policy document.
@@ -20,9 +22,13 @@ type PolicyChange struct {
 }
 
 // Decision is what the policy says and which rule says so.
+//
+// For its fields, see [protocol.Decision].
 type Decision = protocol.Decision
 
 // Requirement is one thing that the policy requires of every connection of an identity.
+//
+// For its fields, see [protocol.Requirement].
 type Requirement = protocol.Requirement
 
 // Policy reads and changes who may do what. Get it from Client.Policy.

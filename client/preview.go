@@ -9,6 +9,8 @@ import (
 )
 
 // TopicLoss says what Topics.Delete or Topics.Purge would delete.
+//
+// For its fields, see [protocol.TopicLoss].
 type TopicLoss = protocol.TopicLoss
 
 // PreviewDelete says what Delete would delete now, and changes nothing. It needs the right "manage", and fails with

@@ -10,9 +10,13 @@ import (
 )
 
 // Header is a name (UTF-8) and a value (any bytes, or nil).
+//
+// For its fields, see [batch.Header].
 type Header = batch.Header
 
 // Headers is an ordered list in which names may repeat. Get and Set work with text, Values and Add with bytes.
+//
+// For its methods, see [batch.Headers].
 type Headers = batch.Headers
 
 // Record is what a client publishes. The client copies it before Publish or

@@ -9,6 +9,8 @@ import (
 )
 
 // Revocation names what is revoked: exactly one of an identity, a key, or a certificate by serial and issuer.
+//
+// For its fields, see [protocol.Revocation].
 type Revocation = protocol.Revocation
 
 // Revocations manages the replicated revocation list. Get it from Client.Revocations. All its requests need the right
@@ -48,6 +50,8 @@ func (r *Revocations) Add(ctx context.Context, entry Revocation, o RevokeOptions
 
 // Revoked says whether the nodes know the revoked identity, key or certificate, who is cut off, and what descends from
 // it.
+//
+// For its fields, see [protocol.Revoked].
 type Revoked = protocol.Revoked
 
 // Remove takes an entry off the list. Removing one that is not there changes nothing.

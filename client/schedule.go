@@ -22,6 +22,8 @@ func Delay(d time.Duration) When { return When{delay: d} }
 func DueAt(t time.Time) When { return When{at: t} }
 
 // Scheduled is a scheduled record.
+//
+// For its fields, see [protocol.ScheduledRecord].
 type Scheduled = protocol.ScheduledRecord
 
 // Schedule publishes a record later, within a year. The broker checks the right to publish now and again when the

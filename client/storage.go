@@ -9,6 +9,8 @@ import (
 )
 
 // SegmentState is the lifecycle state of a segment of a node's log.
+//
+// For its definition, see [protocol.SegmentState].
 type SegmentState = protocol.SegmentState
 
 // States of segments.
@@ -21,21 +23,33 @@ const (
 )
 
 // KeyInfo says whether a node needs a key for encryption at rest.
+//
+// For its fields, see [protocol.KeyInfo].
 type KeyInfo = protocol.KeyInfo
 
 // SegmentInfo describes a segment of a node's log.
+//
+// For its fields, see [protocol.SegmentInfo].
 type SegmentInfo = protocol.SegmentInfo
 
 // SegmentFile is one file of a segment.
+//
+// For its fields, see [protocol.SegmentFile].
 type SegmentFile = protocol.SegmentFile
 
 // SegmentExtent is what a segment holds of one partition: records Base to Next-1.
+//
+// For its fields, see [protocol.ExtentInfo].
 type SegmentExtent = protocol.ExtentInfo
 
 // ScrubInfo is the progress of a node's scrub, which rereads sealed segments.
+//
+// For its fields, see [protocol.ScrubInfo].
 type ScrubInfo = protocol.ScrubInfo
 
 // StorageInfo is what a node has on its disk.
+//
+// For its fields, see [protocol.StorageInfo].
 type StorageInfo = protocol.StorageInfo
 
 // Storage inspects the log of the node that the client is connected to. Get it from Client.Storage.

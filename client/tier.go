@@ -7,6 +7,8 @@ import (
 )
 
 // TierLoss is a range of tiered records that cannot be read. Cluster.Status lists those that each node knows of.
+//
+// For its fields, see [protocol.TierLoss].
 type TierLoss = protocol.TierLoss
 
 // GiveUpRecords declares the tiered records from the offset first to last lost for good. Subscriptions then get a

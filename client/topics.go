@@ -9,13 +9,19 @@ import (
 
 // TopicSpec holds the settings of a topic. A zero value stands for the default: one partition, whose records are kept
 // for ever.
+//
+// For its fields, see [protocol.TopicSpec].
 type TopicSpec = protocol.TopicSpec
 
 // PartitionInfo is the range of one partition: its records have offsets from Low up
 // to, not including, Next.
+//
+// For its fields, see [protocol.PartitionInfo].
 type PartitionInfo = protocol.PartitionInfo
 
 // TopicInfo describes a topic.
+//
+// For its fields, see [protocol.TopicInfo].
 type TopicInfo = protocol.TopicInfo
 
 // Topics manages topics. Get it from Client.Topics.
@@ -76,6 +82,8 @@ func (t *Topics) Alter(ctx context.Context, name string, spec TopicSpec, reset .
 }
 
 // TopicCheck describes a call of Topics.Create or Topics.Alter that is not made yet.
+//
+// For its fields, see [protocol.TopicCheck].
 type TopicCheck = protocol.TopicCheck
 
 // Check fails as Create would, or as Alter would if the topic exists. It changes nothing, and needs any right on the

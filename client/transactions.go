@@ -9,6 +9,8 @@ import (
 
 // TransactionInfo describes an open transaction of a Kafka producer. Subscriptions and groups wait for it in the
 // partitions that it has written to.
+//
+// For its fields, see [protocol.TransactionInfo].
 type TransactionInfo = protocol.TransactionInfo
 
 // Transactions iterates over the open transactions with records in a topic, sorted by ID. An empty topic stands for all

@@ -7,9 +7,13 @@ import (
 )
 
 // Right is one line of what an identity may or may not do.
+//
+// For its fields, see [protocol.Right].
 type Right = protocol.Right
 
 // Identity is how the broker sees this connection.
+//
+// For its fields, see [protocol.Identity].
 type Identity = protocol.Identity
 
 // WhoAmI asks the broker how it sees this connection.
