@@ -34,7 +34,7 @@ import (
 //	 9 tickets *      a header with the last key number and two counts; [0] the public keys of nodes, by node;
 //	                  [1] the ticket keys, the newest first
 //	10 groups *       a header with the next id and two counts; [0] the groups, by name; [1] the cursors, by partition
-//	                  and group, each followed by its details (checkpoint_group.go); [6] the number of items. The kind
+//	                  and group, each followed by its details (group_checkpoint.go); [6] the number of items. The kind
 //	                  is left out only while the next id is 1.
 //	11 schedule *     a header with the count; the scheduled records, by id
 //	12 skipped *      index and checksum of each entry that an operator skipped, by index

@@ -37,7 +37,7 @@
 //	             Trim                 ChangeTiers            Publish
 //
 // A record, as the Cursor of a native group sees it. Leases are kept by the coordinator, not here, unless they are
-// detached (lease.go):
+// detached (group_lease.go):
 //
 //	SettleRetry, SettlePostpone
 //	  +-----+
@@ -59,7 +59,7 @@
 //	Schedule --> waiting --PublishScheduled--------------> appended to its topic
 //	                +------CancelScheduled, DeleteTopic--> dropped
 //
-// attachment.go shows the states of a queue, and import.go those of an import.
+// queue_attachment.go shows the states of a queue, and import.go those of an import.
 //
 // # Invariants
 //
@@ -88,7 +88,7 @@
 //
 // # Where to look
 //
-// command.go has the table of commands. A file like settle.go declares a family of commands, and settle_apply.go has
+// command.go has the table of commands. A file like group_settle.go declares a family of commands, and group_settle_apply.go has
 // their handlers. A method named fields or item lists the fields of a command or a checkpoint item once, for both
 // encoding and decoding (package codec). checkpoint.go describes the format of a checkpoint, and restore.go reads it.
 //

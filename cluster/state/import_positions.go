@@ -18,7 +18,7 @@ import (
 //
 //	+------+-------------+---------------------------------------+---------------+
 //	| head | groups, by  | cursors by partition and group, with  | Kafka offsets |
-//	|      | name        | their details (checkpoint_group.go)   |               |
+//	|      | name        | their details (group_checkpoint.go)   |               |
 //	+------+-------------+---------------------------------------+---------------+
 
 // PositionsPieceBytesMax is the largest piece of positions.
