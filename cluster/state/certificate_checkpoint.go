@@ -31,3 +31,23 @@ func (r *restorer) readOrigin(c *codec.Cursor) error {
 	}
 	return nil
 }
+
+func (r *Revocation) item(f *codec.Fields) {
+	codec.Uint(f, &r.Kind)
+	codec.Str(f, &r.Value, principalBytesMax)
+	codec.Str(f, &r.Issuer, issuerBytesMax)
+	codec.Str(f, &r.Reason, reasonBytesMax)
+	codec.Str(f, &r.By, principalBytesMax)
+	codec.UintMax(f, &r.AtMs, timeMsMax)
+}
+
+func (r *restorer) readRevocation(c *codec.Cursor) error {
+	var v Revocation
+	if !read(c, v.item) {
+		return nil
+	}
+	if reason := v.problem(); reason != "" || !btree.Append(&r.m.next.revocations, v.key(), v) {
+		return checkpointError("revocation of %q: %s; or it is out of order", v.Value, reason)
+	}
+	return nil
+}

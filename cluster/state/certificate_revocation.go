@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
@@ -158,4 +159,12 @@ func (r *Revocation) Entry() protocol.Revocation {
 		e.Identity = r.Value
 	}
 	return e
+}
+
+// RevocationVersion grows with every change of the revocation list.
+func (v *View) RevocationVersion() uint64 { return v.revVersion }
+
+// Revocations lists the revocation list, sorted by kind, issuer and value. The caller owns the slice.
+func (v *View) Revocations() []Revocation {
+	return slices.AppendSeq(make([]Revocation, 0, btree.Len(&v.revocations)), btree.All(&v.revocations))
 }

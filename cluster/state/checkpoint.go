@@ -1,14 +1,11 @@
 package state
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
-	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // A checkpoint is the whole state as of one entry, in chunks:
@@ -107,36 +104,12 @@ const (
 	chunkPositions    chunkKind = 70
 )
 
-// Tags of items in a chunk of producers.
-const (
-	producerTag = 0
-	windowTag   = 1
-)
-
-// Tags of the items that follow the header in the chunk of tickets.
-const (
-	encryptionKeyTag = 0
-	ticketKeyTag     = 1
-)
-
 // Checkpoint is the state as of one entry. It never changes; any goroutine may encode it while Apply continues.
 type Checkpoint struct {
 	view      *View
 	producers []checkpointProducer
 	windows   []checkpointWindow
 	keys      []*idempotencyKey
-}
-
-// checkpointProducer is a producer as of the checkpoint. Its windows are the next count entries of Checkpoint.windows.
-type checkpointProducer struct {
-	key    producerKey
-	usedMs int64
-	count  int
-}
-
-type checkpointWindow struct {
-	partition topic.PartitionID
-	window    *window
 }
 
 // Checkpoint captures the state after the last entry. Call it from the goroutine that calls Apply. It walks over the
@@ -234,83 +207,6 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		w.put(numbers(&w.count))
 		w.flush()
 	}
-}
-
-func (c *Checkpoint) writePartitions(w *chunkWriter) {
-	w.begin(chunkPartitions)
-	for p := range c.view.Partitions() {
-		if !w.add(p.item) {
-			return
-		}
-	}
-}
-
-func (c *Checkpoint) writeProducers(w *chunkWriter) {
-	w.begin(chunkProducers)
-	windows := c.windows
-	for i := range c.producers {
-		p := &c.producers[i]
-		w.put(p.item)
-
-		// The windows were collected in map order. Sort a copy, because several goroutines may encode one checkpoint.
-		own := slices.Clone(windows[:p.count])
-		windows = windows[p.count:]
-		slices.SortFunc(own, func(a, b checkpointWindow) int { return cmp.Compare(a.partition, b.partition) })
-
-		for _, at := range own {
-			w.buf = at.window.appendItem(w.buf, at.partition)
-			if !w.split() {
-				return
-			}
-		}
-
-		if !w.split() {
-			return
-		}
-	}
-}
-
-// writeTickets writes the public keys of the nodes and the ticket keys. It writes no chunk if it would be empty.
-func (c *Checkpoint) writeTickets(w *chunkWriter) {
-	v, members := c.view, c.view.membersWithKeys()
-	if v.ticketNumber == 0 && len(members) == 0 {
-		return
-	}
-
-	w.begin(chunkTickets)
-	w.put(numbers(&v.ticketNumber, new(uint64(len(members))), new(uint64(len(v.tickets)))))
-	for _, m := range members {
-		w.put((&SetEncryptionKey{m.Node, m.EncryptionKey}).item)
-	}
-
-	for i := range v.tickets {
-		w.put(v.tickets[i].item)
-	}
-}
-
-// membersWithKeys returns the nodes that have an encryption key.
-func (v *View) membersWithKeys() []Member {
-	return slices.DeleteFunc(v.Members(), func(m Member) bool { return m.EncryptionKey == EncryptionKey{} })
-}
-
-const windowItemFields = 5
-
-// appendItem encodes a window. It avoids the slower field visitor, because a checkpoint can have millions of batches.
-func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
-	dst = codec.AppendArray(dst, windowItemFields)
-	dst = codec.AppendUint(dst, windowTag)
-	dst = codec.AppendUint(dst, uint64(id))
-	dst = codec.AppendUint(dst, w.epoch)
-	dst = codec.AppendUint(dst, w.next)
-	dst = codec.AppendArray(dst, 3*len(w.batches))
-
-	for i := range w.batches {
-		s := w.batches[i]
-		dst = codec.AppendUint(dst, uint64(s.offset))
-		dst = codec.AppendUint(dst, uint64(s.timeMs))
-		dst = codec.AppendUint(dst, uint64(s.count))
-	}
-	return dst
 }
 
 // chunkWriter builds chunks and passes them on.

@@ -5,8 +5,6 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol/setting"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // itemFields lists the fields of one item of a checkpoint, for writing and for reading.
@@ -81,76 +79,4 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.UintMax(f, &v.largestBatch, math.MaxInt32)
 		codec.List(f, &v.segmentChains, segmentChainsMax, codec.Uint[Chain])
 	}
-}
-
-func (p *PolicyDoc) item(f *codec.Fields) {
-	codec.Uint(f, &p.Version)
-	codec.UintMax(f, &p.AtMs, timeMsMax)
-	codec.Str(f, &p.By, principalBytesMax)
-	f.BinInPlace(&p.Document, math.MaxInt32)
-}
-
-func (t *Topic) item(f *codec.Fields) {
-	codec.Str(f, &t.Name, topic.MaxBytes)
-	codec.Uint(f, &t.Incarnation)
-	codec.UintMax(f, &t.CreatedMs, timeMsMax)
-	codec.Str(f, &t.CreatedBy, principalBytesMax)
-	setting.Topic.Fields(f, &t.Spec, nil)
-	codec.List(f, &t.Partitions, setting.PartitionsMax, codec.Uint[topic.PartitionID])
-	partitionTimes(f, &t.AddedMs)
-}
-
-// partitionTimes visits a list with at most one log time for each partition of a topic.
-func partitionTimes(f *codec.Fields, times *[]int64) {
-	codec.List(f, times, setting.PartitionsMax, func(f *codec.Fields, ms *int64) { codec.UintMax(f, ms, timeMsMax) })
-}
-
-func (p *Partition) item(f *codec.Fields) {
-	codec.Uint(f, &p.ID)
-	codec.UintMax(f, &p.Low, math.MaxInt64)
-	codec.UintMax(f, &p.Next, math.MaxInt64)
-	p.Cleaning.fields(f)
-}
-
-func (r *Revocation) item(f *codec.Fields) {
-	codec.Uint(f, &r.Kind)
-	codec.Str(f, &r.Value, principalBytesMax)
-	codec.Str(f, &r.Issuer, issuerBytesMax)
-	codec.Str(f, &r.Reason, reasonBytesMax)
-	codec.Str(f, &r.By, principalBytesMax)
-	codec.UintMax(f, &r.AtMs, timeMsMax)
-}
-
-func (p *checkpointProducer) item(f *codec.Fields) {
-	tag(f, producerTag)
-	codec.Str(f, &p.key.principal, principalBytesMax)
-	f.Fixed(p.key.id[:])
-	codec.UintMax(f, &p.usedMs, timeMsMax)
-}
-
-// memberItemFields is the number of fields of a node without former disks.
-const memberItemFields = 7
-
-func (m *Member) item(hasFormer bool) itemFields {
-	return func(f *codec.Fields) {
-		m.fields(f)
-		codec.UintMax(f, &m.AtMs, timeMsMax)
-		f.Bool(&m.Removed)
-		if hasFormer {
-			codec.Str(f, &m.Former, formerMax*(nodeBytesMax+1))
-			f.Require(m.Former != "", codec.ErrRange)
-		}
-	}
-}
-
-func (c *SetEncryptionKey) item(f *codec.Fields) {
-	tag(f, encryptionKeyTag)
-	c.fields(f)
-}
-
-func (k *TicketKey) item(f *codec.Fields) {
-	tag(f, ticketKeyTag)
-	codec.Uint(f, &k.Number)
-	codec.UintMax(f, &k.AtMs, timeMsMax)
-	codec.Packed(f, &k.Copies, TicketCopiesMax, (*TicketCopy).fields)
 }

@@ -57,3 +57,23 @@ func (m *Machine) onSetPolicy(c *SetPolicy, e *Effects) Result {
 	e.Change |= ChangedPolicy
 	return Result{Status: StatusOK, PolicyVersion: current.Version}
 }
+
+// Policy is the current policy document; Version 0 means that there is none.
+func (v *View) Policy() PolicyDoc { return v.policy }
+
+func (p *PolicyDoc) item(f *codec.Fields) {
+	codec.Uint(f, &p.Version)
+	codec.UintMax(f, &p.AtMs, timeMsMax)
+	codec.Str(f, &p.By, principalBytesMax)
+	f.BinInPlace(&p.Document, math.MaxInt32)
+}
+
+func (r *restorer) readPolicy(c *codec.Cursor) error {
+	p := &r.m.next.policy
+	if read(c, p.item) && len(p.Document) > r.m.limits.PolicyBytes {
+		return checkpointError("a policy of %d bytes", len(p.Document))
+	}
+
+	p.Document = append([]byte(nil), p.Document...) // The chunk's memory may be reused.
+	return nil
+}

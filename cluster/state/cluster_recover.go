@@ -2,8 +2,6 @@ package state
 
 import (
 	"fmt"
-	"math"
-	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -110,54 +108,4 @@ func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 	m.next.tiering.GCSnapshots = nil // The next sweep then checks at once which objects are left.
 	m.endMemberships()
 	m.retireTransactions(e)
-}
-
-// endMemberships empties all Kafka groups. Their consumers then join again, and continue at the committed offsets.
-func (m *Machine) endMemberships() {
-	for _, old := range slices.Collect(m.next.KafkaGroups("")) {
-		if len(old.Members) > 0 {
-			empty := old.KafkaGeneration
-			empty.Generation = min(old.Generation+1, math.MaxInt32)
-			empty.Protocol = ""
-			empty.Members = nil
-			old.clone().storeGeneration(m, empty, nil, m.next.timeMs)
-		}
-	}
-}
-
-// retireTransactions aborts the open transactions, and retires all transactional ids. Idle ids are included, because
-// they may have begun a transaction in the lost entries.
-func (m *Machine) retireTransactions(e *Effects) {
-	// Iterate over a frozen copy, because the loop changes the trees.
-	before := m.next
-	m.next.freeze()
-	for old := range before.Transactions() {
-		t := *old
-		if old.Phase == TransactionOpen {
-			t = *m.finishTransaction(old, TransactionAborted, e)
-		}
-		t.retired = true
-		m.setTransaction(&t)
-	}
-}
-
-// lostMembers returns the nodes that a recovery removes, and how many of them were not known before.
-func (m *Machine) lostMembers(c *Recover) (list []Member, unknown int) {
-	for _, old := range m.next.Members() {
-		if old.Node != c.Node && !old.Removed {
-			list = append(list, old)
-		}
-	}
-
-	for _, node := range c.Lost {
-		_, known := btree.Get(&m.next.members, node)
-		if known || node == "" || node == c.Node ||
-			slices.ContainsFunc(list, func(o Member) bool { return o.Node == node }) {
-			continue
-		}
-		list = append(list, Member{Node: node})
-		unknown++
-	}
-
-	return list, unknown
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -25,62 +24,6 @@ func (k cursorKey) treeKey() string { return pairKey(uint64(k.partition), uint64
 func readCursorKey(key string) cursorKey {
 	b := []byte(key)
 	return cursorKey{topic.PartitionID(binary.BigEndian.Uint64(b)), GroupID(binary.BigEndian.Uint64(b[8:]))}
-}
-
-// Group looks a group up by name.
-func (v *View) Group(name topic.Name) (*Group, bool) { return btree.Get(&v.groups, name) }
-
-// Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
-func (v *View) Groups(from string) iter.Seq[*Group] {
-	return btree.From(&v.groups, topic.Name(from+"\x00")) // the lowest key after from
-}
-
-// Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
-// that the group consumes the topic.
-func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
-	part, ok := v.Partition(id)
-	if !ok {
-		return nil, false
-	}
-
-	if c, ok = btree.Get(&v.cursors, cursorKey{id, g}.treeKey()); !ok {
-		c = &Cursor{} // A group without a stored cursor starts at the first record.
-	}
-	return c.trimmed(part.Low), true
-}
-
-// TopicsOf yields the topics that a group consumes, by name, until yield returns false.
-func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
-	v.TopicsMatching(s.Topics, func(t *Topic) bool { return strings.HasPrefix(string(t.Name), "$") || yield(t) })
-}
-
-// TopicsMatching yields the topics that one of the patterns matches, by name, until yield returns false.
-func (v *View) TopicsMatching(patterns []string, yield func(*Topic) bool) {
-	if names, ok := literals(patterns); ok {
-		for _, name := range names {
-			if t, exists := v.Topic(name); exists && !yield(t) {
-				return
-			}
-		}
-		return
-	}
-
-	if matching, ok := v.lookUpPatterns(patterns); ok {
-		slices.Values(matching)(yield)
-		return
-	}
-
-	// Visit only the names with the patterns' common prefix, so that the topics of other tenants cost nothing. Topics
-	// excludes its starting name, so the walk starts one byte short of the prefix.
-	prefix := commonPrefix(patterns)
-	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
-		if !strings.HasPrefix(string(t.Name), prefix) {
-			return string(t.Name) < prefix
-		}
-
-		matches := func(pattern string) bool { return topic.Match(pattern, t.Name) }
-		return !slices.ContainsFunc(patterns, matches) || yield(t)
-	})
 }
 
 // commonPrefix returns a prefix of every name that the patterns match.

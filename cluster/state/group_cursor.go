@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2"
-
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 

@@ -100,18 +100,3 @@ func (c *Cursor) countSkipped(reason SkipReason, skipped OffsetRange, tier *Tier
 		c.Skipped.Removed += count
 	}
 }
-
-// readSkipCounts reads the counts of the last cursor. A cursor without counts has no such item, so a checkpoint of
-// cluster version 1 has none.
-func (r *restorer) readSkipCounts(c *codec.Cursor) error {
-	var counts, none SkipCounts
-	if !read(c, counts.item) {
-		return nil
-	}
-	if counts == none || r.groups.cursor.Skipped != none {
-		return checkpointError("the counts of skipped records of group %d are empty or repeated", r.groups.lastKey.group)
-	}
-
-	r.groups.cursor.Skipped = counts
-	return nil
-}

@@ -47,13 +47,6 @@ func (v *View) scheduleID(at topic.Offset) topic.Offset {
 	return topic.Offset(v.firstID()+idsSkipped(v.epochOf(v.SchedulePartition(), at))) + at
 }
 
-// FutureIncarnation reports whether this cluster has yet to show the incarnation to clients. An import gets its
-// incarnation at the beginning, but shows it only at the end.
-func (v *View) FutureIncarnation(n topic.Incarnation) bool {
-	t := v.TopicByIncarnation(n)
-	return isFutureID(n, v.nextIncarnation) || t != nil && isImporting(t.Name)
-}
-
 // isFutureID reports whether a counter whose next value is next has yet to assign id. That is false for the ids of
 // other clusters.
 func isFutureID[ID ~uint64 | ~int64](id, next ID) bool {

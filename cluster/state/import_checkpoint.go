@@ -73,3 +73,19 @@ func (r *restorer) checkImports() error {
 
 	return nil
 }
+
+func (r *restorer) readStagedPositions(c *codec.Cursor) error {
+	piece := new(StagePositions)
+	if !read(c, piece.fields) {
+		return nil
+	}
+
+	view := &r.m.next
+	imp := view.ImportByID(piece.Import)
+	inOrder := btree.Append(&view.positions, piece.key(), piece)
+	if imp == nil || imp.Done || !inOrder || !piece.follows(view) {
+		return checkpointError("piece %d of positions has no import %d, or is out of order", piece.Number, piece.Import)
+	}
+
+	return nil
+}

@@ -342,3 +342,16 @@ func (g *KafkaGroup) setOffset(o *CommittedOffset) {
 	btree.Set(&g.offsets, o.Partition, o)
 	g.bytes += o.bytes()
 }
+
+// endMemberships empties all Kafka groups. Their consumers then join again, and continue at the committed offsets.
+func (m *Machine) endMemberships() {
+	for _, old := range slices.Collect(m.next.KafkaGroups("")) {
+		if len(old.Members) > 0 {
+			empty := old.KafkaGeneration
+			empty.Generation = min(old.Generation+1, math.MaxInt32)
+			empty.Protocol = ""
+			empty.Members = nil
+			old.clone().storeGeneration(m, empty, nil, m.next.timeMs)
+		}
+	}
+}

@@ -115,3 +115,28 @@ const (
 	issuerBytesMax    = 4_096
 	serialDigitsMax   = 64 // hexadecimal digits; X.509 allows 20 bytes
 )
+
+// fitLimits scales the limits for the next entry to the memory of the smallest node. They can be derived from the
+// state, so checkpoints do not store them.
+func (m *Machine) fitLimits() {
+	l := m.ceilings
+	least := m.next.LeastMemory()
+	if least < MemoryBytesFull {
+		for _, limit := range []*int{&l.Topics, &l.Partitions, &l.Producers, &l.Windows, &l.Batches, &l.IdempotentBatches,
+			&l.Groups, &l.Scheduled, &l.PrincipalScheduled, &l.GroupBytes, &l.PrincipalGroupBytes, &l.Transactions,
+			&l.TransactionBytes} {
+			*limit = max(1, int(uint64(*limit)*least/MemoryBytesFull))
+		}
+	}
+
+	// Idle transactional ids are small, so 2 GiB of memory already allow the full number. More of them would only make
+	// each checkpoint larger.
+	const idsFull = 2 << 30
+	l.TransactionalIDs = max(1, int(uint64(l.TransactionalIDs)*min(least, idsFull)/idsFull))
+
+	m.limits = l
+	m.producers.limits = l
+
+	// Kafka's producers spread their records over all partitions, so they need many windows, with few batches in each.
+	m.kafkaProducers.limits = Limits{Windows: min(2*l.Windows, m.ceilings.Windows), Batches: l.Batches / 4}
+}

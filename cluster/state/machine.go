@@ -33,19 +33,6 @@ type Machine struct {
 	results        []BatchResult // preallocated results that newResults hands out
 }
 
-// partition is the mutable form of a partition; View has copies.
-type partition struct {
-	id          topic.PartitionID
-	incarnation topic.Incarnation
-	low, next   topic.Offset
-	name        topic.Name
-	index       uint32
-	cleaning    Cleaning
-	tier        *Tier
-	dirty       bool
-	producers   []*producer // the producers that have a window on this partition, in no order
-}
-
 // New makes an empty machine. Limits must be equal on every node; the zero value is
 // the default.
 func New(l Limits) *Machine {
@@ -145,15 +132,6 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	return nil
 }
 
-// markDirty makes flush copy a changed partition into the view. A new next offset does not need this, because the view
-// keeps those separately.
-func (m *Machine) markDirty(part *partition) {
-	if !part.dirty {
-		part.dirty = true
-		m.dirty = append(m.dirty, part)
-	}
-}
-
 // flush copies the changed partitions and cursors into the view, once per entry.
 func (m *Machine) flush() {
 	m.flushCursors()
@@ -174,9 +152,4 @@ func (m *Machine) publishView() {
 	m.next.freeze()
 	v := m.next
 	m.view.Store(&v)
-}
-
-func (p *partition) snapshot() *Partition {
-	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low,
-		Tier: p.tier, Cleaning: p.cleaning}
 }

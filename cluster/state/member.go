@@ -168,3 +168,24 @@ func (v *View) Member(node string) (Member, bool) { return btree.Get(&v.members,
 
 // Members lists all nodes by id, removed ones included. The caller owns the slice.
 func (v *View) Members() []Member { return slices.Collect(btree.All(&v.members)) }
+
+// lostMembers returns the nodes that a recovery removes, and how many of them were not known before.
+func (m *Machine) lostMembers(c *Recover) (list []Member, unknown int) {
+	for _, old := range m.next.Members() {
+		if old.Node != c.Node && !old.Removed {
+			list = append(list, old)
+		}
+	}
+
+	for _, node := range c.Lost {
+		_, known := btree.Get(&m.next.members, node)
+		if known || node == "" || node == c.Node ||
+			slices.ContainsFunc(list, func(o Member) bool { return o.Node == node }) {
+			continue
+		}
+		list = append(list, Member{Node: node})
+		unknown++
+	}
+
+	return list, unknown
+}

@@ -56,18 +56,3 @@ func (v *View) KafkaBrokers() (list []KafkaBroker) {
 	}
 	return list
 }
-
-func (r *restorer) readKafkaAddress(c *codec.Cursor) error {
-	var a SetKafkaAddress
-	if !read(c, a.fields) {
-		return nil
-	}
-
-	v := &r.m.next
-	if a.Node == "" || v.kafkaIndex(a.Node) >= 0 || len(v.kafkaAddresses) >= membersMax {
-		return checkpointError("the Kafka address of node %q has no node, appears twice or is one too many", a.Node)
-	}
-
-	v.kafkaAddresses = append(v.kafkaAddresses, a)
-	return nil
-}

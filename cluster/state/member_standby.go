@@ -53,24 +53,3 @@ func (v *View) standbys(yield func(string) bool) {
 		}
 	}
 }
-
-func standbyItem(node *string) itemFields {
-	return func(f *codec.Fields) { codec.Str(f, node, nodeBytesMax) }
-}
-
-func (r *restorer) readStandby(c *codec.Cursor) error {
-	var node string
-	if !read(c, standbyItem(&node)) {
-		return nil
-	}
-
-	m, exists := r.m.next.Member(node)
-	if !exists || m.Removed || node <= r.lastStandby {
-		return checkpointError("the standby %q is no member, or out of order", node)
-	}
-
-	r.lastStandby = node
-	m.Standby = true
-	btree.Set(&r.m.next.members, node, m)
-	return nil
-}

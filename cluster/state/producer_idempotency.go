@@ -161,20 +161,3 @@ func (k *idempotencyKey) item(f *codec.Fields) {
 		f.Require(k.nextIncarnation != 0, codec.ErrRange)
 	}
 }
-
-func (r *restorer) readIdempotencyKey(c *codec.Cursor) error {
-	k := new(idempotencyKey)
-	ks := r.m.keys
-	if !read(c, k.item) {
-		return nil
-	}
-
-	n := len(ks.byAge)
-	inOrder := n == 0 || k.timeMs >= ks.byAge[n-1].timeMs
-	if ks.byID[k.id] != nil || len(k.offsets) == 0 || !inOrder {
-		return checkpointError("idempotency key %x appears twice, has no batch or is out of order", k.id.key)
-	}
-
-	ks.add(k)
-	return nil
-}

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -176,74 +174,4 @@ func (m *Machine) append(part *partition, pub *publishing, b *PublishBatch, e *E
 	}
 	m.producers.recordBatch(pub.producer, part, b, m.next.timeMs)
 	return m.storeBatch(part, pub.Publish, b, e)
-}
-
-// storeBatch gives a checked batch its offsets, builds the stored form, and returns the first offset.
-func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Effects) topic.Offset {
-	meta := batch.Meta{
-		Flags:         b.Info.Flags,
-		Count:         b.Info.Count,
-		MinTTLMs:      b.Info.MinTTLMs,
-		MaxEventMs:    b.Info.MaxEventMs,
-		Publisher:     c.Principal,
-		SPKI:          c.SPKI,
-		PolicyVersion: c.PolicyVersion,
-		Producer:      c.Producer,
-		Epoch:         b.Epoch,
-		BaseSequence:  b.Sequence,
-	}
-
-	m.store(part, &meta, b.Records, e)
-	return meta.BaseOffset
-}
-
-// store assigns offset and time to a batch and adds it to the effects.
-func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Effects) {
-	meta.TimeMs = m.next.timeMs
-
-	// In a topic with the setting append_time, the batch is stored as if its records had no event times.
-	if meta.Flags&batch.HasEventTime != 0 && m.next.TopicByIncarnation(part.incarnation).Spec.AppendTime {
-		meta.Flags &^= batch.HasEventTime | batch.LacksEventTime
-	}
-
-	m.storeWithTime(part, meta, records, e)
-}
-
-// storeWithTime is store for a batch that has its append time already.
-func (m *Machine) storeWithTime(part *partition, meta *batch.Meta, records []byte, e *Effects) {
-	meta.Partition = part.id
-	meta.BaseOffset = part.next
-
-	e.Appends = append(e.Appends, Append{
-		Partition: part.id,
-		Base:      meta.BaseOffset,
-		Count:     meta.Count,
-		Removed:   meta.Count - meta.Len(),
-		TimeMs:    meta.TimeMs,
-		Raw:       m.encodeBatch(meta, records),
-	})
-
-	m.next.largestBatch = max(m.next.largestBatch, batch.UnpackedLen(records))
-	part.next += topic.Offset(meta.Count)
-	setByID(&m.next.nextOffsets, part.id, part.next)
-}
-
-// Small stored batches share their allocations. Storage frees batches in the order of the log, so none keeps a slab
-// alive for long.
-const (
-	slabBytes       = 128 << 10
-	smallBatchBytes = 2 << 10
-)
-
-// encodeBatch builds the stored batch. A small batch stays in the slab. A large one starts there, too: append then
-// moves it to an allocation of the right size, which unlike one from make is not zeroed first.
-func (m *Machine) encodeBatch(meta *batch.Meta, records []byte) []byte {
-	if len(m.slab) < smallBatchBytes {
-		m.slab = make([]byte, slabBytes)
-	}
-	raw := batch.AppendVersion(m.slab[:0:smallBatchBytes], format.Batch.At(m.next.clusterVersion), meta, records)
-	if len(raw) <= smallBatchBytes {
-		m.slab = m.slab[len(raw):]
-	}
-	return slices.Clip(raw)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // scheduleTopic holds the scheduled records. No client can name it, and View.Topics leaves it out; storage, checkpoints
@@ -329,4 +330,22 @@ func (v *View) StaleScheduled(limit int) (list []*Scheduled) {
 		list = append(list, s)
 	}
 	return list
+}
+
+// IsScheduledAt reports whether the record at an offset of the schedule waits to be published.
+func (v *View) IsScheduledAt(at topic.Offset) bool {
+	_, ok := btree.Get(&v.scheduledByOffset, at)
+	return ok
+}
+
+// schedulesAnyOf reports whether a removal has a record that waits to be published.
+func (v *View) schedulesAnyOf(r *plan.Removal) bool {
+	offsets := r.Offsets.From(r.Base)
+	byOffset := &v.scheduledByOffset
+	for s, ok := btree.First(byOffset, r.Base); ok && s.At < r.End; s, ok = btree.First(byOffset, s.At+1) {
+		if offsets.Has(s.At) {
+			return true
+		}
+	}
+	return false
 }

@@ -2,10 +2,8 @@ package state
 
 import (
 	"fmt"
-	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // RotateSegment ends the active segment of the log after its entry, on every replica. An entry can end only one.
@@ -43,75 +41,5 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 	return r
 }
 
-// LowOffset is a new low offset of a partition.
-type LowOffset struct {
-	Partition topic.PartitionID
-	Low       topic.Offset
-}
-
-func (l *LowOffset) fields(f *codec.Fields) {
-	codec.Uint(f, &l.Partition)
-	codec.UintMax(f, &l.Low, math.MaxInt64)
-}
-
-// Trim raises the low offset of partitions; records below it are deleted. A low offset never falls and never passes the
-// end. Partitions that do not exist are skipped.
-type Trim struct {
-	Offsets []LowOffset
-}
-
-func (c *Trim) fields(f *codec.Fields) {
-	codec.Packed(f, &c.Offsets, TrimOffsetsMax, (*LowOffset).fields)
-}
-
-// TrimOffsetsMax is the most offsets of one command: about 256 KiB.
-const TrimOffsetsMax = 10_000
-
-func (m *Machine) onTrim(c *Trim, e *Effects) Result {
-	for _, low := range c.Offsets {
-		if part := m.parts[low.Partition]; part != nil {
-			m.trim(part, low.Low, e)
-		}
-	}
-	return Result{}
-}
-
-// PurgeTopic is a Trim of one topic that a user has requested. Unlike Trim, it is listed as an administrative change.
-type PurgeTopic struct {
-	Name topic.Name
-	Trim
-	By string
-}
-
-func (c *PurgeTopic) fields(f *codec.Fields) {
-	codec.Str(f, &c.Name, topic.MaxBytes)
-	c.Trim.fields(f)
-	codec.Str(f, &c.By, principalBytesMax)
-}
-
-func (m *Machine) onPurgeTopic(c *PurgeTopic, e *Effects) Result {
-	if err := (protector{m}).checkPurge(c); err != nil {
-		return protectionRefusal(err)
-	}
-	if m.dryRun {
-		return Result{}
-	}
-
-	return m.onTrim(&c.Trim, e)
-}
-
-// trim raises the low offset of a partition. It keeps the records that are still scheduled.
-func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
-	if part.name == scheduleTopic {
-		low = min(low, m.next.oldestScheduled())
-	}
-
-	low = min(low, part.next)
-	if low > part.low {
-		part.low = low
-		part.tier = part.tier.Trimmed(low)
-		m.noteDeletion()
-		m.markDirty(part)
-		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})
-	}
-}
+// Segment is the number of the active segment of the log, from 1.
+func (v *View) Segment() uint64 { return v.segment }

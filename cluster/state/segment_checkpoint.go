@@ -78,3 +78,8 @@ func (v *View) checkLayout() error {
 	}
 	return nil
 }
+
+func (r *restorer) readErasure(c *codec.Cursor) error {
+	read(c, r.m.next.erasure.fields)
+	return nil
+}

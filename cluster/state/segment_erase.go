@@ -1,11 +1,7 @@
 package state
 
 import (
-	"math"
-
-	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -83,35 +79,4 @@ func (m *Machine) onEndErase(c *EndErase, _ *Effects) Result {
 		m.next.erasure.Done = true
 	}
 	return Result{}
-}
-
-func (r *restorer) readErasure(c *codec.Cursor) error {
-	read(c, r.m.next.erasure.fields)
-	return nil
-}
-
-// Local returns Partition.Local of a partition, or the highest possible offset if the partition does not exist.
-func (v *View) Local(id topic.PartitionID) topic.Offset {
-	if p, ok := btree.Get(&v.parts, id); ok {
-		return p.Local()
-	}
-	return math.MaxInt64
-}
-
-// IsScheduledAt reports whether the record at an offset of the schedule waits to be published.
-func (v *View) IsScheduledAt(at topic.Offset) bool {
-	_, ok := btree.Get(&v.scheduledByOffset, at)
-	return ok
-}
-
-// schedulesAnyOf reports whether a removal has a record that waits to be published.
-func (v *View) schedulesAnyOf(r *plan.Removal) bool {
-	offsets := r.Offsets.From(r.Base)
-	byOffset := &v.scheduledByOffset
-	for s, ok := btree.First(byOffset, r.Base); ok && s.At < r.End; s, ok = btree.First(byOffset, s.At+1) {
-		if offsets.Has(s.At) {
-			return true
-		}
-	}
-	return false
 }

@@ -112,20 +112,3 @@ func (w *Writers) item(f *codec.Fields) {
 }
 
 func (w *Writers) isEmpty() bool { return len(w.terms) == 0 && w.Resumed.Index == 0 }
-
-// writeWriters writes the writer IDs and the last resumption. It writes no chunk if it would be empty.
-func (c *Checkpoint) writeWriters(w *chunkWriter) {
-	if !c.view.writers.isEmpty() {
-		w.begin(chunkWriters)
-		w.put(c.view.writers.item)
-	}
-}
-
-func (r *restorer) readWriters(c *codec.Cursor) error {
-	writers := &r.m.next.writers
-	if read(c, writers.item) && writers.isEmpty() {
-		return checkpointError("the chunk of writers is empty")
-	}
-
-	return nil
-}

@@ -3,7 +3,6 @@ package state
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -34,18 +33,6 @@ func (v *View) TopicsChangedSince(generation uint64) (changes []TopicChange, kno
 // comparisons, without keeping the rest of an old state in memory.
 func (v *View) Catalog() *View {
 	return &View{generation: v.generation, clusterVersion: v.clusterVersion, groups: v.groups}
-}
-
-// HasSameGroup reports whether a native group is as in an earlier view: it was not created, altered, reset or removed,
-// and none of its records were replayed.
-func (v *View) HasSameGroup(earlier *View, name topic.Name) bool {
-	if btree.Unchanged(&v.groups, &earlier.groups) {
-		return true
-	}
-
-	now, _ := v.Group(name)
-	then, _ := earlier.Group(name)
-	return now != nil && now == then
 }
 
 // partitionsAdded returns the change that has given a topic its partitions from an index on.

@@ -96,3 +96,37 @@ func (v *View) candidatesFor(pattern string) (candidates []*Topic, few bool) {
 	}
 	return nil, false
 }
+
+// TopicsOf yields the topics that a group consumes, by name, until yield returns false.
+func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
+	v.TopicsMatching(s.Topics, func(t *Topic) bool { return strings.HasPrefix(string(t.Name), "$") || yield(t) })
+}
+
+// TopicsMatching yields the topics that one of the patterns matches, by name, until yield returns false.
+func (v *View) TopicsMatching(patterns []string, yield func(*Topic) bool) {
+	if names, ok := literals(patterns); ok {
+		for _, name := range names {
+			if t, exists := v.Topic(name); exists && !yield(t) {
+				return
+			}
+		}
+		return
+	}
+
+	if matching, ok := v.lookUpPatterns(patterns); ok {
+		slices.Values(matching)(yield)
+		return
+	}
+
+	// Visit only the names with the patterns' common prefix, so that the topics of other tenants cost nothing. Topics
+	// excludes its starting name, so the walk starts one byte short of the prefix.
+	prefix := commonPrefix(patterns)
+	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
+		if !strings.HasPrefix(string(t.Name), prefix) {
+			return string(t.Name) < prefix
+		}
+
+		matches := func(pattern string) bool { return topic.Match(pattern, t.Name) }
+		return !slices.ContainsFunc(patterns, matches) || yield(t)
+	})
+}

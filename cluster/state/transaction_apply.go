@@ -417,3 +417,19 @@ func (m *Machine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *K
 	}
 	return g
 }
+
+// retireTransactions aborts the open transactions, and retires all transactional ids. Idle ids are included, because
+// they may have begun a transaction in the lost entries.
+func (m *Machine) retireTransactions(e *Effects) {
+	// Iterate over a frozen copy, because the loop changes the trees.
+	before := m.next
+	m.next.freeze()
+	for old := range before.Transactions() {
+		t := *old
+		if old.Phase == TransactionOpen {
+			t = *m.finishTransaction(old, TransactionAborted, e)
+		}
+		t.retired = true
+		m.setTransaction(&t)
+	}
+}

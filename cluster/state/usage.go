@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // usage counts, for each identity, the state that clients can make grow. Producers and idempotency keys have their own
@@ -162,25 +163,31 @@ func (u *usage) countScheduled(s *Scheduled, n int) {
 	u.scheduledBytes.add(s.By, n*s.Bytes)
 }
 
-// newPositions counts the partitions among starts in which the group has no cursor yet.
-func (m *Machine) newPositions(g *Group, starts []Position) (n int) {
-	for _, s := range starts {
-		if part := m.parts[s.Partition]; part != nil {
-			if _, known := m.peekCursor(g, part); !known {
-				n++
-			}
-		}
-	}
-	return n
-}
-
-// checkNewCursors checks whether the groups of an identity may have n more cursors.
-func (m *Machine) checkNewCursors(by string, n int) (Result, bool) {
-	return m.checkGroupBytes(by, n*positionBytes)
-}
-
 // checkGroupBytes checks whether the groups of an identity may use more memory.
 func (m *Machine) checkGroupBytes(by string, bytes int) (Result, bool) {
 	return m.usage.groupBytes.check(by, bytes, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
 		LimitGroupBytes, "bytes of group state")
+}
+
+// checkGroupShare checks whether a group that holds some bytes may take more from the share of its creator.
+//
+// An admin often creates the groups of all teams. So a group may hold only as much as stays free in that share: a full
+// group has half of it, and smaller ones can always grow. A very small group is never refused.
+func (m *Machine) checkGroupShare(limits *Limits, name topic.Name, creator string, held, growth int) (Result, bool) {
+	if m.next.clusterVersion < groupSharesSince || growth <= 0 {
+		return m.checkGroupBytes(creator, growth)
+	}
+
+	size := held + growth
+	if size <= min(m.limits.PrincipalGroupBytes/m.limits.Groups, smallGroupBytes) {
+		return Result{}, true
+	}
+
+	_, _, ok := m.usage.groupBytes.allows(creator, growth+size, limits.GroupBytes, limits.PrincipalGroupBytes)
+	if !ok {
+		return limitReached(LimitGroupBytes, "group %s has %d bytes of state, and must leave as much free for the other "+
+			"groups of %s; settle its older records, purge its dead ones, or give the nodes more memory", name, held,
+			creator), false
+	}
+	return Result{}, true
 }

@@ -2,8 +2,6 @@ package state
 
 import (
 	"encoding/binary"
-	"iter"
-	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -114,18 +112,6 @@ func (v *View) freeze() {
 	btree.Freeze(&v.abortedRanges)
 }
 
-// Partition is one partition and its readable range [Low, Next).
-type Partition struct {
-	ID          topic.PartitionID
-	Topic       topic.Name
-	Incarnation topic.Incarnation
-	Index       uint32       // its number in the topic, from 0
-	Low         topic.Offset // first readable offset
-	Next        topic.Offset // offset that the next record gets
-	Tier        *Tier        // nil if the disks have all its records
-	Cleaning
-}
-
 // Applied is the raft index of the last applied entry.
 func (v *View) Applied() uint64 { return v.applied }
 
@@ -134,88 +120,6 @@ func (v *View) TimeMs() int64 { return v.timeMs }
 
 // ClusterID is the id that Init set, or "".
 func (v *View) ClusterID() string { return v.clusterID }
-
-// Generation changes whenever a topic or partition is created or deleted, or the topics of a group change.
-func (v *View) Generation() uint64 { return v.generation }
-
-// Segment is the number of the active segment of the log, from 1.
-func (v *View) Segment() uint64 { return v.segment }
-
-// Topic finds a topic by name. It never finds that of an unfinished import, because the name may come from a client.
-func (v *View) Topic(name topic.Name) (*Topic, bool) {
-	if isImporting(name) {
-		return nil, false
-	}
-
-	return btree.Get(&v.topics, name)
-}
-
-// TopicByIncarnation finds a topic by its incarnation, or returns nil. Among many topics it is faster than Topic.
-func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }
-
-// putTopic adds a topic, or replaces it.
-func (v *View) putTopic(t *Topic) {
-	btree.Set(&v.topics, t.Name, t)
-	v.indexTopic(t)
-	setByID(&v.incarnations, t.Incarnation, t)
-}
-
-// TopicCount is the number of topics.
-func (v *View) TopicCount() int { return btree.Len(&v.topics) }
-
-// PartitionCount is the number of partitions of all topics.
-func (v *View) PartitionCount() int { return btree.Len(&v.parts) }
-
-// Topics yields the topics after the name from (exclusive; "" = all), in byte order of their names, until yield returns
-// false.
-func (v *View) Topics(from string, yield func(*Topic) bool) {
-	btree.From(&v.topics, topic.Name(from))(func(t *Topic) bool {
-		return string(t.Name) == from || IsHidden(t.Name) || yield(t)
-	})
-}
-
-// NextIncarnation returns the incarnation that the next topic or import will get. All earlier ones are lower.
-func (v *View) NextIncarnation() topic.Incarnation { return v.nextIncarnation }
-
-// StoredTopics yields every topic, including those that no client can see.
-func (v *View) StoredTopics(yield func(*Topic) bool) {
-	btree.All(&v.topics)(yield)
-}
-
-// Partition finds a partition by id.
-func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
-	p, ok := btree.Get(&v.parts, id)
-	if !ok {
-		return Partition{}, false
-	}
-	return v.withNext(*p), true
-}
-
-// NextOffset is the Next of a partition, or 0 if it does not exist. Among many partitions it is faster than Partition.
-func (v *View) NextOffset(id topic.PartitionID) topic.Offset { return v.nextOffsets.get(id) }
-
-func (v *View) withNext(p Partition) Partition {
-	p.Next = v.NextOffset(p.ID)
-	return p
-}
-
-// Partitions yields every partition, by id.
-func (v *View) Partitions() iter.Seq[*Partition] {
-	return func(yield func(*Partition) bool) {
-		btree.All(&v.parts)(func(p *Partition) bool { return yield(new(v.withNext(*p))) })
-	}
-}
-
-// Policy is the current policy document; Version 0 means that there is none.
-func (v *View) Policy() PolicyDoc { return v.policy }
-
-// RevocationVersion grows with every change of the revocation list.
-func (v *View) RevocationVersion() uint64 { return v.revVersion }
-
-// Revocations lists the revocation list, sorted by kind, issuer and value. The caller owns the slice.
-func (v *View) Revocations() []Revocation {
-	return slices.AppendSeq(make([]Revocation, 0, btree.Len(&v.revocations)), btree.All(&v.revocations))
-}
 
 // pairKey is a key that sorts by a, then by b.
 func pairKey(a, b uint64) string {

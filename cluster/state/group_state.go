@@ -1,0 +1,42 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Group looks a group up by name.
+func (v *View) Group(name topic.Name) (*Group, bool) { return btree.Get(&v.groups, name) }
+
+// Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
+func (v *View) Groups(from string) iter.Seq[*Group] {
+	return btree.From(&v.groups, topic.Name(from+"\x00")) // the lowest key after from
+}
+
+// Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
+// that the group consumes the topic.
+func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
+	part, ok := v.Partition(id)
+	if !ok {
+		return nil, false
+	}
+
+	if c, ok = btree.Get(&v.cursors, cursorKey{id, g}.treeKey()); !ok {
+		c = &Cursor{} // A group without a stored cursor starts at the first record.
+	}
+	return c.trimmed(part.Low), true
+}
+
+// HasSameGroup reports whether a native group is as in an earlier view: it was not created, altered, reset or removed,
+// and none of its records were replayed.
+func (v *View) HasSameGroup(earlier *View, name topic.Name) bool {
+	if btree.Unchanged(&v.groups, &earlier.groups) {
+		return true
+	}
+
+	now, _ := v.Group(name)
+	then, _ := earlier.Group(name)
+	return now != nil && now == then
+}
