@@ -104,13 +104,13 @@ func (c *IssueCertificate) fields(f *codec.Fields) {
 
 // onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a lineage. A lineage is a
 // certificate together with its renewals.
-func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
-	v := &m.next
+func (cm *certificateMachine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
+	v := &cm.m.next
 	enrolment := c.Previous == Certificate{}
 
 	// A certificate that Waxwing's CA has issued offline is not recorded yet. It enters the lineage together with its
 	// first renewal, and counts as known only from now on.
-	previous, recorded := v.Recorded(&c.Previous)
+	previous, recorded := cm.Recorded(&c.Previous)
 	if !recorded {
 		previous = Issued{c.Previous, v.timeMs, enrolment}
 	}
@@ -124,36 +124,36 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	}
 
 	// Revocation is checked first, so that not even a repeated command succeeds for a revoked certificate.
-	if v.Revoked(&added[0].Certificate) || v.Revoked(&c.Certificate) {
+	if cm.Revoked(&added[0].Certificate) || cm.Revoked(&c.Certificate) {
 		return Result{Status: StatusRevoked, Text: RevokedLineage}
 	}
 
-	if _, repeat := v.Recorded(&c.Certificate); repeat {
+	if _, repeat := cm.Recorded(&c.Certificate); repeat {
 		return Result{}
 	}
 
-	known, _ := btree.Get(&v.lineages, added.ID())
+	known, _ := btree.Get(&cm.lineages, added.ID())
 	if !recorded && slices.ContainsFunc(known, func(k Issued) bool { return k.Serial == c.Previous.Serial }) {
 		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
 			"forged; follow docs/runbooks/stolen-issuing-key.md"}
 	}
 	if !enrolment {
-		return m.extendLineage(known, added)
+		return cm.extendLineage(known, added)
 	}
 
-	token, ok := v.UsableToken(c.Token, v.timeMs)
+	token, ok := cm.UsableToken(c.Token, v.timeMs)
 	if !ok || token.Principal != c.Certificate.Principal {
 		return Result{Status: StatusDenied, Text: UnusableToken}
 	}
 
 	// The token is used up only if the certificate is recorded. The origin lets RevokeSince find the certificate if the
 	// token's creator is revoked later.
-	r := m.extendLineage(known, added)
+	r := cm.extendLineage(known, added)
 	if r.Status.Done() {
 		used := *token
 		used.Used = true
-		m.putToken(used)
-		btree.Set(&v.origins, added.ID(), Origin{added.ID(), token.Creator, token.CreatedMs})
+		cm.putToken(used)
+		btree.Set(&cm.origins, added.ID(), Origin{added.ID(), token.Creator, token.CreatedMs})
 	}
 	return r
 }
@@ -161,9 +161,9 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 // extendLineage adds certificates to the lineage known, which is nil if it is new. It drops expired certificates, and
 // earlier ones for the same key. A client that fails to save its certificate asks again with that key, and such retries
 // must not fill the lineage.
-func (m *Machine) extendLineage(known, added Lineage) Result {
+func (cm *certificateMachine) extendLineage(known, added Lineage) Result {
 	l := slices.DeleteFunc(slices.Clone(known), func(c Issued) bool {
-		return c.ExpiresMs < m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
+		return c.ExpiresMs < cm.m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
 	})
 	for _, c := range added {
 		if !slices.Contains(l, c) {
@@ -172,9 +172,9 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 	}
 
 	// Expired lineages are normally dropped when a segment rotates. At the limit, that cannot wait.
-	full := func() bool { return known == nil && btree.Len(&m.next.lineages) >= m.limits.Lineages }
+	full := func() bool { return known == nil && btree.Len(&cm.lineages) >= cm.m.limits.Lineages }
 	if full() {
-		m.dropExpiredLineages()
+		cm.dropExpiredLineages()
 	}
 
 	switch {
@@ -185,54 +185,56 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 			"still valid, which is the limit; enrol each machine separately, and check its clock", LineageMax-1)}
 	case full():
 		return Result{Status: StatusLimit, Limit: "certificates", Text: fmt.Sprintf("the cluster keeps track of %d "+
-			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.Lineages)}
+			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", cm.m.limits.Lineages)}
 	}
 
-	btree.Set(&m.next.lineages, l.ID(), l)
+	btree.Set(&cm.lineages, l.ID(), l)
 	return Result{}
 }
 
 // dropExpiredLineages forgets the lineages that expired more than lineageKept ago. A lineage that has authorised
 // another one stays, so that Descendants can follow the whole chain.
-func (m *Machine) dropExpiredLineages() {
-	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
+func (cm *certificateMachine) dropExpiredLineages() {
+	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > cm.m.next.timeMs }
 	parents := map[string]bool{}
-	for o := range btree.All(&m.next.origins) {
+	for o := range btree.All(&cm.origins) {
 		parents[lineage.ID(o.By.Serial)] = true
 	}
 
-	btree.DeleteFunc(&m.next.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
-	btree.DeleteFunc(&m.next.origins, func(o Origin) bool {
-		_, exists := btree.Get(&m.next.lineages, o.Lineage)
+	btree.DeleteFunc(&cm.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
+	btree.DeleteFunc(&cm.origins, func(o Origin) bool {
+		_, exists := btree.Get(&cm.lineages, o.Lineage)
 		return !exists
 	})
 }
 
 // Lineages yields the lineages in the order of their IDs, beginning at from.
-func (v *View) Lineages(from string) iter.Seq[Lineage] { return btree.From(&v.lineages, from) }
+func (v *certificateView) Lineages(from string) iter.Seq[Lineage] {
+	return btree.From(&v.lineages, from)
+}
 
 // RevokedLineage is the error text for a certificate that View.Revoked reports.
 const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
 	"'waxwing cert enroll' or 'waxwing cert issue'"
 
 // Revoked reports whether the revocation list has a certificate's identity, its key, or a serial number of its lineage.
-func (v *View) Revoked(c *Certificate) bool {
+func (v *certificateView) Revoked(c *Certificate) bool {
 	return v.IdentityRevoked(c.Principal) || v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.lineageRevoked(c)
 }
 
 // IdentityRevoked reports whether an identity is revoked with all its certificates.
-func (v *View) IdentityRevoked(principal string) bool {
+func (v *certificateView) IdentityRevoked(principal string) bool {
 	return v.listed(Revocation{Kind: RevokeIdentity, Value: principal})
 }
 
-func (v *View) listed(r Revocation) bool {
+func (v *certificateView) listed(r Revocation) bool {
 	_, ok := btree.Get(&v.revocations, r.key())
 	return ok
 }
 
 // lineageRevoked reports whether a serial number in the lineage of c is revoked. It looks under every issuer in the
 // revocation list, because a lineage continues under the next CA.
-func (v *View) lineageRevoked(c *Certificate) bool {
+func (v *certificateView) lineageRevoked(c *Certificate) bool {
 	first := func(from Revocation) (r Revocation) {
 		for r = range btree.From(&v.revocations, from.key()) {
 			break
@@ -260,7 +262,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 }
 
 // Recorded finds exactly this certificate among those that a node has issued or renewed.
-func (v *View) Recorded(c *Certificate) (Issued, bool) {
+func (v *certificateView) Recorded(c *Certificate) (Issued, bool) {
 	l, _ := btree.Get(&v.lineages, lineage.ID(c.Serial))
 	for _, issued := range l {
 		if issued.Certificate == *c {
@@ -273,7 +275,7 @@ func (v *View) Recorded(c *Certificate) (Issued, bool) {
 
 // RevokedWith returns the revocations that are added together with r. Revoking a key also revokes the serial numbers of
 // the certificates issued for it. That covers their renewals, which may have other keys.
-func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
+func (v *certificateView) RevokedWith(r *Revocation) (more []Revocation) {
 	if r.Kind != RevokeSPKI {
 		return nil
 	}

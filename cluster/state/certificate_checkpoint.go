@@ -5,28 +5,39 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-func (r *restorer) readToken(c *codec.Cursor) error {
+func (v *certificateView) writeRevocations(w *chunkWriter) {
+	w.begin(chunkRevocations)
+	addAll(w, chunkRevocations, btree.All(&v.revocations), func(r Revocation) itemFields { return r.item })
+}
+
+func (v *certificateView) writeCertificates(w *chunkWriter) {
+	addAll(w, chunkTokens, btree.All(&v.tokens), func(t *Token) itemFields { return t.fields })
+	addAll(w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
+	addAll(w, chunkOrigins, btree.All(&v.origins), func(o Origin) itemFields { return o.fields })
+}
+
+func (cm *certificateMachine) readToken(_ *restorer, c *codec.Cursor) error {
 	t := new(Token)
-	if read(c, t.fields) && !btree.Append(&r.m.next.tokens, string(t.Hash[:]), t) {
+	if read(c, t.fields) && !btree.Append(&cm.tokens, string(t.Hash[:]), t) {
 		return checkpointError("the token of %q is out of order", t.Principal)
 	}
 	return nil
 }
 
-func (r *restorer) readLineage(c *codec.Cursor) error {
+func (cm *certificateMachine) readLineage(_ *restorer, c *codec.Cursor) error {
 	var l Lineage
-	if read(c, l.fields) && (!l.valid() || !btree.Append(&r.m.next.lineages, l.ID(), l)) {
+	if read(c, l.fields) && (!l.valid() || !btree.Append(&cm.lineages, l.ID(), l)) {
 		return checkpointError("a lineage of %d certificates is invalid or out of order", len(l))
 	}
 	return nil
 }
 
-func (r *restorer) readOrigin(c *codec.Cursor) error {
+func (cm *certificateMachine) readOrigin(_ *restorer, c *codec.Cursor) error {
 	var o Origin
 	if !read(c, o.fields) {
 		return nil
 	}
-	if _, known := btree.Get(&r.m.next.lineages, o.Lineage); !known || !btree.Append(&r.m.next.origins, o.Lineage, o) {
+	if _, known := btree.Get(&cm.lineages, o.Lineage); !known || !btree.Append(&cm.origins, o.Lineage, o) {
 		return checkpointError("the origin of lineage %q has no certificates, or is out of order", o.Lineage)
 	}
 	return nil
@@ -41,12 +52,12 @@ func (r *Revocation) item(f *codec.Fields) {
 	codec.UintMax(f, &r.AtMs, timeMsMax)
 }
 
-func (r *restorer) readRevocation(c *codec.Cursor) error {
+func (cm *certificateMachine) readRevocation(_ *restorer, c *codec.Cursor) error {
 	var v Revocation
 	if !read(c, v.item) {
 		return nil
 	}
-	if reason := v.problem(); reason != "" || !btree.Append(&r.m.next.revocations, v.key(), v) {
+	if reason := v.problem(); reason != "" || !btree.Append(&cm.revocations, v.key(), v) {
 		return checkpointError("revocation of %q: %s; or it is out of order", v.Value, reason)
 	}
 	return nil

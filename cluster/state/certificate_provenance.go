@@ -23,7 +23,7 @@ func (o *Origin) fields(f *codec.Fields) {
 }
 
 // Origin returns the origin of a lineage. It is zero if the owner of the CA issued the first certificate directly.
-func (v *View) Origin(l Lineage) Origin {
+func (v *certificateView) Origin(l Lineage) Origin {
 	o, _ := btree.Get(&v.origins, l.ID())
 	return o
 }
@@ -118,23 +118,23 @@ func (c *RevokeSince) Undoes(r Revocation) bool {
 	return c.UndoMs > 0 && c.SinceMs <= r.AtMs && r.AtMs <= c.UndoMs
 }
 
-func (m *Machine) onRevokeSince(c *RevokeSince, e *Effects) Result {
-	v := &m.next
+func (cm *certificateMachine) onRevokeSince(c *RevokeSince, e *Effects) Result {
+	v := &cm.m.next
 	undoOnly := c.UndoMs > 0 && c.Entry.Kind == 0
 	if reason := c.Entry.problem(); reason != "" && !undoOnly {
-		return Result{Status: StatusInvalid, RevocationVersion: v.revVersion, Text: reason}
+		return Result{Status: StatusInvalid, RevocationVersion: cm.revVersion, Text: reason}
 	}
 
-	btree.DeleteFunc(&v.revocations, c.Undoes)
+	btree.DeleteFunc(&cm.revocations, c.Undoes)
 	if !undoOnly {
 		_, tokens := v.Descendants(&c.Entry, c.SinceMs)
 		for _, t := range tokens {
-			m.removeToken(*t)
+			cm.removeToken(*t)
 		}
-		m.addRevocations(v.RevokedBy(c.Entry, true, c.SinceMs), &c.Revoke)
+		cm.addRevocations(v.RevokedBy(c.Entry, true, c.SinceMs), &c.Revoke)
 	}
 
-	v.revVersion++
+	cm.revVersion++
 	e.Change |= ChangedRevocations
-	return Result{RevocationVersion: v.revVersion}
+	return Result{RevocationVersion: cm.revVersion}
 }

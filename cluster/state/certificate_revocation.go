@@ -40,7 +40,7 @@ type RevocationList struct {
 }
 
 // RevocationList returns the list without copying it.
-func (v *View) RevocationList() RevocationList { return RevocationList{v.revocations} }
+func (v *certificateView) RevocationList() RevocationList { return RevocationList{v.revocations} }
 
 // All yields the entries, sorted by kind, issuer and value.
 func (l RevocationList) All() iter.Seq[Revocation] { return btree.All(&l.entries) }
@@ -74,38 +74,38 @@ func (c *Revoke) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.Entry.AtMs, timeMsMax)
 }
 
-func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
+func (cm *certificateMachine) onRevoke(c *Revoke, e *Effects) Result {
 	if reason := c.Entry.problem(); reason != "" {
-		return Result{Status: StatusInvalid, RevocationVersion: m.next.revVersion, Text: reason}
+		return Result{Status: StatusInvalid, RevocationVersion: cm.revVersion, Text: reason}
 	}
 
 	key := c.Entry.key()
-	_, exists := btree.Get(&m.next.revocations, key)
-	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
+	_, exists := btree.Get(&cm.revocations, key)
+	added := append(cm.RevokedWith(&c.Entry), c.Entry)
 	switch {
 	case exists == !c.Remove: // The list is already as the command wants it.
-		return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
+		return Result{Status: StatusOK, RevocationVersion: cm.revVersion}
 	case c.Remove:
-		btree.Delete(&m.next.revocations, key)
-	case btree.Len(&m.next.revocations)+len(added) > m.limits.Revocations:
-		return Result{Status: StatusLimit, RevocationVersion: m.next.revVersion,
-			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
+		btree.Delete(&cm.revocations, key)
+	case btree.Len(&cm.revocations)+len(added) > cm.m.limits.Revocations:
+		return Result{Status: StatusLimit, RevocationVersion: cm.revVersion,
+			Text: fmt.Sprintf("the revocation list is full: at most %d entries", cm.m.limits.Revocations)}
 	default:
-		m.addRevocations(added, c)
+		cm.addRevocations(added, c)
 	}
 
-	m.next.revVersion++
+	cm.revVersion++
 	e.Change |= ChangedRevocations
-	return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
+	return Result{Status: StatusOK, RevocationVersion: cm.revVersion}
 }
 
 // addRevocations adds entries to the list. They replace existing entries for the same target, because a thief may have
 // added those with a reason that looks harmless.
-func (m *Machine) addRevocations(list []Revocation, c *Revoke) {
+func (cm *certificateMachine) addRevocations(list []Revocation, c *Revoke) {
 	for _, r := range list {
 		r.By = c.By
-		r.AtMs = cmp.Or(c.Entry.AtMs, m.next.timeMs)
-		btree.Set(&m.next.revocations, r.key(), r)
+		r.AtMs = cmp.Or(c.Entry.AtMs, cm.m.next.timeMs)
+		btree.Set(&cm.revocations, r.key(), r)
 	}
 }
 
@@ -162,9 +162,9 @@ func (r *Revocation) Entry() protocol.Revocation {
 }
 
 // RevocationVersion grows with every change of the revocation list.
-func (v *View) RevocationVersion() uint64 { return v.revVersion }
+func (v *certificateView) RevocationVersion() uint64 { return v.revVersion }
 
 // Revocations lists the revocation list, sorted by kind, issuer and value. The caller owns the slice.
-func (v *View) Revocations() []Revocation {
+func (v *certificateView) Revocations() []Revocation {
 	return slices.AppendSeq(make([]Revocation, 0, btree.Len(&v.revocations)), btree.All(&v.revocations))
 }

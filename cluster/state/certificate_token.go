@@ -63,8 +63,8 @@ type CreateToken struct{ Token Token }
 
 func (c *CreateToken) fields(f *codec.Fields) { c.Token.fields(f) }
 
-func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
-	if old, ok := btree.Get(&m.next.tokens, string(c.Token.Hash[:])); ok {
+func (cm *certificateMachine) onCreateToken(c *CreateToken, _ *Effects) Result {
+	if old, ok := btree.Get(&cm.tokens, string(c.Token.Hash[:])); ok {
 		if old.Principal != c.Token.Principal {
 			return Result{Status: StatusExists, Text: "a token for another identity has the same secret"}
 		}
@@ -73,33 +73,33 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 
 	// At the limit, drop the tokens that cannot be used any more. Otherwise the tokens of a revoked thief could block
 	// enrolment for a day.
-	if !m.hasRoomForToken(c.Token.Creator.Principal) {
-		m.dropExpiredTokens()
-		btree.DeleteFunc(&m.next.tokens, m.next.creatorRevoked)
+	if !cm.hasRoomForToken(c.Token.Creator.Principal) {
+		cm.dropExpiredTokens()
+		btree.DeleteFunc(&cm.tokens, cm.creatorRevoked)
 	}
-	if !m.hasRoomForToken(c.Token.Creator.Principal) {
+	if !cm.hasRoomForToken(c.Token.Creator.Principal) {
 		return Result{Status: StatusLimit, Limit: "tokens", Text: fmt.Sprintf("%d of at most %d tokens have not expired "+
-			"yet, and this identity has used its share; wait until some do", btree.Len(&m.next.tokens), m.limits.Tokens)}
+			"yet, and this identity has used its share; wait until some do", btree.Len(&cm.tokens), cm.m.limits.Tokens)}
 	}
 
 	// The ID is a prefix of the hash, which the creator chooses. With a duplicate ID, a token could hide behind another.
-	if m.next.Token(c.Token.ID()) != nil {
+	if cm.Token(c.Token.ID()) != nil {
 		return Result{Status: StatusExists, Text: "another token has the same ID; create a new one"}
 	}
 
-	m.putToken(c.Token)
+	cm.putToken(c.Token)
 	return Result{TimeMs: c.Token.ExpiresMs}
 }
 
 // hasRoomForToken reports whether an identity has fewer tokens than there are free places. So one identity can take at
 // most half of the places that the others leave.
-func (m *Machine) hasRoomForToken(creator string) bool {
-	free := m.limits.Tokens - btree.Len(&m.next.tokens)
-	if free > btree.Len(&m.next.tokens) { // No identity can have that many, so there is no need to count.
+func (cm *certificateMachine) hasRoomForToken(creator string) bool {
+	free := cm.m.limits.Tokens - btree.Len(&cm.tokens)
+	if free > btree.Len(&cm.tokens) { // No identity can have that many, so there is no need to count.
 		return true
 	}
 
-	for t := range btree.All(&m.next.tokens) {
+	for t := range btree.All(&cm.tokens) {
 		if t.Creator.Principal == creator {
 			free--
 		}
@@ -122,8 +122,8 @@ func (c *RemoveToken) fields(f *codec.Fields) {
 // UsedToken is the error text for removing a token that was used already.
 const UsedToken = "the token was used already; find its certificate with 'waxwing cert ls', and revoke that"
 
-func (m *Machine) onRemoveToken(c *RemoveToken, _ *Effects) Result {
-	t, ok := btree.Get(&m.next.tokens, string(c.Hash[:]))
+func (cm *certificateMachine) onRemoveToken(c *RemoveToken, _ *Effects) Result {
+	t, ok := btree.Get(&cm.tokens, string(c.Hash[:]))
 	if !ok {
 		return Result{}
 	}
@@ -131,17 +131,17 @@ func (m *Machine) onRemoveToken(c *RemoveToken, _ *Effects) Result {
 		return Result{Status: StatusConflict, Text: UsedToken}
 	}
 
-	m.removeToken(*t)
+	cm.removeToken(*t)
 	return Result{}
 }
 
-func (m *Machine) removeToken(t Token) {
+func (cm *certificateMachine) removeToken(t Token) {
 	t.Removed = true
-	m.putToken(t)
+	cm.putToken(t)
 }
 
 // Token finds a token by its ID, or returns nil.
-func (v *View) Token(id string) *Token {
+func (v *certificateView) Token(id string) *Token {
 	// An ID is a prefix of the hash, so only the first token from there on can match. A malformed ID matches none.
 	prefix, _ := hex.DecodeString(id)
 	for t := range btree.From(&v.tokens, string(prefix)) {
@@ -154,7 +154,7 @@ func (v *View) Token(id string) *Token {
 }
 
 // Tokens yields the tokens that are neither used, removed nor expired at the log time nowMs, from an ID on.
-func (v *View) Tokens(from string, nowMs int64) iter.Seq[*Token] {
+func (v *certificateView) Tokens(from string, nowMs int64) iter.Seq[*Token] {
 	prefix, _ := hex.DecodeString(from)
 	return func(yield func(*Token) bool) {
 		for t := range btree.From(&v.tokens, string(prefix)) {
@@ -165,10 +165,10 @@ func (v *View) Tokens(from string, nowMs int64) iter.Seq[*Token] {
 	}
 }
 
-func (m *Machine) putToken(t Token) { btree.Set(&m.next.tokens, string(t.Hash[:]), &t) }
+func (cm *certificateMachine) putToken(t Token) { btree.Set(&cm.tokens, string(t.Hash[:]), &t) }
 
-func (m *Machine) dropExpiredTokens() {
-	btree.DeleteFunc(&m.next.tokens, func(t *Token) bool { return t.ExpiresMs <= m.next.timeMs })
+func (cm *certificateMachine) dropExpiredTokens() {
+	btree.DeleteFunc(&cm.tokens, func(t *Token) bool { return t.ExpiresMs <= cm.m.next.timeMs })
 }
 
 // UnusableToken is the error text for every token that cannot be used, whatever the reason.
@@ -176,13 +176,13 @@ const UnusableToken = "the token is unknown, used, removed or expired, or its cr
 	"new one with 'waxwing token create'"
 
 // UsableToken finds a token that is unused at the log time nowMs, and whose creator is not revoked.
-func (v *View) UsableToken(hash [32]byte, nowMs int64) (*Token, bool) {
+func (v *certificateView) UsableToken(hash [32]byte, nowMs int64) (*Token, bool) {
 	t, ok := btree.Get(&v.tokens, string(hash[:]))
 	return t, ok && t.open(nowMs) && !v.creatorRevoked(t)
 }
 
 // creatorRevoked reports whether the creator of a token is revoked, or the key of a CA in its chain.
-func (v *View) creatorRevoked(t *Token) bool {
+func (v *certificateView) creatorRevoked(t *Token) bool {
 	return v.Revoked(&t.Creator) || slices.ContainsFunc(t.CreatorCAs, func(key [32]byte) bool {
 		return v.listed(Revocation{Kind: RevokeSPKI, Value: hex.EncodeToString(key[:])})
 	})

@@ -106,36 +106,22 @@ const (
 
 // Checkpoint is the state as of one entry. It never changes; any goroutine may encode it while Apply continues.
 type Checkpoint struct {
-	view      *View
-	producers []checkpointProducer
-	windows   []checkpointWindow
-	keys      []*idempotencyKey
+	view *View
+	producerCheckpoint
 }
 
 // Checkpoint captures the state after the last entry. Call it from the goroutine that calls Apply. It walks over the
 // producers; their windows are copied only when they change.
 func (m *Machine) Checkpoint() *Checkpoint {
 	// A new generation makes all existing windows shared, so Apply copies them before it changes them.
-	m.producers.generation++
-	m.kafkaProducers.generation++
+	m.producers.native.generation++
+	m.producers.kafka.generation++
 	return m.capture()
 }
 
 // capture returns a checkpoint that shares the live windows, and so is valid only until the next Apply.
 func (m *Machine) capture() *Checkpoint {
-	native, kafka := m.producers, m.kafkaProducers
-	c := &Checkpoint{view: m.View(), producers: make([]checkpointProducer, 0, len(native.byKey)+len(kafka.byKey)),
-		windows: make([]checkpointWindow, 0, native.windows.all+kafka.windows.all), keys: m.keys.byAge}
-
-	for _, ps := range []*producers{native, kafka} {
-		for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
-			c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
-			for id, w := range p.windows {
-				c.windows = append(c.windows, checkpointWindow{id, w})
-			}
-		}
-	}
-	return c
+	return &Checkpoint{view: m.View(), producerCheckpoint: m.producers.capture()}
 }
 
 // Index is the raft index of the last entry in the checkpoint.
@@ -163,44 +149,36 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		// Every checkpoint has these kinds, even if they are empty.
 		w.begin(chunkPolicy)
 		w.put(v.policy.item)
-		w.begin(chunkTopics)
-		v.StoredTopics(func(t *Topic) bool { return w.add(t.item) })
-		c.writePartitions(&w)
-		w.begin(chunkRevocations)
-		addAll(&w, chunkRevocations, btree.All(&v.revocations), func(r Revocation) itemFields { return r.item })
+		v.writeTopics(&w)
+		v.writePartitions(&w)
+		v.writeRevocations(&w)
 		c.writeProducers(&w)
 
 		// The other kinds are written only if they have content. So a new feature changes no checkpoint until it is used.
-		c.writeAncestors(&w)
-		addAll(&w, chunkMembers, btree.All(&v.members), func(m Member) itemFields { return m.item(m.Former != "") })
-		addAll(&w, chunkStandbys, v.standbys, func(node string) itemFields { return standbyItem(&node) })
-		c.writeTickets(&w)
-		c.writeGroups(&w)
-		c.writeSchedule(&w)
+		v.writeAncestors(&w)
+		v.writeMembers(&w)
+		v.writeTickets(&w)
+		v.writeGroups(&w)
+		v.writeSchedule(&w)
 		addAll(&w, chunkSkipped, slices.Values(v.skipped), func(s Skipped) itemFields { return s.item })
-		c.writeAdvances(&w)
+		v.writeAdvances(&w)
 
-		addAll(&w, chunkTokens, btree.All(&v.tokens), func(t *Token) itemFields { return t.fields })
-		addAll(&w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
-		addAll(&w, chunkOrigins, btree.All(&v.origins), func(o Origin) itemFields { return o.fields })
-		c.writeLayout(&w)
-		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
-		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })
+		v.writeCertificates(&w)
+		v.writeLayout(&w)
+		c.writeIdempotencyKeys(&w)
+		v.writeKafkaAddresses(&w)
 
-		c.writeKafkaGroups(&w)
-		c.writeTransactions(&w)
-		if e := v.erasure; e != (Erasure{}) {
-			w.begin(chunkErasure)
-			w.put(e.fields)
-		}
+		v.writeKafkaGroups(&w)
+		v.writeTransactions(&w)
+		v.writeErasure(&w)
 
-		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
-		c.writeFencing(&w)
-		c.writeTiers(&w)
-		c.writeAttachments(&w)
-		c.writeWriters(&w)
-		c.writeImports(&w)
-		addAll(&w, chunkPositions, btree.All(&v.positions), func(p *StagePositions) itemFields { return p.fields })
+		v.writeMemories(&w)
+		v.writeFencing(&w)
+		v.writeTiers(&w, btree.All(&v.partitions))
+		v.writeAttachments(&w)
+		v.writeWriters(&w)
+		v.writeImports(&w)
+		v.writeStagedPositions(&w)
 
 		// Beginning the last chunk flushes the previous one, so the count includes it.
 		w.begin(chunkEnd)

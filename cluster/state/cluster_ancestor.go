@@ -154,11 +154,11 @@ func ancestorEndItem(end *Position) itemFields {
 }
 
 // writeAncestors writes each ancestor, followed by its end offsets. It writes no chunk if there are no ancestors.
-func (c *Checkpoint) writeAncestors(w *chunkWriter) {
-	if len(c.view.ancestors) > 0 {
+func (v *View) writeAncestors(w *chunkWriter) {
+	if len(v.ancestors) > 0 {
 		w.begin(chunkAncestors)
 	}
-	for _, a := range c.view.ancestors {
+	for _, a := range v.ancestors {
 		w.add(a.item)
 		addAll(w, chunkAncestors, slices.Values(a.ends), func(end Position) itemFields { return ancestorEndItem(&end) })
 	}

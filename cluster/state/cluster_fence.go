@@ -53,8 +53,8 @@ func (f *Fencing) item(fields *codec.Fields) {
 }
 
 // writeFencing writes the fences. It writes no chunk if it would be empty.
-func (c *Checkpoint) writeFencing(w *chunkWriter) {
-	if s := c.view.fencing; len(s.Offers) > 0 || s.ReplacedBy != "" || len(s.undone) > 0 {
+func (v *View) writeFencing(w *chunkWriter) {
+	if s := v.fencing; len(s.Offers) > 0 || s.ReplacedBy != "" || len(s.undone) > 0 {
 		w.begin(chunkFencing)
 		w.put(s.item)
 	}

@@ -55,7 +55,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
 	}
 
-	lost, unknown := m.lostMembers(c)
+	lost, unknown := m.members.lostMembers(c)
 	if btree.Len(&m.next.members)+unknown > membersMax {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
@@ -67,24 +67,24 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
 	m.next.clusterID = c.Cluster
 	m.next.fencing = Fencing{Offers: m.next.fencing.Offers} // A fence applies only to the old id.
-	m.dropTickets(e)                                        // The lost nodes know the ticket keys.
+	m.members.dropTickets(e)                                // The lost nodes know the ticket keys.
 	m.next.writers = Writers{}                              // The writers identify objects under the old id.
 
 	// The lost entries may have ended an import, and given out the offsets that follow it. So none may be resumed.
-	importer{m}.dropAll(e)
+	m.imports.dropAll(e)
 
 	// Tombstones keep the lost nodes, which may have other entries, from joining the new cluster.
 	for _, gone := range lost {
 		gone.Removed = true
 		gone.Standby = false
 		gone.EncryptionKey = EncryptionKey{}
-		m.putMember(gone, e)
+		m.members.putMember(gone, e)
 	}
 
 	// The only member must be able to vote.
 	if own.Standby {
 		own.Standby = false
-		m.putMember(own, e)
+		m.members.putMember(own, e)
 	}
 
 	// A restore starts on new nodes, which may reuse the old node ids.
@@ -106,6 +106,6 @@ func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 	m.addAncestor()
 	m.next.raiseEpoch(max(m.next.epoch+1, least))
 	m.next.tiering.GCSnapshots = nil // The next sweep then checks at once which objects are left.
-	m.endMemberships()
-	m.retireTransactions(e)
+	m.kafkaGroups.endMemberships()
+	m.transactions.retireTransactions(e)
 }

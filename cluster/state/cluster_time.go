@@ -36,8 +36,8 @@ func (m *Machine) onAdvanceTime(c *AdvanceTime, _ *Effects) Result {
 
 	if m.next.timeMs > 0 { // Otherwise log time begins with this command, and nothing can have aged.
 		m.next.advances = withAdvance(m.next.advances, Advance{AtMs: c.ToMs, ByMs: by})
-		m.producers.postpone(by)
-		m.kafkaProducers.postpone(by)
+		m.producers.native.postpone(by)
+		m.producers.kafka.postpone(by)
 	}
 
 	m.next.timeMs = c.ToMs
@@ -75,14 +75,14 @@ func (ps *producers) postpone(byMs int64) {
 }
 
 // writeAdvances writes the jumps of log time. It writes no chunk if there were none.
-func (c *Checkpoint) writeAdvances(w *chunkWriter) {
-	if len(c.view.advances) == 0 {
+func (v *View) writeAdvances(w *chunkWriter) {
+	if len(v.advances) == 0 {
 		return
 	}
 
 	w.begin(chunkTime)
-	w.buf = codec.AppendArray(w.buf, 2*len(c.view.advances))
-	for _, a := range c.view.advances {
+	w.buf = codec.AppendArray(w.buf, 2*len(v.advances))
+	for _, a := range v.advances {
 		w.buf = codec.AppendUint(codec.AppendUint(w.buf, uint64(a.AtMs)), uint64(a.ByMs))
 	}
 }

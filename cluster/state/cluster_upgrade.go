@@ -34,10 +34,10 @@ func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {
 func (m *Machine) raiseClusterVersion(to format.ClusterVersion) {
 	hadAttachments := m.next.HasAttachments()
 	m.next.clusterVersion = max(m.next.clusterVersion, to)
-	m.separateKafkaProducers()
+	m.producers.separateKafkaProducers()
 
 	if m.next.HasAttachments() && !hadAttachments {
-		attacher{m}.attachAllThatCount()
+		m.queues.attachAllThatCount()
 	}
 }
 

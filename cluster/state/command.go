@@ -184,144 +184,148 @@ func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]ha
 
 // addedInVersion2 has the commands that a cluster refuses until its upgrade from 0.1.0 is finalized.
 var addedInVersion2 = map[kind]handler{
-	kindUntracedPublish:  inPlace("plain publish", decodeUntracedPublish, (*Machine).plainPublish),
-	kindUntracedSchedule: inPlace("schedule a record", decodeUntracedSchedule, (*Machine).schedule),
+	kindUntracedPublish:  inPlace("plain publish", decodeUntracedPublish, (*producerMachine).plainPublish),
+	kindUntracedSchedule: inPlace("schedule a record", decodeUntracedSchedule, (*scheduleMachine).schedule),
 
-	kindBeginTiering:      handle("begin the tier", (*Machine).onBeginTiering, 0),
-	kindChangeTiers:       handle("change tiers", (*Machine).onChangeTiers, 0),
-	kindChangeGCSnapshots: handle("change the GC snapshots of the tier", (*Machine).onChangeGCSnapshots, 0),
-	kindBeginWriter:       handle("begin a writer of the bucket", (*Machine).onBeginWriter, 0),
-	kindGiveUpRecords: change("give up tiered records", (*Machine).onGiveUpRecords, 0,
+	kindBeginTiering:      handle("begin the tier", (*tierMachine).onBeginTiering, 0),
+	kindChangeTiers:       handle("change tiers", (*tierMachine).onChangeTiers, 0),
+	kindChangeGCSnapshots: handle("change the GC snapshots of the tier", (*tierMachine).onChangeGCSnapshots, 0),
+	kindBeginWriter:       handle("begin a writer of the bucket", (*tierMachine).onBeginWriter, 0),
+	kindGiveUpRecords: change("give up tiered records", (*tierMachine).onGiveUpRecords, 0,
 		func(c *GiveUpRecords) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindResumeDeletions: change("resume deletions in the bucket", (*Machine).onResumeDeletions, 0,
+	kindResumeDeletions: change("resume deletions in the bucket", (*tierMachine).onResumeDeletions, 0,
 		func(c *ResumeDeletions) *DescribedChange { return changeOf("", c.By) }),
 
-	kindUnprotectTopic: change("unprotect a topic", onUnprotectTopic, tried,
+	kindUnprotectTopic: change("unprotect a topic", (*topicMachine).onUnprotectTopic, tried,
 		func(c *UnprotectTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 
-	kindChangeConsumers:      handle("change members of a Kafka group", onChangeConsumers, tried|aboutData),
-	kindSetCheckedGeneration: handle("store a checked generation", onSetCheckedGeneration, tried|aboutData),
+	kindChangeConsumers: handle("change members of a Kafka group",
+		(*kafkaGroupMachine).onChangeConsumers, tried|aboutData),
+	kindSetCheckedGeneration: handle("store a checked generation",
+		(*kafkaGroupMachine).onSetCheckedGeneration, tried|aboutData),
 
-	kindPruneGroup: change(ActionPruneGroup, onPruneGroup, tried,
+	kindPruneGroup: change(ActionPruneGroup, (*importMachine).onPruneGroup, tried,
 		func(c *PruneGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 
-	kindStagePositions: handle("stage positions of groups", onStagePositions, 0),
+	kindStagePositions: handle("stage positions of groups", (*importMachine).onStagePositions, 0),
 
-	kindAppendImport: handle("import records", ofImporter(importer.append), 0),
-	kindEndImport:    handle("end an import", ofImporter(importer.end), 0),
-	kindBeginImport: change(ActionBeginImport, ofImporter(importer.begin), tried,
+	kindAppendImport: handle("import records", (*importMachine).append, 0),
+	kindEndImport:    handle("end an import", (*importMachine).end, 0),
+	kindBeginImport: change(ActionBeginImport, (*importMachine).begin, tried,
 		func(c *BeginImport) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindAbortImport: change("abort the restore of a topic", ofImporter(importer.abort), 0,
+	kindAbortImport: change("abort the restore of a topic", (*importMachine).abort, 0,
 		func(c *AbortImport) *DescribedChange { return changeOf(c.Name, c.By) }),
 
-	kindSettleAndPostpone: handle("settle and postpone deliveries", (*Machine).onSettleAndPostpone, aboutData),
+	kindSettleAndPostpone: handle("settle and postpone deliveries", (*groupMachine).onSettleAndPostpone, aboutData),
 
-	kindAttachGroup: handle("attach a group", (*Machine).onAttachGroup, tried|aboutData),
-	kindReviewQueue: handle("review a queue", (*Machine).onReviewQueue, tried|aboutData),
-	kindCreateAttachedGroup: change("create a group", (*Machine).onCreateAttachedGroup, tried|aboutData,
+	kindAttachGroup: handle("attach a group", (*queueMachine).onAttachGroup, tried|aboutData),
+	kindReviewQueue: handle("review a queue", (*queueMachine).onReviewQueue, tried|aboutData),
+	kindCreateAttachedGroup: change("create a group", (*groupMachine).onCreateAttachedGroup, tried|aboutData,
 		func(c *CreateAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindAlterAttachedGroup: change("alter a group", (*Machine).onAlterAttachedGroup, tried,
+	kindAlterAttachedGroup: change("alter a group", (*groupMachine).onAlterAttachedGroup, tried,
 		func(c *AlterAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDetachGroup: change("detach a group", (*Machine).onDetachGroup, tried,
+	kindDetachGroup: change("detach a group", (*queueMachine).onDetachGroup, tried,
 		func(c *DetachGroup) *DescribedChange { return changeOf(c.Group+" from "+c.Queue, c.By) }),
-	kindSettleSkipped: handle("settle skipped records", (*Machine).onSettleSkipped, aboutData),
+	kindSettleSkipped: handle("settle skipped records", (*groupMachine).onSettleSkipped, aboutData),
 }
 
 // addedInVersion1 has the commands of 0.1.0. It never gets another row, because a node of that release stops at a
 // command that it does not know.
 var addedInVersion1 = map[kind]handler{
-	kindPublish: {name: "publish", flags: aboutData, checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
-	kindProduce: {name: "produce", flags: aboutData, checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
+	kindPublish: undecoded("publish", checkPublish, (*producerMachine).publish),
+	kindProduce: undecoded("produce", checkProduce, (*producerMachine).produce),
 
-	kindPlainPublish: inPlace("plain publish", decodePlainPublish, (*Machine).plainPublish),
-	kindSchedule:     inPlace("schedule a record", decodeSchedule, (*Machine).schedule),
+	kindPlainPublish: inPlace("plain publish", decodePlainPublish, (*producerMachine).plainPublish),
+	kindSchedule:     inPlace("schedule a record", decodeSchedule, (*scheduleMachine).schedule),
 
-	kindSettle:            handle("settle deliveries", (*Machine).onSettle, aboutData),
-	kindDetachLeases:      handle("detach leases", (*Machine).onDetachLeases, aboutData),
-	kindSetGeneration:     handle("store a generation of a Kafka group", (*Machine).onSetGeneration, tried|aboutData),
-	kindCommitOffsets:     handle("commit offsets", (*Machine).onCommitOffsets, tried|aboutData),
-	kindInitTransactions:  handle("initialise a transactional producer", (*Machine).onInitTransactions, aboutData),
-	kindAddToTransaction:  handle("add to a transaction", (*Machine).onAddToTransaction, aboutData),
-	kindStageOffsets:      handle("commit offsets in a transaction", (*Machine).onStageOffsets, aboutData),
-	kindEndTransaction:    handle("end a transaction", (*Machine).onEndTransaction, aboutData),
-	kindPublishScheduled:  handle("publish a scheduled record", (*Machine).onPublishScheduled, aboutData),
-	kindPostponeScheduled: handle("postpone a scheduled record", (*Machine).onPostponeScheduled, aboutData),
-	kindRequeueScheduled:  handle("requeue a scheduled record", (*Machine).onRequeueScheduled, aboutData),
+	kindSettle:       handle("settle deliveries", (*groupMachine).onSettle, aboutData),
+	kindDetachLeases: handle("detach leases", (*groupMachine).onDetachLeases, aboutData),
+	kindSetGeneration: handle("store a generation of a Kafka group",
+		(*kafkaGroupMachine).onSetGeneration, tried|aboutData),
+	kindCommitOffsets: handle("commit offsets", (*kafkaGroupMachine).onCommitOffsets, tried|aboutData),
+	kindInitTransactions: handle("initialise a transactional producer",
+		(*transactionMachine).onInitTransactions, aboutData),
+	kindAddToTransaction:  handle("add to a transaction", (*transactionMachine).onAddToTransaction, aboutData),
+	kindStageOffsets:      handle("commit offsets in a transaction", (*transactionMachine).onStageOffsets, aboutData),
+	kindEndTransaction:    handle("end a transaction", (*transactionMachine).onEndTransaction, aboutData),
+	kindPublishScheduled:  handle("publish a scheduled record", (*scheduleMachine).onPublishScheduled, aboutData),
+	kindPostponeScheduled: handle("postpone a scheduled record", (*scheduleMachine).onPostponeScheduled, aboutData),
+	kindRequeueScheduled:  handle("requeue a scheduled record", (*scheduleMachine).onRequeueScheduled, aboutData),
 
 	kindInit:             handle("name the cluster", (*Machine).onInit, 0),
-	kindRotateSegment:    handle("rotate the segment", (*Machine).onRotateSegment, 0),
-	kindTrim:             handle("trim partitions", (*Machine).onTrim, 0),
-	kindMerge:            handle("merge segments", (*Machine).onMerge, 0),
-	kindMarkClean:        handle("mark partitions as compacted", (*Machine).onMarkClean, 0),
-	kindEndErase:         handle("end erasing", (*Machine).onEndErase, 0),
+	kindRotateSegment:    handle("rotate the segment", (*segmentMachine).onRotateSegment, 0),
+	kindTrim:             handle("trim partitions", (*topicMachine).onTrim, 0),
+	kindMerge:            handle("merge segments", (*segmentMachine).onMerge, 0),
+	kindMarkClean:        handle("mark partitions as compacted", (*segmentMachine).onMarkClean, 0),
+	kindEndErase:         handle("end erasing", (*segmentMachine).onEndErase, 0),
 	kindAdvanceTime:      handle("advance log time", (*Machine).onAdvanceTime, 0),
-	kindSetMember:        handle("add or change a node", (*Machine).onSetMember, 0),
-	kindSetStandby:       handle("add a standby", (*Machine).onSetStandby, 0),
-	kindSetEncryptionKey: handle("set the key of a node", (*Machine).onSetEncryptionKey, 0),
-	kindSetTicketKey:     handle("add a ticket key", (*Machine).onSetTicketKey, 0),
+	kindSetMember:        handle("add or change a node", (*memberMachine).onSetMember, 0),
+	kindSetStandby:       handle("add a standby", (*memberMachine).onSetStandby, 0),
+	kindSetEncryptionKey: handle("set the key of a node", (*memberMachine).onSetEncryptionKey, 0),
+	kindSetTicketKey:     handle("add a ticket key", (*memberMachine).onSetTicketKey, 0),
 	kindRecover:          handle("recover the cluster", (*Machine).onRecover, 0),
 	kindSettleFence:      handle("settle a fence", (*Machine).onSettleFence, 0),
 
-	kindSetKafkaAddress: ofNode("set the Kafka address of a node", (*Machine).onSetKafkaAddress,
+	kindSetKafkaAddress: ofNode("set the Kafka address of a node", (*memberMachine).onSetKafkaAddress,
 		func(c *SetKafkaAddress) string { return c.Node }),
-	kindSetMemory: ofNode("set the memory of a node", (*Machine).onSetMemory,
+	kindSetMemory: ofNode("set the memory of a node", (*memberMachine).onSetMemory,
 		func(c *SetMemory) string { return c.Node }),
 
 	kindAddFence: change("fence a cluster", (*Machine).onAddFence, tried,
 		func(c *AddFence) *DescribedChange { return changeOf(c.Old, c.By) }),
 	kindUnfence: change("undo a fence", (*Machine).onUnfence, 0,
 		func(c *Unfence) *DescribedChange { return changeOf("", c.By) }),
-	kindCreateTopic: change("create a topic", (*Machine).onCreateTopic, tried|aboutData,
+	kindCreateTopic: change("create a topic", (*topicMachine).onCreateTopic, tried|aboutData,
 		func(c *CreateTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindCreateTopics: change("create topics", (*Machine).onCreateTopics, tried|aboutData,
+	kindCreateTopics: change("create topics", (*topicMachine).onCreateTopics, tried|aboutData,
 		(*CreateTopics).describe),
-	kindAlterTopic: change("alter a topic", (*Machine).onAlterTopic, tried,
+	kindAlterTopic: change("alter a topic", (*topicMachine).onAlterTopic, tried,
 		func(c *AlterTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteTopic: change(ActionDeleteTopic, (*Machine).onDeleteTopic, tried,
+	kindDeleteTopic: change(ActionDeleteTopic, (*topicMachine).onDeleteTopic, tried,
 		func(c *DeleteTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindPurgeTopic: change(ActionPurgeTopic, (*Machine).onPurgeTopic, tried,
+	kindPurgeTopic: change(ActionPurgeTopic, (*topicMachine).onPurgeTopic, tried,
 		func(c *PurgeTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindBeginErase: change("begin to erase", (*Machine).onBeginErase, 0,
+	kindBeginErase: change("begin to erase", (*segmentMachine).onBeginErase, 0,
 		func(c *BeginErase) *DescribedChange { return unlessRoutine("", c.By) }),
-	kindAbortTransaction: change("abort a transaction", (*Machine).onAbortTransaction, aboutData,
+	kindAbortTransaction: change("abort a transaction", (*transactionMachine).onAbortTransaction, aboutData,
 		func(c *AbortTransaction) *DescribedChange { return unlessRoutine(c.ID, c.By) }),
-	kindCancelScheduled: change("cancel a scheduled record", (*Machine).onCancelScheduled, tried|aboutData,
+	kindCancelScheduled: change("cancel a scheduled record", (*scheduleMachine).onCancelScheduled, tried|aboutData,
 		func(c *CancelScheduled) *DescribedChange { return unlessRoutine(fmt.Sprint(c.ID), c.Admin) }),
-	kindCreateGroup: change("create a group", (*Machine).onCreateGroup, tried|aboutData,
+	kindCreateGroup: change("create a group", (*groupMachine).onCreateGroup, tried|aboutData,
 		func(c *CreateGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindAlterGroup: change("alter a group", (*Machine).onAlterGroup, tried,
+	kindAlterGroup: change("alter a group", (*groupMachine).onAlterGroup, tried,
 		func(c *AlterGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindPauseGroup: change("pause or resume a group", (*Machine).onPauseGroup, tried,
+	kindPauseGroup: change("pause or resume a group", (*groupMachine).onPauseGroup, tried,
 		func(c *PauseGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindResetGroup: change("reset a group", (*Machine).onResetGroup, tried,
+	kindResetGroup: change("reset a group", (*groupMachine).onResetGroup, tried,
 		func(c *ResetGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteGroup: change(ActionDeleteGroup, (*Machine).onDeleteGroup, tried,
+	kindDeleteGroup: change(ActionDeleteGroup, (*groupMachine).onDeleteGroup, tried,
 		func(c *DeleteGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteKafkaGroup: change(ActionDeleteKafkaGroup, (*Machine).onDeleteKafkaGroup, tried,
+	kindDeleteKafkaGroup: change(ActionDeleteKafkaGroup, (*kafkaGroupMachine).onDeleteKafkaGroup, tried,
 		func(c *DeleteKafkaGroup) *DescribedChange { return changeOf(c.Group, c.By) }),
-	kindResetOffsets: change("reset a Kafka group", (*Machine).onResetOffsets, tried,
+	kindResetOffsets: change("reset a Kafka group", (*kafkaGroupMachine).onResetOffsets, tried,
 		func(c *ResetOffsets) *DescribedChange { return changeOf(c.Group, c.By) }),
-	kindDeleteOffsets: change("delete offsets of a Kafka group", (*Machine).onDeleteOffsets, tried,
+	kindDeleteOffsets: change("delete offsets of a Kafka group", (*kafkaGroupMachine).onDeleteOffsets, tried,
 		func(c *DeleteOffsets) *DescribedChange { return changeOf(c.Group, c.By) }),
-	kindReplayDead: change("replay dead records", (*Machine).onReplayDead, tried,
+	kindReplayDead: change("replay dead records", (*groupMachine).onReplayDead, tried,
 		func(c *ReplayDead) *DescribedChange { return changeOf(c.Group, c.By) }),
-	kindPurgeDead: change("purge dead records", (*Machine).onPurgeDead, tried,
+	kindPurgeDead: change("purge dead records", (*groupMachine).onPurgeDead, tried,
 		func(c *PurgeDead) *DescribedChange { return changeOf(c.Group, c.By) }),
 	kindSetPolicy: change(ActionSetPolicy, (*Machine).onSetPolicy, tried,
 		func(c *SetPolicy) *DescribedChange { return changeOf("", c.By) }),
-	kindRevoke: change("revoke", (*Machine).onRevoke, tried,
+	kindRevoke: change("revoke", (*certificateMachine).onRevoke, tried,
 		(*Revoke).describe),
-	kindRevokeSince: change("revoke descendants", (*Machine).onRevokeSince, tried,
+	kindRevokeSince: change("revoke descendants", (*certificateMachine).onRevokeSince, tried,
 		func(c *RevokeSince) *DescribedChange { return changeOf(cmp.Or(c.Entry.Value, "undo"), c.By) }),
-	kindCreateToken: change("create a token", (*Machine).onCreateToken, tried,
+	kindCreateToken: change("create a token", (*certificateMachine).onCreateToken, tried,
 		func(c *CreateToken) *DescribedChange { return changeOf(c.Token.Principal, c.Token.Creator.Principal) }),
-	kindRemoveToken: change("remove a token", (*Machine).onRemoveToken, tried,
+	kindRemoveToken: change("remove a token", (*certificateMachine).onRemoveToken, tried,
 		func(c *RemoveToken) *DescribedChange { return changeOf((&Token{Hash: c.Hash}).ID(), c.By) }),
-	kindIssueCertificate: change("issue a certificate", (*Machine).onIssueCertificate, tried,
+	kindIssueCertificate: change("issue a certificate", (*certificateMachine).onIssueCertificate, tried,
 		(*IssueCertificate).describe),
-	kindRemoveMember: change("remove a node", (*Machine).onRemoveMember, 0,
+	kindRemoveMember: change("remove a node", (*memberMachine).onRemoveMember, 0,
 		func(c *RemoveMember) *DescribedChange { return changeOf(c.Node, c.By) }),
-	kindReplaceMember: change("replace the disk of a node", (*Machine).onReplaceMember, 0,
+	kindReplaceMember: change("replace the disk of a node", (*memberMachine).onReplaceMember, 0,
 		func(c *ReplaceMember) *DescribedChange { return changeOf(c.Node, c.By) }),
 	kindFinalizeUpgrade: change("finalize an upgrade", (*Machine).onFinalizeUpgrade, 0,
 		func(c *FinalizeUpgrade) *DescribedChange { return changeOf("", "") }),
@@ -334,18 +338,19 @@ type pointerTo[C any] interface {
 }
 
 // handle makes the row of a command type.
-func handle[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, f flags) handler {
+func handle[S subject[S], C any, P pointerTo[C]](name string, on func(S, P, *Effects) Result, f flags) handler {
 	return handler{
 		name:        name,
 		flags:       f,
 		commandType: reflect.TypeFor[P](),
 		empty:       func() command { return P(new(C)) },
-		apply:       func(m *Machine, c command, e *Effects) Result { return on(m, c.(P), e) },
+		apply:       func(m *Machine, c command, e *Effects) Result { return on(subjectOf[S](m), c.(P), e) },
 	}
 }
 
 // inPlace makes the row of a publish whose decoder copies no records.
-func inPlace[C any](name string, decode func([]byte) (C, error), on func(*Machine, C, *Effects) Result) handler {
+func inPlace[S subject[S], C any](name string, decode func([]byte) (C, error),
+	on func(S, C, *Effects) Result) handler {
 	return handler{
 		name:  name,
 		flags: aboutData,
@@ -358,13 +363,24 @@ func inPlace[C any](name string, decode func([]byte) (C, error), on func(*Machin
 			if err != nil {
 				return Result{}, err
 			}
-			return on(m, c, e), nil
+			return on(subjectOf[S](m), c, e), nil
 		},
 	}
 }
 
+// undecoded makes the row of a publish whose handler decodes the command itself.
+func undecoded(name string, check func([]byte) error,
+	on func(*producerMachine, []byte, *Effects) (Result, error)) handler {
+	return handler{
+		name:         name,
+		flags:        aboutData,
+		checkInPlace: check,
+		applyInPlace: func(m *Machine, body []byte, e *Effects) (Result, error) { return on(&m.producers, body, e) },
+	}
+}
+
 // change makes the row of an administrative change.
-func change[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, f flags,
+func change[S subject[S], C any, P pointerTo[C]](name string, on func(S, P, *Effects) Result, f flags,
 	describe func(P) *DescribedChange) handler {
 	h := handle(name, on, f)
 	h.change = func(c command) *DescribedChange { return describe(c.(P)) }
@@ -372,7 +388,8 @@ func change[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) R
 }
 
 // ofNode makes the row of a command in which a node describes itself.
-func ofNode[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, node func(P) string) handler {
+func ofNode[S subject[S], C any, P pointerTo[C]](name string, on func(S, P, *Effects) Result,
+	node func(P) string) handler {
 	h := handle(name, on, 0)
 	h.node = func(c command) string { return node(c.(P)) }
 	return h

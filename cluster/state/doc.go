@@ -23,8 +23,8 @@
 //	             v
 //	         Checkpoint --Chunks--> stored with a sealed segment --Restore--> Machine
 //
-// Views are cheap, because they share their copy-on-write trees (btree.go). So a handler never changes a value that a
-// view can reach: it changes a copy, and stores that.
+// Views are cheap, because they share their copy-on-write trees (package btree). So a handler never changes a value
+// that a view can reach: it changes a copy, and stores that.
 //
 // Apply belongs to one goroutine. Any number of goroutines may call View and read its result at the same time.
 //
@@ -88,9 +88,34 @@
 //
 // # Where to look
 //
-// command.go has the table of commands. A file like group_settle.go declares a family of commands, and group_settle_apply.go has
-// their handlers. A method named fields or item lists the fields of a command or a checkpoint item once, for both
-// encoding and decoding (package codec). checkpoint.go describes the format of a checkpoint, and restore.go reads it.
+// The state is divided into subjects, and the name of a file begins with its subject:
+//
+//	files         in a View        in the Machine      what
+//	topic*        topicView        topicMachine        topics, their partitions, trimming, protection
+//	producer*     -                producerMachine     publishing, sequences, idempotency keys
+//	transaction*  transactionView  transactionMachine  Kafka transactions, and which records are committed
+//	group*        groupView        groupMachine        native groups: cursors, acks, leases, dead records
+//	kafkagroup*   kafkaGroupView   kafkaGroupMachine   Kafka groups: members and offsets
+//	queue*        queueView        queueMachine        which groups a queue waits for before it deletes
+//	schedule*     scheduleView     scheduleMachine     records that are published later
+//	certificate*  certificateView  certificateMachine  issued certificates, tokens, revocations
+//	member*       memberView       memberMachine       nodes, standbys, ticket keys
+//	segment*      segmentView      segmentMachine      rotation, merges, compaction, erasure
+//	tier*         tierView         tierMachine         records in the bucket, and who writes there
+//	import*       importView       importMachine       restoring a topic, with the offsets of its groups
+//	cluster*      View itself      Machine itself      id, version, log time, policy, recovery, fencing
+//
+// A file like group_state.go declares the two types of a subject. The first has the data that readers see, answers
+// queries, and writes its chunks of a checkpoint. The second points to that data in Machine.next, applies the commands,
+// and reads the chunks back. They are two types so that a View cannot reach what Apply changes in place.
+//
+// The other files have what spans subjects. command.go has the table that leads from a command to its handler.
+// checkpoint.go describes the format of a checkpoint, and restore.go leads from a chunk to its reader. partition.go
+// appends batches for all subjects, and usage.go counts what each identity uses.
+//
+// A file like group_settle.go declares a family of commands, and group_settle_apply.go has their handlers. A method
+// named fields or item lists the fields of a command or a checkpoint item once, for both encoding and decoding (package
+// codec).
 //
 // The package does no I/O, starts no goroutine, reads no clock and does not know what a policy document means. It
 // relies on the proposer of a command to validate records (package batch) and to check the policy.

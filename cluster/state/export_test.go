@@ -114,5 +114,5 @@ func LimitsWith(memory uint64) (l Limits, kafkaWindows int) {
 	m.next.clusterVersion = 2
 	m.next.memories = []SetMemory{{Node: "n1", Bytes: memory}}
 	m.fitLimits()
-	return m.limits, m.kafkaProducers.limits.Windows
+	return m.limits, m.producers.kafka.limits.Windows
 }

@@ -18,7 +18,7 @@ type cursorKey struct {
 	group     GroupID
 }
 
-// treeKey returns the key in View.cursors. It sorts by partition, so that a partition's cursors are adjacent.
+// treeKey returns the key in groupView.cursors. It sorts by partition, so that a partition's cursors are adjacent.
 func (k cursorKey) treeKey() string { return pairKey(uint64(k.partition), uint64(k.group)) }
 
 func readCursorKey(key string) cursorKey {
@@ -58,13 +58,14 @@ func literals(patterns []string) ([]topic.Name, bool) {
 
 // onCreateGroup applies the command of cluster version 1, which lists no rights on queues. If it arrives just after the
 // upgrade was finalized, all queues that the group matches are therefore reviewed again.
-func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
-	return m.onCreateAttachedGroup(&CreateAttachedGroup{CreateGroup: *c}, e)
+func (gm *groupMachine) onCreateGroup(c *CreateGroup, e *Effects) Result {
+	return gm.onCreateAttachedGroup(&CreateAttachedGroup{CreateGroup: *c}, e)
 }
 
 // onCreateAttachedGroup creates a native group, sets its start positions, and attaches it to queues. All checks come
 // before the first change, so a refused command leaves nothing behind.
-func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Result {
+func (gm *groupMachine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Result {
+	m := gm.m
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
@@ -74,9 +75,9 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 
 	// Creating the same group again succeeds. It may still attach the group, because this caller can have other rights
 	// than the creator.
-	if g, ok := m.next.Group(c.Name); ok {
+	if g, ok := gm.Group(c.Name); ok {
 		if setting.Group.Same(&g.Spec, &c.Spec) {
-			return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
+			return m.queues.applyIfRoom(g, c.By, &c.Rights)
 		}
 		return Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
@@ -96,7 +97,7 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
-	starts := m.startPositions(&c.CreateGroup)
+	starts := gm.startPositions(&c.CreateGroup)
 	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
 
 	// A dry run (Machine.Try) only asks whether the command would be refused, so it ends after the last check.
@@ -104,31 +105,31 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 		return r
 	}
 
-	g := &Group{Name: c.Name, ID: m.next.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
+	g := &Group{Name: c.Name, ID: gm.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
 		Spec: c.Spec}
-	m.next.nextGroup++
+	gm.nextGroup++
 	m.usage.addGroup(g)
-	m.setPositions(g, starts, true)
+	gm.setPositions(g, starts, true)
 
-	// The group is stored before it is attached, because the attacher looks up its creator.
-	m.setGroup(g, e)
-	attacher{m}.apply(plan)
+	// The group is stored before it is attached, because attaching looks up its creator.
+	gm.setGroup(g, e)
+	m.queues.apply(plan)
 	return Result{Status: StatusOK, Created: true}
 }
 
 // startPositions returns the positions of a new group. Offset 0 needs no cursor, so a group with wildcards uses no
 // memory for the empty partitions that others create.
-func (m *Machine) startPositions(c *CreateGroup) (list []Position) {
+func (gm *groupMachine) startPositions(c *CreateGroup) (list []Position) {
 	if c.Start == StartAtPositions {
 		return c.Starts
 	}
 
-	m.next.TopicsOf(&c.Spec, func(t *Topic) bool {
+	gm.m.next.TopicsOf(&c.Spec, func(t *Topic) bool {
 		for _, id := range t.Partitions {
-			at := m.parts[id].low
+			at := gm.m.parts[id].low
 			if c.Start == StartAtEnd {
 				// Start before open transactions. Otherwise the group would get only a part of their records.
-				at = max(at, m.next.Stable(id))
+				at = max(at, gm.m.next.Stable(id))
 			}
 			if at > 0 {
 				list = append(list, Position{id, at})
@@ -141,13 +142,14 @@ func (m *Machine) startPositions(c *CreateGroup) (list []Position) {
 }
 
 // onAlterGroup applies the command of cluster version 1, as onCreateGroup does.
-func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
-	return m.onAlterAttachedGroup(&AlterAttachedGroup{AlterGroup: *c}, e)
+func (gm *groupMachine) onAlterGroup(c *AlterGroup, e *Effects) Result {
+	return gm.onAlterAttachedGroup(&AlterAttachedGroup{AlterGroup: *c}, e)
 }
 
 // onAlterAttachedGroup changes the settings of a group, and adapts its cursors and attachments to them.
-func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result {
-	old, r, ok := m.findGroup(c.Name)
+func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result {
+	m := gm.m
+	old, r, ok := gm.findGroup(c.Name)
 	if !ok {
 		return r
 	}
@@ -163,18 +165,18 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	// Views share the old group, so a copy is changed. Its memory is charged to the creator, not to the caller.
 	g := *old
 	g.Spec = spec
-	starts := m.addedStarts(old, &g)
+	starts := gm.addedStarts(old, &g)
 	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
 	plan.onlyTunes = len(PatternsOf(&c.Spec)) == 0
 	history := m.next.historyAfter(old, &c.AlterGroup, &g.Spec)
-	growth := m.newPositions(old, starts)*positionBytes + plan.bytes
+	growth := gm.newPositions(old, starts)*positionBytes + plan.bytes
 	growth += history.bytes() - m.next.attachments.history(c.Name).bytes()
 	if r, ok := m.checkGroupBytes(old.CreatedBy, growth); !ok || m.dryRun {
 		return r
 	}
 
-	attacher{m}.storeHistory(history)
-	attacher{m}.apply(plan)
+	m.queues.storeHistory(history)
+	m.queues.apply(plan)
 
 	// Both settings decide which records reach the dead-letter topic, so the caller becomes responsible for that.
 	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
@@ -185,37 +187,37 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	// A group's cursors in its dead-letter topic track which dead letters were replayed or purged. Cursors that were made
 	// for the other purpose would be misread, so they are dropped in both the old and the new topic.
 	if g.Spec.DeadLetter != old.Spec.DeadLetter {
-		m.flushCursors()
-		m.dropDeadLetterCursors(old)
-		hadCursors := m.dropDeadLetterCursors(&g)
+		gm.flushCursors()
+		gm.dropDeadLetterCursors(old)
+		hadCursors := gm.dropDeadLetterCursors(&g)
 
 		// If the group has consumed its new dead-letter topic, its position there has just gone back, as in a reset.
 		wasConsumed := g.Spec.DeadLetter != "" && old.Spec.Matches(g.Spec.DeadLetterTopic())
 		if hadCursors || wasConsumed {
-			m.endDeliveries(&g)
+			gm.endDeliveries(&g)
 		}
 	}
 
 	if newTopics {
-		m.changeTopics(old, &g, starts)
+		gm.changeTopics(old, &g, starts)
 	}
 	if g.DeadLetterBy != old.DeadLetterBy || !setting.Group.Same(&g.Spec, &old.Spec) {
-		m.setGroup(&g, e)
+		gm.setGroup(&g, e)
 	}
 	return r
 }
 
 // addedStarts returns the start positions in the partitions that the altered group g consumes for the first time: their
 // first readable offsets. A cursor in the former dead-letter topic does not count as having consumed it.
-func (m *Machine) addedStarts(old, g *Group) (list []Position) {
-	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+func (gm *groupMachine) addedStarts(old, g *Group) (list []Position) {
+	gm.m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
 		if old.Spec.Matches(t.Name) {
 			return true
 		}
 
 		for _, id := range t.Partitions {
-			part := m.parts[id]
-			if _, known := m.peekCursor(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
+			part := gm.m.parts[id]
+			if _, known := gm.peekCursor(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
 				list = append(list, Position{id, part.low})
 			}
 		}
@@ -226,30 +228,30 @@ func (m *Machine) addedStarts(old, g *Group) (list []Position) {
 
 // changeTopics gives a group its new topics. The group keeps its cursors in the topics that it leaves, so that it
 // continues where it stopped if they are added again.
-func (m *Machine) changeTopics(old, g *Group, starts []Position) {
-	m.next.TopicsOf(&old.Spec, func(t *Topic) bool {
+func (gm *groupMachine) changeTopics(old, g *Group, starts []Position) {
+	gm.m.next.TopicsOf(&old.Spec, func(t *Topic) bool {
 		if !g.Spec.Matches(t.Name) {
-			m.dropDetachedLeases(g, t)
+			gm.dropDetachedLeases(g, t)
 		}
 		return true
 	})
-	m.setPositions(g, starts, true)
-	m.nextGeneration(TopicChange{})
+	gm.setPositions(g, starts, true)
+	gm.m.topics.nextGeneration(TopicChange{})
 }
 
-func (m *Machine) onPauseGroup(c *PauseGroup, e *Effects) Result {
-	old, r, ok := m.findGroup(c.Name)
+func (gm *groupMachine) onPauseGroup(c *PauseGroup, e *Effects) Result {
+	old, r, ok := gm.findGroup(c.Name)
 	if ok && old.Paused != c.Paused {
 		g := *old
 		g.Paused = c.Paused
-		m.setGroup(&g, e)
+		gm.setGroup(&g, e)
 	}
 	return r
 }
 
 // onResetGroup moves a group to the given positions, and invalidates all its deliveries.
-func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
-	old, r, ok := m.groupByID(c.Name, c.ID)
+func (gm *groupMachine) onResetGroup(c *ResetGroup, e *Effects) Result {
+	old, r, ok := gm.groupByID(c.Name, c.ID)
 	if !ok {
 		return r
 	}
@@ -264,55 +266,56 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 
 	// A partition that was deleted meanwhile is no error; setPositions skips it.
 	for _, s := range c.Starts {
-		if part := m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
+		if part := gm.m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
 			return Result{Status: StatusInvalid,
 				Text: fmt.Sprintf("group %s does not consume topic %s", c.Name, part.name)}
 		}
 	}
 
-	if err := (protector{m}).checkReset(old, c); err != nil {
+	if err := (protector{gm.m}).checkReset(old, c); err != nil {
 		return protectionRefusal(err)
 	}
-	if r, ok := m.checkNewCursors(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.dryRun {
+	if r, ok := gm.checkNewCursors(old.CreatedBy, gm.newPositions(old, c.Starts)); !ok || gm.m.dryRun {
 		return r
 	}
 
 	g := *old
-	m.endDeliveries(&g)
-	m.setPositions(&g, c.Starts, false)
-	m.setGroup(&g, e)
+	gm.endDeliveries(&g)
+	gm.setPositions(&g, c.Starts, false)
+	gm.setGroup(&g, e)
 	r.Resets = g.Resets
 	return r
 }
 
 // endDeliveries counts a reset: the coordinator of the group starts anew, and no earlier delivery can be settled.
-func (m *Machine) endDeliveries(g *Group) {
+func (gm *groupMachine) endDeliveries(g *Group) {
 	g.Resets++
-	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
-		m.dropDetachedLeases(g, t)
+	gm.m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		gm.dropDetachedLeases(g, t)
 		return true
 	})
 }
 
-func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
-	g, r, ok := m.findGroup(c.Name)
+func (gm *groupMachine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
+	m := gm.m
+	g, r, ok := gm.findGroup(c.Name)
 	if !ok || m.dryRun {
 		return r
 	}
 
-	m.flushCursors()
+	gm.flushCursors()
 
 	// A group keeps its cursors in topics that it has left. Only if it has such cursors are all topics searched.
 	dropUntilNoneLeft := func(t *Topic) bool {
-		m.dropCursors(g, t)
+		gm.dropCursors(g, t)
 		return m.usage.uses[g.ID].cursors > 0
 	}
-	m.dropDeadLetterCursors(g)
+	gm.dropDeadLetterCursors(g)
 	m.next.TopicsOf(&g.Spec, dropUntilNoneLeft)
 	m.next.Topics("", dropUntilNoneLeft)
 
-	attacher{m}.forgetGroup(g.Name)
-	btree.Delete(&m.next.groups, g.Name)
+	m.queues.forgetGroup(g.Name)
+	btree.Delete(&gm.groups, g.Name)
 	m.usage.dropGroup(g)
 	e.Change |= ChangedGroups
 	return r
@@ -320,13 +323,13 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 
 // dropCursors drops the cursors of a group in a topic, and reports whether it had any. Call flushCursors first, or the
 // cursors that the current entry has changed would come back.
-func (m *Machine) dropCursors(g *Group, t *Topic) (had bool) {
+func (gm *groupMachine) dropCursors(g *Group, t *Topic) (had bool) {
 	for _, id := range t.Partitions {
 		key := cursorKey{id, g.ID}
-		if c, ok := btree.Get(&m.next.cursors, key.treeKey()); ok {
-			btree.Delete(&m.next.cursors, key.treeKey())
-			m.next.indexDeaths(key, c, nil)
-			m.usage.dropCursor(key, c)
+		if c, ok := btree.Get(&gm.cursors, key.treeKey()); ok {
+			btree.Delete(&gm.cursors, key.treeKey())
+			gm.indexDeaths(key, c, nil)
+			gm.m.usage.dropCursor(key, c)
 			had = true
 		}
 	}
@@ -334,15 +337,15 @@ func (m *Machine) dropCursors(g *Group, t *Topic) (had bool) {
 }
 
 // dropDeadLetterCursors drops the group's cursors in its dead-letter topic, and reports whether it had any.
-func (m *Machine) dropDeadLetterCursors(g *Group) bool {
-	t, ok := m.next.Topic(g.Spec.DeadLetterTopic())
-	return ok && m.dropCursors(g, t)
+func (gm *groupMachine) dropDeadLetterCursors(g *Group) bool {
+	t, ok := gm.m.next.Topic(g.Spec.DeadLetterTopic())
+	return ok && gm.dropCursors(g, t)
 }
 
 // findGroup finds the group that a command names. If ok is false, r is the answer.
-func (m *Machine) findGroup(name topic.Name) (g *Group, r Result, ok bool) {
-	if g, ok = m.next.Group(name); !ok {
-		if _, ok := m.next.KafkaGroup(name); ok {
+func (gm *groupMachine) findGroup(name topic.Name) (g *Group, r Result, ok bool) {
+	if g, ok = gm.Group(name); !ok {
+		if _, ok := gm.m.next.KafkaGroup(name); ok {
 			return nil, NotNative(name), false
 		}
 		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no group %q", name)}, false
@@ -350,22 +353,22 @@ func (m *Machine) findGroup(name topic.Name) (g *Group, r Result, ok bool) {
 	return g, Result{Status: StatusOK}, true
 }
 
-func (m *Machine) setGroup(g *Group, e *Effects) {
-	btree.Set(&m.next.groups, g.Name, g)
+func (gm *groupMachine) setGroup(g *Group, e *Effects) {
+	btree.Set(&gm.groups, g.Name, g)
 	e.Change |= ChangedGroups
 }
 
 // setPositions moves the cursors of a group, within the readable range of each partition. It keeps the counters, and
 // the dead records below the new position; those above it will be delivered again anyway. fresh says that the
 // partitions are new to the group.
-func (m *Machine) setPositions(g *Group, starts []Position, fresh bool) {
+func (gm *groupMachine) setPositions(g *Group, starts []Position, fresh bool) {
 	for _, s := range starts {
-		part := m.parts[s.Partition]
+		part := gm.m.parts[s.Partition]
 		if part == nil || !g.Spec.Matches(part.name) {
 			continue
 		}
 
-		c := m.editCursor(g, part)
+		c := gm.editCursor(g, part)
 		floor := min(max(s.Offset, part.low), part.next)
 		if fresh { // Records that retention deleted before the group got the topic do not count as lost.
 			c.Lost = 0
@@ -389,13 +392,13 @@ func (m *Machine) setPositions(g *Group, starts []Position, fresh bool) {
 }
 
 // peekCursor returns a group's cursor for reading. known is false if the group has none yet.
-func (m *Machine) peekCursor(g *Group, part *partition) (c *Cursor, known bool) {
+func (gm *groupMachine) peekCursor(g *Group, part *partition) (c *Cursor, known bool) {
 	key := cursorKey{part.id, g.ID}
-	if c = m.changedCursors[key]; c != nil {
+	if c = gm.changedCursors[key]; c != nil {
 		return c, true
 	}
 
-	if c, known = btree.Get(&m.next.cursors, key.treeKey()); !known {
+	if c, known = btree.Get(&gm.cursors, key.treeKey()); !known {
 		c = &Cursor{}
 	}
 	return c.trimmed(part.low), known
@@ -403,30 +406,30 @@ func (m *Machine) peekCursor(g *Group, part *partition) (c *Cursor, known bool) 
 
 // editCursor returns a copy of a group's cursor that the current entry may change. An entry copies each cursor only
 // once; flushCursors puts the copies into the view.
-func (m *Machine) editCursor(g *Group, part *partition) *Cursor {
+func (gm *groupMachine) editCursor(g *Group, part *partition) *Cursor {
 	key := cursorKey{part.id, g.ID}
-	if c := m.changedCursors[key]; c != nil {
+	if c := gm.changedCursors[key]; c != nil {
 		return c
 	}
 
-	c, _ := m.peekCursor(g, part)
+	c, _ := gm.peekCursor(g, part)
 	c = c.copy()
-	m.changedCursors[key] = c
+	gm.changedCursors[key] = c
 	return c
 }
 
 // flushCursors puts the cursors that the entry changed into the view.
-func (m *Machine) flushCursors() {
-	if len(m.changedCursors) == 0 {
+func (gm *groupMachine) flushCursors() {
+	if len(gm.changedCursors) == 0 {
 		return
 	}
 
-	for key, c := range m.changedCursors {
+	for key, c := range gm.changedCursors {
 		at := key.treeKey()
-		old, _ := btree.Get(&m.next.cursors, at)
-		btree.Set(&m.next.cursors, at, c)
-		m.next.indexDeaths(key, old, c)
-		m.usage.replaceCursor(key, old, c)
+		old, _ := btree.Get(&gm.cursors, at)
+		btree.Set(&gm.cursors, at, c)
+		gm.indexDeaths(key, old, c)
+		gm.m.usage.replaceCursor(key, old, c)
 	}
-	clear(m.changedCursors)
+	clear(gm.changedCursors)
 }

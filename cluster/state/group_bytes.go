@@ -21,7 +21,8 @@ type groupGrowth struct {
 
 // reserveGroupBytes checks whether a native group may use more memory. Changed cursors are counted only when the entry
 // ends. So the memory is reserved until then, or the commands of one entry could exceed the limit together.
-func (m *Machine) reserveGroupBytes(g *Group, want groupGrowth) (Result, bool) {
+func (gm *groupMachine) reserveGroupBytes(g *Group, want groupGrowth) (Result, bool) {
+	m := gm.m
 	bytes := want.recordBytes + want.cursorBytes
 	if bytes == 0 {
 		return Result{}, true
@@ -54,10 +55,10 @@ func (m *Machine) reserveGroupBytes(g *Group, want groupGrowth) (Result, bool) {
 }
 
 // newPositions counts the partitions among starts in which the group has no cursor yet.
-func (m *Machine) newPositions(g *Group, starts []Position) (n int) {
+func (gm *groupMachine) newPositions(g *Group, starts []Position) (n int) {
 	for _, s := range starts {
-		if part := m.parts[s.Partition]; part != nil {
-			if _, known := m.peekCursor(g, part); !known {
+		if part := gm.m.parts[s.Partition]; part != nil {
+			if _, known := gm.peekCursor(g, part); !known {
 				n++
 			}
 		}
@@ -66,6 +67,6 @@ func (m *Machine) newPositions(g *Group, starts []Position) (n int) {
 }
 
 // checkNewCursors checks whether the groups of an identity may have n more cursors.
-func (m *Machine) checkNewCursors(by string, n int) (Result, bool) {
-	return m.checkGroupBytes(by, n*positionBytes)
+func (gm *groupMachine) checkNewCursors(by string, n int) (Result, bool) {
+	return gm.m.checkGroupBytes(by, n*positionBytes)
 }

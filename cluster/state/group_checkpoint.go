@@ -30,8 +30,7 @@ const settledItemBytes = 64 << 10
 
 // writeGroups writes the native groups and their cursors. It writes no chunk while the counter of group ids has its
 // initial value.
-func (c *Checkpoint) writeGroups(w *chunkWriter) {
-	v := c.view
+func (v *groupView) writeGroups(w *chunkWriter) {
 	if v.nextGroup == 1 {
 		return
 	}

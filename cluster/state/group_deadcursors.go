@@ -8,12 +8,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// groupKey returns the key in View.deadCursors. It sorts by group, so that a group's cursors are adjacent.
+// groupKey returns the key in groupView.deadCursors. It sorts by group, so that a group's cursors are adjacent.
 func (k cursorKey) groupKey() string { return pairKey(uint64(k.group), uint64(k.partition)) }
 
 // DeadPartitions yields the partitions in which a group's Cursor.Dead is above 0, by id. They include those of topics
 // that the group has left, which its settings do not name any more.
-func (v *View) DeadPartitions(g GroupID) iter.Seq[topic.PartitionID] {
+func (v *groupView) DeadPartitions(g GroupID) iter.Seq[topic.PartitionID] {
 	return func(yield func(topic.PartitionID) bool) {
 		last := pairKey(uint64(g), math.MaxUint64)
 		for key, id := range btree.Entries(&v.deadCursors, cursorKey{group: g}.groupKey()) {
@@ -24,8 +24,8 @@ func (v *View) DeadPartitions(g GroupID) iter.Seq[topic.PartitionID] {
 	}
 }
 
-// indexDeaths keeps View.deadCursors in step with a change of View.cursors. A nil cursor is one that is not stored.
-func (v *View) indexDeaths(key cursorKey, before, after *Cursor) {
+// indexDeaths keeps deadCursors in step with a change of cursors. A nil cursor is one that is not stored.
+func (v *groupView) indexDeaths(key cursorKey, before, after *Cursor) {
 	had := before != nil && before.Dead > 0
 	has := after != nil && after.Dead > 0
 

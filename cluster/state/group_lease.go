@@ -54,14 +54,14 @@ func (l *Lease) fields(f *codec.Fields) {
 
 // onDetachLeases records leases in order. If it reaches a limit, Result.Offsets has the number of the item at which it
 // stopped.
-func (m *Machine) onDetachLeases(c *DetachLeases, _ *Effects) Result {
-	g, r, ok := m.deliveringGroup(c.Group, c.ID, c.Resets)
+func (gm *groupMachine) onDetachLeases(c *DetachLeases, _ *Effects) Result {
+	g, r, ok := gm.deliveringGroup(c.Group, c.ID, c.Resets)
 	if !ok {
 		return r
 	}
 
 	for i, l := range c.Items {
-		if refusal, ok := m.detachLease(g, c.Holder, l); !ok {
+		if refusal, ok := gm.detachLease(g, c.Holder, l); !ok {
 			refusal.Offsets = []topic.Offset{topic.Offset(i)}
 			return refusal
 		}
@@ -71,13 +71,13 @@ func (m *Machine) onDetachLeases(c *DetachLeases, _ *Effects) Result {
 
 // detachLease records a lease, and returns false if that would exceed a limit. It skips a delivery that is over or
 // cannot exist.
-func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
-	part := m.parts[l.Partition]
+func (gm *groupMachine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
+	part := gm.m.parts[l.Partition]
 	if part == nil || !g.Spec.Matches(part.name) || l.Offset >= part.next {
 		return Result{}, true
 	}
 
-	cur, known := m.peekCursor(g, part)
+	cur, known := gm.peekCursor(g, part)
 	if cur.Settled(l.Offset) || l.Attempt != cur.Attempt(l.Offset).Count+1 {
 		return Result{}, true
 	}
@@ -92,19 +92,19 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	}
 
 	growth := groupGrowth{recordBytes: recordBytes, cursorBytes: cursorBytes, finishes: recordBytes == 0}
-	if r, ok := m.reserveGroupBytes(g, growth); !ok {
+	if r, ok := gm.reserveGroupBytes(g, growth); !ok {
 		return r, false
 	}
 
-	cur = m.editCursor(g, part)
+	cur = gm.editCursor(g, part)
 	cur.holders = sparseWith(cur.holders, cur.edit, l.Offset, h)
 	return Result{}, true
 }
 
 // releaseLease ends the detached lease of a record, if it has one.
-func (m *Machine) releaseLease(g *Group, part *partition, at topic.Offset) {
-	if cur, _ := m.peekCursor(g, part); cur.IsDetached(at) {
-		cur = m.editCursor(g, part)
+func (gm *groupMachine) releaseLease(g *Group, part *partition, at topic.Offset) {
+	if cur, _ := gm.peekCursor(g, part); cur.IsDetached(at) {
+		cur = gm.editCursor(g, part)
 		cur.holders = sparseWithout(cur.holders, cur.edit, at, at+1)
 	}
 }
@@ -116,10 +116,10 @@ func (c *Cursor) IsDetached(at topic.Offset) bool {
 }
 
 // dropDetachedLeases ends the leases of a group in a topic, because nobody can settle them any more.
-func (m *Machine) dropDetachedLeases(g *Group, t *Topic) {
+func (gm *groupMachine) dropDetachedLeases(g *Group, t *Topic) {
 	for _, id := range t.Partitions {
-		if cur, _ := m.peekCursor(g, m.parts[id]); cur.holders.len() > 0 {
-			m.editCursor(g, m.parts[id]).holders = nil
+		if cur, _ := gm.peekCursor(g, gm.m.parts[id]); cur.holders.len() > 0 {
+			gm.editCursor(g, gm.m.parts[id]).holders = nil
 		}
 	}
 }

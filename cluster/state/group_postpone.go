@@ -7,8 +7,8 @@ type SettleAndPostpone struct{ Settle }
 
 func (c *SettleAndPostpone) fields(f *codec.Fields) { c.fieldsUpTo(f, SettlePostpone) }
 
-func (m *Machine) onSettleAndPostpone(c *SettleAndPostpone, e *Effects) Result {
-	return m.onSettle(&c.Settle, e)
+func (gm *groupMachine) onSettleAndPostpone(c *SettleAndPostpone, e *Effects) Result {
+	return gm.onSettle(&c.Settle, e)
 }
 
 // CanPostpone reports whether the cluster version has the command SettleAndPostpone.

@@ -64,8 +64,8 @@ func (c *PurgeDead) fields(f *codec.Fields) {
 }
 
 // groupByID finds the group with this name and id. It refuses a group that was deleted and created again.
-func (m *Machine) groupByID(name topic.Name, id GroupID) (*Group, Result, bool) {
-	g, r, ok := m.findGroup(name)
+func (gm *groupMachine) groupByID(name topic.Name, id GroupID) (*Group, Result, bool) {
+	g, r, ok := gm.findGroup(name)
 	if ok && g.ID != id {
 		return nil, Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s was deleted and created again; look at it again", name)}, false
@@ -75,8 +75,8 @@ func (m *Machine) groupByID(name topic.Name, id GroupID) (*Group, Result, bool) 
 
 // onReplayDead makes a group deliver dead records again, or none if that would exceed a limit. It leaves out
 // records that the group can no longer read. The result counts the replayed ones.
-func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
-	g, r, ok := m.groupByID(c.Group, c.ID)
+func (gm *groupMachine) onReplayDead(c *ReplayDead, e *Effects) Result {
+	g, r, ok := gm.groupByID(c.Group, c.ID)
 	if !ok {
 		return r
 	}
@@ -85,41 +85,41 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	// records.
 	added := map[*Cursor]int{}
 	for i := range c.Items {
-		part := m.readable(g, c.Items[i].Record)
+		part := gm.readable(g, c.Items[i].Record)
 		if part == nil {
 			continue
 		}
 
-		cur := m.editCursor(g, part)
+		cur := gm.editCursor(g, part)
 		added[cur]++
-		if cur.PendingReplayCount()+added[cur] > m.limits.GroupParked {
+		if cur.PendingReplayCount()+added[cur] > gm.m.limits.GroupParked {
 			return limitReached(LimitParked,
 				"at most %d dead records of a partition can be delivered again at once; let the group settle some first",
-				m.limits.GroupParked)
+				gm.m.limits.GroupParked)
 		}
 	}
 
 	// At worst, each item adds a pending replay, and a settled range in the dead-letter topic.
 	growth := groupGrowth{recordBytes: len(c.Items) * (pendingReplay{}.size() + rangeBytes), finishes: true}
-	if r, ok := m.reserveGroupBytes(g, growth); !ok || m.dryRun {
+	if r, ok := gm.reserveGroupBytes(g, growth); !ok || gm.m.dryRun {
 		return r
 	}
 
 	for i := range c.Items {
-		if m.replay(g, &c.Items[i]) {
+		if gm.replay(g, &c.Items[i]) {
 			r.Count++
 		}
 	}
 
 	if r.Count > 0 {
-		m.setGroup(new(*g), e) // The copy wakes the members that wait for records; see View.HasSameGroup.
+		gm.setGroup(new(*g), e) // The copy wakes the members that wait for records; see View.HasSameGroup.
 	}
 	return r
 }
 
 // readable returns the partition of a record that the group can read, or nil.
-func (m *Machine) readable(g *Group, p Position) *partition {
-	part := m.parts[p.Partition]
+func (gm *groupMachine) readable(g *Group, p Position) *partition {
+	part := gm.m.parts[p.Partition]
 	if part == nil || !g.Spec.Matches(part.name) || p.Offset < part.low || p.Offset >= part.next {
 		return nil
 	}
@@ -127,22 +127,22 @@ func (m *Machine) readable(g *Group, p Position) *partition {
 }
 
 // replay schedules one record for delivery. It returns false if that was done before or is not possible.
-func (m *Machine) replay(g *Group, item *ReplayItem) bool {
-	part := m.readable(g, item.Record)
+func (gm *groupMachine) replay(g *Group, item *ReplayItem) bool {
+	part := gm.readable(g, item.Record)
 	if part == nil {
 		return false
 	}
 
-	cur := m.editCursor(g, part)
+	cur := gm.editCursor(g, part)
 	at := item.Record.Offset
 	if item.DeadLetter.Partition == 0 {
 		return cur.replayParked(at)
 	}
 
 	// Settling the dead letter makes the replay idempotent: a repeated command finds it settled.
-	deadLetters := m.parts[item.DeadLetter.Partition]
+	deadLetters := gm.m.parts[item.DeadLetter.Partition]
 	if deadLetters == nil || deadLetters.name != g.Spec.DeadLetterTopic() ||
-		settleDeadLetters(m.editCursor(g, deadLetters), deadLetters, item.DeadLetter.Offset, 1) == 0 {
+		settleDeadLetters(gm.editCursor(g, deadLetters), deadLetters, item.DeadLetter.Offset, 1) == 0 {
 		return false
 	}
 
@@ -163,8 +163,9 @@ func settleDeadLetters(cur *Cursor, deadLetters *partition, from topic.Offset, c
 }
 
 // onPurgeDead settles dead letters and forgets parked records. The partition of each item says which of the two it is.
-func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
-	g, r, ok := m.groupByID(c.Group, c.ID)
+func (gm *groupMachine) onPurgeDead(c *PurgeDead, e *Effects) Result {
+	m := gm.m
+	g, r, ok := gm.groupByID(c.Group, c.ID)
 	if !ok {
 		return r
 	}
@@ -186,12 +187,12 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		switch {
 		case part == nil: // The topic was deleted meanwhile.
 		case part.name == c.DeadLetter:
-			r.Count += settleDeadLetters(m.editCursor(g, part), part, s.Offset, s.Count)
-			m.trim(part, m.editCursor(g, part).AckFloor, e)
+			r.Count += settleDeadLetters(gm.editCursor(g, part), part, s.Offset, s.Count)
+			m.topics.trim(part, gm.editCursor(g, part).AckFloor, e)
 		default:
 			// This also works in a topic that the group has left. Peeking first avoids creating a cursor.
-			if cur, _ := m.peekCursor(g, part); cur.ParkedCount() > 0 {
-				r.Count += m.editCursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
+			if cur, _ := gm.peekCursor(g, part); cur.ParkedCount() > 0 {
+				r.Count += gm.editCursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
 			}
 		}
 	}

@@ -19,7 +19,7 @@ type restoredGroups struct {
 }
 
 // readGroupItem reads an item of the chunks of groups.
-func (r *restorer) readGroupItem(c *codec.Cursor) error {
+func (gm *groupMachine) readGroupItem(r *restorer, c *codec.Cursor) error {
 	tag := tagOf(*c)
 	switch {
 	case r.groups.counted:
@@ -34,36 +34,36 @@ func (r *restorer) readGroupItem(c *codec.Cursor) error {
 	}
 
 	r.groups.items++
-	return r.readTaggedGroupItem(c, tag)
+	return gm.readTaggedGroupItem(r, c, tag)
 }
 
 // readTaggedGroupItem reads an item with this tag.
-func (r *restorer) readTaggedGroupItem(c *codec.Cursor, tag uint64) error {
+func (gm *groupMachine) readTaggedGroupItem(r *restorer, c *codec.Cursor, tag uint64) error {
 	switch {
 	case tag == groupTag:
-		return r.readGroup(c)
+		return gm.readGroup(r, c)
 	case tag == cursorTag:
-		return r.readCursor(c)
+		return gm.readCursor(r, c)
 	case r.groups.cursor == nil:
 		return checkpointError("an item with tag %d comes before the first cursor", tag)
 	case tag == skipCountsTag:
-		return r.readSkipCounts(c)
+		return gm.readSkipCounts(r, c)
 	case tag == settledTag:
-		return r.readSettled(c)
+		return gm.readSettled(r, c)
 	}
-	return r.readRecordItem(c, tag)
+	return gm.readRecordItem(r, c, tag)
 }
 
-func (r *restorer) readGroupsHead(c *codec.Cursor) error {
+func (gm *groupMachine) readGroupsHead(r *restorer, c *codec.Cursor) error {
 	r.groups = &restoredGroups{ids: map[GroupID]*Group{}}
-	next := (*uint64)(&r.m.next.nextGroup)
+	next := (*uint64)(&gm.nextGroup)
 	if read(c, numbers(next, &r.wantOptional.groups, &r.wantOptional.cursors)) && *next < 2 {
 		return checkpointError("there is a chunk of groups, although no group was ever created")
 	}
 	return nil
 }
 
-func (r *restorer) readGroup(c *codec.Cursor) error {
+func (gm *groupMachine) readGroup(r *restorer, c *codec.Cursor) error {
 	g := new(Group)
 	if !read(c, g.item) {
 		return nil
@@ -80,8 +80,8 @@ func (r *restorer) readGroup(c *codec.Cursor) error {
 	}
 
 	groups := r.groups
-	if !validID(g.ID, r.m.next.nextGroup) || groups.ids[g.ID] != nil || groups.cursor != nil ||
-		!btree.Append(&r.m.next.groups, g.Name, g) {
+	if !validID(g.ID, gm.nextGroup) || groups.ids[g.ID] != nil || groups.cursor != nil ||
+		!btree.Append(&gm.groups, g.Name, g) {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
 
@@ -89,7 +89,7 @@ func (r *restorer) readGroup(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) readCursor(c *codec.Cursor) error {
+func (gm *groupMachine) readCursor(r *restorer, c *codec.Cursor) error {
 	key := cursorKey{}
 	cur := &Cursor{edit: new(edit)}
 	if !read(c, cur.item(&key)) {
@@ -97,14 +97,14 @@ func (r *restorer) readCursor(c *codec.Cursor) error {
 	}
 
 	groups := r.groups
-	part := r.m.parts[key.partition]
+	part := gm.m.parts[key.partition]
 	g := groups.ids[key.group]
-	if part == nil || g == nil || cur.AckFloor > part.next || !btree.Append(&r.m.next.cursors, key.treeKey(), cur) {
+	if part == nil || g == nil || cur.AckFloor > part.next || !btree.Append(&gm.cursors, key.treeKey(), cur) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
 
-	r.m.next.indexDeaths(key, nil, cur)
+	gm.indexDeaths(key, nil, cur)
 	groups.lastKey = key
 	groups.cursor = cur
 	groups.settled = cur.AckFloor
@@ -113,12 +113,12 @@ func (r *restorer) readCursor(c *codec.Cursor) error {
 
 // readSettled reads settled ranges of the last cursor. They must not touch the ack floor or each other, so that each
 // state has only one encoding.
-func (r *restorer) readSettled(c *codec.Cursor) error {
+func (gm *groupMachine) readSettled(r *restorer, c *codec.Cursor) error {
 	var packed []byte
 	read(c, settledItem(&packed))
 	pairs := codec.NewCursor(packed)
 	groups := r.groups
-	next := r.m.parts[r.groups.lastKey.partition].next
+	next := gm.m.parts[r.groups.lastKey.partition].next
 	if c.Err() == nil && !pairs.More() {
 		return checkpointError("no range of settled records")
 	}
@@ -143,9 +143,9 @@ func (r *restorer) readSettled(c *codec.Cursor) error {
 }
 
 // readRecordItem reads what the last cursor knows about a single record.
-func (r *restorer) readRecordItem(c *codec.Cursor, tag uint64) error {
+func (gm *groupMachine) readRecordItem(r *restorer, c *codec.Cursor, tag uint64) error {
 	cur := r.groups.cursor
-	next := r.m.parts[r.groups.lastKey.partition].next
+	next := gm.m.parts[r.groups.lastKey.partition].next
 	unsettled := func(at topic.Offset) bool { return !cur.Settled(at) && at < next }
 	switch tag {
 	case replayTag:
@@ -182,7 +182,7 @@ func readRecord[T sized](c *codec.Cursor, tag uint64, fields func(*T, *codec.Fie
 
 // readSkipCounts reads the counts of the last cursor. A cursor without counts has no such item, so a checkpoint of
 // cluster version 1 has none.
-func (r *restorer) readSkipCounts(c *codec.Cursor) error {
+func (gm *groupMachine) readSkipCounts(r *restorer, c *codec.Cursor) error {
 	var counts, none SkipCounts
 	if !read(c, counts.item) {
 		return nil

@@ -10,21 +10,21 @@ import (
 
 // onSettle settles as much as the limits allow. Result.Offsets has the numbers of the items that a limit left out;
 // Limit and Text name the last limit.
-func (m *Machine) onSettle(c *Settle, e *Effects) Result {
-	g, r, ok := m.deliveringGroup(c.Group, c.ID, c.Resets)
+func (gm *groupMachine) onSettle(c *Settle, e *Effects) Result {
+	g, r, ok := gm.deliveringGroup(c.Group, c.ID, c.Resets)
 	if !ok {
 		return r
 	}
 
 	for i := range c.Items {
-		if refusal, ok := m.checkSettlement(g, &c.Items[i]); !ok {
+		if refusal, ok := gm.checkSettlement(g, &c.Items[i]); !ok {
 			return refusal
 		}
 	}
 
 	// Go on after an item that exceeds a limit, because later items may need no memory, or free some.
 	for i := range c.Items {
-		if refusal, ok := m.settleOne(g, c, &c.Items[i], e); !ok {
+		if refusal, ok := gm.settleOne(g, c, &c.Items[i], e); !ok {
 			r.Status = refusal.Status
 			r.Limit = refusal.Limit
 			r.Text = refusal.Text
@@ -36,8 +36,8 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 }
 
 // deliveringGroup finds the group that has delivered the records of a command. If ok is false, r is the answer.
-func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g *Group, r Result, ok bool) {
-	if g, r, ok = m.findGroup(name); !ok {
+func (gm *groupMachine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g *Group, r Result, ok bool) {
+	if g, r, ok = gm.findGroup(name); !ok {
 		return nil, r, false
 	}
 
@@ -52,8 +52,8 @@ func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g
 
 // checkSettlement checks that a settlement names records that the group can have been given. It is valid even if the
 // group has left the topic meanwhile.
-func (m *Machine) checkSettlement(g *Group, s *Settlement) (Result, bool) {
-	part := m.parts[s.Partition]
+func (gm *groupMachine) checkSettlement(g *Group, s *Settlement) (Result, bool) {
+	part := gm.m.parts[s.Partition]
 	end := s.Offset + topic.Offset(s.Count)
 	switch {
 	case part == nil: // The topic was deleted, and settleOne skips the item.
@@ -70,8 +70,8 @@ func (m *Machine) checkSettlement(g *Group, s *Settlement) (Result, bool) {
 
 // reserveForSettlement estimates the memory that a settlement adds, and reserves it if the limits allow. A settlement
 // that adds nothing is never refused for memory, so a full group can always shrink.
-func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement) (Result, bool) {
-	cur, known := m.peekCursor(g, part)
+func (gm *groupMachine) reserveForSettlement(g *Group, part *partition, s *Settlement) (Result, bool) {
+	cur, known := gm.peekCursor(g, part)
 	end := s.Offset + topic.Offset(s.Count)
 	recordBytes := 0
 	cursorBytes := 0
@@ -79,18 +79,18 @@ func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement)
 		cursorBytes = positionBytes
 	}
 
-	parked := s.Op == SettleDead && m.deadLetterPartition(g, s.DeadLetter) == nil && !cur.Settled(s.Offset)
+	parked := s.Op == SettleDead && gm.deadLetterPartition(g, s.DeadLetter) == nil && !cur.Settled(s.Offset)
 	switch {
 	case end-cur.AckFloor > settledAheadMax:
 		return limitReached(LimitGroupBytes, "record %d is not settled; at most %d records after it can be settled first",
 			cur.AckFloor, int64(settledAheadMax)), false
-	case parked && cur.ParkedCount() >= m.limits.GroupParked:
+	case parked && cur.ParkedCount() >= gm.m.limits.GroupParked:
 		return limitReached(LimitParked,
 			"at most %d records are parked for a group in a partition; replay or purge them, or give the group a "+
-				"dead-letter topic", m.limits.GroupParked), false
+				"dead-letter topic", gm.m.limits.GroupParked), false
 	case parked:
 		recordBytes = ParkedRecord{Reason: s.DeadLetter.Reason}.size()
-	case s.Op == SettleDead && m.next.inQueue(part.id) && !cur.Redelivered(s.Offset):
+	case s.Op == SettleDead && gm.m.next.inQueue(part.id) && !cur.Redelivered(s.Offset):
 		// A queue remembers where the dead letter is. For a redelivered record, that replaces its attempt or replay.
 		recordBytes = deadLetterRef{}.size()
 	case s.Op.Delays() && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
@@ -104,26 +104,26 @@ func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement)
 	}
 
 	finishes := !s.Op.Delays() && recordBytes <= rangeBytes
-	return m.reserveGroupBytes(g, groupGrowth{recordBytes: recordBytes, cursorBytes: cursorBytes, finishes: finishes})
+	return gm.reserveGroupBytes(g, groupGrowth{recordBytes: recordBytes, cursorBytes: cursorBytes, finishes: finishes})
 }
 
 // settleOne applies a settlement that has passed checkSettlement. It returns false if that would exceed a limit.
-func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
-	part := m.parts[s.Partition]
+func (gm *groupMachine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
+	part := gm.m.parts[s.Partition]
 
 	// The topic was deleted, so there is nothing left to settle.
 	if part == nil {
 		return Result{}, true
 	}
 	if s.Op == SettleRelease {
-		m.releaseLease(g, part, s.Offset)
+		gm.releaseLease(g, part, s.Offset)
 		return Result{}, true
 	}
-	if r, ok := m.reserveForSettlement(g, part, s); !ok {
+	if r, ok := gm.reserveForSettlement(g, part, s); !ok {
 		return r, false
 	}
 
-	cur := m.editCursor(g, part)
+	cur := gm.editCursor(g, part)
 	end := s.Offset + topic.Offset(s.Count)
 	switch s.Op {
 	case SettleAck:
@@ -133,7 +133,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 			cur.countSkipped(s.Skipped, OffsetRange{s.Offset, end}, part.tier)
 		}
 	case SettleRetry, SettlePostpone:
-		a := Attempt{Count: s.Attempt, DueMs: m.next.timeMs + int64(s.DelayMs), Reason: m.reasonIfRoom(g, s),
+		a := Attempt{Count: s.Attempt, DueMs: gm.m.next.timeMs + int64(s.DelayMs), Reason: gm.reasonIfRoom(g, s),
 			LastPostponed: s.Op == SettlePostpone}
 		for at := s.Offset; at < end; at++ {
 			cur.noteRetry(at, a)
@@ -144,7 +144,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 		if cur.Settled(s.Offset) {
 			return Result{}, true
 		}
-		m.appendDeadLetter(g, cur, c, s, e)
+		gm.appendDeadLetter(g, cur, c, s, e)
 	}
 
 	// Acknowledged and dead records are finished. Settling them also ends their detached leases, and forget drops their
@@ -156,13 +156,13 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 
 // reasonIfRoom returns the reason for a retry, or "" once the group uses 1/32 of its memory limit. Reasons are only
 // informative, so they must not use up the memory that settlements need.
-func (m *Machine) reasonIfRoom(g *Group, s *Settlement) string {
+func (gm *groupMachine) reasonIfRoom(g *Group, s *Settlement) string {
 	bytes := int(s.Count) * len(s.Reason)
-	u := m.usage.uses[g.ID]
-	if u.records+u.growth+bytes > m.limits.OneGroupBytes/32 {
+	u := gm.m.usage.uses[g.ID]
+	if u.records+u.growth+bytes > gm.m.limits.OneGroupBytes/32 {
 		return ""
 	}
-	if _, ok := m.reserveGroupBytes(g, groupGrowth{recordBytes: bytes}); !ok {
+	if _, ok := gm.reserveGroupBytes(g, groupGrowth{recordBytes: bytes}); !ok {
 		return ""
 	}
 	return s.Reason
@@ -170,19 +170,20 @@ func (m *Machine) reasonIfRoom(g *Group, s *Settlement) string {
 
 // deadLetterPartition returns the partition for a dead letter. It is nil if the topic was deleted, or if the group has
 // another dead-letter topic by now.
-func (m *Machine) deadLetterPartition(g *Group, l *DeadLetter) *partition {
-	if part := m.parts[l.Target]; part != nil && part.name == g.Spec.DeadLetterTopic() {
+func (gm *groupMachine) deadLetterPartition(g *Group, l *DeadLetter) *partition {
+	if part := gm.m.parts[l.Target]; part != nil && part.name == g.Spec.DeadLetterTopic() {
 		return part
 	}
 	return nil
 }
 
 // appendDeadLetter appends a dead letter to its topic, or parks the record if there is no such topic.
-func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settlement, e *Effects) {
+func (gm *groupMachine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settlement, e *Effects) {
+	m := gm.m
 	cur.Dead++
 	attempts := cur.Attempt(s.Offset).Counted(s.Attempt)
 
-	target := m.deadLetterPartition(g, s.DeadLetter)
+	target := gm.deadLetterPartition(g, s.DeadLetter)
 	if target == nil {
 		cur.parked = sparseWith(cur.parked, cur.edit, s.Offset,
 			ParkedRecord{Count: attempts, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
@@ -190,12 +191,12 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 	}
 
 	if m.next.inQueue(s.Partition) {
-		m.keepOriginal(g, cur, s.Offset, deadLetterRef{target.id, target.next})
+		m.queues.keepOriginal(g, cur, s.Offset, deadLetterRef{target.id, target.next})
 	}
 
 	// This count outlasts the topic of the record. Cluster version 1 does not have it.
 	if m.next.HasAttachments() {
-		m.editCursor(g, target).Dead++
+		gm.editCursor(g, target).Dead++
 	}
 
 	origin := s.DeadLetter.Origin

@@ -56,8 +56,8 @@ func skippedFields(s *Settlement, f *codec.Fields) {
 	f.Require(s.Count > 0, codec.ErrCount)
 }
 
-func (m *Machine) onSettleSkipped(c *SettleSkipped, e *Effects) Result {
-	return m.onSettle(&Settle{Group: c.Group, ID: c.ID, Resets: c.Resets, Items: c.Items}, e)
+func (gm *groupMachine) onSettleSkipped(c *SettleSkipped, e *Effects) Result {
+	return gm.onSettle(&Settle{Group: c.Group, ID: c.ID, Resets: c.Resets, Items: c.Items}, e)
 }
 
 // undelivered counts the records of a range that still need a delivery.

@@ -7,11 +7,35 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// groupView is the part of a View that has the native groups and their cursors.
+type groupView struct {
+	nextGroup   GroupID
+	groups      btree.Tree[topic.Name, *Group]
+	cursors     btree.Tree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
+	deadCursors btree.Tree[string, uint64]  // the partitions of the cursors with deaths, by cursorKey.groupKey
+}
+
+func (v *groupView) freeze() {
+	btree.Freeze(&v.groups)
+	btree.Freeze(&v.cursors)
+	btree.Freeze(&v.deadCursors)
+}
+
+// groupMachine applies the commands that change a groupView, and restores it from a checkpoint.
+type groupMachine struct {
+	*groupView
+	m *Machine
+
+	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
+}
+
+func (*groupMachine) in(m *Machine) *groupMachine { return &m.groups }
+
 // Group looks a group up by name.
-func (v *View) Group(name topic.Name) (*Group, bool) { return btree.Get(&v.groups, name) }
+func (v *groupView) Group(name topic.Name) (*Group, bool) { return btree.Get(&v.groups, name) }
 
 // Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
-func (v *View) Groups(from string) iter.Seq[*Group] {
+func (v *groupView) Groups(from string) iter.Seq[*Group] {
 	return btree.From(&v.groups, topic.Name(from+"\x00")) // the lowest key after from
 }
 
@@ -31,7 +55,7 @@ func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
 
 // HasSameGroup reports whether a native group is as in an earlier view: it was not created, altered, reset or removed,
 // and none of its records were replayed.
-func (v *View) HasSameGroup(earlier *View, name topic.Name) bool {
+func (v *groupView) HasSameGroup(earlier *View, name topic.Name) bool {
 	if btree.Unchanged(&v.groups, &earlier.groups) {
 		return true
 	}

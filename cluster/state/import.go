@@ -77,7 +77,7 @@ func isImporting(name topic.Name) bool { return strings.HasPrefix(string(name), 
 func IsHidden(name topic.Name) bool { return name == scheduleTopic || isImporting(name) }
 
 // Import returns the import that reserves a name, or that has made the topic of this name. It is nil if there is none.
-func (v *View) Import(name topic.Name) *Import {
+func (v *importView) Import(name topic.Name) *Import {
 	imp, ok := btree.Get(&v.imports.unfinished, name)
 	if !ok {
 		imp, _ = btree.Get(&v.imports.done, name)
@@ -87,7 +87,7 @@ func (v *View) Import(name topic.Name) *Import {
 }
 
 // Imports yields the unfinished imports, by name.
-func (v *View) Imports() iter.Seq[*Import] { return btree.All(&v.imports.unfinished) }
+func (v *importView) Imports() iter.Seq[*Import] { return btree.All(&v.imports.unfinished) }
 
 // ImportByID returns an import, which may be done. It is nil if the import was dropped, or its topic was deleted.
 func (v *View) ImportByID(id topic.Incarnation) *Import {
@@ -100,7 +100,7 @@ func (v *View) ImportByID(id topic.Incarnation) *Import {
 }
 
 // FinalName returns the name of a topic. For the topic of an unfinished import, it returns the reserved name.
-func (v *View) FinalName(t *Topic) topic.Name {
+func (v *importView) FinalName(t *Topic) topic.Name {
 	for imp := range v.Imports() {
 		if imp.ID == t.Incarnation {
 			return imp.Name
@@ -111,7 +111,7 @@ func (v *View) FinalName(t *Topic) topic.Name {
 }
 
 // CheckReserved returns an error while an unfinished import reserves a name.
-func (v *View) CheckReserved(name topic.Name) error {
+func (v *importView) CheckReserved(name topic.Name) error {
 	if _, reserved := btree.Get(&v.imports.unfinished, name); reserved {
 		return fmt.Errorf("topic %s is being restored; try again when that has ended (waxwing cluster status shows it)",
 			name)

@@ -17,16 +17,8 @@ import (
 // empty batches: up to about 7 MiB of them.
 const importSkippedMax = 1 << 47
 
-// importer applies the commands of imports to a machine.
-type importer struct{ m *Machine }
-
-// ofImporter turns a method of importer into a handler for the table of commands.
-func ofImporter[C command](on func(importer, C, *Effects) Result) func(*Machine, C, *Effects) Result {
-	return func(m *Machine, c C, e *Effects) Result { return on(importer{m}, c, e) }
-}
-
 // begin applies a BeginImport.
-func (im importer) begin(c *BeginImport, e *Effects) Result {
+func (im *importMachine) begin(c *BeginImport, e *Effects) Result {
 	m := im.m
 	view := &m.next
 
@@ -35,7 +27,7 @@ func (im importer) begin(c *BeginImport, e *Effects) Result {
 		return Result{Status: StatusInvalid, Text: fmt.Sprintf("restore topic %s: %v", c.Name, err)}
 	}
 
-	old := view.Import(c.Name)
+	old := im.Import(c.Name)
 	existing, exists := view.Topic(c.Name)
 	switch {
 	case exists && old != nil && old.Source == c.Source:
@@ -45,14 +37,14 @@ func (im importer) begin(c *BeginImport, e *Effects) Result {
 			Text: fmt.Sprintf("topic %s exists; restore the old one under a new name, with --as", c.Name)}
 	case old != nil:
 		return im.resume(old, c, spec)
-	case btree.Len(&view.imports.unfinished) >= ImportsMax:
+	case btree.Len(&im.imports.unfinished) >= ImportsMax:
 		return limitReached(LimitImports, "at most %d topics can be restored at a time; finish or abort one", ImportsMax)
 	case im.unfinishedOf(c.By) >= IdentityImportsMax:
 		return limitReached(LimitImports, "an identity can restore at most %d topics at a time; finish or abort one",
 			IdentityImportsMax)
 	}
 
-	r, ok := m.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
+	r, ok := m.topics.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
 	if !ok || m.dryRun {
 		return r
 	}
@@ -65,7 +57,7 @@ func (im importer) begin(c *BeginImport, e *Effects) Result {
 	if t.CreatedMs == 0 {
 		t.CreatedMs = view.timeMs
 	}
-	m.addPartitions(t)
+	m.topics.addPartitions(t)
 	view.putTopic(t)
 
 	for i, offsets := range c.Ranges {
@@ -78,8 +70,8 @@ func (im importer) begin(c *BeginImport, e *Effects) Result {
 }
 
 // unfinishedOf counts the unfinished imports of an identity.
-func (im importer) unfinishedOf(by string) (n int) {
-	for imp := range im.m.next.Imports() {
+func (im *importMachine) unfinishedOf(by string) (n int) {
+	for imp := range im.Imports() {
 		if imp.By == by {
 			n++
 		}
@@ -90,7 +82,7 @@ func (im importer) unfinishedOf(by string) (n int) {
 
 // hiddenSpec checks a BeginImport, and returns the settings of its hidden topic. None of them deletes a record. The
 // topic can be tiered, or one that is larger than the disks could not return.
-func (im importer) hiddenSpec(c *BeginImport) (Spec, error) {
+func (im *importMachine) hiddenSpec(c *BeginImport) (Spec, error) {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Spec{}, err
 	}
@@ -121,7 +113,7 @@ func (im importer) hiddenSpec(c *BeginImport) (Spec, error) {
 }
 
 // completeSpec checks the final settings of an import, and returns them with their defaults.
-func (im importer) completeSpec(spec Spec, partitions int) (Spec, error) {
+func (im *importMachine) completeSpec(spec Spec, partitions int) (Spec, error) {
 	if err := setting.Topic.Complete(&spec, im.m.next.clusterVersion); err != nil {
 		return Spec{}, err
 	}
@@ -133,7 +125,7 @@ func (im importer) completeSpec(spec Spec, partitions int) (Spec, error) {
 }
 
 // checkPast refuses a time after log time. The next publish would get an earlier one, and times must never fall.
-func (im importer) checkPast(ms int64) error {
+func (im *importMachine) checkPast(ms int64) error {
 	if aheadMs := ms - im.m.next.timeMs; aheadMs > 0 {
 		return fmt.Errorf("it has a time that is %d ms ahead of this cluster; check the clocks, or try again then", aheadMs)
 	}
@@ -143,7 +135,7 @@ func (im importer) checkPast(ms int64) error {
 
 // resume answers a BeginImport for a name that is reserved. The hidden topic gets the new settings, so that an importer
 // can turn on tiering without starting again.
-func (im importer) resume(imp *Import, c *BeginImport, spec Spec) Result {
+func (im *importMachine) resume(imp *Import, c *BeginImport, spec Spec) Result {
 	if imp.By != c.By || imp.Source != c.Source || !slices.Equal(imp.Ranges, c.Ranges) {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf(
 			"%s is already restoring topic %s, from entry %d; let that finish, or give it up with: "+
@@ -160,33 +152,34 @@ func (im importer) resume(imp *Import, c *BeginImport, spec Spec) Result {
 
 // skipTo makes a new partition begin at an offset. Storage needs a batch for every offset from 0, so this appends empty
 // batches, and deletes them at once.
-func (im importer) skipTo(part *partition, low topic.Offset, e *Effects) {
+func (im *importMachine) skipTo(part *partition, low topic.Offset, e *Effects) {
+	m := im.m
 	if low == 0 {
 		return
 	}
 
 	for part.next < low {
 		gap := batch.VoidMeta(uint32(min(low-part.next, math.MaxInt32)))
-		im.m.storeWithTime(part, &gap, nil, e)
+		m.storeWithTime(part, &gap, nil, e)
 	}
 
-	im.m.trim(part, low, e)
+	m.topics.trim(part, low, e)
 
 	// Storage estimates sizes by offsets, so records that shared a segment with these batches would seem to take no
 	// space. The rotation is refused only if this entry has ended the segment already.
-	im.m.onRotateSegment(&RotateSegment{Segment: im.m.next.segment}, e)
+	m.segments.onRotateSegment(&RotateSegment{Segment: m.next.segment}, e)
 }
 
 // noteProgress stores a copy of an unfinished import, with the current time as that of its last step.
-func (im importer) noteProgress(imp *Import) {
+func (im *importMachine) noteProgress(imp *Import) {
 	changed := *imp
 	changed.ProgressMs = im.m.next.timeMs
-	btree.Set(&im.m.next.imports.unfinished, imp.Name, &changed)
+	btree.Set(&im.imports.unfinished, imp.Name, &changed)
 }
 
 // find finds the unfinished import that a command of its importer names. If ok is false, r is the answer. That is a
 // success if the import is done, because the command is then a late repeat.
-func (im importer) find(id topic.Incarnation, by string) (imp *Import, r Result, ok bool) {
+func (im *importMachine) find(id topic.Incarnation, by string) (imp *Import, r Result, ok bool) {
 	imp = im.m.next.ImportByID(id)
 	switch {
 	case imp == nil:
@@ -203,7 +196,7 @@ func (im importer) find(id topic.Incarnation, by string) (imp *Import, r Result,
 }
 
 // append applies an AppendImport.
-func (im importer) append(c *AppendImport, e *Effects) Result {
+func (im *importMachine) append(c *AppendImport, e *Effects) Result {
 	m := im.m
 	imp, r, ok := im.find(c.ID, c.By)
 	if !ok {
@@ -256,7 +249,7 @@ func (im importer) append(c *AppendImport, e *Effects) Result {
 
 // newBatches parses stored batches, and returns those that end after the end of the partition. It checks that they are
 // consecutive, that they lie within the import's range, and that their times neither fall nor lie in the future.
-func (im importer) newBatches(imp *Import, part *partition, stored []byte) (list []batch.Batch, err error) {
+func (im *importMachine) newBatches(imp *Import, part *partition, stored []byte) (list []batch.Batch, err error) {
 	lastMs := imp.lastMs[part.index]
 	end := imp.Ranges[part.index].End
 
@@ -294,7 +287,7 @@ func (im importer) newBatches(imp *Import, part *partition, stored []byte) (list
 }
 
 // end applies an EndImport.
-func (im importer) end(c *EndImport, e *Effects) Result {
+func (im *importMachine) end(c *EndImport, e *Effects) Result {
 	m := im.m
 	imp, r, ok := im.find(c.ID, c.By)
 	if !ok {
@@ -306,7 +299,7 @@ func (im importer) end(c *EndImport, e *Effects) Result {
 
 	spec, err := im.completeSpec(c.Spec, len(t.Partitions))
 	if err == nil {
-		err = m.checkTiered(t.Name, t.Partitions, &spec)
+		err = m.tier.checkTiered(t.Name, t.Partitions, &spec)
 	}
 	if err != nil {
 		return Result{Status: StatusInvalid, Text: fmt.Sprintf("restore topic %s: %v", t.Name, err)}
@@ -336,31 +329,32 @@ func (im importer) end(c *EndImport, e *Effects) Result {
 }
 
 // reveal replaces the hidden topic by t, and marks the import as done. To watchers it looks like a new topic.
-func (im importer) reveal(imp *Import, t *Topic, e *Effects) {
-	view := &im.m.next
+func (im *importMachine) reveal(imp *Import, t *Topic, e *Effects) {
+	m := im.m
+	view := &m.next
 
 	// The view gets the partitions at once, because later commands of this entry look up their topic by its name.
 	for _, id := range t.Partitions {
-		part := im.m.parts[id]
+		part := m.parts[id]
 		part.name = t.Name
-		btree.Set(&view.parts, id, part.snapshot())
+		btree.Set(&view.partitions, id, part.snapshot())
 	}
 
 	btree.Delete(&view.topics, hiddenName(imp.ID))
-	im.m.setTopic(t, e)
-	im.m.nextGeneration(partitionsAdded(t, 0))
+	m.topics.setTopic(t, e)
+	m.topics.nextGeneration(partitionsAdded(t, 0))
 
 	done := *imp
 	done.Done = true
 	done.ProgressMs = view.timeMs
 	done.Ranges = nil
 	done.lastMs = nil
-	btree.Delete(&view.imports.unfinished, imp.Name)
-	btree.Set(&view.imports.done, imp.Name, &done)
+	btree.Delete(&im.imports.unfinished, imp.Name)
+	btree.Set(&im.imports.done, imp.Name, &done)
 }
 
 // abort applies an AbortImport.
-func (im importer) abort(c *AbortImport, e *Effects) Result {
+func (im *importMachine) abort(c *AbortImport, e *Effects) Result {
 	view := &im.m.next
 	imp := view.ImportByID(c.ID)
 
@@ -381,15 +375,15 @@ func (im importer) abort(c *AbortImport, e *Effects) Result {
 }
 
 // drop removes an unfinished import. Its records leave the disks and the bucket like those of any deleted topic.
-func (im importer) drop(imp *Import, e *Effects) {
-	placer(im).unstage(imp.ID)
-	btree.Delete(&im.m.next.imports.unfinished, imp.Name)
-	im.m.removeTopic(im.m.next.TopicByIncarnation(imp.ID), e)
+func (im *importMachine) drop(imp *Import, e *Effects) {
+	placer{im.m}.unstage(imp.ID)
+	btree.Delete(&im.imports.unfinished, imp.Name)
+	im.m.topics.removeTopic(im.m.next.TopicByIncarnation(imp.ID), e)
 }
 
 // dropAll removes all unfinished imports.
-func (im importer) dropAll(e *Effects) {
-	for _, imp := range slices.Collect(im.m.next.Imports()) {
+func (im *importMachine) dropAll(e *Effects) {
+	for _, imp := range slices.Collect(im.Imports()) {
 		im.drop(imp, e)
 	}
 }

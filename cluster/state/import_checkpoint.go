@@ -20,22 +20,22 @@ func (imp *Import) item(f *codec.Fields) {
 	f.Bool(&imp.Done)
 }
 
-func (c *Checkpoint) writeImports(w *chunkWriter) {
+func (v *importView) writeImports(w *chunkWriter) {
 	item := func(imp *Import) itemFields { return imp.item }
-	addAll(w, chunkImports, btree.All(&c.view.imports.unfinished), item)
-	addAll(w, chunkImports, btree.All(&c.view.imports.done), item)
+	addAll(w, chunkImports, btree.All(&v.imports.unfinished), item)
+	addAll(w, chunkImports, btree.All(&v.imports.done), item)
 }
 
-func (r *restorer) readImport(c *codec.Cursor) error {
+func (im *importMachine) readImport(_ *restorer, c *codec.Cursor) error {
 	imp := new(Import)
 	if !read(c, imp.item) {
 		return nil
 	}
 
-	view := &r.m.next
-	tree := &view.imports.unfinished
+	view := &im.m.next
+	tree := &im.imports.unfinished
 	if imp.Done {
-		tree = &view.imports.done
+		tree = &im.imports.done
 	}
 
 	fits := imp.fits(view)
@@ -63,8 +63,8 @@ func (imp *Import) fits(v *View) bool {
 }
 
 // checkImports checks that no hidden topic has lost its import, because nothing could ever remove such a topic.
-func (r *restorer) checkImports() error {
-	view := &r.m.next
+func (im *importMachine) checkImports() error {
+	view := &im.m.next
 	for t := range view.StoredTopics {
 		if isImporting(t.Name) && view.ImportByID(t.Incarnation) == nil {
 			return checkpointError("topic %q has no import", t.Name)
@@ -74,15 +74,19 @@ func (r *restorer) checkImports() error {
 	return nil
 }
 
-func (r *restorer) readStagedPositions(c *codec.Cursor) error {
+func (v *importView) writeStagedPositions(w *chunkWriter) {
+	addAll(w, chunkPositions, btree.All(&v.positions), func(p *StagePositions) itemFields { return p.fields })
+}
+
+func (im *importMachine) readStagedPositions(_ *restorer, c *codec.Cursor) error {
 	piece := new(StagePositions)
 	if !read(c, piece.fields) {
 		return nil
 	}
 
-	view := &r.m.next
+	view := &im.m.next
 	imp := view.ImportByID(piece.Import)
-	inOrder := btree.Append(&view.positions, piece.key(), piece)
+	inOrder := btree.Append(&im.positions, piece.key(), piece)
 	if imp == nil || imp.Done || !inOrder || !piece.follows(view) {
 		return checkpointError("piece %d of positions has no import %d, or is out of order", piece.Number, piece.Import)
 	}

@@ -90,7 +90,7 @@ func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
 			continue
 		}
 
-		g, r := m.editKafkaGroup(former.name, p.by)
+		g, r := m.kafkaGroups.editKafkaGroup(former.name, p.by)
 		if g == nil {
 			return r
 		}
@@ -115,6 +115,8 @@ func (pl placer) readDetails(p *preparedPlacement) Result {
 	maps.Copy(parts, p.parts)
 
 	scratch := &restorer{m: &Machine{parts: parts}, groups: &restoredGroups{ids: map[GroupID]*Group{}}}
+	scratch.m.connectSubjects()
+
 	placed := map[GroupID]*formerGroup{}
 	for _, former := range p.groups {
 		scratch.groups.ids[former.id] = new(Group)
@@ -172,7 +174,7 @@ func (pl placer) readDetail(p *preparedPlacement, scratch *restorer) (bytes int,
 	case tag == formerOffsetTag:
 		return pl.readOffset(p)
 	case tag == cursorTag:
-		return positionBytes, scratch.readCursor(in) == nil
+		return positionBytes, scratch.m.groups.readCursor(scratch, in) == nil
 	case tag == groupTag || tag == holderTag || last.cursor == nil:
 		return 0, false
 	}
@@ -181,7 +183,7 @@ func (pl placer) readDetail(p *preparedPlacement, scratch *restorer) (bytes int,
 	const offsetsPerByte = 1 << 10
 	bytesBefore := last.cursor.recordBytes()
 	settledBefore := last.settled
-	err := scratch.readTaggedGroupItem(in, tag)
+	err := scratch.m.groups.readTaggedGroupItem(scratch, in, tag)
 
 	return last.cursor.recordBytes() - bytesBefore + int((last.settled-settledBefore)/offsetsPerByte), err == nil
 }
@@ -266,11 +268,11 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 	for _, history := range p.histories {
 		g := p.revived[history.group]
 		m.usage.addGroup(g)
-		m.setGroup(g, e)
-		attacher{m}.storeHistory(history)
+		m.groups.setGroup(g, e)
+		m.queues.storeHistory(history)
 	}
 
-	maps.Copy(m.changedCursors, p.cursors)
+	maps.Copy(m.groups.changedCursors, p.cursors)
 
 	for _, name := range p.Placed {
 		if g := p.kafka[name]; g != nil {
@@ -279,17 +281,17 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 			pl.relinkDeadLetters(p, g)
 		}
 	}
-	m.flushCursors()
+	m.groups.flushCursors()
 
 	for _, former := range p.groups {
 		if former.lasting && p.kafka[former.name] != nil {
-			attacher{m}.makeLasting(former.name)
+			m.queues.makeLasting(former.name)
 		}
 	}
 
 	for _, a := range p.attachments {
 		if t.Spec.Queue || a.Queue != t.Name {
-			attacher{m}.put(a)
+			m.queues.put(a)
 		}
 	}
 
@@ -308,12 +310,12 @@ func (pl placer) relinkDeadLetters(p *preparedPlacement, g *Group) {
 	m := pl.m
 	for _, queue := range m.next.QueuesOf(&g.Spec) {
 		for _, id := range queue.Partitions {
-			old, _ := m.peekCursor(g, m.parts[id])
+			old, _ := m.groups.peekCursor(g, m.parts[id])
 
 			// Replacing a value moves no other, so the walk may go on even if the cursor is changed in place.
 			for at, ref := range sparseFrom(old.deadLetters, 0) {
 				if part := p.parts[ref.Partition]; part != nil {
-					c := m.editCursor(g, m.parts[id])
+					c := m.groups.editCursor(g, m.parts[id])
 					c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
 				}
 			}
@@ -338,9 +340,9 @@ func (pl placer) startOthers(groups []topic.Name, t *Topic) {
 			continue
 		}
 
-		if _, hasRoom := m.checkNewCursors(g.CreatedBy, len(starts)); hasRoom {
-			m.setPositions(g, starts, true)
-			m.flushCursors()
+		if _, hasRoom := m.groups.checkNewCursors(g.CreatedBy, len(starts)); hasRoom {
+			m.groups.setPositions(g, starts, true)
+			m.groups.flushCursors()
 		}
 	}
 }

@@ -276,7 +276,7 @@ func (c *StagePositions) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-// key returns the key in View.positions.
+// key returns the key in importView.positions.
 func (c *StagePositions) key() string { return pairKey(uint64(c.Import), c.Number) }
 
 // bytes estimates the memory of the stored piece.
@@ -291,37 +291,37 @@ func (c *StagePositions) follows(v *View) bool {
 	return c.Number == 0 || hasPrevious
 }
 
-func onStagePositions(m *Machine, c *StagePositions, _ *Effects) Result {
-	imp, r, ok := importer{m}.find(c.Import, c.By)
+func (im *importMachine) onStagePositions(c *StagePositions, _ *Effects) Result {
+	imp, r, ok := im.find(c.Import, c.By)
 	if !ok {
 		return r
 	}
 
-	old, repeated := btree.Get(&m.next.positions, c.key())
+	old, repeated := btree.Get(&im.positions, c.key())
 	switch {
 	case imp.Name != imp.Source.Topic:
 		return Result{Status: StatusInvalid,
 			Text: fmt.Sprintf("%s is a copy of %s, so it takes no positions of groups", imp.Name, imp.Source.Topic)}
 	case repeated && bytes.Equal(old.Piece, c.Piece):
 		return Result{}
-	case repeated || !c.follows(&m.next):
+	case repeated || !c.follows(&im.m.next):
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("piece %d of the positions in %s does not fit the "+
 			"pieces that were sent before; abort the import, and begin again", c.Number, imp.Name)}
 	}
 
-	if r, ok := m.checkGroupBytes(c.By, c.bytes()); !ok {
+	if r, ok := im.m.checkGroupBytes(c.By, c.bytes()); !ok {
 		return r
 	}
 
-	btree.Set(&m.next.positions, c.key(), c)
-	m.usage.groupBytes.add(c.By, c.bytes())
-	importer{m}.noteProgress(imp)
+	btree.Set(&im.positions, c.key(), c)
+	im.m.usage.groupBytes.add(c.By, c.bytes())
+	im.noteProgress(imp)
 
 	return Result{}
 }
 
 // stagedPositions returns the pieces of an import, in order.
-func (v *View) stagedPositions(id topic.Incarnation) (list []*StagePositions) {
+func (v *importView) stagedPositions(id topic.Incarnation) (list []*StagePositions) {
 	for piece := range btree.From(&v.positions, pairKey(uint64(id), 0)) {
 		if piece.Import != id {
 			break

@@ -14,8 +14,8 @@ import (
 // it brings the group back (docs/decisions/1050).
 type PruneGroup struct{ DeleteGroup }
 
-func onPruneGroup(m *Machine, c *PruneGroup, e *Effects) Result {
-	return m.onDeleteGroup(&c.DeleteGroup, e)
+func (im *importMachine) onPruneGroup(c *PruneGroup, e *Effects) Result {
+	return im.m.groups.onDeleteGroup(&c.DeleteGroup, e)
 }
 
 // prunedGroup is what an import needs to create a group again, beside its formerGroup.

@@ -212,15 +212,15 @@ func (v *View) KafkaPositions(g *KafkaGroup) iter.Seq[*CommittedOffset] {
 }
 
 // KafkaGroup looks a Kafka group up by name.
-func (v *View) KafkaGroup(name topic.Name) (*KafkaGroup, bool) {
+func (v *kafkaGroupView) KafkaGroup(name topic.Name) (*KafkaGroup, bool) {
 	return btree.Get(&v.kafkaGroups, name)
 }
 
 // KafkaGroupCount is the number of Kafka groups.
-func (v *View) KafkaGroupCount() int { return btree.Len(&v.kafkaGroups) }
+func (v *kafkaGroupView) KafkaGroupCount() int { return btree.Len(&v.kafkaGroups) }
 
 // KafkaGroups yields the Kafka groups after the name from (exclusive; "" = all), in byte order of their names.
-func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
+func (v *kafkaGroupView) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
 	return btree.From(&v.kafkaGroups, topic.Name(from+"\x00")) // the lowest key after from
 }
 

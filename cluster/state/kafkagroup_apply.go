@@ -38,12 +38,12 @@ func (c *SetCheckedGeneration) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.CheckedMs, timeMsMax)
 }
 
-func (m *Machine) onSetGeneration(c *SetGeneration, e *Effects) Result {
-	return onSetCheckedGeneration(m, &SetCheckedGeneration{SetGeneration: *c, CheckedMs: m.next.timeMs}, e)
+func (km *kafkaGroupMachine) onSetGeneration(c *SetGeneration, e *Effects) Result {
+	return km.onSetCheckedGeneration(&SetCheckedGeneration{SetGeneration: *c, CheckedMs: km.m.next.timeMs}, e)
 }
 
-func onSetCheckedGeneration(m *Machine, c *SetCheckedGeneration, _ *Effects) Result {
-	g, r := m.editKafkaGroup(c.Group, c.By)
+func (km *kafkaGroupMachine) onSetCheckedGeneration(c *SetCheckedGeneration, _ *Effects) Result {
+	g, r := km.editKafkaGroup(c.Group, c.By)
 	if g == nil {
 		return r
 	}
@@ -55,12 +55,12 @@ func onSetCheckedGeneration(m *Machine, c *SetCheckedGeneration, _ *Effects) Res
 	}
 
 	// The offsets of an empty group expire some time after this, so an earlier time would shorten their life.
-	changedMs := m.next.timeMs
+	changedMs := km.m.next.timeMs
 	if len(c.Members) > 0 {
 		changedMs = min(changedMs, c.CheckedMs)
 	}
 
-	return g.storeGeneration(m, c.KafkaGeneration, c.Members, changedMs)
+	return km.storeGeneration(g, c.KafkaGeneration, c.Members, changedMs)
 }
 
 // admits checks that the group has no members of another protocol.
@@ -75,16 +75,17 @@ func (g *KafkaGroup) admits(t KafkaGroupType) (Result, bool) {
 
 // storeGeneration stores g, which must be a copy, with another generation, unless that exceeds a limit. joined must
 // include the members that are new.
-func (g *KafkaGroup) storeGeneration(m *Machine, next KafkaGeneration, joined []KafkaMember, changedMs int64) Result {
+func (km *kafkaGroupMachine) storeGeneration(g *KafkaGroup, next KafkaGeneration, joined []KafkaMember,
+	changedMs int64) Result {
 	g.bytes += next.Bytes() - g.Bytes()
 	before := g.KafkaGeneration
 	g.KafkaGeneration = next
 	g.ChangedMs = changedMs
 
-	r := m.setKafkaGroup(g)
+	r := km.setKafkaGroup(g)
 	if r.Status.Done() {
-		attacher{m}.rememberMembers(g.Name, joined)
-		attacher{m}.rememberSubscriptions(g, &before)
+		km.m.queues.rememberMembers(g.Name, joined)
+		km.m.queues.rememberSubscriptions(g, &before)
 	}
 
 	return r
@@ -109,8 +110,9 @@ func (c *CommitOffsets) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
-	g, r := m.editKafkaGroup(c.Group, c.By)
+func (km *kafkaGroupMachine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
+	m := km.m
+	g, r := km.editKafkaGroup(c.Group, c.By)
 	switch {
 	case g == nil:
 		return r
@@ -124,16 +126,16 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 	for _, o := range c.Offsets {
 		if m.parts[o.Partition] != nil {
 			o.timeMs = m.next.timeMs
-			o.consumed = attacher{m}.commitConsumes(g.Name, c.By, o.Partition)
+			o.consumed = m.queues.commitConsumes(g.Name, c.By, o.Partition)
 			g.setOffset(&o)
 		}
 	}
 
-	r = m.setKafkaGroup(g)
+	r = km.setKafkaGroup(g)
 	if r.Status.Done() {
-		attacher{m}.rememberUser(g.Name, c.By)
+		m.queues.rememberUser(g.Name, c.By)
 		if len(c.Offsets) > 0 {
-			attacher{m}.makeLasting(g.Name)
+			m.queues.makeLasting(g.Name)
 		}
 	}
 
@@ -143,12 +145,12 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 // ResetOffsets is a CommitOffsets of an administrator.
 type ResetOffsets struct{ CommitOffsets }
 
-func (m *Machine) onResetOffsets(c *ResetOffsets, e *Effects) Result {
-	if err := (protector{m}).checkKafkaReset(c); err != nil {
+func (km *kafkaGroupMachine) onResetOffsets(c *ResetOffsets, e *Effects) Result {
+	if err := (protector{km.m}).checkKafkaReset(c); err != nil {
 		return protectionRefusal(err)
 	}
 
-	return m.onCommitOffsets(&c.CommitOffsets, e)
+	return km.onCommitOffsets(&c.CommitOffsets, e)
 }
 
 // hasCommitter reports whether the member of a commit is in the group, and may commit with that generation.
@@ -177,8 +179,9 @@ func (c *DeleteKafkaGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
-	g, ok := m.next.KafkaGroup(c.Group)
+func (km *kafkaGroupMachine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
+	m := km.m
+	g, ok := km.KafkaGroup(c.Group)
 	switch {
 	case !ok:
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
@@ -189,11 +192,11 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 	}
 
 	if expired, whole := m.next.Expired(g, m.next.timeMs); c.OnlyExpired && !whole {
-		return m.setKafkaGroup(g.without(expired))
+		return km.setKafkaGroup(g.without(expired))
 	}
 
-	attacher{m}.forgetGroup(g.Name)
-	btree.Delete(&m.next.kafkaGroups, g.Name)
+	m.queues.forgetGroup(g.Name)
+	btree.Delete(&km.kafkaGroups, g.Name)
 	m.usage.countKafkaGroup(g, -1)
 	return Result{}
 }
@@ -211,8 +214,8 @@ func (c *DeleteOffsets) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
-	g, ok := m.next.KafkaGroup(c.Group)
+func (km *kafkaGroupMachine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
+	g, ok := km.KafkaGroup(c.Group)
 	if !ok {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
 	}
@@ -224,7 +227,7 @@ func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
 			g.bytes -= o.bytes()
 		}
 	}
-	return m.setKafkaGroup(g)
+	return km.setKafkaGroup(g)
 }
 
 // NotNative is the answer if a Kafka group is used like a native one.
@@ -243,15 +246,15 @@ func (g *KafkaGroup) notEmpty() Result {
 }
 
 // dropCommittedOffsets removes the offsets in a topic from all Kafka groups.
-func (m *Machine) dropCommittedOffsets(t *Topic) {
+func (km *kafkaGroupMachine) dropCommittedOffsets(t *Topic) {
 	// The groups are stored after the walk, because their tree must not change while it is iterated.
 	var changed []*KafkaGroup
 	first := slices.Min(t.Partitions)
 	last := slices.Max(t.Partitions)
-	for g := range m.next.KafkaGroups("") {
+	for g := range km.KafkaGroups("") {
 		var dropped []*CommittedOffset
 		btree.From(&g.offsets, first)(func(o *CommittedOffset) bool {
-			if m.parts[o.Partition].name == t.Name {
+			if km.m.parts[o.Partition].name == t.Name {
 				dropped = append(dropped, o)
 			}
 			return o.Partition < last
@@ -262,13 +265,14 @@ func (m *Machine) dropCommittedOffsets(t *Topic) {
 	}
 
 	for _, g := range changed {
-		m.setKafkaGroup(g)
+		km.setKafkaGroup(g)
 	}
 }
 
 // editKafkaGroup returns a copy of a group, or a new group, for setKafkaGroup. If it returns nil, r is the answer.
-func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r Result) {
-	if g, ok := m.next.KafkaGroup(name); ok {
+func (km *kafkaGroupMachine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r Result) {
+	m := km.m
+	if g, ok := km.KafkaGroup(name); ok {
 		return g.clone(), r
 	}
 
@@ -287,9 +291,10 @@ func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r R
 }
 
 // setKafkaGroup stores a group, unless it has grown beyond a limit.
-func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
+func (km *kafkaGroupMachine) setKafkaGroup(g *KafkaGroup) Result {
+	m := km.m
 	growth := g.bytes
-	old, exists := m.next.KafkaGroup(g.Name)
+	old, exists := km.KafkaGroup(g.Name)
 	if exists {
 		growth -= old.bytes
 	}
@@ -344,14 +349,14 @@ func (g *KafkaGroup) setOffset(o *CommittedOffset) {
 }
 
 // endMemberships empties all Kafka groups. Their consumers then join again, and continue at the committed offsets.
-func (m *Machine) endMemberships() {
-	for _, old := range slices.Collect(m.next.KafkaGroups("")) {
+func (km *kafkaGroupMachine) endMemberships() {
+	for _, old := range slices.Collect(km.KafkaGroups("")) {
 		if len(old.Members) > 0 {
 			empty := old.KafkaGeneration
 			empty.Generation = min(old.Generation+1, math.MaxInt32)
 			empty.Protocol = ""
 			empty.Members = nil
-			old.clone().storeGeneration(m, empty, nil, m.next.timeMs)
+			km.storeGeneration(old.clone(), empty, nil, km.m.next.timeMs)
 		}
 	}
 }

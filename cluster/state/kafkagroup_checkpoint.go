@@ -75,12 +75,12 @@ func (s *stagedOffset) item(f *codec.Fields) {
 }
 
 // writeKafkaGroups writes each Kafka group with its members and offsets. It writes no chunk if there are none.
-func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
-	if btree.Len(&c.view.kafkaGroups) > 0 {
+func (v *kafkaGroupView) writeKafkaGroups(w *chunkWriter) {
+	if btree.Len(&v.kafkaGroups) > 0 {
 		w.begin(chunkKafkaGroups)
 	}
 
-	for g := range c.view.KafkaGroups("") {
+	for g := range v.KafkaGroups("") {
 		if !w.add(g.item) {
 			return
 		}
@@ -100,24 +100,24 @@ func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
 }
 
 // readKafkaItem reads a Kafka group, or a member or an offset of the last group.
-func (r *restorer) readKafkaItem(c *codec.Cursor) error {
+func (km *kafkaGroupMachine) readKafkaItem(r *restorer, c *codec.Cursor) error {
 	switch t := tagOf(*c); {
 	case t == kafkaConsumerGroupTag:
-		return r.readKafkaGroup(c, KafkaConsumerGroup)
+		return km.readKafkaGroup(r, c, KafkaConsumerGroup)
 	case t == kafkaGroupTag || r.lastKafka == nil:
-		return r.readKafkaGroup(c, KafkaClassicGroup)
+		return km.readKafkaGroup(r, c, KafkaClassicGroup)
 	case t == kafkaMemberTag:
-		return r.readKafkaMember(c, r.lastKafka)
+		return km.readKafkaMember(c, r.lastKafka)
 	case t == kafkaStagedTag || t == kafkaConsumedStagedTag:
 		if s := new(stagedOffset); read(c, s.item) {
 			r.lastKafka.stage(s)
 		}
 		return nil
 	}
-	return r.readKafkaOffset(c, r.lastKafka)
+	return km.readKafkaOffset(c, r.lastKafka)
 }
 
-func (r *restorer) readKafkaGroup(c *codec.Cursor, t KafkaGroupType) error {
+func (km *kafkaGroupMachine) readKafkaGroup(r *restorer, c *codec.Cursor, t KafkaGroupType) error {
 	g := new(KafkaGroup)
 	g.Type = t
 	if !read(c, g.item) {
@@ -125,18 +125,18 @@ func (r *restorer) readKafkaGroup(c *codec.Cursor, t KafkaGroupType) error {
 	}
 
 	_, err := topic.ParseID(string(g.Name))
-	_, native := r.m.next.Group(g.Name)
+	_, native := km.m.next.Group(g.Name)
 	inOrder := r.lastKafka == nil || g.Name > r.lastKafka.Name
 	if err != nil || native || !inOrder {
 		return checkpointError("the name of Kafka group %q is invalid, in use or out of order", g.Name)
 	}
 
 	r.lastKafka = g
-	btree.Set(&r.m.next.kafkaGroups, g.Name, g)
+	btree.Set(&km.kafkaGroups, g.Name, g)
 	return nil
 }
 
-func (r *restorer) readKafkaMember(c *codec.Cursor, g *KafkaGroup) error {
+func (km *kafkaGroupMachine) readKafkaMember(c *codec.Cursor, g *KafkaGroup) error {
 	var m KafkaMember
 	if read(c, m.item(g.Type)) && len(g.Members) == KafkaMembersMax {
 		return checkpointError("Kafka group %q has too many members", g.Name)
@@ -148,8 +148,8 @@ func (r *restorer) readKafkaMember(c *codec.Cursor, g *KafkaGroup) error {
 }
 
 // checkKafkaConsumers checks the members of the consumer protocol, as ChangeConsumers does.
-func (r *restorer) checkKafkaConsumers() error {
-	for g := range r.m.next.KafkaGroups("") {
+func (km *kafkaGroupMachine) checkKafkaConsumers() error {
+	for g := range km.KafkaGroups("") {
 		if g.Type != KafkaConsumerGroup {
 			continue
 		}
@@ -161,12 +161,12 @@ func (r *restorer) checkKafkaConsumers() error {
 	return nil
 }
 
-func (r *restorer) readKafkaOffset(c *codec.Cursor, g *KafkaGroup) error {
+func (km *kafkaGroupMachine) readKafkaOffset(c *codec.Cursor, g *KafkaGroup) error {
 	o := new(CommittedOffset)
 	if !read(c, o.item) {
 		return nil
 	}
-	if _, twice := g.Offset(o.Partition); twice || r.m.parts[o.Partition] == nil {
+	if _, twice := g.Offset(o.Partition); twice || km.m.parts[o.Partition] == nil {
 		return checkpointError("Kafka group %q lists partition %d twice, or it does not exist", g.Name, o.Partition)
 	}
 

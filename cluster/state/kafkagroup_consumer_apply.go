@@ -37,8 +37,8 @@ func (c *ChangeConsumers) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func onChangeConsumers(m *Machine, c *ChangeConsumers, _ *Effects) Result {
-	g, r := m.editKafkaGroup(c.Group, c.By)
+func (km *kafkaGroupMachine) onChangeConsumers(c *ChangeConsumers, _ *Effects) Result {
+	g, r := km.editKafkaGroup(c.Group, c.By)
 	if g == nil {
 		return r
 	}
@@ -46,7 +46,7 @@ func onChangeConsumers(m *Machine, c *ChangeConsumers, _ *Effects) Result {
 		return r
 	}
 
-	epoch := m.next.KafkaEpoch(g.Name)
+	epoch := km.m.next.KafkaEpoch(g.Name)
 	if c.Revision != g.Revision || c.Epoch < epoch {
 		return Result{Status: StatusFenced,
 			Text: fmt.Sprintf("group %s is at revision %d and epoch %d", g.Name, g.Revision, epoch)}
@@ -60,7 +60,7 @@ func onChangeConsumers(m *Machine, c *ChangeConsumers, _ *Effects) Result {
 		return Result{Status: StatusLimit, Text: fmt.Sprintf("at most %d members in group %s", KafkaMembersMax, g.Name)}
 	}
 
-	return g.storeGeneration(m, next, c.Changed, m.next.timeMs)
+	return km.storeGeneration(g, next, c.Changed, km.m.next.timeMs)
 }
 
 // applyTo returns the generation that the command makes of old, or an error if that would be inconsistent.

@@ -135,8 +135,8 @@ func (m *Machine) fitLimits() {
 	l.TransactionalIDs = max(1, int(uint64(l.TransactionalIDs)*min(least, idsFull)/idsFull))
 
 	m.limits = l
-	m.producers.limits = l
+	m.producers.native.limits = l
 
 	// Kafka's producers spread their records over all partitions, so they need many windows, with few batches in each.
-	m.kafkaProducers.limits = Limits{Windows: min(2*l.Windows, m.ceilings.Windows), Batches: l.Batches / 4}
+	m.producers.kafka.limits = Limits{Windows: min(2*l.Windows, m.ceilings.Windows), Batches: l.Batches / 4}
 }

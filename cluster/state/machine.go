@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Machine is the replicated state machine.
+// Machine is the replicated state machine. It passes each command to its subject, and holds what spans subjects: the
+// partitions that they append to, the limits and their usage, and the identity and time of the cluster.
 type Machine struct {
 	ceilings Limits
 	view     atomic.Pointer[View] // what View hands out; never changed in place
@@ -18,44 +19,51 @@ type Machine struct {
 	mu       sync.Mutex           // held by Apply and Adopt, so that Try can read parts and usage
 
 	// Owned by Apply.
-	limits         Limits // the ceilings, fitted to the memory of the nodes
-	next           View   // the view that the current entry builds
-	parts          map[topic.PartitionID]*partition
-	dirty          []*partition // the partitions that this entry has changed; see markDirty
-	producers      *producers
-	kafkaProducers *producers // see kafkaProducersSince
-	keys           *idempotencyKeys
-	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
-	usage          usage
-	rotatedAt      uint64        // the last entry that ended a segment
-	slab           []byte        // memory for the next stored batches
-	decoded        Publish       // reused for decoding each publish
-	results        []BatchResult // preallocated results that newResults hands out
+	limits Limits // the ceilings, fitted to the memory of the nodes
+	next   View   // the view that the current entry builds
+	parts  map[topic.PartitionID]*partition
+	dirty  []*partition // the partitions that this entry has changed; see markDirty
+	usage  usage
+	slab   []byte // memory for the next stored batches
+
+	// The subjects, also owned by Apply.
+	topics       topicMachine
+	producers    producerMachine
+	transactions transactionMachine
+	groups       groupMachine
+	kafkaGroups  kafkaGroupMachine
+	queues       queueMachine
+	schedule     scheduleMachine
+	certificates certificateMachine
+	members      memberMachine
+	segments     segmentMachine
+	tier         tierMachine
+	imports      importMachine
 }
 
 // New makes an empty machine. Limits must be equal on every node; the zero value is
 // the default.
 func New(l Limits) *Machine {
 	m := &Machine{
-		ceilings:       l.withDefaults(),
-		parts:          map[topic.PartitionID]*partition{},
-		changedCursors: map[cursorKey]*Cursor{},
-		usage:          newUsage(),
-		keys:           newIdempotencyKeys(),
+		ceilings: l.withDefaults(),
+		parts:    map[topic.PartitionID]*partition{},
+		usage:    newUsage(),
 		next: View{
-			clusterVersion:  format.First,
-			epoch:           FirstEpoch,
-			nextPartition:   1,
-			nextIncarnation: 1,
-			nextGroup:       1,
-			segment:         1,
+			clusterVersion: format.First,
+			epoch:          FirstEpoch,
+			topicView:      topicView{nextPartition: 1, nextIncarnation: 1},
+			groupView:      groupView{nextGroup: 1},
+			segmentView:    segmentView{segment: 1},
 		},
 	}
 
+	m.connectSubjects()
 	m.limits = m.ceilings
-	m.producers = newProducers(m.ceilings)
-	m.kafkaProducers = newProducers(m.ceilings)
-	m.kafkaProducers.kafka = true
+	m.groups.changedCursors = map[cursorKey]*Cursor{}
+	m.producers.keys = newIdempotencyKeys()
+	m.producers.native = newProducers(m.ceilings)
+	m.producers.kafka = newProducers(m.ceilings)
+	m.producers.kafka.kafka = true
 	m.publishView()
 	return m
 }
@@ -72,11 +80,11 @@ func (m *Machine) Adopt(other *Machine) {
 	m.next = other.next
 	m.parts = other.parts
 	m.dirty = other.dirty
-	m.producers = other.producers
-	m.kafkaProducers = other.kafkaProducers
+	m.producers.native = other.producers.native
+	m.producers.kafka = other.producers.kafka
 	m.usage = other.usage
-	m.rotatedAt = other.rotatedAt
-	m.keys = other.keys
+	m.segments.rotatedAt = other.segments.rotatedAt
+	m.producers.keys = other.producers.keys
 	m.publishView()
 }
 
@@ -106,9 +114,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	// Log time never falls, even if an entry has an earlier stamp. Expiry follows log time instead of a timer, so that
 	// every replica forgets the same things at the same entry.
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
-	m.producers.expire(m.next.timeMs)
-	m.kafkaProducers.expire(m.next.timeMs)
-	m.keys.expire(&m.next)
+	m.producers.expire(&m.next)
 
 	for n := 0; ; n++ {
 		cmd, ok, err := in.next()
@@ -134,13 +140,13 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 
 // flush copies the changed partitions and cursors into the view, once per entry.
 func (m *Machine) flush() {
-	m.flushCursors()
+	m.groups.flushCursors()
 	m.usage.endEntry()
 
 	for _, part := range m.dirty {
 		part.dirty = false
 		if m.parts[part.id] == part { // The same entry may have deleted the partition.
-			btree.Set(&m.next.parts, part.id, part.snapshot())
+			btree.Set(&m.next.partitions, part.id, part.snapshot())
 		}
 	}
 	clear(m.dirty)

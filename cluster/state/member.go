@@ -85,9 +85,9 @@ const (
 	addressBytesMax = 512
 )
 
-func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
+func (mm *memberMachine) onSetMember(c *SetMember, e *Effects) Result {
 	next := c.Member
-	old, exists := btree.Get(&m.next.members, next.Node)
+	old, exists := btree.Get(&mm.members, next.Node)
 	switch {
 	case next.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -96,7 +96,7 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	case exists && old.Disk != "" && old.Disk != next.Disk, old.Retired(next.Disk):
 		// On another disk, the node has lost the votes and entries that raft relies on. It needs a ReplaceMember.
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s is a member with another disk", next.Node)}
-	case !exists && btree.Len(&m.next.members) >= membersMax:
+	case !exists && btree.Len(&mm.members) >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -111,18 +111,18 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 		return Result{Status: StatusOK}
 	}
 
-	m.putMember(next, e)
+	mm.putMember(next, e)
 	return Result{Status: StatusOK}
 }
 
-func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
-	old, exists := btree.Get(&m.next.members, c.Node)
+func (mm *memberMachine) onRemoveMember(c *RemoveMember, e *Effects) Result {
+	old, exists := btree.Get(&mm.members, c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
 	case exists && old.Removed:
 		return Result{Status: StatusOK}
-	case !exists && btree.Len(&m.next.members) >= membersMax:
+	case !exists && btree.Len(&mm.members) >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -131,13 +131,13 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 	old.Removed = true
 	old.Standby = false
 	old.EncryptionKey = EncryptionKey{}
-	m.dropTickets(e)
-	m.putMember(old, e)
+	mm.dropTickets(e)
+	mm.putMember(old, e)
 	return Result{Status: StatusOK}
 }
 
-func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
-	old, exists := btree.Get(&m.next.members, c.Node)
+func (mm *memberMachine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
+	old, exists := btree.Get(&mm.members, c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -145,40 +145,40 @@ func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("that disk of node %s was removed", c.Node)}
 	case c.Disk != "" && c.Disk == old.Disk:
 		return Result{Status: StatusOK}
-	case !exists && btree.Len(&m.next.members) >= membersMax:
+	case !exists && btree.Len(&mm.members) >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
 
 	former := strings.Fields(old.Former + " " + cmp.Or(old.Disk, c.Old))
-	m.dropTickets(e)
-	m.putMember(Member{Node: c.Node, Disk: c.Disk, Peer: c.Peer, Standby: old.Standby,
+	mm.dropTickets(e)
+	mm.putMember(Member{Node: c.Node, Disk: c.Disk, Peer: c.Peer, Standby: old.Standby,
 		Former: strings.Join(former[max(0, len(former)-formerMax):], " ")}, e)
 	return Result{Status: StatusOK}
 }
 
-func (m *Machine) putMember(next Member, e *Effects) {
-	next.AtMs = m.next.timeMs
-	btree.Set(&m.next.members, next.Node, next)
+func (mm *memberMachine) putMember(next Member, e *Effects) {
+	next.AtMs = mm.m.next.timeMs
+	btree.Set(&mm.members, next.Node, next)
 	e.Change |= ChangedMembers
 }
 
 // Member finds a node by id, also one that was removed.
-func (v *View) Member(node string) (Member, bool) { return btree.Get(&v.members, node) }
+func (v *memberView) Member(node string) (Member, bool) { return btree.Get(&v.members, node) }
 
 // Members lists all nodes by id, removed ones included. The caller owns the slice.
-func (v *View) Members() []Member { return slices.Collect(btree.All(&v.members)) }
+func (v *memberView) Members() []Member { return slices.Collect(btree.All(&v.members)) }
 
 // lostMembers returns the nodes that a recovery removes, and how many of them were not known before.
-func (m *Machine) lostMembers(c *Recover) (list []Member, unknown int) {
-	for _, old := range m.next.Members() {
+func (mm *memberMachine) lostMembers(c *Recover) (list []Member, unknown int) {
+	for _, old := range mm.Members() {
 		if old.Node != c.Node && !old.Removed {
 			list = append(list, old)
 		}
 	}
 
 	for _, node := range c.Lost {
-		_, known := btree.Get(&m.next.members, node)
+		_, known := btree.Get(&mm.members, node)
 		if known || node == "" || node == c.Node ||
 			slices.ContainsFunc(list, func(o Member) bool { return o.Node == node }) {
 			continue

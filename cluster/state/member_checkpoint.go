@@ -7,17 +7,30 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// readTicket reads an item of the chunk of tickets.
-func (r *restorer) readTicket(c *codec.Cursor) error {
-	if tagOf(*c) == ticketKeyTag {
-		return r.readTicketKey(c)
-	}
-	return r.readNodeKey(c)
+func (v *memberView) writeMembers(w *chunkWriter) {
+	addAll(w, chunkMembers, btree.All(&v.members), func(m Member) itemFields { return m.item(m.Former != "") })
+	addAll(w, chunkStandbys, v.standbys, func(node string) itemFields { return standbyItem(&node) })
 }
 
-func (r *restorer) readTicketsHead(c *codec.Cursor) error {
+func (v *memberView) writeKafkaAddresses(w *chunkWriter) {
+	addAll(w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })
+}
+
+func (v *memberView) writeMemories(w *chunkWriter) {
+	addAll(w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
+}
+
+// readTicket reads an item of the chunk of tickets.
+func (mm *memberMachine) readTicket(r *restorer, c *codec.Cursor) error {
+	if tagOf(*c) == ticketKeyTag {
+		return mm.readTicketKey(c)
+	}
+	return mm.readNodeKey(r, c)
+}
+
+func (mm *memberMachine) readTicketsHead(r *restorer, c *codec.Cursor) error {
 	n := &r.wantOptional
-	number := &r.m.next.ticketNumber
+	number := &mm.ticketNumber
 	if read(c, numbers(number, &n.nodeKeys, &n.ticketKeys)) &&
 		(*number == 0 && n.nodeKeys == 0 || n.ticketKeys > ticketKeysMax) {
 		return checkpointError("a chunk of tickets with %d keys", n.ticketKeys)
@@ -25,41 +38,40 @@ func (r *restorer) readTicketsHead(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) readNodeKey(c *codec.Cursor) error {
+func (mm *memberMachine) readNodeKey(r *restorer, c *codec.Cursor) error {
 	var k SetEncryptionKey
 	if !read(c, k.item) {
 		return nil
 	}
 
-	v := &r.m.next
-	m, exists := v.Member(k.Node)
-	inOrder := k.Node > r.lastKeyNode && len(v.tickets) == 0 // The keys of nodes come before the ticket keys.
+	m, exists := mm.Member(k.Node)
+	inOrder := k.Node > r.lastKeyNode && len(mm.tickets) == 0 // The keys of nodes come before the ticket keys.
 	if !exists || m.Removed || k.Key == (EncryptionKey{}) || !inOrder {
 		return checkpointError("a key of node %q, which is not there, or it is out of order", k.Node)
 	}
 
 	r.lastKeyNode = k.Node
 	m.EncryptionKey = k.Key
-	btree.Set(&v.members, k.Node, m)
+	btree.Set(&mm.members, k.Node, m)
 	return nil
 }
 
-func (r *restorer) readTicketKey(c *codec.Cursor) error {
+func (mm *memberMachine) readTicketKey(c *codec.Cursor) error {
 	var k TicketKey
 	if !read(c, k.item) {
 		return nil
 	}
 
 	// The newest key comes first, so the numbers must fall.
-	before := r.m.next.ticketNumber + 1
-	if n := len(r.m.next.tickets); n > 0 {
-		before = r.m.next.tickets[n-1].Number
+	before := mm.ticketNumber + 1
+	if n := len(mm.tickets); n > 0 {
+		before = mm.tickets[n-1].Number
 	}
 	if k.Number == 0 || k.Number >= before || len(k.Copies) == 0 {
 		return checkpointError("ticket key %d with %d copies before number %d", k.Number, len(k.Copies), before)
 	}
 
-	r.m.next.tickets = append(r.m.next.tickets, k)
+	mm.tickets = append(mm.tickets, k)
 	return nil
 }
 
@@ -82,8 +94,8 @@ func (k *TicketKey) item(f *codec.Fields) {
 }
 
 // writeTickets writes the public keys of the nodes and the ticket keys. It writes no chunk if it would be empty.
-func (c *Checkpoint) writeTickets(w *chunkWriter) {
-	v, members := c.view, c.view.membersWithKeys()
+func (v *memberView) writeTickets(w *chunkWriter) {
+	members := v.membersWithKeys()
 	if v.ticketNumber == 0 && len(members) == 0 {
 		return
 	}
@@ -100,7 +112,7 @@ func (c *Checkpoint) writeTickets(w *chunkWriter) {
 }
 
 // membersWithKeys returns the nodes that have an encryption key.
-func (v *View) membersWithKeys() []Member {
+func (v *memberView) membersWithKeys() []Member {
 	return slices.DeleteFunc(v.Members(), func(m Member) bool { return m.EncryptionKey == EncryptionKey{} })
 }
 
@@ -119,11 +131,11 @@ func (m *Member) item(hasFormer bool) itemFields {
 	}
 }
 
-func (r *restorer) readMember(c *codec.Cursor) error {
+func (mm *memberMachine) readMember(_ *restorer, c *codec.Cursor) error {
 	var m Member
 	peek := *c
 	hasFormer := peek.Array(codec.FieldsMax) > memberItemFields
-	if read(c, m.item(hasFormer)) && (m.Node == "" || !btree.Append(&r.m.next.members, m.Node, m)) {
+	if read(c, m.item(hasFormer)) && (m.Node == "" || !btree.Append(&mm.members, m.Node, m)) {
 		return checkpointError("node %q is out of order", m.Node)
 	}
 	return nil
@@ -133,49 +145,47 @@ func standbyItem(node *string) itemFields {
 	return func(f *codec.Fields) { codec.Str(f, node, nodeBytesMax) }
 }
 
-func (r *restorer) readStandby(c *codec.Cursor) error {
+func (mm *memberMachine) readStandby(r *restorer, c *codec.Cursor) error {
 	var node string
 	if !read(c, standbyItem(&node)) {
 		return nil
 	}
 
-	m, exists := r.m.next.Member(node)
+	m, exists := mm.Member(node)
 	if !exists || m.Removed || node <= r.lastStandby {
 		return checkpointError("the standby %q is no member, or out of order", node)
 	}
 
 	r.lastStandby = node
 	m.Standby = true
-	btree.Set(&r.m.next.members, node, m)
+	btree.Set(&mm.members, node, m)
 	return nil
 }
 
-func (r *restorer) readKafkaAddress(c *codec.Cursor) error {
+func (mm *memberMachine) readKafkaAddress(_ *restorer, c *codec.Cursor) error {
 	var a SetKafkaAddress
 	if !read(c, a.fields) {
 		return nil
 	}
 
-	v := &r.m.next
-	if a.Node == "" || v.kafkaIndex(a.Node) >= 0 || len(v.kafkaAddresses) >= membersMax {
+	if a.Node == "" || mm.kafkaIndex(a.Node) >= 0 || len(mm.kafkaAddresses) >= membersMax {
 		return checkpointError("the Kafka address of node %q has no node, appears twice or is one too many", a.Node)
 	}
 
-	v.kafkaAddresses = append(v.kafkaAddresses, a)
+	mm.kafkaAddresses = append(mm.kafkaAddresses, a)
 	return nil
 }
 
-func (r *restorer) readMemory(c *codec.Cursor) error {
+func (mm *memberMachine) readMemory(_ *restorer, c *codec.Cursor) error {
 	var s SetMemory
 	if !read(c, s.fields) {
 		return nil
 	}
 
-	v := &r.m.next
-	if s.Node == "" || s.Bytes == 0 || v.Memory(s.Node) > 0 || len(v.memories) >= membersMax {
+	if s.Node == "" || s.Bytes == 0 || mm.Memory(s.Node) > 0 || len(mm.memories) >= membersMax {
 		return checkpointError("the memory of node %q has no node or size, appears twice or is one too many", s.Node)
 	}
 
-	v.memories = append(v.memories, s)
+	mm.memories = append(mm.memories, s)
 	return nil
 }

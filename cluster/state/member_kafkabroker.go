@@ -19,9 +19,9 @@ func (c *SetKafkaAddress) fields(f *codec.Fields) {
 	codec.Str(f, &c.Address, addressBytesMax)
 }
 
-func (m *Machine) onSetKafkaAddress(c *SetKafkaAddress, _ *Effects) Result {
-	list := slices.Clone(m.next.kafkaAddresses)
-	switch i := m.next.kafkaIndex(c.Node); {
+func (mm *memberMachine) onSetKafkaAddress(c *SetKafkaAddress, _ *Effects) Result {
+	list := slices.Clone(mm.kafkaAddresses)
+	switch i := mm.kafkaIndex(c.Node); {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
 	case i >= 0:
@@ -32,11 +32,11 @@ func (m *Machine) onSetKafkaAddress(c *SetKafkaAddress, _ *Effects) Result {
 		list = append(list, *c)
 	}
 
-	m.next.kafkaAddresses = list
+	mm.kafkaAddresses = list
 	return Result{Status: StatusOK}
 }
 
-func (v *View) kafkaIndex(node string) int {
+func (v *memberView) kafkaIndex(node string) int {
 	return slices.IndexFunc(v.kafkaAddresses, func(a SetKafkaAddress) bool { return a.Node == node })
 }
 

@@ -26,8 +26,8 @@ func (c *SetMemory) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.Bytes, MemoryBytesFull)
 }
 
-func (m *Machine) onSetMemory(c *SetMemory, _ *Effects) Result {
-	list := slices.DeleteFunc(slices.Clone(m.next.memories), func(o SetMemory) bool { return o.Node == c.Node })
+func (mm *memberMachine) onSetMemory(c *SetMemory, _ *Effects) Result {
+	list := slices.DeleteFunc(slices.Clone(mm.memories), func(o SetMemory) bool { return o.Node == c.Node })
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -37,12 +37,12 @@ func (m *Machine) onSetMemory(c *SetMemory, _ *Effects) Result {
 		list = append(list, *c)
 	}
 
-	m.next.memories = list
+	mm.memories = list
 	return Result{Status: StatusOK}
 }
 
 // Memory returns the bytes of a node's last SetMemory, or 0.
-func (v *View) Memory(node string) uint64 {
+func (v *memberView) Memory(node string) uint64 {
 	if i := slices.IndexFunc(v.memories, func(c SetMemory) bool { return c.Node == node }); i >= 0 {
 		return v.memories[i].Bytes
 	}
@@ -50,7 +50,7 @@ func (v *View) Memory(node string) uint64 {
 }
 
 // LeastMemory returns the memory of the smallest node, at most MemoryBytesFull.
-func (v *View) LeastMemory() uint64 {
+func (v *memberView) LeastMemory() uint64 {
 	least := uint64(MemoryBytesFull)
 	for _, c := range v.memories {
 		if member, _ := v.Member(c.Node); !member.Removed {

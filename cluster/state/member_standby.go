@@ -18,35 +18,35 @@ func (c *SetStandby) fields(f *codec.Fields) {
 	codec.Str(f, &c.Peer, addressBytesMax)
 }
 
-func (m *Machine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
-	next, _ := m.next.Member(c.Node)
+func (mm *memberMachine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
+	next, _ := mm.Member(c.Node)
 	next.Node = c.Node
 	next.Peer = c.Peer
 	if next.Removed {
-		r = m.onReplaceMember(&ReplaceMember{Node: c.Node, Peer: c.Peer}, e)
+		r = mm.onReplaceMember(&ReplaceMember{Node: c.Node, Peer: c.Peer}, e)
 	} else {
-		r = m.onSetMember(&SetMember{Member: next}, e)
+		r = mm.onSetMember(&SetMember{Member: next}, e)
 	}
 
-	next, _ = m.next.Member(c.Node)
+	next, _ = mm.Member(c.Node)
 	if r.Status.Done() && !next.Standby {
 		if next.EncryptionKey != (EncryptionKey{}) { // As a voter, the node may have got copies of the ticket keys.
-			m.dropTickets(e)
+			mm.dropTickets(e)
 		}
 		next.Standby = true
-		m.putMember(next, e)
+		mm.putMember(next, e)
 	}
 	return r
 }
 
 // IsStandby says whether a node is a member that must not vote.
-func (v *View) IsStandby(node string) bool {
+func (v *memberView) IsStandby(node string) bool {
 	m, _ := v.Member(node)
 	return m.Standby
 }
 
 // standbys yields the IDs of the standbys, in order.
-func (v *View) standbys(yield func(string) bool) {
+func (v *memberView) standbys(yield func(string) bool) {
 	for m := range btree.All(&v.members) {
 		if m.Standby && !yield(m.Node) {
 			return

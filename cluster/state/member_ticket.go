@@ -78,8 +78,8 @@ func (c *SetTicketKey) fields(f *codec.Fields) {
 	codec.Packed(f, &c.Copies, TicketCopiesMax, (*TicketCopy).fields)
 }
 
-func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
-	old, exists := btree.Get(&m.next.members, c.Node)
+func (mm *memberMachine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
+	old, exists := btree.Get(&mm.members, c.Node)
 	switch {
 	case !exists:
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("node %q is not known", c.Node)}
@@ -92,18 +92,18 @@ func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
 	}
 
 	old.EncryptionKey = c.Key
-	m.putMember(old, e)
+	mm.putMember(old, e)
 	return Result{Status: StatusOK}
 }
 
 // onSetTicketKey makes a key the newest ticket key.
-func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
+func (mm *memberMachine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	var r Result
 	switch {
-	case c.Number != m.next.ticketNumber+1:
+	case c.Number != mm.ticketNumber+1:
 		// Another key came first, or dropTickets has raised the number since the leader prepared this one.
 		r.Status = StatusConflict
-		r.Text = fmt.Sprintf("the last ticket key has number %d", m.next.ticketNumber)
+		r.Text = fmt.Sprintf("the last ticket key has number %d", mm.ticketNumber)
 		return r
 	case len(c.Copies) == 0:
 		r.Status = StatusInvalid
@@ -114,7 +114,7 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	// A node may have been removed, or have changed its key, since the leader encrypted the copies.
 	for i := range c.Copies {
 		encrypted := &c.Copies[i]
-		member, _ := btree.Get(&m.next.members, encrypted.Node)
+		member, _ := btree.Get(&mm.members, encrypted.Node)
 		hasKey := !member.Removed && member.EncryptionKey != (EncryptionKey{})
 		if !hasKey || member.EncryptionKey != encrypted.To {
 			r.Status = StatusConflict
@@ -124,31 +124,31 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	}
 
 	// Recent keys stay, so that the tickets made with them still work. The list is new, because views share the old one.
-	keys := []TicketKey{{Number: c.Number, AtMs: m.next.timeMs, Copies: c.Copies}}
-	for _, k := range m.next.tickets {
-		if len(keys) < ticketKeysMax && m.next.timeMs-k.AtMs < TicketKeyTTL.Milliseconds() {
+	keys := []TicketKey{{Number: c.Number, AtMs: mm.m.next.timeMs, Copies: c.Copies}}
+	for _, k := range mm.tickets {
+		if len(keys) < ticketKeysMax && mm.m.next.timeMs-k.AtMs < TicketKeyTTL.Milliseconds() {
 			keys = append(keys, k)
 		}
 	}
 
-	m.next.ticketNumber = c.Number
-	m.next.tickets = keys
+	mm.ticketNumber = c.Number
+	mm.tickets = keys
 	e.Change |= ChangedTickets
 	return r
 }
 
 // dropTickets deletes all ticket keys. It also raises the number, so that a key which a leader is proposing is refused.
-func (m *Machine) dropTickets(e *Effects) {
-	if m.next.ticketNumber == 0 {
+func (mm *memberMachine) dropTickets(e *Effects) {
+	if mm.ticketNumber == 0 {
 		return
 	}
-	m.next.ticketNumber++
-	m.next.tickets = nil
+	mm.ticketNumber++
+	mm.tickets = nil
 	e.Change |= ChangedTickets
 }
 
 // TicketNumber is the number of the last ticket key, or 0 if there never was one. Removing a node raises it, too.
-func (v *View) TicketNumber() uint64 { return v.ticketNumber }
+func (v *memberView) TicketNumber() uint64 { return v.ticketNumber }
 
 // TicketKeys are the valid ticket keys, the newest first. The result is read-only.
-func (v *View) TicketKeys() []TicketKey { return v.tickets }
+func (v *memberView) TicketKeys() []TicketKey { return v.tickets }

@@ -15,6 +15,7 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 			kindIssueCertificate, kindSetStandby, kindSetMember, kindSetPolicy:
 			// These handlers use only the view, so a machine without partitions and producers is enough.
 			m := &Machine{limits: l.withDefaults(), next: *v}
+			m.connectSubjects()
 			m.next.timeMs = max(m.next.timeMs, in.timeMs)
 			_, _ = m.applyCommand(cmd, &Effects{})
 			m.publishView()

@@ -238,9 +238,9 @@ func (ps *producers) evictWindow(p *producer, w *window) {
 }
 
 // dropWindowsOn removes the windows on a deleted partition.
-func (m *Machine) dropWindowsOn(part *partition) {
+func (pm *producerMachine) dropWindowsOn(part *partition) {
 	for len(part.producers) > 0 {
 		p := part.producers[0]
-		m.producersOf(p.key.id).evictWindow(p, p.windows[part.id])
+		pm.setOf(p.key.id).evictWindow(p, p.windows[part.id])
 	}
 }

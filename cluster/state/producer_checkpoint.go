@@ -15,6 +15,30 @@ const (
 	windowTag   = 1
 )
 
+// producerCheckpoint is the part of a Checkpoint that no View has.
+type producerCheckpoint struct {
+	producers []checkpointProducer
+	windows   []checkpointWindow
+	keys      []*idempotencyKey
+}
+
+// capture lists the producers, the least recently used first. The result shares their live windows.
+func (pm *producerMachine) capture() producerCheckpoint {
+	native, kafka := pm.native, pm.kafka
+	c := producerCheckpoint{producers: make([]checkpointProducer, 0, len(native.byKey)+len(kafka.byKey)),
+		windows: make([]checkpointWindow, 0, native.windows.all+kafka.windows.all), keys: pm.keys.byAge}
+
+	for _, ps := range []*producers{native, kafka} {
+		for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
+			c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
+			for id, w := range p.windows {
+				c.windows = append(c.windows, checkpointWindow{id, w})
+			}
+		}
+	}
+	return c
+}
+
 // checkpointProducer is a producer as of the checkpoint. Its windows are the next count entries of Checkpoint.windows.
 type checkpointProducer struct {
 	key    producerKey
@@ -34,7 +58,7 @@ type checkpointWindow struct {
 	window    *window
 }
 
-func (c *Checkpoint) writeProducers(w *chunkWriter) {
+func (c *producerCheckpoint) writeProducers(w *chunkWriter) {
 	w.begin(chunkProducers)
 	windows := c.windows
 	for i := range c.producers {
@@ -79,10 +103,14 @@ func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 	return dst
 }
 
+func (c *producerCheckpoint) writeIdempotencyKeys(w *chunkWriter) {
+	addAll(w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
+}
+
 // readProducerItem reads a producer, or a window of the last producer.
-func (r *restorer) readProducerItem(c *codec.Cursor) error {
+func (pm *producerMachine) readProducerItem(r *restorer, c *codec.Cursor) error {
 	if tagOf(*c) == windowTag {
-		return r.readWindow(c)
+		return pm.readWindow(r, c)
 	}
 
 	var p checkpointProducer
@@ -90,7 +118,7 @@ func (r *restorer) readProducerItem(c *codec.Cursor) error {
 		return nil
 	}
 
-	ps, key := r.m.producersOf(p.key.id), p.key
+	ps, key := pm.setOf(p.key.id), p.key
 	if key.principal == "" || ps.byKey[key] != nil || uint64(len(ps.byKey)) >= r.want.producers {
 		return checkpointError("producer %x of %q appears twice, or is one too many", key.id, key.principal)
 	}
@@ -101,7 +129,7 @@ func (r *restorer) readProducerItem(c *codec.Cursor) error {
 }
 
 // readWindow reads a window of the last producer. It is decoded by hand, to match window.appendItem.
-func (r *restorer) readWindow(c *codec.Cursor) error {
+func (pm *producerMachine) readWindow(r *restorer, c *codec.Cursor) error {
 	if c.Array(windowItemFields) != windowItemFields || c.Uint() != windowTag {
 		c.Fail(codec.ErrCount)
 	}
@@ -121,19 +149,19 @@ func (r *restorer) readWindow(c *codec.Cursor) error {
 		return nil
 	}
 
-	part := r.m.parts[id]
+	part := pm.m.parts[id]
 	wholeBatches := n > 0 && n%3 == 0
 	if part == nil || r.lastProducer == nil || r.lastProducer.windows[id] != nil || !wholeBatches {
 		return checkpointError("a window on partition %d has no partition, no producer, or appears twice", id)
 	}
 
-	r.m.producersOf(r.lastProducer.key.id).linkWindow(r.lastProducer, part, w)
+	pm.setOf(r.lastProducer.key.id).linkWindow(r.lastProducer, part, w)
 	return nil
 }
 
-func (r *restorer) readIdempotencyKey(c *codec.Cursor) error {
+func (pm *producerMachine) readIdempotencyKey(_ *restorer, c *codec.Cursor) error {
 	k := new(idempotencyKey)
-	ks := r.m.keys
+	ks := pm.keys
 	if !read(c, k.item) {
 		return nil
 	}

@@ -73,12 +73,13 @@ func (ks *idempotencyKeys) expire(v *View) {
 // deduplicate calls store and remembers its result under the command's idempotency key. If the key is known already, it
 // returns the remembered result instead. restorable says that the stored records would return with a restore of their
 // topic.
-func (m *Machine) deduplicate(c *PlainPublish, restorable bool, store func() Result) Result {
+func (pm *producerMachine) deduplicate(c *PlainPublish, restorable bool, store func() Result) Result {
+	m := pm.m
 	hash := sha256.Sum256([]byte(c.Publish.Principal))
 	id := idempotencyID{[16]byte(hash[:]), c.Key}
 	checksTopics := m.next.clusterVersion >= newerTopicsSince
 
-	if k := m.keys.byID[id]; k != nil {
+	if k := pm.keys.byID[id]; k != nil {
 		r := k.repeat(c)
 		if r.Status == StatusDuplicate && checksTopics && k.hasLostTopic(&m.next, c, restorable) {
 			return Result{Status: StatusConflict, Text: "the idempotency key was used before the topic was removed, so " +
@@ -88,11 +89,11 @@ func (m *Machine) deduplicate(c *PlainPublish, restorable bool, store func() Res
 	}
 
 	all := m.limits.IdempotentBatches
-	if limit, _, ok := m.keys.batches.allows(id.owner(), len(c.Publish.Batches), all, identityLimit(all)); !ok {
+	if limit, _, ok := pm.keys.batches.allows(id.owner(), len(c.Publish.Batches), all, identityLimit(all)); !ok {
 		return limitReached(LimitIdempotencyKeys,
 			"at most %d batches with an idempotency key in %v, and %s has %d; try again "+
 				"later, or send more records with each key", limit, IdempotencyTTL, c.Publish.Principal,
-			m.keys.batches.of(id.owner()))
+			pm.keys.batches.of(id.owner()))
 	}
 
 	// Only a success is remembered, so that the client can retry a refused command with the same key.
@@ -106,7 +107,7 @@ func (m *Machine) deduplicate(c *PlainPublish, restorable bool, store func() Res
 		if checksTopics {
 			k.nextIncarnation = m.next.nextIncarnation
 		}
-		m.keys.add(k)
+		pm.keys.add(k)
 	}
 	return r
 }

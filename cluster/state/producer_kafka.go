@@ -24,35 +24,35 @@ const (
 	kafkaBatchesInFlight = 5
 )
 
-// producersOf returns the set that a producer belongs in.
-func (m *Machine) producersOf(id [16]byte) *producers {
+// setOf returns the set that a producer belongs in.
+func (pm *producerMachine) setOf(id [16]byte) *producers {
 	prefix := string(id[:8]) // See KafkaProducer.
-	if m.next.clusterVersion >= kafkaProducersSince && (prefix == "kafka\x00\x00\x00" || prefix == "kafkatxn") {
-		return m.kafkaProducers
+	if pm.m.next.clusterVersion >= kafkaProducersSince && (prefix == "kafka\x00\x00\x00" || prefix == "kafkatxn") {
+		return pm.kafka
 	}
-	return m.producers
+	return pm.native
 }
 
 // separateKafkaProducers moves producers to their own set, once the cluster version asks for that.
-func (m *Machine) separateKafkaProducers() {
-	root := &m.producers.root
+func (pm *producerMachine) separateKafkaProducers() {
+	root := &pm.native.root
 	for next := root.oldest(ofAll); next != root; {
 		p := next
 		next = p.links[ofAll].newer
-		if !m.producersOf(p.key.id).kafka {
+		if !pm.setOf(p.key.id).kafka {
 			continue
 		}
 
 		windows := maps.Clone(p.windows)
-		m.producers.forget(p)
+		pm.native.forget(p)
 		if len(windows) == 0 {
 			continue
 		}
 
-		moved := m.kafkaProducers.link(p.key)
+		moved := pm.kafka.link(p.key)
 		moved.usedMs = p.usedMs
 		for _, w := range windows {
-			m.kafkaProducers.linkWindow(moved, w.part, w)
+			pm.kafka.linkWindow(moved, w.part, w)
 		}
 	}
 }

@@ -52,23 +52,24 @@ func decodePlainPublish(body []byte) (p PlainPublish, err error) {
 }
 
 // plainPublish applies a PlainPublish.
-func (m *Machine) plainPublish(c PlainPublish, e *Effects) Result {
+func (pm *producerMachine) plainPublish(c PlainPublish, e *Effects) Result {
 	if c.Key == [16]byte{} {
-		return m.storeAll(&c, e)
+		return pm.storeAll(&c, e)
 	}
-	return m.deduplicate(&c, true, func() Result { return m.storeAll(&c, e) })
+	return pm.deduplicate(&c, true, func() Result { return pm.storeAll(&c, e) })
 }
 
 // storeAll stores all batches or none: it checks every batch before it stores the first.
-func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
+func (pm *producerMachine) storeAll(c *PlainPublish, e *Effects) Result {
+	m := pm.m
 	p := &c.Publish
 	for i := range p.Batches {
-		if part, refusal := m.targetOf(&p.Batches[i], nil); refusal != nil {
+		if part, refusal := pm.targetOf(&p.Batches[i], nil); refusal != nil {
 			return refusal.result(part, i)
 		}
 	}
 
-	results := m.newResults(len(p.Batches))
+	results := pm.newResults(len(p.Batches))
 	for i := range p.Batches {
 		b := &p.Batches[i]
 		results[i].Offset = m.storeBatch(m.parts[b.Partition], p, b, e)

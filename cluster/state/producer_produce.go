@@ -84,7 +84,8 @@ func checkProduce(body []byte) error {
 }
 
 // produce applies a Produce. It checks the partition, the transaction and the sequence, and then stores the parts.
-func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
+func (pm *producerMachine) produce(body []byte, e *Effects) (Result, error) {
+	m := pm.m
 	c, err := decodeProduce(body)
 	if err != nil {
 		return Result{}, err
@@ -97,41 +98,41 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 		whole.Info.Count += b.Info.Count
 	}
 
-	part, refusal := m.targetOf(&whole, nil)
+	part, refusal := pm.targetOf(&whole, nil)
 
 	// joined is set only for the transaction's first batch in this partition. It is stored further down, once the batch is
 	// certain to be appended.
 	var joined *Transaction
 	if refusal == nil && c.Transaction != nil {
 		var r Result
-		joined, r = m.joinTransaction(&c, part)
+		joined, r = m.transactions.joinTransaction(&c, part)
 		if !r.Status.Done() {
 			return r, nil
 		}
 	}
 
 	if refusal == nil && c.Publish.Producer != [16]byte{} {
-		refusal = m.advanceSequence(&c, part, &whole, joined == nil)
+		refusal = pm.advanceSequence(&c, part, &whole, joined == nil)
 	}
 
 	if refusal != nil && refusal.Status == StatusLimit {
 		return limitReached(LimitKafkaProducers,
 			"at most %d pairs of Kafka producer and partition, plus one for each producer, can be written within %v",
-			m.kafkaProducers.limits.Windows, kafkaWindowKept), nil
+			pm.kafka.limits.Windows, kafkaWindowKept), nil
 	}
 
 	// A repeated batch also ends here, although its result is a success.
 	if refusal != nil {
 		// The batch can never be accepted, so a commit would leave the transaction incomplete.
 		if refusal.Status == StatusConflict && c.Transaction != nil {
-			m.forbidCommit(c.Transaction)
+			m.transactions.forbidCommit(c.Transaction)
 		}
 		return refusal.result(part, 0), nil
 	}
 
 	// From this offset on, readers of committed records wait until the transaction ends.
 	if joined != nil {
-		m.setTransaction(joined)
+		m.transactions.setTransaction(joined)
 		m.next.addOpen(joined, Position{part.id, part.next})
 	}
 
@@ -146,10 +147,11 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 
 // advanceSequence checks the sequence of b. If b is to be stored, it records b in the producer's window and returns
 // nil. hasRecords says that the batch's transaction, if there is one, already has records in the partition.
-func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
+func (pm *producerMachine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
 	hasRecords bool) (refusal *BatchResult) {
+	m := pm.m
 	key := producerKey{c.Publish.Principal, c.Publish.Producer}
-	ps := m.producersOf(key.id)
+	ps := pm.setOf(key.id)
 	p := ps.byKey[key]
 	w := p.window(part.id)
 	needsRoom := ps.kafka && w == nil

@@ -13,53 +13,53 @@ type publishing struct {
 	producer *producer // nil while the machine does not know the producer
 }
 
-func (m *Machine) beginPublish(c *Publish) publishing {
-	return publishing{c, m.producers.byKey[producerKey{c.Principal, c.Producer}]}
+func (pm *producerMachine) beginPublish(c *Publish) publishing {
+	return publishing{c, pm.native.byKey[producerKey{c.Principal, c.Producer}]}
 }
 
 // publish applies a Publish.
-func (m *Machine) publish(body []byte, e *Effects) (Result, error) {
-	defer func() { clear(m.decoded.Batches) }() // The batches point into the entry, which must not be kept.
-	if err := m.decoded.decode(body); err != nil {
+func (pm *producerMachine) publish(body []byte, e *Effects) (Result, error) {
+	defer func() { clear(pm.decoded.Batches) }() // The batches point into the entry, which must not be kept.
+	if err := pm.decoded.decode(body); err != nil {
 		return Result{}, err
 	}
 
-	pub := m.beginPublish(&m.decoded)
+	pub := pm.beginPublish(&pm.decoded)
 	if pub.Atomic || len(pub.Batches) == 1 {
-		return m.publishAll(&pub, e), nil
+		return pm.publishAll(&pub, e), nil
 	}
-	return Result{Batches: m.publishEach(&pub, e)}, nil
+	return Result{Batches: pm.publishEach(&pub, e)}, nil
 }
 
 // newResults returns n empty results. Small commands share an allocation.
-func (m *Machine) newResults(n int) []BatchResult {
-	if len(m.results) < n {
-		m.results = make([]BatchResult, max(n, 256))
+func (pm *producerMachine) newResults(n int) []BatchResult {
+	if len(pm.results) < n {
+		pm.results = make([]BatchResult, max(n, 256))
 	}
-	results := m.results[:n:n]
-	m.results = m.results[n:]
+	results := pm.results[:n:n]
+	pm.results = pm.results[n:]
 	return results
 }
 
 // publishEach appends the batches that pass their checks.
-func (m *Machine) publishEach(pub *publishing, e *Effects) []BatchResult {
-	results := m.newResults(len(pub.Batches))
+func (pm *producerMachine) publishEach(pub *publishing, e *Effects) []BatchResult {
+	results := pm.newResults(len(pub.Batches))
 	for i := range pub.Batches {
 		if i%prefetchBatches == 0 {
 			pub.producer.prefetch(pub.Batches[i:min(i+prefetchBatches, len(pub.Batches))])
 		}
 
 		b := &pub.Batches[i]
-		part, refusal := m.checkBatch(pub, b)
+		part, refusal := pm.checkBatch(pub, b)
 		if refusal == nil {
-			results[i].Offset = m.append(part, pub, b, e)
-			results[i].TimeMs = m.next.timeMs
+			results[i].Offset = pm.append(part, pub, b, e)
+			results[i].TimeMs = pm.m.next.timeMs
 			continue
 		}
 
 		results[i] = *refusal
 		if refusal.Status == StatusDuplicate {
-			m.producers.touch(pub.producer, m.next.timeMs)
+			pm.native.touch(pub.producer, pm.m.next.timeMs)
 		}
 	}
 
@@ -67,12 +67,13 @@ func (m *Machine) publishEach(pub *publishing, e *Effects) []BatchResult {
 }
 
 // publishAll appends all batches of a publish, or none. So it checks every batch before it appends the first.
-func (m *Machine) publishAll(pub *publishing, e *Effects) Result {
-	results := m.newResults(len(pub.Batches))
+func (pm *producerMachine) publishAll(pub *publishing, e *Effects) Result {
+	m := pm.m
+	results := pm.newResults(len(pub.Batches))
 	duplicates := 0
 	for i := range pub.Batches {
 		r := &results[i]
-		part, refusal := m.checkBatch(pub, &pub.Batches[i])
+		part, refusal := pm.checkBatch(pub, &pub.Batches[i])
 		if refusal != nil {
 			*r = *refusal
 		}
@@ -94,7 +95,7 @@ func (m *Machine) publishAll(pub *publishing, e *Effects) Result {
 	switch {
 	case duplicates == len(results):
 		// The whole command is a repeat, and the results have the offsets of the first attempt.
-		m.producers.touch(pub.producer, m.next.timeMs)
+		pm.native.touch(pub.producer, m.next.timeMs)
 	case duplicates > 0:
 		// A true repeat would be a duplicate in every batch. Appending only the rest would not be atomic.
 		return Result{Status: StatusSequence,
@@ -104,7 +105,7 @@ func (m *Machine) publishAll(pub *publishing, e *Effects) Result {
 	default:
 		for i := range pub.Batches {
 			b := &pub.Batches[i]
-			results[i].Offset = m.append(m.parts[b.Partition], pub, b, e)
+			results[i].Offset = pm.append(m.parts[b.Partition], pub, b, e)
 			results[i].TimeMs = m.next.timeMs
 		}
 	}
@@ -125,11 +126,11 @@ func (r *BatchResult) result(part *partition, i int) Result {
 
 // checkBatch checks partition, sequence and expected offset. If the batch must not be appended, refusal is its outcome.
 // That includes a duplicate, which counts as a success for its publisher.
-func (m *Machine) checkBatch(pub *publishing, b *PublishBatch) (part *partition, refusal *BatchResult) {
+func (pm *producerMachine) checkBatch(pub *publishing, b *PublishBatch) (part *partition, refusal *BatchResult) {
 	w := pub.producer.window(b.Partition)
-	part, refusal = m.targetOf(b, w)
+	part, refusal = pm.targetOf(b, w)
 	if refusal == nil {
-		refusal = m.checkSequence(pub, w, b)
+		refusal = pm.checkSequence(pub, w, b)
 	}
 
 	if refusal == nil && b.Expects && b.Expect != part.next {
@@ -142,8 +143,8 @@ func (m *Machine) checkBatch(pub *publishing, b *PublishBatch) (part *partition,
 
 // checkSequence is window.check for a native producer. A checkpoint tells the two kinds of producers apart by their
 // ids, so a native one must not pose as one of Kafka's.
-func (m *Machine) checkSequence(pub *publishing, w *window, b *PublishBatch) (refusal *BatchResult) {
-	if pub.producer == nil && m.producersOf(pub.Producer).kafka {
+func (pm *producerMachine) checkSequence(pub *publishing, w *window, b *PublishBatch) (refusal *BatchResult) {
+	if pub.producer == nil && pm.setOf(pub.Producer).kafka {
 		return &BatchResult{Status: StatusInvalid, Text: "this producer id is reserved for Kafka clients; use a random one"}
 	}
 	return w.check(b)
@@ -151,11 +152,11 @@ func (m *Machine) checkSequence(pub *publishing, w *window, b *PublishBatch) (re
 
 // targetOf finds the partition of a batch, or refuses the batch. w is the producer's window on that partition, or nil.
 // A window saves the map lookup.
-func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal *BatchResult) {
+func (pm *producerMachine) targetOf(b *PublishBatch, w *window) (part *partition, refusal *BatchResult) {
 	if w != nil {
 		part = w.part
 	} else {
-		part = m.parts[b.Partition]
+		part = pm.m.parts[b.Partition]
 	}
 
 	switch {
@@ -168,10 +169,10 @@ func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal
 }
 
 // append notes a checked batch in its producer's window, stores it, and returns its first offset.
-func (m *Machine) append(part *partition, pub *publishing, b *PublishBatch, e *Effects) topic.Offset {
+func (pm *producerMachine) append(part *partition, pub *publishing, b *PublishBatch, e *Effects) topic.Offset {
 	if pub.producer == nil {
-		pub.producer = m.producers.add(producerKey{pub.Principal, pub.Producer})
+		pub.producer = pm.native.add(producerKey{pub.Principal, pub.Producer})
 	}
-	m.producers.recordBatch(pub.producer, part, b, m.next.timeMs)
-	return m.storeBatch(part, pub.Publish, b, e)
+	pm.native.recordBatch(pub.producer, part, b, pm.m.next.timeMs)
+	return pm.m.storeBatch(part, pub.Publish, b, e)
 }

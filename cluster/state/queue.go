@@ -371,7 +371,8 @@ func (v *View) UnconsumedQueues(s, before *GroupSpec) (queues []*Topic) {
 
 // checkNewQueue refuses to turn a topic into a queue while it may hold the originals of dead letters. A replay needs
 // the originals, but only a queue tracks which records they are, so the new queue would delete them.
-func (m *Machine) checkNewQueue(t *Topic) error {
+func (qm *queueMachine) checkNewQueue(t *Topic) error {
+	m := qm.m
 	for g := range m.next.Groups("") {
 		deadLetterTopic, ok := m.next.Topic(g.Spec.DeadLetterTopic())
 		if !ok || !g.Spec.Matches(t.Name) {
@@ -380,12 +381,12 @@ func (m *Machine) checkNewQueue(t *Topic) error {
 
 		var dead, replayable uint64
 		for _, id := range t.Partitions {
-			c, _ := m.peekCursor(g, m.parts[id])
+			c, _ := m.groups.peekCursor(g, m.parts[id])
 			dead += c.Dead
 		}
 
 		for _, id := range deadLetterTopic.Partitions {
-			c, _ := m.peekCursor(g, m.parts[id])
+			c, _ := m.groups.peekCursor(g, m.parts[id])
 			replayable += c.Pending(m.parts[id].next)
 		}
 
@@ -399,14 +400,14 @@ func (m *Machine) checkNewQueue(t *Topic) error {
 
 // keepOriginal notes where the dead letter of a queue's record is. The queue then keeps the record, because a replay
 // delivers the original.
-func (m *Machine) keepOriginal(g *Group, cur *Cursor, at topic.Offset, deadLetter deadLetterRef) {
+func (qm *queueMachine) keepOriginal(g *Group, cur *Cursor, at topic.Offset, deadLetter deadLetterRef) {
 	// Now and then, drop the references to dead letters that were replayed or purged. The interval is a power of two
 	// above a quarter of their number, so the walk costs each call only a few steps on average.
 	interval := uint64(1) << bits.Len(uint(cur.deadLetters.len()/4))
 	if cur.Dead%interval == 0 {
 		var settled []topic.Offset
 		for at, ref := range sparseFrom(cur.deadLetters, 0) {
-			if !m.next.canReplay(g, ref) {
+			if !qm.m.next.canReplay(g, ref) {
 				settled = append(settled, at)
 			}
 		}

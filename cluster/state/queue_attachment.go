@@ -151,19 +151,19 @@ func (a *attachments) history(group topic.Name) *groupHistory {
 func (v *View) HasAttachments() bool { return v.clusterVersion >= attachmentsSince }
 
 // Attachment returns the attachment of a group to a queue, or nil.
-func (v *View) Attachment(queue, group topic.Name) *Attachment {
+func (v *queueView) Attachment(queue, group topic.Name) *Attachment {
 	a, _ := btree.Get(&v.attachments.byQueue, namePair(queue, group))
 	return a
 }
 
 // AwaitsReview reports whether a queue deletes nothing until a ReviewQueue is applied.
-func (v *View) AwaitsReview(queue topic.Name) bool {
+func (v *queueView) AwaitsReview(queue topic.Name) bool {
 	review, ok := btree.Get(&v.attachments.reviews, queue)
 	return ok && review.due != 0
 }
 
 // UnreviewedQueues yields the queues that await a review.
-func (v *View) UnreviewedQueues() iter.Seq[topic.Name] {
+func (v *queueView) UnreviewedQueues() iter.Seq[topic.Name] {
 	return func(yield func(topic.Name) bool) {
 		for review := range btree.All(&v.attachments.reviews) {
 			if review.due != 0 && !yield(review.queue) {

@@ -36,22 +36,22 @@ func (h *groupHistory) item(f *codec.Fields) {
 
 func principalField(f *codec.Fields, principal *string) { codec.Str(f, principal, principalBytesMax) }
 
-func (c *Checkpoint) writeAttachments(w *chunkWriter) {
-	s := &c.view.attachments
+func (v *queueView) writeAttachments(w *chunkWriter) {
+	s := &v.attachments
 	addAll(w, chunkQueues, btree.All(&s.reviews), func(r *queueReview) itemFields { return r.item })
 	addAll(w, chunkAttachments, btree.All(&s.byQueue), func(a *Attachment) itemFields { return a.item })
 	addAll(w, chunkHistories, btree.All(&s.histories), func(h *groupHistory) itemFields { return h.item })
 }
 
-func (r *restorer) readQueueReview(c *codec.Cursor) error {
+func (qm *queueMachine) readQueueReview(_ *restorer, c *codec.Cursor) error {
 	review := new(queueReview)
 	if !read(c, review.item) {
 		return nil
 	}
 
-	view := &r.m.next
+	view := &qm.m.next
 	t, exists := view.Topic(review.queue)
-	inOrder := btree.Append(&view.attachments.reviews, review.queue, review)
+	inOrder := btree.Append(&qm.attachments.reviews, review.queue, review)
 	if !exists || !t.Spec.Queue || !inOrder {
 		return checkpointError("%q is no queue, or is out of order", review.queue)
 	}
@@ -59,32 +59,32 @@ func (r *restorer) readQueueReview(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) readAttachment(c *codec.Cursor) error {
+func (qm *queueMachine) readAttachment(_ *restorer, c *codec.Cursor) error {
 	a := new(Attachment)
 	if !read(c, a.item) {
 		return nil
 	}
 
-	view := &r.m.next
-	_, hasQueue := btree.Get(&view.attachments.reviews, a.Queue)
+	view := &qm.m.next
+	_, hasQueue := btree.Get(&qm.attachments.reviews, a.Queue)
 	_, hasGroup := view.GroupCreator(a.Group)
-	if !hasQueue || !hasGroup || view.Attachment(a.Queue, a.Group) != nil {
+	if !hasQueue || !hasGroup || qm.Attachment(a.Queue, a.Group) != nil {
 		return checkpointError("group %q is attached to %q twice, or one of them does not exist", a.Group, a.Queue)
 	}
 
-	view.attachments.put(a)
+	qm.attachments.put(a)
 	return nil
 }
 
-func (r *restorer) readGroupHistory(c *codec.Cursor) error {
+func (qm *queueMachine) readGroupHistory(_ *restorer, c *codec.Cursor) error {
 	h := new(groupHistory)
 	if !read(c, h.item) {
 		return nil
 	}
 
-	view := &r.m.next
+	view := &qm.m.next
 	_, exists := view.GroupCreator(h.group)
-	inOrder := btree.Append(&view.attachments.histories, h.group, h)
+	inOrder := btree.Append(&qm.attachments.histories, h.group, h)
 	if !exists || !inOrder {
 		return checkpointError("the history of group %q has no group, or is out of order", h.group)
 	}
@@ -94,10 +94,10 @@ func (r *restorer) readGroupHistory(c *codec.Cursor) error {
 
 // checkQueues checks that every queue has a review if the cluster version has attachments, and none otherwise. Without
 // a review, nothing would say for which groups the queue keeps its records.
-func (r *restorer) checkQueues() (err error) {
-	view := &r.m.next
+func (qm *queueMachine) checkQueues() (err error) {
+	view := &qm.m.next
 	view.Topics("", func(t *Topic) bool {
-		_, listed := btree.Get(&view.attachments.reviews, t.Name)
+		_, listed := btree.Get(&qm.attachments.reviews, t.Name)
 		if t.Spec.Queue && listed != view.HasAttachments() {
 			err = checkpointError("the list of queues does not fit the queue %q", t.Name)
 		}

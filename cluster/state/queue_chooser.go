@@ -69,7 +69,7 @@ func (v *View) Choosers(group topic.Name, queue *Topic) (list []string, anyUser 
 	return list, false
 }
 
-func (v *View) kafkaChoosers(g *KafkaGroup, queue *Topic) (list []string, anyUser bool) {
+func (v *queueView) kafkaChoosers(g *KafkaGroup, queue *Topic) (list []string, anyUser bool) {
 	if history := v.attachments.history(g.Name); slices.Contains(history.topics, queue.Name) {
 		list = slices.Clone(history.lastMembers)
 	}

@@ -15,9 +15,9 @@ import (
 // ErrCheckpoint is wrapped by every error about a checkpoint that is damaged.
 var ErrCheckpoint = errors.New("the checkpoint is damaged")
 
-// restorer builds a machine from chunks.
+// restorer builds a machine from chunks. It passes each item to its subject, and keeps the progress of the reading.
 //
-// Its read methods each read one item. They return an error if the item does not fit the state so far. If it cannot be
+// The read methods each read one item. They return an error if the item does not fit the state so far. If it cannot be
 // decoded, they return nil, and readChunk finds the error in the codec.Cursor.
 type restorer struct {
 	m            *Machine
@@ -136,41 +136,49 @@ type chunkSpec struct {
 	once     bool                                 // there is only one chunk; if it is not optional, it has one item
 }
 
+// readBy turns a method of a subject into a reader for chunkSpecs.
+func readBy[S subject[S]](read func(S, *restorer, *codec.Cursor) error) func(*restorer, *codec.Cursor) error {
+	return func(r *restorer, c *codec.Cursor) error { return read(subjectOf[S](r.m), r, c) }
+}
+
 // chunkSpecs has the kinds in the order of a checkpoint.
 var chunkSpecs = []chunkSpec{
 	{kind: chunkHead, read: (*restorer).readHead, once: true},
 	{kind: chunkPolicy, read: (*restorer).readPolicy, once: true},
-	{kind: chunkTopics, read: (*restorer).readTopic},
-	{kind: chunkPartitions, read: (*restorer).readPartition},
-	{kind: chunkRevocations, read: (*restorer).readRevocation},
-	{kind: chunkProducers, read: (*restorer).readProducerItem},
+	{kind: chunkTopics, read: readBy((*topicMachine).readTopic)},
+	{kind: chunkPartitions, read: readBy((*topicMachine).readPartition)},
+	{kind: chunkRevocations, read: readBy((*certificateMachine).readRevocation)},
+	{kind: chunkProducers, read: readBy((*producerMachine).readProducerItem)},
 	{kind: chunkAncestors, read: (*restorer).readAncestor, optional: true},
-	{kind: chunkMembers, read: (*restorer).readMember, optional: true},
-	{kind: chunkStandbys, read: (*restorer).readStandby, optional: true},
-	{kind: chunkTickets, first: (*restorer).readTicketsHead, read: (*restorer).readTicket, optional: true, once: true},
-	{kind: chunkGroups, first: (*restorer).readGroupsHead, read: (*restorer).readGroupItem, optional: true},
-	{kind: chunkSchedule, first: (*restorer).readScheduleHead, read: (*restorer).readScheduled, optional: true},
+	{kind: chunkMembers, read: readBy((*memberMachine).readMember), optional: true},
+	{kind: chunkStandbys, read: readBy((*memberMachine).readStandby), optional: true},
+	{kind: chunkTickets, first: readBy((*memberMachine).readTicketsHead),
+		read: readBy((*memberMachine).readTicket), optional: true, once: true},
+	{kind: chunkGroups, first: readBy((*groupMachine).readGroupsHead),
+		read: readBy((*groupMachine).readGroupItem), optional: true},
+	{kind: chunkSchedule, first: readBy((*scheduleMachine).readScheduleHead),
+		read: readBy((*scheduleMachine).readScheduled), optional: true},
 	{kind: chunkSkipped, read: (*restorer).readSkipped, optional: true},
 	{kind: chunkTime, read: (*restorer).readAdvances, optional: true, once: true},
-	{kind: chunkTokens, read: (*restorer).readToken, optional: true},
-	{kind: chunkLineages, read: (*restorer).readLineage, optional: true},
-	{kind: chunkOrigins, read: (*restorer).readOrigin, optional: true},
-	{kind: chunkLayout, read: (*restorer).readLayout, optional: true},
-	{kind: chunkIdempotency, read: (*restorer).readIdempotencyKey, optional: true},
-	{kind: chunkKafka, read: (*restorer).readKafkaAddress, optional: true},
-	{kind: chunkKafkaGroups, read: (*restorer).readKafkaItem, optional: true},
-	{kind: chunkTransactions, read: (*restorer).readTransaction, optional: true},
-	{kind: chunkAborted, read: (*restorer).readAborted, optional: true},
-	{kind: chunkErasure, read: (*restorer).readErasure, optional: true, once: true},
-	{kind: chunkMemory, read: (*restorer).readMemory, optional: true},
+	{kind: chunkTokens, read: readBy((*certificateMachine).readToken), optional: true},
+	{kind: chunkLineages, read: readBy((*certificateMachine).readLineage), optional: true},
+	{kind: chunkOrigins, read: readBy((*certificateMachine).readOrigin), optional: true},
+	{kind: chunkLayout, read: readBy((*segmentMachine).readLayout), optional: true},
+	{kind: chunkIdempotency, read: readBy((*producerMachine).readIdempotencyKey), optional: true},
+	{kind: chunkKafka, read: readBy((*memberMachine).readKafkaAddress), optional: true},
+	{kind: chunkKafkaGroups, read: readBy((*kafkaGroupMachine).readKafkaItem), optional: true},
+	{kind: chunkTransactions, read: readBy((*transactionMachine).readTransaction), optional: true},
+	{kind: chunkAborted, read: readBy((*transactionMachine).readAborted), optional: true},
+	{kind: chunkErasure, read: readBy((*segmentMachine).readErasure), optional: true, once: true},
+	{kind: chunkMemory, read: readBy((*memberMachine).readMemory), optional: true},
 	{kind: chunkFencing, read: (*restorer).readFencing, optional: true, once: true},
-	{kind: chunkTiers, first: (*restorer).readTiering, read: (*restorer).readTier, optional: true},
-	{kind: chunkQueues, read: (*restorer).readQueueReview, optional: true},
-	{kind: chunkAttachments, read: (*restorer).readAttachment, optional: true},
-	{kind: chunkHistories, read: (*restorer).readGroupHistory, optional: true},
-	{kind: chunkWriters, read: (*restorer).readWriters, optional: true, once: true},
-	{kind: chunkImports, read: (*restorer).readImport, optional: true},
-	{kind: chunkPositions, read: (*restorer).readStagedPositions, optional: true},
+	{kind: chunkTiers, first: readBy((*tierMachine).readTiering), read: readBy((*tierMachine).readTier), optional: true},
+	{kind: chunkQueues, read: readBy((*queueMachine).readQueueReview), optional: true},
+	{kind: chunkAttachments, read: readBy((*queueMachine).readAttachment), optional: true},
+	{kind: chunkHistories, read: readBy((*queueMachine).readGroupHistory), optional: true},
+	{kind: chunkWriters, read: readBy((*tierMachine).readWriters), optional: true, once: true},
+	{kind: chunkImports, read: readBy((*importMachine).readImport), optional: true},
+	{kind: chunkPositions, read: readBy((*importMachine).readStagedPositions), optional: true},
 	{kind: chunkEnd, read: (*restorer).readEnd, once: true},
 }
 
@@ -224,17 +232,17 @@ func (r *restorer) finish() error {
 	// Partitions enter the view only now, because a later chunk than their own adds their tiers.
 	v := &r.m.next
 	for id, part := range r.m.parts {
-		btree.Set(&v.parts, id, part.snapshot())
+		btree.Set(&v.partitions, id, part.snapshot())
 		setByID(&v.nextOffsets, id, part.next)
 	}
 
-	if err := r.checkQueues(); err != nil {
+	if err := r.m.queues.checkQueues(); err != nil {
 		return err
 	}
-	if err := r.checkKafkaConsumers(); err != nil {
+	if err := r.m.kafkaGroups.checkKafkaConsumers(); err != nil {
 		return err
 	}
-	if err := r.checkImports(); err != nil {
+	if err := r.m.imports.checkImports(); err != nil {
 		return err
 	}
 
@@ -244,7 +252,7 @@ func (r *restorer) finish() error {
 
 // checkCounts compares the numbers of items with those that were announced.
 func (r *restorer) checkCounts(v *View) error {
-	native, kafka := r.m.producers, r.m.kafkaProducers
+	native, kafka := r.m.producers.native, r.m.producers.kafka
 	for _, count := range []struct {
 		what      string
 		got, want uint64

@@ -156,20 +156,20 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 }
 
 // ScheduleCount is the number of scheduled records.
-func (v *View) ScheduleCount() int { return btree.Len(&v.scheduled) }
+func (v *scheduleView) ScheduleCount() int { return btree.Len(&v.scheduled) }
 
 // ScheduledRecord finds a scheduled record by id.
-func (v *View) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
+func (v *scheduleView) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
 	return btree.Get(&v.scheduled, id)
 }
 
 // Schedule yields the scheduled records from an id on.
-func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
+func (v *scheduleView) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
 	return btree.From(&v.scheduled, from)
 }
 
 // scheduleOf yields the scheduled records for a partition, the earliest first.
-func (v *View) scheduleOf(target topic.PartitionID) iter.Seq[*Scheduled] {
+func (v *scheduleView) scheduleOf(target topic.PartitionID) iter.Seq[*Scheduled] {
 	return func(yield func(*Scheduled) bool) {
 		for s := range btree.From(&v.dueByTarget, pairKey(uint64(target), 0)) {
 			if s.Target != target || !yield(s) {
@@ -180,7 +180,7 @@ func (v *View) scheduleOf(target topic.PartitionID) iter.Seq[*Scheduled] {
 }
 
 // FirstScheduled returns at most limit records for the partitions that are true in targets, the earliest first.
-func (v *View) FirstScheduled(targets map[topic.PartitionID]bool, limit int) (list []*Scheduled) {
+func (v *scheduleView) FirstScheduled(targets map[topic.PartitionID]bool, limit int) (list []*Scheduled) {
 	for id, wanted := range targets {
 		for s := range v.scheduleOf(id) {
 			i, _ := slices.BinarySearchFunc(list, s, compareDue)
@@ -196,7 +196,7 @@ func (v *View) FirstScheduled(targets map[topic.PartitionID]bool, limit int) (li
 
 // Due returns at most limit records that are due at the log time nowMs, the earliest first. If more are due, their
 // publishers take turns, so that the backlog of one does not delay the others.
-func (v *View) Due(nowMs int64, limit int) (list []*Scheduled) {
+func (v *scheduleView) Due(nowMs int64, limit int) (list []*Scheduled) {
 	for s := range btree.All(&v.firstDue) {
 		if s.NextMs > nowMs || len(list) == limit {
 			break
@@ -217,7 +217,7 @@ func (v *View) Due(nowMs int64, limit int) (list []*Scheduled) {
 }
 
 // firstOfPublisher returns a publisher's first record from a publisherKey or its prefix on, or nil.
-func (v *View) firstOfPublisher(from string) *Scheduled {
+func (v *scheduleView) firstOfPublisher(from string) *Scheduled {
 	for key, s := range btree.Entries(&v.dueByPublisher, from) {
 		if key[:publisherPrefixBytes] == from[:publisherPrefixBytes] {
 			return s
@@ -260,7 +260,7 @@ func (s *Scheduled) publisherKey() string {
 }
 
 // putScheduled adds or replaces a scheduled record.
-func (v *View) putScheduled(s *Scheduled) {
+func (v *scheduleView) putScheduled(s *Scheduled) {
 	if old, exists := btree.Get(&v.scheduled, s.ID); exists {
 		v.removeScheduled(old)
 	}
@@ -282,7 +282,7 @@ func (v *View) putScheduled(s *Scheduled) {
 }
 
 // removeScheduled removes a scheduled record.
-func (v *View) removeScheduled(s *Scheduled) {
+func (v *scheduleView) removeScheduled(s *Scheduled) {
 	btree.Delete(&v.scheduled, s.ID)
 	btree.Delete(&v.dueByTarget, s.targetKey())
 	btree.Delete(&v.scheduledByOffset, s.At)
@@ -301,13 +301,13 @@ func (v *View) removeScheduled(s *Scheduled) {
 }
 
 // ScheduledFor returns how many scheduled records will be appended to a partition.
-func (v *View) ScheduledFor(id topic.PartitionID) uint64 {
+func (v *scheduleView) ScheduledFor(id topic.PartitionID) uint64 {
 	n, _ := btree.Get(&v.scheduledFor, id)
 	return n
 }
 
 // oldestScheduled is the lowest offset of the schedule that must be kept.
-func (v *View) oldestScheduled() topic.Offset {
+func (v *scheduleView) oldestScheduled() topic.Offset {
 	if s, ok := btree.First(&v.scheduledByOffset, 0); ok {
 		return s.At
 	}
@@ -333,13 +333,13 @@ func (v *View) StaleScheduled(limit int) (list []*Scheduled) {
 }
 
 // IsScheduledAt reports whether the record at an offset of the schedule waits to be published.
-func (v *View) IsScheduledAt(at topic.Offset) bool {
+func (v *scheduleView) IsScheduledAt(at topic.Offset) bool {
 	_, ok := btree.Get(&v.scheduledByOffset, at)
 	return ok
 }
 
 // schedulesAnyOf reports whether a removal has a record that waits to be published.
-func (v *View) schedulesAnyOf(r *plan.Removal) bool {
+func (v *scheduleView) schedulesAnyOf(r *plan.Removal) bool {
 	offsets := r.Offsets.From(r.Base)
 	byOffset := &v.scheduledByOffset
 	for s, ok := btree.First(byOffset, r.Base); ok && s.At < r.End; s, ok = btree.First(byOffset, s.At+1) {

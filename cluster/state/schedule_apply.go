@@ -11,16 +11,16 @@ import (
 )
 
 // schedule applies a Schedule.
-func (m *Machine) schedule(c schedule, e *Effects) Result {
+func (sm *scheduleMachine) schedule(c schedule, e *Effects) Result {
 	if c.key == [16]byte{} {
-		return m.scheduleRecord(&c, e)
+		return sm.scheduleRecord(&c, e)
 	}
 
 	// An idempotency key remembers the offsets of batches and a memo. So the record's id and due time are passed through
 	// those two fields, and moved back afterwards.
 	keyed := &PlainPublish{Key: c.key, Digest: c.digest, UntracedDigest: c.untracedDigest, Publish: c.Publish}
-	r := m.deduplicate(keyed, false, func() Result {
-		r := m.scheduleRecord(&c, e)
+	r := sm.m.producers.deduplicate(keyed, false, func() Result {
+		r := sm.scheduleRecord(&c, e)
 		r.Batches = []BatchResult{{Offset: r.Offset}}
 		r.Memo = uint64(r.DueMs)
 		return r
@@ -37,27 +37,28 @@ func (m *Machine) schedule(c schedule, e *Effects) Result {
 
 // scheduleRecord appends a record to the partition of the schedule, and indexes it by its due time. The result's Offset
 // is the id of the scheduled record.
-func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
+func (sm *scheduleMachine) scheduleRecord(c *schedule, e *Effects) Result {
+	m := sm.m
 	schedulePart := m.parts[m.next.SchedulePartition()]
-	p := m.beginPublish(&c.Publish)
+	p := m.producers.beginPublish(&c.Publish)
 	b := &c.Batches[0]
 
 	// The sequence is checked first, so that a repeat gets its id even if the target is gone or a limit is reached by
 	// now. The window is the one on the schedule, because the record is appended there.
 	w := p.producer.window(m.next.SchedulePartition())
-	if refusal := m.checkSequence(&p, w, b); refusal != nil {
+	if refusal := m.producers.checkSequence(&p, w, b); refusal != nil {
 		r := refusal.result(nil, 0)
 		if r.Status == StatusDuplicate {
-			m.producers.touch(p.producer, m.next.timeMs)
+			m.producers.native.touch(p.producer, m.next.timeMs)
 			r.Offset = m.next.scheduleID(r.Offset)
-			if s, waits := m.next.ScheduledRecord(r.Offset); waits {
+			if s, waits := sm.ScheduledRecord(r.Offset); waits {
 				r.DueMs = s.DueMs
 			}
 		}
 		return r
 	}
 
-	target, refusal := m.targetOf(b, nil)
+	target, refusal := m.producers.targetOf(b, nil)
 	if refusal != nil {
 		return refusal.result(target, 0)
 	}
@@ -81,60 +82,61 @@ func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 
 	// The first scheduled record creates the partition, but only once nothing can refuse the record.
 	if schedulePart == nil {
-		schedulePart = m.createSchedulePartition()
+		schedulePart = sm.createSchedulePartition()
 	}
 
 	b.Info.MinTTLMs = 0 // The time to live begins only when the record is published.
-	at := m.append(schedulePart, &p, b, e)
+	at := m.producers.append(schedulePart, &p, b, e)
 	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
 		By: by, Bytes: len(b.Records), Target: target.id}
-	m.next.putScheduled(s)
+	sm.putScheduled(s)
 	m.usage.countScheduled(s, 1)
 	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: schedulePart.incarnation, DueMs: c.dueMs}
 }
 
 // createSchedulePartition creates the topic of scheduled records. It is not reported as a change, because no client can
 // see it.
-func (m *Machine) createSchedulePartition() *partition {
+func (sm *scheduleMachine) createSchedulePartition() *partition {
+	m := sm.m
 	t := &Topic{Name: scheduleTopic, Incarnation: m.next.nextIncarnation, CreatedMs: m.next.timeMs,
 		Spec: Spec{Partitions: 1}}
 	m.next.nextIncarnation++
-	m.addPartitions(t)
+	m.topics.addPartitions(t)
 	m.next.putTopic(t)
 	return m.parts[t.Partitions[0]]
 }
 
 // onPublishScheduled publishes a record, unless that was done before or the record was cancelled.
-func (m *Machine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
-	s, ok := m.next.ScheduledRecord(c.ID)
+func (sm *scheduleMachine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
+	s, ok := sm.ScheduledRecord(c.ID)
 	if !ok {
 		return notScheduled(c.ID)
 	}
 
-	m.unschedule(s, e)
-	target := m.parts[s.Target] // It exists, because deleting a topic cancels its scheduled records.
+	sm.unschedule(s, e)
+	target := sm.m.parts[s.Target] // It exists, because deleting a topic cancels its scheduled records.
 	meta := batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
 		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, MaxEventMs: c.Info.MaxEventMs,
 		Origin: &batch.Origin{Topic: string(target.name), Partition: target.index, Offset: s.ID, TimeMs: s.CreatedMs,
 			Publisher: s.By, SPKI: c.SPKI, Reason: "scheduled"}}
 
-	m.store(target, &meta, c.Records, e)
+	sm.m.store(target, &meta, c.Records, e)
 	return Result{Offset: meta.BaseOffset, TimeMs: meta.TimeMs, Incarnation: target.incarnation}
 }
 
-func (m *Machine) onCancelScheduled(c *CancelScheduled, e *Effects) Result {
-	s, ok := m.next.ScheduledRecord(c.ID)
+func (sm *scheduleMachine) onCancelScheduled(c *CancelScheduled, e *Effects) Result {
+	s, ok := sm.ScheduledRecord(c.ID)
 	if !ok || c.By != "" && c.By != s.By {
 		return notScheduled(c.ID)
 	}
-	if !m.dryRun {
-		m.unschedule(s, e)
+	if !sm.m.dryRun {
+		sm.unschedule(s, e)
 	}
 	return Result{}
 }
 
-func (m *Machine) onPostponeScheduled(c *PostponeScheduled, _ *Effects) Result {
-	s, ok := m.next.ScheduledRecord(c.ID)
+func (sm *scheduleMachine) onPostponeScheduled(c *PostponeScheduled, _ *Effects) Result {
+	s, ok := sm.ScheduledRecord(c.ID)
 	if !ok {
 		return notScheduled(c.ID)
 	}
@@ -142,7 +144,7 @@ func (m *Machine) onPostponeScheduled(c *PostponeScheduled, _ *Effects) Result {
 	postponed := *s
 	postponed.NextMs = c.NextMs
 	postponed.Postponed = c.Reason
-	m.next.putScheduled(&postponed)
+	sm.putScheduled(&postponed)
 	return Result{}
 }
 
@@ -152,46 +154,46 @@ func notScheduled(id topic.Offset) Result {
 }
 
 // unschedule removes a record from the schedule.
-func (m *Machine) unschedule(s *Scheduled, e *Effects) {
-	m.next.removeScheduled(s)
-	m.usage.countScheduled(s, -1)
-	m.noteDeletion()
-	m.trimSchedule(e)
+func (sm *scheduleMachine) unschedule(s *Scheduled, e *Effects) {
+	sm.removeScheduled(s)
+	sm.m.usage.countScheduled(s, -1)
+	sm.m.segments.noteDeletion()
+	sm.trimSchedule(e)
 }
 
 // unscheduleOrphans removes the records of a deleted topic from the schedule.
-func (m *Machine) unscheduleOrphans(t *Topic, e *Effects) {
+func (sm *scheduleMachine) unscheduleOrphans(t *Topic, e *Effects) {
 	var orphans []*Scheduled
 	for _, id := range t.Partitions {
-		orphans = slices.AppendSeq(orphans, m.next.scheduleOf(id))
+		orphans = slices.AppendSeq(orphans, sm.scheduleOf(id))
 	}
 
 	// The order decides in which steps the schedule is trimmed.
 	slices.SortFunc(orphans, func(a, b *Scheduled) int { return cmp.Compare(a.ID, b.ID) })
 	for _, s := range orphans {
-		m.unschedule(s, e)
+		sm.unschedule(s, e)
 	}
 }
 
 // onRequeueScheduled appends a copy of a record that is still scheduled. A repeat appends another copy, which is
 // harmless: only the newest copy is published.
-func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
-	s, ok := m.next.ScheduledRecord(c.ID)
+func (sm *scheduleMachine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
+	s, ok := sm.ScheduledRecord(c.ID)
 	if !ok {
 		return notScheduled(c.ID)
 	}
 
-	schedulePart := m.parts[m.next.SchedulePartition()]
+	schedulePart := sm.m.parts[sm.m.next.SchedulePartition()]
 	moved := *s
 	moved.At = schedulePart.next
-	m.store(schedulePart, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, Publisher: s.By, SPKI: c.SPKI,
+	sm.m.store(schedulePart, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, Publisher: s.By, SPKI: c.SPKI,
 		PolicyVersion: c.PolicyVersion}, c.Records, e)
-	m.next.putScheduled(&moved)
-	m.trimSchedule(e)
+	sm.putScheduled(&moved)
+	sm.trimSchedule(e)
 	return Result{Offset: moved.At}
 }
 
 // trimSchedule raises the low offset of the schedule to the oldest record that is still scheduled.
-func (m *Machine) trimSchedule(e *Effects) {
-	m.trim(m.parts[m.next.SchedulePartition()], math.MaxInt64, e)
+func (sm *scheduleMachine) trimSchedule(e *Effects) {
+	sm.m.topics.trim(sm.m.parts[sm.m.next.SchedulePartition()], math.MaxInt64, e)
 }

@@ -20,37 +20,37 @@ func (s *Scheduled) item(f *codec.Fields) {
 }
 
 // writeSchedule writes the scheduled records. It writes no chunk if there are none.
-func (c *Checkpoint) writeSchedule(w *chunkWriter) {
-	if c.view.ScheduleCount() == 0 {
+func (v *scheduleView) writeSchedule(w *chunkWriter) {
+	if v.ScheduleCount() == 0 {
 		return
 	}
 	w.begin(chunkSchedule)
-	w.put(numbers(new(uint64(c.view.ScheduleCount()))))
-	addAll(w, chunkSchedule, c.view.Schedule(0), func(s *Scheduled) itemFields { return s.item })
+	w.put(numbers(new(uint64(v.ScheduleCount()))))
+	addAll(w, chunkSchedule, v.Schedule(0), func(s *Scheduled) itemFields { return s.item })
 }
 
-func (r *restorer) readScheduleHead(c *codec.Cursor) error {
+func (sm *scheduleMachine) readScheduleHead(r *restorer, c *codec.Cursor) error {
 	read(c, numbers(&r.wantOptional.scheduled))
 	return nil
 }
 
-func (r *restorer) readScheduled(c *codec.Cursor) error {
+func (sm *scheduleMachine) readScheduled(r *restorer, c *codec.Cursor) error {
 	s := new(Scheduled)
-	v := &r.m.next
+	v := &sm.m.next
 	if !read(c, s.item) {
 		return nil
 	}
 
 	// A requeued record keeps its id and moves to a higher offset, so an id is never ahead of its offset.
-	_, later := btree.First(&v.scheduled, s.ID)
+	_, later := btree.First(&sm.scheduled, s.ID)
 	idFits := !later && !isFutureID(s.ID, v.scheduleID(s.At)+1)
 
-	_, taken := btree.Get(&v.scheduledByOffset, s.At)
+	_, taken := btree.Get(&sm.scheduledByOffset, s.At)
 	stored := r.schedulePart != nil && s.At >= r.schedulePart.low && s.At < r.schedulePart.next && !taken
-	if !idFits || !stored || s.By == "" || r.m.parts[s.Target] == nil {
+	if !idFits || !stored || s.By == "" || sm.m.parts[s.Target] == nil {
 		return checkpointError("scheduled record %d is out of order, or is not stored in the schedule", s.ID)
 	}
 
-	v.putScheduled(s)
+	sm.putScheduled(s)
 	return nil
 }

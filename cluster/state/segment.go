@@ -16,25 +16,26 @@ func (c *RotateSegment) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Segment)
 }
 
-func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
+func (sm *segmentMachine) onRotateSegment(c *RotateSegment, e *Effects) Result {
+	m := sm.m
 	var r Result
 	switch {
-	case c.Segment > m.next.segment:
+	case c.Segment > sm.segment:
 		r.Status = StatusConflict
-		r.Text = fmt.Sprintf("segment %d is active, not %d", m.next.segment, c.Segment)
-	case c.Segment == m.next.segment && m.rotatedAt == m.next.applied:
+		r.Text = fmt.Sprintf("segment %d is active, not %d", sm.segment, c.Segment)
+	case c.Segment == sm.segment && sm.rotatedAt == m.next.applied:
 		r.Status = StatusConflict
 		r.Text = "this entry ends a segment already: the next one would be empty"
-	case c.Segment == m.next.segment:
+	case c.Segment == sm.segment:
 		// A checkpoint follows this entry, so drop the expired state first.
-		m.dropExpiredTokens()
-		m.dropExpiredLineages()
-		m.dropOldTransactions()
+		m.certificates.dropExpiredTokens()
+		m.certificates.dropExpiredLineages()
+		m.transactions.dropOldTransactions()
 
-		m.next.layout = m.next.layout.Rotated(m.next.segment)
+		sm.layout = sm.layout.Rotated(sm.segment)
 		m.next.endSegmentChain()
-		m.next.segment++
-		m.rotatedAt = m.next.applied
+		sm.segment++
+		sm.rotatedAt = m.next.applied
 		e.SegmentRotated = true
 	}
 
@@ -42,4 +43,4 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 }
 
 // Segment is the number of the active segment of the log, from 1.
-func (v *View) Segment() uint64 { return v.segment }
+func (v *segmentView) Segment() uint64 { return v.segment }

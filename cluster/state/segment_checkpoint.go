@@ -25,8 +25,8 @@ func mergeItem(m *plan.Merge) itemFields {
 }
 
 // writeLayout writes the recent merges and the sealed segments. It writes no chunk before the first rotation.
-func (c *Checkpoint) writeLayout(w *chunkWriter) {
-	l := c.view.layout
+func (v *segmentView) writeLayout(w *chunkWriter) {
+	l := v.layout
 	if len(l.Segments) == 0 {
 		return
 	}
@@ -42,8 +42,8 @@ func (c *Checkpoint) writeLayout(w *chunkWriter) {
 	}
 }
 
-func (r *restorer) readLayout(c *codec.Cursor) error {
-	l := &r.m.next.layout
+func (sm *segmentMachine) readLayout(_ *restorer, c *codec.Cursor) error {
+	l := &sm.layout
 	switch tagOf(*c) {
 	case generationTag:
 		read(c, generationItem(l))
@@ -68,7 +68,7 @@ func (r *restorer) readLayout(c *codec.Cursor) error {
 }
 
 // checkLayout checks that the segments are in order and end before the active one.
-func (v *View) checkLayout() error {
+func (v *segmentView) checkLayout() error {
 	last := uint64(0)
 	if n := len(v.layout.Segments); n > 0 {
 		last = v.layout.Segments[n-1].Last
@@ -79,7 +79,14 @@ func (v *View) checkLayout() error {
 	return nil
 }
 
-func (r *restorer) readErasure(c *codec.Cursor) error {
-	read(c, r.m.next.erasure.fields)
+func (v *segmentView) writeErasure(w *chunkWriter) {
+	if e := v.erasure; e != (Erasure{}) {
+		w.begin(chunkErasure)
+		w.put(e.fields)
+	}
+}
+
+func (sm *segmentMachine) readErasure(_ *restorer, c *codec.Cursor) error {
+	read(c, sm.erasure.fields)
 	return nil
 }

@@ -31,10 +31,10 @@ const MergesUndone = math.MaxUint64
 
 // noteUndone handles a merge whose inputs are older than the segments in the layout, because no node has the newer
 // ones. Such a merge undoes the merges in between, and can bring back aborted records that the state has forgotten.
-func (m *Machine) noteUndone(c *Merge) {
+func (sm *segmentMachine) noteUndone(c *Merge) {
 	oldest := uint64(MergesUndone)
 	for _, id := range c.Inputs {
-		if slices.ContainsFunc(m.next.layout.Segments, func(o plan.ID) bool { return o != id && o.Includes(id) }) {
+		if slices.ContainsFunc(sm.layout.Segments, func(o plan.ID) bool { return o != id && o.Includes(id) }) {
 			oldest = min(oldest, id.Generation)
 		}
 	}
@@ -43,10 +43,10 @@ func (m *Machine) noteUndone(c *Merge) {
 		return
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(m.parts)) {
-		if part := m.parts[id]; part.cleaning.ForgottenMerges > oldest {
+	for _, id := range slices.Sorted(maps.Keys(sm.m.parts)) {
+		if part := sm.m.parts[id]; part.cleaning.ForgottenMerges > oldest {
 			part.cleaning.ForgottenMerges = MergesUndone
-			m.markDirty(part)
+			sm.m.markDirty(part)
 		}
 	}
 }
@@ -76,7 +76,8 @@ func (c *MarkClean) fields(f *codec.Fields) {
 	f.Bool(&c.Aborted)
 }
 
-func (m *Machine) onMarkClean(c *MarkClean, _ *Effects) Result {
+func (sm *segmentMachine) onMarkClean(c *MarkClean, _ *Effects) Result {
+	m := sm.m
 	for _, below := range c.Below {
 		part := m.parts[below.Partition]
 		if part == nil {
@@ -84,7 +85,7 @@ func (m *Machine) onMarkClean(c *MarkClean, _ *Effects) Result {
 		}
 
 		if c.Aborted {
-			m.forgetAborted(part, below.Offset)
+			m.transactions.forgetAborted(part, below.Offset)
 		} else {
 			part.cleaning.CleanBelow = min(below.Offset, part.next)
 			part.cleaning.CleanMs = m.next.timeMs
@@ -107,7 +108,8 @@ func removalFields(r *plan.Removal, f *codec.Fields) {
 
 // checkRemovals checks that a merge may remove these records. It may remove records from a compacted topic, from a
 // queue, from a partition with aborted transactions, and from the schedule if they are no longer scheduled.
-func (m *Machine) checkRemovals(list plan.Removals) error {
+func (sm *segmentMachine) checkRemovals(list plan.Removals) error {
+	m := sm.m
 	for _, r := range list {
 		part := m.parts[r.Partition]
 		if part == nil {
@@ -130,11 +132,11 @@ func (m *Machine) checkRemovals(list plan.Removals) error {
 	return nil
 }
 
-func (m *Machine) noteRemovals(list plan.Removals) {
+func (sm *segmentMachine) noteRemovals(list plan.Removals) {
 	for _, r := range list {
-		if part := m.parts[r.Partition]; part != nil {
+		if part := sm.m.parts[r.Partition]; part != nil {
 			part.cleaning.RemovedBelow = max(part.cleaning.RemovedBelow, r.End)
-			m.markDirty(part)
+			sm.m.markDirty(part)
 		}
 	}
 }

@@ -29,11 +29,11 @@ func (e *Erasure) fields(f *codec.Fields) {
 }
 
 // Erasure returns how far deleted records have been erased.
-func (v *View) Erasure() Erasure { return v.erasure }
+func (v *segmentView) Erasure() Erasure { return v.erasure }
 
 // noteDeletion records that there is something for the next round to erase.
-func (m *Machine) noteDeletion() {
-	m.next.erasure.DeletedMs = plan.Earliest(m.next.erasure.DeletedMs, m.next.timeMs)
+func (sm *segmentMachine) noteDeletion() {
+	sm.erasure.DeletedMs = plan.Earliest(sm.erasure.DeletedMs, sm.m.next.timeMs)
 }
 
 // BeginErase begins a round of erasure, and ends the active segment. The new round takes over the work of an unfinished
@@ -51,19 +51,19 @@ func (c *BeginErase) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onBeginErase(c *BeginErase, e *Effects) Result {
+func (sm *segmentMachine) onBeginErase(c *BeginErase, e *Effects) Result {
 	// The result does not matter: a rotation is refused only if this entry has ended the segment already.
-	m.onRotateSegment(&RotateSegment{Segment: m.next.segment}, e)
+	sm.onRotateSegment(&RotateSegment{Segment: sm.segment}, e)
 
-	last := m.next.erasure
-	round := Erasure{Index: m.next.applied, Segment: m.next.segment - 1, AtMs: m.next.timeMs, SinceMs: last.DeletedMs,
+	last := sm.erasure
+	round := Erasure{Index: sm.m.next.applied, Segment: sm.segment - 1, AtMs: sm.m.next.timeMs, SinceMs: last.DeletedMs,
 		Compact: c.Compact}
 	if !last.Done {
 		round.SinceMs = plan.Earliest(round.SinceMs, last.SinceMs)
 		round.Compact = c.Compact || last.Compact
 	}
 
-	m.next.erasure = round
+	sm.erasure = round
 	return Result{}
 }
 
@@ -74,9 +74,9 @@ type EndErase struct {
 
 func (c *EndErase) fields(f *codec.Fields) { f.Uints(&c.Index) }
 
-func (m *Machine) onEndErase(c *EndErase, _ *Effects) Result {
-	if c.Index > 0 && c.Index == m.next.erasure.Index {
-		m.next.erasure.Done = true
+func (sm *segmentMachine) onEndErase(c *EndErase, _ *Effects) Result {
+	if c.Index > 0 && c.Index == sm.erasure.Index {
+		sm.erasure.Done = true
 	}
 	return Result{}
 }

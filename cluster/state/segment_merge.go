@@ -30,39 +30,39 @@ func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, 
 
 // onMerge checks a merge against the current state, because the leader planned it from an older one, and then changes
 // the layout.
-func (m *Machine) onMerge(c *Merge, e *Effects) Result {
+func (sm *segmentMachine) onMerge(c *Merge, e *Effects) Result {
 	// A merge drops the records below its low offsets. It must not drop any that the disks still need.
 	for _, low := range c.Lows {
-		if part := m.parts[low.Partition]; part != nil && low.Offset > part.local() {
+		if part := sm.m.parts[low.Partition]; part != nil && low.Offset > part.local() {
 			return Result{Status: StatusConflict, Text: fmt.Sprintf("partition %d is readable from offset %d, not %d",
 				part.id, part.local(), low.Offset)}
 		}
 	}
 
-	if c.EraseMs > m.next.timeMs {
+	if c.EraseMs > sm.m.next.timeMs {
 		return Result{Status: StatusConflict, Text: "it would erase records that have not expired yet"}
 	}
 
-	layout, err := m.next.layout.Merged((*plan.Merge)(c))
-	if err = cmp.Or(err, m.checkRemovals(c.Removals)); err != nil {
+	layout, err := sm.layout.Merged((*plan.Merge)(c))
+	if err = cmp.Or(err, sm.checkRemovals(c.Removals)); err != nil {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
 
-	m.noteUndone(c) // This needs the old layout.
-	m.noteRemovals(c.Removals)
+	sm.noteUndone(c) // This needs the old layout.
+	sm.noteRemovals(c.Removals)
 
 	// The raft log may still have the removed records. Unless the running round of erasure covers these segments,
 	// another round is needed.
-	round := &m.next.erasure
+	round := &sm.erasure
 	coveredByRound := !round.Done && c.Output.Last <= round.Segment
 	if len(c.Removals) > 0 && !coveredByRound {
-		m.noteDeletion()
+		sm.noteDeletion()
 	}
 
-	m.next.layout = layout
+	sm.layout = layout
 	e.SegmentsMerged = true
 	return Result{}
 }
 
 // Layout says which sealed segments every replica should have.
-func (v *View) Layout() plan.Layout { return v.layout }
+func (v *segmentView) Layout() plan.Layout { return v.layout }

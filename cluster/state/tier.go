@@ -179,7 +179,7 @@ func (t *Tiering) LastGCSnapshot() GCSnapshot {
 }
 
 // Tiering returns the state of the tier as a whole.
-func (v *View) Tiering() *Tiering { return &v.tiering }
+func (v *tierView) Tiering() *Tiering { return &v.tiering }
 
 // TierBytes returns the size of the records that only the bucket has, and the number of partitions with such records.
 func (v *View) TierBytes() (bytes uint64, partitions int) {
@@ -187,7 +187,7 @@ func (v *View) TierBytes() (bytes uint64, partitions int) {
 		return 0, 0
 	}
 
-	for p := range btree.All(&v.parts) {
+	for p := range btree.All(&v.partitions) {
 		if p.Tier != nil {
 			bytes += p.Tier.Bytes
 			partitions++
@@ -202,18 +202,18 @@ type BeginTiering struct{ ID string }
 
 func (c *BeginTiering) fields(f *codec.Fields) { codec.Str(f, &c.ID, clusterIDBytesMax) }
 
-func (m *Machine) onBeginTiering(c *BeginTiering, _ *Effects) Result {
-	if c.ID == m.next.tiering.ID {
+func (tm *tierMachine) onBeginTiering(c *BeginTiering, _ *Effects) Result {
+	if c.ID == tm.tiering.ID {
 		return Result{}
 	}
 
-	for _, part := range m.parts {
+	for _, part := range tm.m.parts {
 		if part.tier != nil {
 			return Result{Status: StatusConflict, Text: "another bucket has records of this cluster"}
 		}
 	}
 
-	m.next.tiering = Tiering{ID: c.ID}
+	tm.tiering = Tiering{ID: c.ID}
 	return Result{}
 }
 
@@ -284,17 +284,19 @@ func (c *ChangeTiers) fields(f *codec.Fields) {
 	})
 }
 
-func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
+func (tm *tierMachine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
+	m := tm.m
+
 	// An upload that began before the newest GC snapshot is not in it, so a sweep may delete its objects as garbage.
-	if t := &m.next.tiering; c.ID == "" || c.ID != t.ID || c.At < t.LastGCSnapshot().Index {
+	if t := &tm.tiering; c.ID == "" || c.ID != t.ID || c.At < t.LastGCSnapshot().Index {
 		return Result{Status: StatusConflict, Text: "the objects are in another bucket, or may have been swept"}
 	}
-	m.next.tiering.Changed = m.next.applied
+	tm.tiering.Changed = m.next.applied
 
 	for i := range c.Changes {
 		change := &c.Changes[i]
 		part := m.parts[change.Partition]
-		if part == nil || !m.mayChangeTier(part, change) {
+		if part == nil || !tm.mayChangeTier(part, change) {
 			continue
 		}
 
@@ -305,18 +307,18 @@ func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
 		}
 
 		// Retention may have raised the low offset during the upload, so the new tier is trimmed to the current one.
-		m.trim(part, change.Low, e)
+		m.topics.trim(part, change.Low, e)
 		part.tier = changed.Trimmed(part.low)
 		m.markDirty(part)
 		r.Count++
 	}
 
-	m.thinTiers()
+	tm.thinTiers()
 	return r
 }
 
 // mayChangeTier reports whether a change was prepared for the partition's current tier, and leaves no gap in it.
-func (m *Machine) mayChangeTier(part *partition, c *TierChange) bool {
+func (tm *tierMachine) mayChangeTier(part *partition, c *TierChange) bool {
 	switch {
 	case c.Low > part.local(): // The change would delete records that are only on the disks.
 		return false
@@ -339,8 +341,8 @@ func (m *Machine) mayChangeTier(part *partition, c *TierChange) bool {
 	}
 
 	// Records of open transactions must stay on the disks, because their outcome is not known yet.
-	tiered := m.next.TopicByIncarnation(part.incarnation).Spec.Tiered
-	return tiered && end > part.local() && end <= m.next.Stable(part.id)
+	tiered := tm.m.next.TopicByIncarnation(part.incarnation).Spec.Tiered
+	return tiered && end > part.local() && end <= tm.m.next.Stable(part.id)
 }
 
 // ChangeGCSnapshots adds a GCSnapshot, forgets old ones, and records the progress of sweeps. Adding fails if any tier
@@ -359,8 +361,8 @@ func (c *ChangeGCSnapshots) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Swept)
 }
 
-func (m *Machine) onChangeGCSnapshots(c *ChangeGCSnapshots, _ *Effects) Result {
-	t := &m.next.tiering
+func (tm *tierMachine) onChangeGCSnapshots(c *ChangeGCSnapshots, _ *Effects) Result {
+	t := &tm.tiering
 	last := t.LastGCSnapshot().Index
 	snapshots := slices.DeleteFunc(slices.Clone(t.GCSnapshots), func(snapshot GCSnapshot) bool {
 		return snapshot.Index != last && slices.Contains(c.Forget, snapshot.Index)
@@ -368,7 +370,7 @@ func (m *Machine) onChangeGCSnapshots(c *ChangeGCSnapshots, _ *Effects) Result {
 
 	// A snapshot from before the last ChangeTiers could lack objects that are in use, and a sweep would delete them.
 	adds := c.Add.Index > 0
-	upToDate := c.Add.Index >= t.Changed && c.Add.Index > last && c.Add.Index < m.next.applied
+	upToDate := c.Add.Index >= t.Changed && c.Add.Index > last && c.Add.Index < tm.m.next.applied
 	mayAdd := upToDate && len(snapshots) != GCSnapshotsMax
 	if c.ID == "" || c.ID != t.ID || adds && !mayAdd {
 		return Result{Status: StatusConflict, Text: "the tier has changed meanwhile"}
@@ -383,13 +385,13 @@ func (m *Machine) onChangeGCSnapshots(c *ChangeGCSnapshots, _ *Effects) Result {
 }
 
 // checkTiered checks a topic's new settings against tiering. partitions are those that the topic has so far.
-func (m *Machine) checkTiered(name topic.Name, partitions []topic.PartitionID, spec *Spec) error {
+func (tm *tierMachine) checkTiered(name topic.Name, partitions []topic.PartitionID, spec *Spec) error {
 	if spec.Tiered && strings.HasPrefix(string(name), "$") {
 		return fmt.Errorf("topic %s belongs to the broker, and cannot be tiered", name)
 	}
 
 	for _, id := range partitions {
-		if (spec.Compact || spec.Queue) && m.parts[id].tier != nil {
+		if (spec.Compact || spec.Queue) && tm.m.parts[id].tier != nil {
 			return fmt.Errorf("topic %s has records in the bucket, so it can be neither compacted nor a queue; purge "+
 				"them first, or copy it to a new topic", name)
 		}

@@ -101,9 +101,9 @@ func leastUsefulLink(links []TierLink, end int) int {
 }
 
 // thinTiers keeps the links of all partitions within the budget.
-func (m *Machine) thinTiers() {
+func (tm *tierMachine) thinTiers() {
 	var tiered []*partition
-	for _, part := range m.parts {
+	for _, part := range tm.m.parts {
 		if part.tier != nil {
 			tiered = append(tiered, part)
 		}
@@ -113,7 +113,7 @@ func (m *Machine) thinTiers() {
 		limit := min(max(tierLinksBudget/len(tiered), TierLinksMin), TierLinksMax)
 		if len(part.tier.Links) > limit {
 			part.tier = part.tier.Thinned(limit)
-			m.markDirty(part)
+			tm.m.markDirty(part)
 		}
 	}
 }

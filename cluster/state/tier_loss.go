@@ -79,8 +79,8 @@ func (c *GiveUpRecords) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onGiveUpRecords(c *GiveUpRecords, _ *Effects) Result {
-	part := m.parts[c.Partition]
+func (tm *tierMachine) onGiveUpRecords(c *GiveUpRecords, _ *Effects) Result {
+	part := tm.m.parts[c.Partition]
 	if part == nil || c.Range.IsEmpty() || c.Range.End <= part.low || c.Range.End > part.local() {
 		return Result{Status: StatusConflict, Text: "these records are deleted, or not in the bucket"}
 	}
@@ -93,7 +93,7 @@ func (m *Machine) onGiveUpRecords(c *GiveUpRecords, _ *Effects) Result {
 	}
 
 	part.tier = &tier
-	m.markDirty(part)
+	tm.m.markDirty(part)
 	return Result{}
 }
 

@@ -37,7 +37,7 @@ type Resumption struct {
 }
 
 // Writers returns the writers of the cluster's objects.
-func (v *View) Writers() *Writers { return &v.writers }
+func (v *tierView) Writers() *Writers { return &v.writers }
 
 // Current returns the writer ID for new objects. The entry index in their names must not be later than this view.
 func (w *Writers) Current() WriterID {
@@ -72,8 +72,8 @@ type BeginWriter struct{ ID WriterID }
 
 func (c *BeginWriter) fields(f *codec.Fields) { codec.Uint(f, &c.ID) }
 
-func (m *Machine) onBeginWriter(c *BeginWriter, _ *Effects) Result {
-	terms := m.next.writers.terms
+func (tm *tierMachine) onBeginWriter(c *BeginWriter, _ *Effects) Result {
+	terms := tm.writers.terms
 	if len(terms) == 0 {
 		terms = []writerTerm{{id: 0, since: 0}}
 	}
@@ -81,7 +81,7 @@ func (m *Machine) onBeginWriter(c *BeginWriter, _ *Effects) Result {
 		terms = terms[1:]
 	}
 
-	m.next.writers.terms = append(slices.Clip(terms), writerTerm{c.ID, m.next.applied})
+	tm.writers.terms = append(slices.Clip(terms), writerTerm{c.ID, tm.m.next.applied})
 	return Result{}
 }
 
@@ -96,8 +96,8 @@ func (c *ResumeDeletions) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onResumeDeletions(c *ResumeDeletions, _ *Effects) Result {
-	m.next.writers.Resumed = Resumption{Index: m.next.applied, TimeMs: m.next.timeMs, StoredMs: c.StoredMs}
+func (tm *tierMachine) onResumeDeletions(c *ResumeDeletions, _ *Effects) Result {
+	tm.writers.Resumed = Resumption{Index: tm.m.next.applied, TimeMs: tm.m.next.timeMs, StoredMs: c.StoredMs}
 	return Result{}
 }
 

@@ -11,53 +11,55 @@ import (
 )
 
 // onCreateTopic creates a topic with a new incarnation, which distinguishes it from deleted topics of the same name.
-func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
+func (tm *topicMachine) onCreateTopic(c *CreateTopic, e *Effects) Result {
+	m := tm.m
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
 	// The defaults are filled in first, because an existing topic is compared with the complete settings.
 	spec := c.Spec
-	if err := cmp.Or(setting.Topic.Complete(&spec, m.next.clusterVersion), m.checkTiered(c.Name, nil, &spec)); err != nil {
+	err := setting.Topic.Complete(&spec, m.next.clusterVersion)
+	if err := cmp.Or(err, m.tier.checkTiered(c.Name, nil, &spec)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
 	// An existing topic is handled before the limits, so that a repeat succeeds even at the limit.
-	if t, ok := m.next.Topic(c.Name); ok {
+	if t, ok := tm.Topic(c.Name); ok {
 		return resultForExisting(t, spec, c.IfNotExists)
 	}
 	if err := m.next.CheckReserved(c.Name); err != nil {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
 
-	r, ok := m.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
+	r, ok := tm.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
 	if !ok || m.dryRun {
 		return r
 	}
 
 	t := &Topic{
 		Name:        c.Name,
-		Incarnation: m.next.nextIncarnation,
+		Incarnation: tm.nextIncarnation,
 		CreatedMs:   m.next.timeMs,
 		CreatedBy:   c.By,
 		Spec:        spec,
 	}
 
-	m.next.nextIncarnation++
-	m.addPartitions(t)
-	m.setTopic(t, e)
-	m.nextGeneration(partitionsAdded(t, 0))
+	tm.nextIncarnation++
+	tm.addPartitions(t)
+	tm.setTopic(t, e)
+	tm.nextGeneration(partitionsAdded(t, 0))
 	return Result{Status: StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
 }
 
-func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
+func (tm *topicMachine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 	one := CreateTopic{IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax, PartitionsMax: c.PartitionsMax}
 	created := make([]topic.Offset, 0, len(c.Names))
 	var result Result
 	for i := range c.Names {
 		one.Name = c.Names[i]
 		one.Spec = c.Specs[i]
-		switch r := m.onCreateTopic(&one, e); {
+		switch r := tm.onCreateTopic(&one, e); {
 		case r.Status != StatusOK:
 			if result.Status == StatusOK {
 				result = r
@@ -89,8 +91,9 @@ func resultForExisting(t *Topic, want Spec, ifNotExists bool) Result {
 
 // onAlterTopic changes the settings of a topic, and adds partitions if their number grows. It changes a copy, because
 // views share the old topic.
-func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
-	old, r, ok := m.findTopic(c.Name, c.Incarnation)
+func (tm *topicMachine) onAlterTopic(c *AlterTopic, e *Effects) Result {
+	m := tm.m
+	old, r, ok := tm.findTopic(c.Name, c.Incarnation)
 	if !ok {
 		return r
 	}
@@ -100,10 +103,10 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	t.Spec = spec
 	have := uint32(len(old.Partitions))
 	if err == nil && spec.Queue && !old.Spec.Queue {
-		err = m.checkNewQueue(old)
+		err = m.queues.checkNewQueue(old)
 	}
 
-	err = cmp.Or(err, m.checkTiered(t.Name, t.Partitions, &t.Spec))
+	err = cmp.Or(err, m.tier.checkTiered(t.Name, t.Partitions, &t.Spec))
 	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
 		r.Status = StatusInvalid
 		r.Text = err.Error()
@@ -123,59 +126,60 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	// New partitions count towards the limits of the topic's creator, not of the caller.
 	if t.Spec.Partitions > have {
 		added := t.Spec.Partitions - have
-		if r, ok := m.checkTopicLimits(old.CreatedBy, 0, 0, added, c.PartitionsMax, t.Spec.Partitions); !ok || m.dryRun {
+		if r, ok := tm.checkTopicLimits(old.CreatedBy, 0, 0, added, c.PartitionsMax, t.Spec.Partitions); !ok || m.dryRun {
 			return r
 		}
 
-		m.addPartitions(&t)
+		tm.addPartitions(&t)
 		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(added)))
-		m.nextGeneration(partitionsAdded(&t, have))
+		tm.nextGeneration(partitionsAdded(&t, have))
 	}
 
-	m.setTopic(&t, e)
+	tm.setTopic(&t, e)
 	r.Topic = &t
 	return r
 }
 
-func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
-	t, r, ok := m.findTopic(c.Name, c.Incarnation)
+func (tm *topicMachine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
+	t, r, ok := tm.findTopic(c.Name, c.Incarnation)
 	if !ok {
 		return r
 	}
-	if err := (protector{m}).checkRemoval(t); err != nil {
+	if err := (protector{tm.m}).checkRemoval(t); err != nil {
 		return protectionRefusal(err)
 	}
-	if m.dryRun {
+	if tm.m.dryRun {
 		return r
 	}
 
-	m.removeTopic(t, e)
+	tm.removeTopic(t, e)
 	return r
 }
 
 // removeTopic removes a topic with the offsets, attachments, windows, cursors and scheduled records that refer to it.
 // Storage learns from the effects that it may delete the records.
-func (m *Machine) removeTopic(t *Topic, e *Effects) {
-	m.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
-	attacher{m}.followTopic(t.Name, false)
-	btree.Delete(&m.next.topics, t.Name)
-	m.next.unindexTopic(t)
+func (tm *topicMachine) removeTopic(t *Topic, e *Effects) {
+	m := tm.m
+	m.kafkaGroups.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
+	m.queues.followTopic(t.Name, false)
+	btree.Delete(&tm.topics, t.Name)
+	tm.unindexTopic(t)
 	btree.Delete(&m.next.imports.done, t.Name)
-	setByID(&m.next.incarnations, t.Incarnation, nil)
+	setByID(&tm.incarnations, t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
 
 	// Cursors that this entry has changed must be in the tree, or they would come back when the entry ends. The loop
 	// iterates over a frozen copy, because it deletes from the tree.
-	m.flushCursors()
+	m.groups.flushCursors()
 	cursors := m.next.cursors
 	btree.Freeze(&m.next.cursors)
 
 	for _, id := range t.Partitions {
-		m.dropWindowsOn(m.parts[id])
+		m.producers.dropWindowsOn(m.parts[id])
 		delete(m.parts, id)
-		btree.Delete(&m.next.parts, id)
-		setByID(&m.next.nextOffsets, id, 0)
+		btree.Delete(&tm.partitions, id)
+		setByID(&tm.nextOffsets, id, 0)
 
 		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
 		for key, c := range btree.Entries(&cursors, cursorKey{partition: id}.treeKey()) {
@@ -188,17 +192,17 @@ func (m *Machine) removeTopic(t *Topic, e *Effects) {
 		}
 	}
 
-	m.nextGeneration(topicRemoved(t))
-	m.noteDeletion()
-	m.unscheduleOrphans(t, e)
+	tm.nextGeneration(topicRemoved(t))
+	m.segments.noteDeletion()
+	m.schedule.unscheduleOrphans(t, e)
 	e.Dropped = append(e.Dropped, t.Partitions...)
 	e.Change |= ChangedTopics
 }
 
 // findTopic finds the topic that a command names. If ok is false, r is the answer; otherwise r is an OK that the caller
 // completes.
-func (m *Machine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
-	t, ok = m.next.Topic(name)
+func (tm *topicMachine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
+	t, ok = tm.Topic(name)
 	if !ok {
 		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
 	}
@@ -215,8 +219,9 @@ func (m *Machine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, 
 // checkTopicLimits checks whether an identity may create more topics and partitions. perTopic is the number of
 // partitions that the topic would have. topicsMax and partitionsMax are the proposer's limits, which apply if they are
 // below the machine's.
-func (m *Machine) checkTopicLimits(by string, topics int, topicsMax uint64, partitions uint32, partitionsMax uint64,
-	perTopic uint32) (Result, bool) {
+func (tm *topicMachine) checkTopicLimits(by string, topics int, topicsMax uint64, partitions uint32,
+	partitionsMax uint64, perTopic uint32) (Result, bool) {
+	m := tm.m
 	all := tighter(m.limits.Topics, topicsMax)
 	if r, ok := m.usage.topics.check(by, topics, all, identityLimit(all), LimitTopics, "topics"); !ok {
 		return r, false
@@ -240,25 +245,25 @@ func tighter(ours int, theirs uint64) int {
 }
 
 // addPartitions creates the partitions that t lacks. They count towards the limits of the topic's creator.
-func (m *Machine) addPartitions(t *Topic) {
+func (tm *topicMachine) addPartitions(t *Topic) {
 	if len(t.Partitions) == 0 {
-		m.usage.topics.add(t.CreatedBy, 1)
+		tm.m.usage.topics.add(t.CreatedBy, 1)
 	}
 
-	m.usage.partitions.add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
+	tm.m.usage.partitions.add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
 	ids := make([]topic.PartitionID, len(t.Partitions), t.Spec.Partitions)
 	copy(ids, t.Partitions)
 	for uint32(len(ids)) < t.Spec.Partitions {
 		part := &partition{
-			id:          m.next.nextPartition,
+			id:          tm.nextPartition,
 			incarnation: t.Incarnation,
 			name:        t.Name,
 			index:       uint32(len(ids)),
 		}
 
-		m.next.nextPartition++
-		m.parts[part.id] = part
-		btree.Set(&m.next.parts, part.id, part.snapshot())
+		tm.nextPartition++
+		tm.m.parts[part.id] = part
+		btree.Set(&tm.partitions, part.id, part.snapshot())
 		ids = append(ids, part.id)
 	}
 
@@ -266,8 +271,8 @@ func (m *Machine) addPartitions(t *Topic) {
 }
 
 // setTopic stores t in the catalog.
-func (m *Machine) setTopic(t *Topic, e *Effects) {
-	m.next.putTopic(t)
-	attacher{m}.followTopic(t.Name, t.Spec.Queue)
+func (tm *topicMachine) setTopic(t *Topic, e *Effects) {
+	tm.putTopic(t)
+	tm.m.queues.followTopic(t.Name, t.Spec.Queue)
 	e.Change |= ChangedTopics
 }

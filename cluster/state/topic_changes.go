@@ -22,7 +22,7 @@ type TopicChange struct {
 // change them. known is false if the view does not remember that far; the caller must then look at all its topics.
 //
 // Checkpoints do not have the changes, so no command may depend on them.
-func (v *View) TopicsChangedSince(generation uint64) (changes []TopicChange, known bool) {
+func (v *topicView) TopicsChangedSince(generation uint64) (changes []TopicChange, known bool) {
 	if generation > v.generation || v.generation-generation > uint64(len(v.topicChanges)) {
 		return nil, false
 	}
@@ -32,7 +32,11 @@ func (v *View) TopicsChangedSince(generation uint64) (changes []TopicChange, kno
 // Catalog returns a view with only the generation, the cluster version and the native groups. It can be kept for later
 // comparisons, without keeping the rest of an old state in memory.
 func (v *View) Catalog() *View {
-	return &View{generation: v.generation, clusterVersion: v.clusterVersion, groups: v.groups}
+	return &View{
+		clusterVersion: v.clusterVersion,
+		topicView:      topicView{generation: v.generation},
+		groupView:      groupView{groups: v.groups},
+	}
 }
 
 // partitionsAdded returns the change that has given a topic its partitions from an index on.
@@ -45,17 +49,17 @@ func topicRemoved(t *Topic) TopicChange {
 }
 
 // nextGeneration raises the Generation, and notes why.
-func (m *Machine) nextGeneration(change TopicChange) {
+func (tm *topicMachine) nextGeneration(change TopicChange) {
 	if IsHidden(change.Name) {
 		change = TopicChange{}
 	}
 
 	// Earlier views share the array, but none of them reaches its new element.
-	changes := m.next.topicChanges
+	changes := tm.topicChanges
 	if len(changes) == 2*topicChangesKept {
 		changes = slices.Clone(changes[topicChangesKept:])
 	}
 
-	m.next.topicChanges = append(changes, change)
-	m.next.generation++
+	tm.topicChanges = append(changes, change)
+	tm.generation++
 }

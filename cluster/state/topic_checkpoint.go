@@ -30,17 +30,22 @@ func (p *Partition) item(f *codec.Fields) {
 	p.Cleaning.fields(f)
 }
 
-func (c *Checkpoint) writePartitions(w *chunkWriter) {
+func (v *topicView) writePartitions(w *chunkWriter) {
 	w.begin(chunkPartitions)
-	for p := range c.view.Partitions() {
+	for p := range v.Partitions() {
 		if !w.add(p.item) {
 			return
 		}
 	}
 }
 
+func (v *topicView) writeTopics(w *chunkWriter) {
+	w.begin(chunkTopics)
+	v.StoredTopics(func(t *Topic) bool { return w.add(t.item) })
+}
+
 // readTopic adds a topic and lists its partitions. Their offsets follow in the chunks of partitions.
-func (r *restorer) readTopic(c *codec.Cursor) error {
+func (tm *topicMachine) readTopic(r *restorer, c *codec.Cursor) error {
 	t := new(Topic)
 	if !read(c, t.item) {
 		return nil
@@ -56,19 +61,19 @@ func (r *restorer) readTopic(c *codec.Cursor) error {
 	switch {
 	case string(t.Name) <= r.lastTopic:
 		return checkpointError("topic %q after %q", t.Name, r.lastTopic)
-	case uint32(n) != t.Spec.Partitions || n == 0 || n > r.m.limits.TopicPartitions:
+	case uint32(n) != t.Spec.Partitions || n == 0 || n > tm.m.limits.TopicPartitions:
 		return checkpointError("topic %q has %d partitions and settings for %d", t.Name, n, t.Spec.Partitions)
-	case !validID(t.Incarnation, r.m.next.nextIncarnation):
+	case !validID(t.Incarnation, tm.nextIncarnation):
 		return checkpointError("topic %q has incarnation %d, the next is %d", t.Name, t.Incarnation,
-			r.m.next.nextIncarnation)
-	case r.m.next.TopicByIncarnation(t.Incarnation) != nil:
+			tm.nextIncarnation)
+	case tm.TopicByIncarnation(t.Incarnation) != nil:
 		return checkpointError("topic %q has incarnation %d, which belongs to another topic", t.Name, t.Incarnation)
 	}
 
 	r.lastTopic = string(t.Name)
-	r.m.next.putTopic(t)
+	tm.putTopic(t)
 	for i, id := range t.Partitions {
-		if !validID(id, r.m.next.nextPartition) || r.listedParts[id] != nil {
+		if !validID(id, tm.nextPartition) || r.listedParts[id] != nil {
 			return checkpointError("topic %q lists partition %d, which belongs to another topic or never existed", t.Name, id)
 		}
 		r.listedParts[id] = &partition{id: id, incarnation: t.Incarnation, name: t.Name, index: uint32(i)}
@@ -77,7 +82,7 @@ func (r *restorer) readTopic(c *codec.Cursor) error {
 }
 
 // readPartition sets the offsets of a partition that a topic has listed.
-func (r *restorer) readPartition(c *codec.Cursor) error {
+func (tm *topicMachine) readPartition(r *restorer, c *codec.Cursor) error {
 	var p Partition
 	if !read(c, p.item) {
 		return nil
@@ -96,7 +101,7 @@ func (r *restorer) readPartition(c *codec.Cursor) error {
 	part.low = low
 	part.next = next
 	part.cleaning = p.Cleaning
-	r.m.parts[id] = part
+	tm.m.parts[id] = part
 	if part.name == scheduleTopic {
 		r.schedulePart = part
 	}

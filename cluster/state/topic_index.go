@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// indexedSegments is how many segments of each name View.topicsBySegment has.
+	// indexedSegments is how many segments of each name topicView.topicsBySegment has.
 	indexedSegments = 4
 
 	// candidatesMax is how many topics may share a segment for the index to be used. They must be sorted first, which is
@@ -41,7 +41,7 @@ func segmentHashes(nameOrPattern string) iter.Seq[uint64] {
 	}
 }
 
-func (v *View) indexTopic(t *Topic) {
+func (v *topicView) indexTopic(t *Topic) {
 	if IsHidden(t.Name) {
 		return
 	}
@@ -51,7 +51,7 @@ func (v *View) indexTopic(t *Topic) {
 	}
 }
 
-func (v *View) unindexTopic(t *Topic) {
+func (v *topicView) unindexTopic(t *Topic) {
 	for hash := range segmentHashes(string(t.Name)) {
 		btree.Delete(&v.topicsBySegment, pairKey(hash, uint64(t.Incarnation)))
 	}
@@ -59,7 +59,7 @@ func (v *View) unindexTopic(t *Topic) {
 
 // lookUpPatterns returns the topics that match, by name. ok is false unless each pattern has a segment that only a few
 // topics have, as "*.eu7.>" does. The caller must then walk through the names.
-func (v *View) lookUpPatterns(patterns []string) (matching []*Topic, ok bool) {
+func (v *topicView) lookUpPatterns(patterns []string) (matching []*Topic, ok bool) {
 	for _, pattern := range patterns {
 		candidates, few := v.candidatesFor(pattern)
 		if !few {
@@ -78,7 +78,7 @@ func (v *View) lookUpPatterns(patterns []string) (matching []*Topic, ok bool) {
 }
 
 // candidatesFor returns the topics that share a rare segment with a pattern, if it has one.
-func (v *View) candidatesFor(pattern string) (candidates []*Topic, few bool) {
+func (v *topicView) candidatesFor(pattern string) (candidates []*Topic, few bool) {
 	for hash := range segmentHashes(pattern) {
 		candidates = candidates[:0]
 		last := pairKey(hash, math.MaxUint64)
@@ -98,12 +98,12 @@ func (v *View) candidatesFor(pattern string) (candidates []*Topic, few bool) {
 }
 
 // TopicsOf yields the topics that a group consumes, by name, until yield returns false.
-func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
+func (v *topicView) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 	v.TopicsMatching(s.Topics, func(t *Topic) bool { return strings.HasPrefix(string(t.Name), "$") || yield(t) })
 }
 
 // TopicsMatching yields the topics that one of the patterns matches, by name, until yield returns false.
-func (v *View) TopicsMatching(patterns []string, yield func(*Topic) bool) {
+func (v *topicView) TopicsMatching(patterns []string, yield func(*Topic) bool) {
 	if names, ok := literals(patterns); ok {
 		for _, name := range names {
 			if t, exists := v.Topic(name); exists && !yield(t) {

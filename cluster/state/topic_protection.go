@@ -20,15 +20,15 @@ func (c *UnprotectTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func onUnprotectTopic(m *Machine, c *UnprotectTopic, e *Effects) Result {
-	old, r, ok := m.findTopic(c.Name, 0)
+func (tm *topicMachine) onUnprotectTopic(c *UnprotectTopic, e *Effects) Result {
+	old, r, ok := tm.findTopic(c.Name, 0)
 	if !ok {
 		return r
 	}
 
 	t := *old
 	t.Spec.Protected = false
-	m.setTopic(&t, e)
+	tm.setTopic(&t, e)
 
 	r.Topic = &t
 	return r
@@ -137,7 +137,7 @@ func (p protector) checkDeadLetters(name topic.Name, action string, takes func(*
 		return nil
 	}
 
-	p.m.flushCursors()
+	p.m.groups.flushCursors()
 	return p.m.next.checkDeadLetters(name, action, takes)
 }
 
@@ -199,7 +199,7 @@ func (p protector) checkPurgeDead(g *Group, c *PurgeDead) error {
 		}
 
 		if after[part.id] == nil {
-			cursor, _ := p.m.peekCursor(g, part)
+			cursor, _ := p.m.groups.peekCursor(g, part)
 			after[part.id] = cursor.copy()
 		}
 		settleDeadLetters(after[part.id], part, span.Offset, span.Count)
@@ -218,7 +218,7 @@ func (p protector) checkReset(g *Group, c *ResetGroup) error {
 			continue
 		}
 
-		cursor, _ := p.m.peekCursor(g, p.m.parts[start.Partition])
+		cursor, _ := p.m.groups.peekCursor(g, p.m.parts[start.Partition])
 		if start.Offset > cursor.AckFloor {
 			return t.CheckSkipping()
 		}

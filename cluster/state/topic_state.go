@@ -8,6 +8,36 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// topicView is the part of a View that has the topics and their partitions.
+type topicView struct {
+	generation   uint64
+	topicChanges []TopicChange // those of the latest generations
+
+	nextPartition   topic.PartitionID
+	nextIncarnation topic.Incarnation
+	topics          btree.Tree[topic.Name, *Topic]
+	topicsBySegment btree.Tree[string, *Topic] // by segmentHashes and incarnation
+	incarnations    idTable[topic.Incarnation, *Topic]
+	partitions      btree.Tree[topic.PartitionID, *Partition] // Next is not set here; see nextOffsets
+	nextOffsets     idTable[topic.PartitionID, topic.Offset]  // separate because every publish changes them
+}
+
+func (v *topicView) freeze() {
+	btree.Freeze(&v.topics)
+	btree.Freeze(&v.topicsBySegment)
+	v.incarnations.freeze()
+	btree.Freeze(&v.partitions)
+	v.nextOffsets.freeze()
+}
+
+// topicMachine applies the commands that change a topicView, and restores it from a checkpoint.
+type topicMachine struct {
+	*topicView
+	m *Machine
+}
+
+func (*topicMachine) in(m *Machine) *topicMachine { return &m.topics }
+
 // Partition is one partition and its readable range [Low, Next).
 type Partition struct {
 	ID          topic.PartitionID
@@ -21,10 +51,10 @@ type Partition struct {
 }
 
 // Generation changes whenever a topic or partition is created or deleted, or the topics of a group change.
-func (v *View) Generation() uint64 { return v.generation }
+func (v *topicView) Generation() uint64 { return v.generation }
 
 // Topic finds a topic by name. It never finds that of an unfinished import, because the name may come from a client.
-func (v *View) Topic(name topic.Name) (*Topic, bool) {
+func (v *topicView) Topic(name topic.Name) (*Topic, bool) {
 	if isImporting(name) {
 		return nil, false
 	}
@@ -33,40 +63,40 @@ func (v *View) Topic(name topic.Name) (*Topic, bool) {
 }
 
 // TopicByIncarnation finds a topic by its incarnation, or returns nil. Among many topics it is faster than Topic.
-func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }
+func (v *topicView) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }
 
 // putTopic adds a topic, or replaces it.
-func (v *View) putTopic(t *Topic) {
+func (v *topicView) putTopic(t *Topic) {
 	btree.Set(&v.topics, t.Name, t)
 	v.indexTopic(t)
 	setByID(&v.incarnations, t.Incarnation, t)
 }
 
 // TopicCount is the number of topics.
-func (v *View) TopicCount() int { return btree.Len(&v.topics) }
+func (v *topicView) TopicCount() int { return btree.Len(&v.topics) }
 
 // PartitionCount is the number of partitions of all topics.
-func (v *View) PartitionCount() int { return btree.Len(&v.parts) }
+func (v *topicView) PartitionCount() int { return btree.Len(&v.partitions) }
 
 // Topics yields the topics after the name from (exclusive; "" = all), in byte order of their names, until yield returns
 // false.
-func (v *View) Topics(from string, yield func(*Topic) bool) {
+func (v *topicView) Topics(from string, yield func(*Topic) bool) {
 	btree.From(&v.topics, topic.Name(from))(func(t *Topic) bool {
 		return string(t.Name) == from || IsHidden(t.Name) || yield(t)
 	})
 }
 
 // NextIncarnation returns the incarnation that the next topic or import will get. All earlier ones are lower.
-func (v *View) NextIncarnation() topic.Incarnation { return v.nextIncarnation }
+func (v *topicView) NextIncarnation() topic.Incarnation { return v.nextIncarnation }
 
 // StoredTopics yields every topic, including those that no client can see.
-func (v *View) StoredTopics(yield func(*Topic) bool) {
+func (v *topicView) StoredTopics(yield func(*Topic) bool) {
 	btree.All(&v.topics)(yield)
 }
 
 // Partition finds a partition by id.
-func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
-	p, ok := btree.Get(&v.parts, id)
+func (v *topicView) Partition(id topic.PartitionID) (Partition, bool) {
+	p, ok := btree.Get(&v.partitions, id)
 	if !ok {
 		return Partition{}, false
 	}
@@ -74,23 +104,23 @@ func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
 }
 
 // NextOffset is the Next of a partition, or 0 if it does not exist. Among many partitions it is faster than Partition.
-func (v *View) NextOffset(id topic.PartitionID) topic.Offset { return v.nextOffsets.get(id) }
+func (v *topicView) NextOffset(id topic.PartitionID) topic.Offset { return v.nextOffsets.get(id) }
 
-func (v *View) withNext(p Partition) Partition {
+func (v *topicView) withNext(p Partition) Partition {
 	p.Next = v.NextOffset(p.ID)
 	return p
 }
 
 // Partitions yields every partition, by id.
-func (v *View) Partitions() iter.Seq[*Partition] {
+func (v *topicView) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
-		btree.All(&v.parts)(func(p *Partition) bool { return yield(new(v.withNext(*p))) })
+		btree.All(&v.partitions)(func(p *Partition) bool { return yield(new(v.withNext(*p))) })
 	}
 }
 
 // Local returns Partition.Local of a partition, or the highest possible offset if the partition does not exist.
-func (v *View) Local(id topic.PartitionID) topic.Offset {
-	if p, ok := btree.Get(&v.parts, id); ok {
+func (v *topicView) Local(id topic.PartitionID) topic.Offset {
+	if p, ok := btree.Get(&v.partitions, id); ok {
 		return p.Local()
 	}
 	return math.MaxInt64
@@ -98,7 +128,7 @@ func (v *View) Local(id topic.PartitionID) topic.Offset {
 
 // FutureIncarnation reports whether this cluster has yet to show the incarnation to clients. An import gets its
 // incarnation at the beginning, but shows it only at the end.
-func (v *View) FutureIncarnation(n topic.Incarnation) bool {
+func (v *topicView) FutureIncarnation(n topic.Incarnation) bool {
 	t := v.TopicByIncarnation(n)
 	return isFutureID(n, v.nextIncarnation) || t != nil && isImporting(t.Name)
 }

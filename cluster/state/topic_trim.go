@@ -44,38 +44,38 @@ func (c *PurgeTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-func (m *Machine) onTrim(c *Trim, e *Effects) Result {
+func (tm *topicMachine) onTrim(c *Trim, e *Effects) Result {
 	for _, low := range c.Offsets {
-		if part := m.parts[low.Partition]; part != nil {
-			m.trim(part, low.Low, e)
+		if part := tm.m.parts[low.Partition]; part != nil {
+			tm.trim(part, low.Low, e)
 		}
 	}
 	return Result{}
 }
 
-func (m *Machine) onPurgeTopic(c *PurgeTopic, e *Effects) Result {
-	if err := (protector{m}).checkPurge(c); err != nil {
+func (tm *topicMachine) onPurgeTopic(c *PurgeTopic, e *Effects) Result {
+	if err := (protector{tm.m}).checkPurge(c); err != nil {
 		return protectionRefusal(err)
 	}
-	if m.dryRun {
+	if tm.m.dryRun {
 		return Result{}
 	}
 
-	return m.onTrim(&c.Trim, e)
+	return tm.onTrim(&c.Trim, e)
 }
 
 // trim raises the low offset of a partition. It keeps the records that are still scheduled.
-func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
+func (tm *topicMachine) trim(part *partition, low topic.Offset, e *Effects) {
 	if part.name == scheduleTopic {
-		low = min(low, m.next.oldestScheduled())
+		low = min(low, tm.m.next.oldestScheduled())
 	}
 
 	low = min(low, part.next)
 	if low > part.low {
 		part.low = low
 		part.tier = part.tier.Trimmed(low)
-		m.noteDeletion()
-		m.markDirty(part)
+		tm.m.segments.noteDeletion()
+		tm.m.markDirty(part)
 		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})
 	}
 }

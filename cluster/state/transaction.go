@@ -116,7 +116,7 @@ func transactionKey(id topic.Name, principal string) string { return string(id) 
 func (t *Transaction) key() string { return transactionKey(t.ID, t.Owner.Principal) }
 
 // Transaction looks up a transactional id of an identity.
-func (v *View) Transaction(id topic.Name, principal string) (*Transaction, bool) {
+func (v *transactionView) Transaction(id topic.Name, principal string) (*Transaction, bool) {
 	if stored, ok := btree.Get(&v.transactions, transactionKey(id, principal)); ok {
 		return v.expand(stored), true
 	}
@@ -124,7 +124,7 @@ func (v *View) Transaction(id topic.Name, principal string) (*Transaction, bool)
 }
 
 // TransactionsNamed yields the Transaction of each identity that uses this transactional id.
-func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
+func (v *transactionView) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 	return func(yield func(*Transaction) bool) {
 		prefix := transactionKey(id, "")
 		for key, stored := range btree.Entries(&v.transactions, prefix) {
@@ -142,7 +142,7 @@ func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 }
 
 // Transactions yields the transactional ids of all identities, by id and principal.
-func (v *View) Transactions() iter.Seq[*Transaction] {
+func (v *transactionView) Transactions() iter.Seq[*Transaction] {
 	return func(yield func(*Transaction) bool) {
 		for id := range btree.All(&v.transactions) {
 			if !yield(v.expand(id)) {
@@ -153,12 +153,12 @@ func (v *View) Transactions() iter.Seq[*Transaction] {
 }
 
 // TransactionCounts returns the numbers of transactional ids, of open transactions, and of aborted ranges.
-func (v *View) TransactionCounts() (ids, open, aborted int) {
+func (v *transactionView) TransactionCounts() (ids, open, aborted int) {
 	return btree.Len(&v.transactions), btree.Len(&v.openTransactions), btree.Len(&v.abortedRanges)
 }
 
 // OpenTransactions yields the open transactions with their keys, starting at the key from.
-func (v *View) OpenTransactions(from string) iter.Seq2[string, *Transaction] {
+func (v *transactionView) OpenTransactions(from string) iter.Seq2[string, *Transaction] {
 	return btree.Entries(&v.openTransactions, from)
 }
 

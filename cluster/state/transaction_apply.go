@@ -10,15 +10,15 @@ import (
 
 // onInitTransactions gives a transactional id its next epoch. A new producer sends no producer id, and always takes the
 // id over. A producer that sends its id wants to continue, and may do so only if it is not fenced.
-func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
-	old, exists := m.next.Transaction(c.ID, c.By.Principal)
+func (tm *transactionMachine) onInitTransactions(c *InitTransactions, e *Effects) Result {
+	old, exists := tm.Transaction(c.ID, c.By.Principal)
 	var forgotten *Transaction
 	switch {
 	case !exists:
 		// A new id is never refused. At the limit, an old idle id is evicted (docs/decisions/0790).
-		if id := m.usage.idleIDs.victim(c.By.Principal, m.limits.TransactionalIDs); id != nil {
-			forgotten = m.next.expand(id)
-			m.dropTransaction(id)
+		if id := tm.m.usage.idleIDs.victim(c.By.Principal, tm.m.limits.TransactionalIDs); id != nil {
+			forgotten = tm.expand(id)
+			tm.dropTransaction(id)
 		}
 		old = &Transaction{ID: c.ID, Owner: Certificate{Principal: c.By.Principal}}
 	case c.Producer != 0 && old.retired:
@@ -30,7 +30,7 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 		return old.fenced()
 	}
 
-	t := m.finishTransaction(old, TransactionEmpty, e)
+	t := tm.finishTransaction(old, TransactionEmpty, e)
 	if old.retired { // The lost entries may have assigned further epochs, so a new producer id is needed.
 		t.ProducerEpoch = ProducerEpoch{}
 	}
@@ -38,7 +38,7 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 	t.nextEpoch(c.NewProducer)
 	t.previous = c.ProducerEpoch // Only the caller may retry with its old epoch, not a producer that it has fenced.
 	t.TimeoutMs = c.TimeoutMs
-	r := m.setTransaction(t)
+	r := tm.setTransaction(t)
 	r.Forgotten = forgotten
 	return r
 }
@@ -67,8 +67,8 @@ func noTransaction(format string, args ...any) Result {
 }
 
 // transactionOf returns the transactional id of a producer that is not fenced. If it returns nil, r is the answer.
-func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) {
-	t, ok := m.next.Transaction(ref.ID, ref.By.Principal)
+func (tm *transactionMachine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) {
+	t, ok := tm.Transaction(ref.ID, ref.By.Principal)
 	switch {
 	case ok && t.retired: // With StatusFenced, Flink would ignore that it has lost a transaction.
 		return nil, t.refuseRetired(StatusNoProducer)
@@ -82,22 +82,23 @@ func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) 
 }
 
 // openCopy returns a copy of t in the phase TransactionOpen, for setTransaction.
-func (m *Machine) openCopy(t *Transaction, by *Certificate) *Transaction {
+func (tm *transactionMachine) openCopy(t *Transaction, by *Certificate) *Transaction {
 	c := *t
 	btree.Freeze(&c.parts)
 	btree.Freeze(&c.groups)
 	c.Owner = *by
 	if c.Phase != TransactionOpen {
 		c.Phase = TransactionOpen
-		c.ChangedMs = m.next.timeMs
-		c.ChangedIndex = m.next.applied
+		c.ChangedMs = tm.m.next.timeMs
+		c.ChangedIndex = tm.m.next.applied
 		c.previous = ProducerEpoch{}
 	}
 	return &c
 }
 
 // checkTransactionLimits checks whether the limits allow the open copy t to replace old.
-func (m *Machine) checkTransactionLimits(old, t *Transaction) (Result, bool) {
+func (tm *transactionMachine) checkTransactionLimits(old, t *Transaction) (Result, bool) {
+	m := tm.m
 	if old.Phase != TransactionOpen {
 		if r, ok := m.usage.transactions.check(t.Owner.Principal, 1, m.limits.Transactions,
 			identityLimit(m.limits.Transactions), LimitTransactions, "open transactions"); !ok {
@@ -113,15 +114,15 @@ func (m *Machine) checkTransactionLimits(old, t *Transaction) (Result, bool) {
 	return r, ok
 }
 
-func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
-	old, r := m.transactionOf(&c.TransactionRef)
+func (tm *transactionMachine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
+	old, r := tm.transactionOf(&c.TransactionRef)
 	if old == nil {
 		return r
 	}
 
-	t := m.openCopy(old, &c.By)
+	t := tm.openCopy(old, &c.By)
 	for _, id := range c.Partitions {
-		if _, added := btree.Get(&t.parts, id); !added && m.parts[id] != nil {
+		if _, added := btree.Get(&t.parts, id); !added && tm.m.parts[id] != nil {
 			btree.Set(&t.parts, id, Position{id, NoRecords})
 		}
 	}
@@ -129,17 +130,17 @@ func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
 	if c.Group != "" {
 		btree.Set(&t.groups, c.Group, c.Group)
 	}
-	if r, ok := m.checkTransactionLimits(old, t); !ok {
+	if r, ok := tm.checkTransactionLimits(old, t); !ok {
 		return r
 	}
-	return m.setTransaction(t)
+	return tm.setTransaction(t)
 }
 
 // joinTransaction checks that a batch may be part of its transaction, but does not check its sequence. For the
 // transaction's first batch in a partition, it returns the changed transaction, which the caller stores with the batch.
 // Otherwise changed is nil.
-func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transaction, r Result) {
-	old, r := m.transactionOf(c.Transaction)
+func (tm *transactionMachine) joinTransaction(c *Produce, part *partition) (changed *Transaction, r Result) {
+	old, r := tm.transactionOf(c.Transaction)
 	if old == nil {
 		return nil, r
 	}
@@ -148,22 +149,22 @@ func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transac
 	// them. So a transaction that has lost a partition may write to partitions that were not added.
 	at, added := btree.Get(&old.parts, part.id)
 	switch {
-	case !added && !c.Adds && !m.hasLostPartition(old):
+	case !added && !c.Adds && !tm.hasLostPartition(old):
 		return nil, noTransaction("partition %d of topic %s was not added to the open transaction of %q", part.index,
 			part.name, old.ID)
 	case !added || at.Offset == NoRecords:
-		changed = m.openCopy(old, &c.Transaction.By)
+		changed = tm.openCopy(old, &c.Transaction.By)
 		btree.Set(&changed.parts, part.id, Position{part.id, part.next})
-		r, _ = m.checkTransactionLimits(old, changed)
+		r, _ = tm.checkTransactionLimits(old, changed)
 	}
 
 	return changed, r
 }
 
 // hasLostPartition reports whether a topic of an open transaction was deleted.
-func (m *Machine) hasLostPartition(t *Transaction) bool {
+func (tm *transactionMachine) hasLostPartition(t *Transaction) bool {
 	for at := range t.Partitions() {
-		if m.parts[at.Partition] == nil {
+		if tm.m.parts[at.Partition] == nil {
 			return true
 		}
 	}
@@ -171,18 +172,19 @@ func (m *Machine) hasLostPartition(t *Transaction) bool {
 }
 
 // forbidCommit keeps the open transaction of a producer from being committed.
-func (m *Machine) forbidCommit(ref *TransactionRef) {
-	if old, _ := m.transactionOf(ref); old != nil && old.Phase == TransactionOpen {
-		t := m.openCopy(old, &ref.By)
+func (tm *transactionMachine) forbidCommit(ref *TransactionRef) {
+	if old, _ := tm.transactionOf(ref); old != nil && old.Phase == TransactionOpen {
+		t := tm.openCopy(old, &ref.By)
 		t.abortOnly = true
-		m.setTransaction(t)
+		tm.setTransaction(t)
 	}
 }
 
 // onStageOffsets stores the offsets in the group, and the group's name in the transaction. Ending the transaction then
 // commits or drops them.
-func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
-	old, r := m.transactionOf(&c.TransactionRef)
+func (tm *transactionMachine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
+	m := tm.m
+	old, r := tm.transactionOf(&c.TransactionRef)
 	if old == nil {
 		return r
 	}
@@ -195,13 +197,13 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	}
 
 	// Both t and g are copies. Neither is stored until all checks have passed.
-	t := m.openCopy(old, &c.By)
+	t := tm.openCopy(old, &c.By)
 	btree.Set(&t.groups, name, name)
-	if r, ok := m.checkTransactionLimits(old, t); !ok {
+	if r, ok := tm.checkTransactionLimits(old, t); !ok {
 		return r
 	}
 
-	g, r := m.editKafkaGroup(name, c.By.Principal)
+	g, r := m.kafkaGroups.editKafkaGroup(name, c.By.Principal)
 	if g == nil {
 		return r
 	}
@@ -213,34 +215,34 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 
 	for _, o := range c.Commit.Offsets {
 		o.timeMs = m.next.timeMs
-		o.consumed = attacher{m}.commitConsumes(name, c.By.Principal, o.Partition)
+		o.consumed = m.queues.commitConsumes(name, c.By.Principal, o.Partition)
 		g.stage(&stagedOffset{o, t.Producer})
 	}
 
 	// A limit can still refuse the group, so it is stored before the transaction.
-	if r = m.setKafkaGroup(g); r.Status.Done() {
-		m.setTransaction(t)
-		attacher{m}.rememberUser(name, c.By.Principal)
-		attacher{m}.makeLasting(name)
+	if r = m.kafkaGroups.setKafkaGroup(g); r.Status.Done() {
+		tm.setTransaction(t)
+		m.queues.rememberUser(name, c.By.Principal)
+		m.queues.makeLasting(name)
 	}
 	return r
 }
 
 // onEndTransaction commits or aborts a transaction. Clients repeat the request if its answer is lost, so it also
 // succeeds if the transaction has already ended in the same way.
-func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
+func (tm *transactionMachine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	outcome := TransactionAborted
 	if c.Commit {
 		outcome = TransactionCommitted
 	}
 
-	old, r := m.transactionOf(&c.TransactionRef)
+	old, r := tm.transactionOf(&c.TransactionRef)
 
 	// NewEpoch is Kafka's newer protocol (KIP-890): ending a transaction raises the producer's epoch, so that no late
 	// request can reach the next one. A repeat then looks fenced, as if it came from a replaced producer. It is recognised
 	// by carrying the previous epoch.
 	if old == nil && c.NewEpoch && c.Producer != 0 {
-		t, ok := m.next.Transaction(c.ID, c.By.Principal)
+		t, ok := tm.Transaction(c.ID, c.By.Principal)
 		switch {
 		case !ok || t.previous != c.ProducerEpoch || t.Phase == TransactionEmpty:
 			// This is no repeat, so the refusal stands.
@@ -266,31 +268,32 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 		return noTransaction("transactional id %q has no open transaction", c.ID)
 	}
 
-	t := m.finishTransaction(old, outcome, e)
+	t := tm.finishTransaction(old, outcome, e)
 	if c.NewEpoch {
 		t.nextEpoch(c.NewProducer)
 	}
-	return m.setTransaction(t)
+	return tm.setTransaction(t)
 }
 
-func (m *Machine) onAbortTransaction(c *AbortTransaction, e *Effects) Result {
-	old, ok := m.next.Transaction(c.ID, c.Principal)
+func (tm *transactionMachine) onAbortTransaction(c *AbortTransaction, e *Effects) Result {
+	old, ok := tm.Transaction(c.ID, c.Principal)
 	if !ok || old.Phase != TransactionOpen || old.ChangedIndex != c.Index {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("the transaction of %q has ended already", c.ID)}
 	}
 
-	t := m.finishTransaction(old, TransactionAborted, e)
+	t := tm.finishTransaction(old, TransactionAborted, e)
 	t.nextEpoch(c.NewProducer)
-	return m.setTransaction(t)
+	return tm.setTransaction(t)
 }
 
 // finishTransaction ends the open transaction of old, if there is one, and returns a copy in a new phase, for
 // setTransaction. Every phase but TransactionCommitted aborts. It cannot fail, because the memory for aborted ranges
 // and offsets was charged while the transaction was open.
-func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e *Effects) *Transaction {
+func (tm *transactionMachine) finishTransaction(old *Transaction, phase TransactionPhase, e *Effects) *Transaction {
+	m := tm.m
 	commit := phase == TransactionCommitted
 	for at := range old.Partitions() {
-		btree.Delete(&m.next.openRanges, pairKey(uint64(at.Partition), uint64(at.Offset)))
+		btree.Delete(&tm.openRanges, pairKey(uint64(at.Partition), uint64(at.Offset)))
 		part := m.parts[at.Partition]
 		if part == nil || at.Offset == NoRecords {
 			continue
@@ -301,13 +304,13 @@ func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e 
 		part.cleaning.RemovedBelow = part.next
 		m.markDirty(part)
 		if !commit {
-			m.addAborted(&transactionRange{part.id, old.Producer, at.Offset, part.next, old.Owner.Principal})
+			tm.addAborted(&transactionRange{part.id, old.Producer, at.Offset, part.next, old.Owner.Principal})
 		}
 	}
 
 	for name := range old.Groups() {
 		if g, ok := m.next.KafkaGroup(name); ok {
-			m.setKafkaGroup(m.resolveStaged(g, old.Producer, commit))
+			m.kafkaGroups.setKafkaGroup(tm.resolveStaged(g, old.Producer, commit))
 		}
 	}
 
@@ -316,46 +319,47 @@ func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e 
 }
 
 // setTransaction adds or replaces a transactional id. Result.Count is 1 if that ends a transaction.
-func (m *Machine) setTransaction(t *Transaction) Result {
+func (tm *transactionMachine) setTransaction(t *Transaction) Result {
 	r := Result{Transaction: t}
-	if old, ok := btree.Get(&m.next.transactions, t.key()); ok {
-		m.dropTransaction(old)
+	if old, ok := btree.Get(&tm.transactions, t.key()); ok {
+		tm.dropTransaction(old)
 		if old.phase == TransactionOpen && t.Phase != TransactionOpen {
 			r.Count = 1
 		}
 	}
 
-	id := m.next.putTransaction(t)
+	id := tm.putTransaction(t)
 	if t.Phase == TransactionOpen {
-		m.usage.countTransaction(t, 1)
+		tm.m.usage.countTransaction(t, 1)
 	} else {
-		m.usage.idleIDs.add(id)
+		tm.m.usage.idleIDs.add(id)
 	}
 	return r
 }
 
-func (m *Machine) dropTransaction(id *transactionalID) {
+func (tm *transactionMachine) dropTransaction(id *transactionalID) {
 	if id.phase == TransactionOpen {
-		m.usage.countTransaction(m.next.expand(id), -1)
-		btree.Delete(&m.next.openTransactions, id.key)
+		tm.m.usage.countTransaction(tm.expand(id), -1)
+		btree.Delete(&tm.openTransactions, id.key)
 	} else {
-		m.usage.idleIDs.remove(id)
+		tm.m.usage.idleIDs.remove(id)
 	}
-	btree.Delete(&m.next.transactions, id.key)
+	btree.Delete(&tm.transactions, id.key)
 }
 
 // dropOldTransactions forgets the idle ids that have expired or whose identity is revoked. It also forgets the aborted
 // ranges whose records are no longer on the disks.
-func (m *Machine) dropOldTransactions() {
+func (tm *transactionMachine) dropOldTransactions() {
+	m := tm.m
 	idle := m.usage.idleIDs.byAge
 	beforeMs := m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
 	for who := range idle { // The order of the map does not affect the outcome.
 		for len(idle[who]) > 0 && (idle[who][0].changedMs < beforeMs || m.next.IdentityRevoked(who)) {
-			m.dropTransaction(idle[who][0])
+			tm.dropTransaction(idle[who][0])
 		}
 	}
 
-	btree.DeleteFunc(&m.next.abortedRanges, func(a *transactionRange) bool {
+	btree.DeleteFunc(&tm.abortedRanges, func(a *transactionRange) bool {
 		part := m.parts[a.Partition]
 		gone := part == nil || a.End <= part.local()
 		if gone {
@@ -401,7 +405,7 @@ func (g *KafkaGroup) Unstable(id topic.PartitionID) bool {
 
 // resolveStaged returns a copy of a group in which the staged offsets of a producer are committed or dropped. As in
 // Kafka, a staged offset does not replace one that was sent later.
-func (m *Machine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *KafkaGroup {
+func (tm *transactionMachine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *KafkaGroup {
 	g := old.clone()
 	for s := range btree.From(&old.staged, pairKey(uint64(producer), 0)) {
 		if s.producer != producer {
@@ -411,7 +415,7 @@ func (m *Machine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *K
 
 		current, ok := g.Offset(s.Partition)
 		superseded := ok && current.timeMs > s.timeMs
-		if commit && m.parts[s.Partition] != nil && !superseded {
+		if commit && tm.m.parts[s.Partition] != nil && !superseded {
 			g.setOffset(&s.CommittedOffset)
 		}
 	}
@@ -420,16 +424,16 @@ func (m *Machine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *K
 
 // retireTransactions aborts the open transactions, and retires all transactional ids. Idle ids are included, because
 // they may have begun a transaction in the lost entries.
-func (m *Machine) retireTransactions(e *Effects) {
+func (tm *transactionMachine) retireTransactions(e *Effects) {
 	// Iterate over a frozen copy, because the loop changes the trees.
-	before := m.next
-	m.next.freeze()
+	before := tm.m.next
+	tm.m.next.freeze()
 	for old := range before.Transactions() {
 		t := *old
 		if old.Phase == TransactionOpen {
-			t = *m.finishTransaction(old, TransactionAborted, e)
+			t = *tm.finishTransaction(old, TransactionAborted, e)
 		}
 		t.retired = true
-		m.setTransaction(&t)
+		tm.setTransaction(&t)
 	}
 }

@@ -50,12 +50,12 @@ func (r *transactionRange) item(f *codec.Fields) {
 }
 
 // writeTransactions writes the transactional ids and the aborted ranges. It writes no chunk that would be empty.
-func (c *Checkpoint) writeTransactions(w *chunkWriter) {
-	if btree.Len(&c.view.transactions) > 0 {
+func (v *transactionView) writeTransactions(w *chunkWriter) {
+	if btree.Len(&v.transactions) > 0 {
 		w.begin(chunkTransactions)
 	}
 
-	for t := range c.view.Transactions() {
+	for t := range v.Transactions() {
 		if !w.add(t.item) {
 			return
 		}
@@ -67,12 +67,12 @@ func (c *Checkpoint) writeTransactions(w *chunkWriter) {
 		}
 	}
 
-	addAll(w, chunkAborted, btree.All(&c.view.abortedRanges), func(a *transactionRange) itemFields { return a.item })
+	addAll(w, chunkAborted, btree.All(&v.abortedRanges), func(a *transactionRange) itemFields { return a.item })
 }
 
 // readTransaction reads a transactional id, or a partition or a group of the id that was read last. Only an open
 // transaction can have partitions and groups.
-func (r *restorer) readTransaction(c *codec.Cursor) error {
+func (tm *transactionMachine) readTransaction(r *restorer, c *codec.Cursor) error {
 	t, ok := r.lastTransaction, true
 	switch tag := tagOf(*c); {
 	case tag == transactionTag || t == nil:
@@ -81,7 +81,7 @@ func (r *restorer) readTransaction(c *codec.Cursor) error {
 		if read(c, t.item) {
 			ok = r.lastTransaction == nil || t.key() > r.lastTransaction.key()
 			r.lastTransaction = t
-			r.m.next.putTransaction(t)
+			tm.putTransaction(t)
 		}
 	case tag == transactionPartTag:
 		var at Position
@@ -91,7 +91,7 @@ func (r *restorer) readTransaction(c *codec.Cursor) error {
 
 		// The open ranges are not stored, because they follow from the transactions.
 		if at.Offset != NoRecords {
-			r.m.next.addOpen(t, at)
+			tm.addOpen(t, at)
 		}
 	default:
 		var name topic.Name
@@ -106,12 +106,12 @@ func (r *restorer) readTransaction(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) readAborted(c *codec.Cursor) error {
+func (tm *transactionMachine) readAborted(_ *restorer, c *codec.Cursor) error {
 	a := new(transactionRange)
 	if read(c, a.item) &&
-		(a.First >= a.End || !btree.Append(&r.m.next.abortedRanges, abortedKey(a.Partition, a.Producer, a.End), a)) {
+		(a.First >= a.End || !btree.Append(&tm.abortedRanges, abortedKey(a.Partition, a.Producer, a.End), a)) {
 		return checkpointError("an aborted transaction in partition %d is empty or out of order", a.Partition)
 	}
-	r.m.usage.transactionBytes.add(a.Principal, transactionPartBytes)
+	tm.m.usage.transactionBytes.add(a.Principal, transactionPartBytes)
 	return nil
 }

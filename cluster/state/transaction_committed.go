@@ -25,42 +25,42 @@ func abortedKey(id topic.PartitionID, producer int64, end topic.Offset) string {
 
 // addAborted stores an aborted range. If the producer's previous range ends where this one begins, the two are joined,
 // so that a producer that only aborts needs no more memory.
-func (m *Machine) addAborted(a *transactionRange) {
+func (tm *transactionMachine) addAborted(a *transactionRange) {
 	key := abortedKey(a.Partition, a.Producer, a.First)
-	if before, ok := btree.Get(&m.next.abortedRanges, key); ok {
+	if before, ok := btree.Get(&tm.abortedRanges, key); ok {
 		a.First = before.First
-		btree.Delete(&m.next.abortedRanges, key)
+		btree.Delete(&tm.abortedRanges, key)
 	} else {
-		m.usage.transactionBytes.add(a.Principal, transactionPartBytes)
+		tm.m.usage.transactionBytes.add(a.Principal, transactionPartBytes)
 	}
-	btree.Set(&m.next.abortedRanges, abortedKey(a.Partition, a.Producer, a.End), a)
+	btree.Set(&tm.abortedRanges, abortedKey(a.Partition, a.Producer, a.End), a)
 }
 
 // forgetAborted drops the aborted ranges of a partition that end at or before an offset.
-func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
+func (tm *transactionMachine) forgetAborted(part *partition, end topic.Offset) {
 	// Iterate over a frozen copy, because the loop deletes from the tree.
-	ranges := m.next.abortedRanges
-	btree.Freeze(&m.next.abortedRanges)
+	ranges := tm.abortedRanges
+	btree.Freeze(&tm.abortedRanges)
 	for key, a := range btree.Entries(&ranges, abortedKey(part.id, 0, 0)) {
 		if a.Partition != part.id {
 			break
 		}
 		if a.End <= end {
-			btree.Delete(&m.next.abortedRanges, key)
-			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
+			btree.Delete(&tm.abortedRanges, key)
+			tm.m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
 
 			// MergesUndone must stay until the disks no longer need the offsets that it protects.
 			c := &part.cleaning
 			if c.ForgottenMerges != MergesUndone || part.local() >= c.ForgottenBelow {
-				c.ForgottenMerges = m.next.layout.Generation
+				c.ForgottenMerges = tm.m.next.layout.Generation
 			}
 			c.ForgottenBelow = max(c.ForgottenBelow, a.End)
-			m.markDirty(part)
+			tm.m.markDirty(part)
 		}
 	}
 }
 
-func (v *View) hasAborted(id topic.PartitionID) bool {
+func (v *transactionView) hasAborted(id topic.PartitionID) bool {
 	if btree.Len(&v.abortedRanges) == 0 {
 		return false
 	}
@@ -69,7 +69,7 @@ func (v *View) hasAborted(id topic.PartitionID) bool {
 }
 
 // AbortedSpans returns for each partition the offsets between which its aborted records lie.
-func (v *View) AbortedSpans() map[topic.PartitionID]OffsetRange {
+func (v *transactionView) AbortedSpans() map[topic.PartitionID]OffsetRange {
 	spans := map[topic.PartitionID]OffsetRange{}
 	for a := range btree.All(&v.abortedRanges) {
 		s, ok := spans[a.Partition]
@@ -90,7 +90,7 @@ func (m *Machine) HasManyAborted() bool {
 }
 
 // addOpen notes the first record of an open transaction in a partition.
-func (v *View) addOpen(t *Transaction, at Position) {
+func (v *transactionView) addOpen(t *Transaction, at Position) {
 	btree.Set(&v.openRanges, pairKey(uint64(at.Partition), uint64(at.Offset)),
 		&transactionRange{Partition: at.Partition, Producer: t.Producer, First: at.Offset})
 }
@@ -108,7 +108,7 @@ func (v *View) Stable(id topic.PartitionID) topic.Offset {
 }
 
 // Aborted reports whether a batch between Partition.Low and Stable belongs to an aborted transaction.
-func (v *View) Aborted(b *batch.Meta) bool {
+func (v *transactionView) Aborted(b *batch.Meta) bool {
 	id := kafkaProducerID(b.Producer)
 	if b.Producer != KafkaProducer(id, true) {
 		return false

@@ -29,7 +29,7 @@ func (id *transactionalID) compareAge(o *transactionalID) int {
 }
 
 // putTransaction stores the compact form of t, and also t itself if it is open. The caller updates the usage.
-func (v *View) putTransaction(t *Transaction) *transactionalID {
+func (v *transactionView) putTransaction(t *Transaction) *transactionalID {
 	id := &transactionalID{t.key(), t.Producer, t.previous.Producer, t.ChangedMs, t.ChangedIndex, uint32(t.TimeoutMs),
 		int16(t.Epoch), int16(t.previous.Epoch), t.Phase, t.retired}
 	btree.Set(&v.transactions, id.key, id)
@@ -40,7 +40,7 @@ func (v *View) putTransaction(t *Transaction) *transactionalID {
 }
 
 // expand returns the full Transaction for a compact one.
-func (v *View) expand(id *transactionalID) *Transaction {
+func (v *transactionView) expand(id *transactionalID) *Transaction {
 	if id.phase == TransactionOpen {
 		t, _ := btree.Get(&v.openTransactions, id.key)
 		return t

@@ -12,7 +12,9 @@ func (m *Machine) Try(cmd []byte, nowMs int64) (_ Result, refused bool) {
 
 	// The dry run gets its own view and cursors, but shares the partitions and the usage; see the flag tried.
 	dryRun := &Machine{dryRun: true, ceilings: m.ceilings, next: *m.View(), parts: m.parts, usage: m.usage,
-		producers: &producers{}, kafkaProducers: &producers{}, changedCursors: map[cursorKey]*Cursor{}}
+		producers: producerMachine{native: &producers{}, kafka: &producers{}},
+		groups:    groupMachine{changedCursors: map[cursorKey]*Cursor{}}}
+	dryRun.connectSubjects()
 	dryRun.next.timeMs = max(dryRun.next.timeMs, nowMs)
 	dryRun.fitLimits()
 
@@ -32,6 +34,6 @@ func (m *Machine) TryGrowth(g Growth) (_ Result, refused bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	r, ok := m.checkTopicLimits(g.By, int(g.Topics), g.TopicsMax, g.Partitions, g.PartitionsMax, 0)
+	r, ok := m.topics.checkTopicLimits(g.By, int(g.Topics), g.TopicsMax, g.Partitions, g.PartitionsMax, 0)
 	return r, !ok
 }

@@ -42,7 +42,7 @@ func (m *Machine) Uses(topics, partitions int) []Use {
 		halved(LimitPartitions, used.partitions, min(limits.Partitions, partitions)),
 		halved(LimitGroups, used.groups, limits.Groups),
 		of(LimitGroupBytes, used.groupBytes, limits.GroupBytes, limits.PrincipalGroupBytes),
-		halved(LimitIdempotencyKeys, m.keys.batches, limits.IdempotentBatches),
+		halved(LimitIdempotencyKeys, m.producers.keys.batches, limits.IdempotentBatches),
 		of(LimitScheduled, used.scheduled, limits.Scheduled, limits.PrincipalScheduled),
 		of(LimitScheduledBytes, used.scheduledBytes, limits.ScheduledBytes, limits.PrincipalScheduledBytes),
 		halved(LimitTransactions, used.transactions, limits.Transactions),

@@ -1,0 +1,27 @@
+package state
+
+import "github.com/waxwing-mq/waxwing/internal/btree"
+
+// certificateView is the part of a View that has the issued certificates, enrolment tokens and revocations.
+type certificateView struct {
+	revocations btree.Tree[string, Revocation]
+	revVersion  uint64
+	tokens      btree.Tree[string, *Token]  // by hash
+	lineages    btree.Tree[string, Lineage] // by ID
+	origins     btree.Tree[string, Origin]  // by ID of the lineage
+}
+
+func (v *certificateView) freeze() {
+	btree.Freeze(&v.revocations)
+	btree.Freeze(&v.tokens)
+	btree.Freeze(&v.lineages)
+	btree.Freeze(&v.origins)
+}
+
+// certificateMachine applies the commands that change a certificateView, and restores it from a checkpoint.
+type certificateMachine struct {
+	*certificateView
+	m *Machine
+}
+
+func (*certificateMachine) in(m *Machine) *certificateMachine { return &m.certificates }
