@@ -433,3 +433,24 @@ func (gm *groupMachine) flushCursors() {
 	}
 	clear(gm.changedCursors)
 }
+
+// forgetTopic drops the cursors of all groups in a removed topic.
+func (gm *groupMachine) forgetTopic(t *Topic) {
+	// Cursors that this entry has changed must be in the tree, or they would come back when the entry ends. The loop
+	// iterates over a frozen copy, because it deletes from the tree.
+	gm.flushCursors()
+	cursors := gm.cursors
+	btree.Freeze(&gm.cursors)
+
+	for _, id := range t.Partitions {
+		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
+		for key, c := range btree.Entries(&cursors, cursorKey{partition: id}.treeKey()) {
+			if readCursorKey(key).partition != id {
+				break
+			}
+			gm.m.usage.dropCursor(readCursorKey(key), c)
+			btree.Delete(&gm.cursors, key)
+			gm.indexDeaths(readCursorKey(key), c, nil)
+		}
+	}
+}

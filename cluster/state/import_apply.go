@@ -49,16 +49,14 @@ func (im *importMachine) begin(c *BeginImport, e *Effects) Result {
 		return r
 	}
 
-	id := view.nextIncarnation
-	view.nextIncarnation++
-
+	id := m.topics.newIncarnation()
 	t := &Topic{Name: hiddenName(id), Incarnation: id, CreatedMs: c.CreatedMs, CreatedBy: c.By, Spec: spec,
 		AddedMs: c.AddedMs}
 	if t.CreatedMs == 0 {
 		t.CreatedMs = view.timeMs
 	}
 	m.topics.addPartitions(t)
-	view.putTopic(t)
+	m.topics.putTopic(t)
 
 	for i, offsets := range c.Ranges {
 		im.skipTo(m.parts[t.Partitions[i]], offsets.From, e)
@@ -144,7 +142,7 @@ func (im *importMachine) resume(imp *Import, c *BeginImport, spec Spec) Result {
 
 	t := *im.m.next.TopicByIncarnation(imp.ID)
 	t.Spec = spec
-	im.m.next.putTopic(&t)
+	im.m.topics.putTopic(&t)
 
 	im.noteProgress(imp)
 	return Result{Incarnation: imp.ID}
@@ -330,23 +328,11 @@ func (im *importMachine) end(c *EndImport, e *Effects) Result {
 
 // reveal replaces the hidden topic by t, and marks the import as done. To watchers it looks like a new topic.
 func (im *importMachine) reveal(imp *Import, t *Topic, e *Effects) {
-	m := im.m
-	view := &m.next
-
-	// The view gets the partitions at once, because later commands of this entry look up their topic by its name.
-	for _, id := range t.Partitions {
-		part := m.parts[id]
-		part.name = t.Name
-		btree.Set(&view.partitions, id, part.snapshot())
-	}
-
-	btree.Delete(&view.topics, hiddenName(imp.ID))
-	m.topics.setTopic(t, e)
-	m.topics.nextGeneration(partitionsAdded(t, 0))
+	im.m.topics.reveal(hiddenName(imp.ID), t, e)
 
 	done := *imp
 	done.Done = true
-	done.ProgressMs = view.timeMs
+	done.ProgressMs = im.m.next.timeMs
 	done.Ranges = nil
 	done.lastMs = nil
 	btree.Delete(&im.imports.unfinished, imp.Name)
@@ -387,3 +373,6 @@ func (im *importMachine) dropAll(e *Effects) {
 		im.drop(imp, e)
 	}
 }
+
+// forgetTopic forgets that a removed topic was imported.
+func (im *importMachine) forgetTopic(t *Topic) { btree.Delete(&im.imports.done, t.Name) }

@@ -276,7 +276,7 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 
 	for _, name := range p.Placed {
 		if g := p.kafka[name]; g != nil {
-			g.store(m)
+			m.kafkaGroups.store(g)
 		} else if g, _ := m.next.Group(name); g.Spec.DeadLetterTopic() == t.Name {
 			pl.relinkDeadLetters(p, g)
 		}

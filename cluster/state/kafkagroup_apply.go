@@ -307,18 +307,18 @@ func (km *kafkaGroupMachine) setKafkaGroup(g *KafkaGroup) Result {
 		return r
 	}
 
-	g.store(m)
+	km.store(g)
 	return Result{Created: !exists}
 }
 
 // store adds the group to a machine, or replaces it. It checks no limit.
-func (g *KafkaGroup) store(m *Machine) {
-	m.usage.countKafkaGroup(g, 1)
-	if old, exists := m.next.KafkaGroup(g.Name); exists {
-		m.usage.countKafkaGroup(old, -1)
+func (km *kafkaGroupMachine) store(g *KafkaGroup) {
+	km.m.usage.countKafkaGroup(g, 1)
+	if old, exists := km.KafkaGroup(g.Name); exists {
+		km.m.usage.countKafkaGroup(old, -1)
 	}
 
-	btree.Set(&m.next.kafkaGroups, g.Name, g)
+	btree.Set(&km.kafkaGroups, g.Name, g)
 }
 
 // clone returns a copy of the group. Changes of the copy leave g as it is.

@@ -133,7 +133,7 @@ func (pm *producerMachine) produce(body []byte, e *Effects) (Result, error) {
 	// From this offset on, readers of committed records wait until the transaction ends.
 	if joined != nil {
 		m.transactions.setTransaction(joined)
-		m.next.addOpen(joined, Position{part.id, part.next})
+		m.transactions.addOpen(joined, Position{part.id, part.next})
 	}
 
 	r := BatchResult{Offset: part.next, TimeMs: m.next.timeMs}

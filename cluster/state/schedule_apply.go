@@ -98,11 +98,10 @@ func (sm *scheduleMachine) scheduleRecord(c *schedule, e *Effects) Result {
 // see it.
 func (sm *scheduleMachine) createSchedulePartition() *partition {
 	m := sm.m
-	t := &Topic{Name: scheduleTopic, Incarnation: m.next.nextIncarnation, CreatedMs: m.next.timeMs,
+	t := &Topic{Name: scheduleTopic, Incarnation: m.topics.newIncarnation(), CreatedMs: m.next.timeMs,
 		Spec: Spec{Partitions: 1}}
-	m.next.nextIncarnation++
 	m.topics.addPartitions(t)
-	m.next.putTopic(t)
+	m.topics.putTopic(t)
 	return m.parts[t.Partitions[0]]
 }
 

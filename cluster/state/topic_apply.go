@@ -39,13 +39,12 @@ func (tm *topicMachine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 
 	t := &Topic{
 		Name:        c.Name,
-		Incarnation: tm.nextIncarnation,
+		Incarnation: tm.newIncarnation(),
 		CreatedMs:   m.next.timeMs,
 		CreatedBy:   c.By,
 		Spec:        spec,
 	}
 
-	tm.nextIncarnation++
 	tm.addPartitions(t)
 	tm.setTopic(t, e)
 	tm.nextGeneration(partitionsAdded(t, 0))
@@ -164,32 +163,17 @@ func (tm *topicMachine) removeTopic(t *Topic, e *Effects) {
 	m.queues.followTopic(t.Name, false)
 	btree.Delete(&tm.topics, t.Name)
 	tm.unindexTopic(t)
-	btree.Delete(&m.next.imports.done, t.Name)
+	m.imports.forgetTopic(t)
 	setByID(&tm.incarnations, t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
 
-	// Cursors that this entry has changed must be in the tree, or they would come back when the entry ends. The loop
-	// iterates over a frozen copy, because it deletes from the tree.
-	m.groups.flushCursors()
-	cursors := m.next.cursors
-	btree.Freeze(&m.next.cursors)
-
+	m.groups.forgetTopic(t)
 	for _, id := range t.Partitions {
 		m.producers.dropWindowsOn(m.parts[id])
 		delete(m.parts, id)
 		btree.Delete(&tm.partitions, id)
 		setByID(&tm.nextOffsets, id, 0)
-
-		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
-		for key, c := range btree.Entries(&cursors, cursorKey{partition: id}.treeKey()) {
-			if readCursorKey(key).partition != id {
-				break
-			}
-			m.usage.dropCursor(readCursorKey(key), c)
-			btree.Delete(&m.next.cursors, key)
-			m.next.indexDeaths(readCursorKey(key), c, nil)
-		}
 	}
 
 	tm.nextGeneration(topicRemoved(t))
@@ -275,4 +259,25 @@ func (tm *topicMachine) setTopic(t *Topic, e *Effects) {
 	tm.putTopic(t)
 	tm.m.queues.followTopic(t.Name, t.Spec.Queue)
 	e.Change |= ChangedTopics
+}
+
+// reveal replaces a hidden topic with t, which has the same partitions and a name that clients can see.
+func (tm *topicMachine) reveal(hidden topic.Name, t *Topic, e *Effects) {
+	// The view gets the partitions at once, because later commands of this entry look up their topic by its name.
+	for _, id := range t.Partitions {
+		part := tm.m.parts[id]
+		part.name = t.Name
+		btree.Set(&tm.partitions, id, part.snapshot())
+	}
+
+	btree.Delete(&tm.topics, hidden)
+	tm.setTopic(t, e)
+	tm.nextGeneration(partitionsAdded(t, 0))
+}
+
+// newIncarnation hands out an incarnation that no topic has had.
+func (tm *topicMachine) newIncarnation() topic.Incarnation {
+	id := tm.nextIncarnation
+	tm.nextIncarnation++
+	return id
 }
