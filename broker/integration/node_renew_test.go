@@ -217,7 +217,7 @@ func TestFailedRenewalsDoNotLockOut(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		wantError(t, os.MkdirAll(service.CertFile+".tmp/obstacle", 0o700), nil)
-		for range state.LineageMax + 1 {
+		for range state.RenewalChainMax + 1 {
 			wantError(t, client.Renew(t.Context(), service), os.ErrExist)
 		}
 		wantError(t, os.RemoveAll(service.CertFile+".tmp"), nil)

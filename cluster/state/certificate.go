@@ -38,8 +38,8 @@ func (c *Certificate) bySerial() Revocation {
 	return Revocation{Kind: RevokeSerial, Value: c.Serial, Issuer: c.Issuer}
 }
 
-// Issued is a certificate of a lineage. A thief of the CA's key can forge a serial number in any lineage. So a renewal
-// inherits SinceMs and Enrolled only if the renewed certificate equals a recorded one in every field.
+// Issued is a certificate of a renewal chain. A thief of the CA's key can forge a serial number in any renewal chain.
+// So a renewal inherits SinceMs and Enrolled only if the renewed certificate equals a recorded one in every field.
 type Issued struct {
 	Certificate
 	SinceMs  int64 // when the first certificate in its chain of renewals entered the log; log time, unix ms
@@ -52,27 +52,27 @@ func (c *Issued) fields(f *codec.Fields) {
 	f.Bool(&c.Enrolled)
 }
 
-// Lineage is a certificate and its renewals (package lineage), the oldest first. Expired certificates are dropped at
-// the next renewal. A lineage is never empty and never changed in place.
-type Lineage []Issued
+// RenewalChain is a certificate and its renewals (package lineage), the oldest first. Expired certificates are dropped
+// at the next renewal. A renewal chain is never empty and never changed in place.
+type RenewalChain []Issued
 
 const (
-	// LineageMax is how many certificates of a lineage can be valid at once. Regular renewal needs two.
-	LineageMax = 16
+	// RenewalChainMax is how many certificates of a renewal chain can be valid at once. Regular renewal needs two.
+	RenewalChainMax = 16
 
-	// lineageKept is how long a lineage is remembered after it has expired. By then it can no longer be renewed.
-	lineageKept = 31 * 24 * time.Hour
+	// chainKept is how long a renewal chain is remembered after it has expired. By then it can no longer be renewed.
+	chainKept = 31 * 24 * time.Hour
 )
 
-// ID identifies the lineage.
-func (l Lineage) ID() string { return lineage.ID(l[0].Serial) }
+// ID identifies the renewal chain.
+func (l RenewalChain) ID() string { return lineage.ID(l[0].Serial) }
 
-func (l *Lineage) fields(f *codec.Fields) {
-	codec.Packed(f, (*[]Issued)(l), LineageMax, (*Issued).fields)
+func (l *RenewalChain) fields(f *codec.Fields) {
+	codec.Packed(f, (*[]Issued)(l), RenewalChainMax, (*Issued).fields)
 }
 
 // valid reports whether the certificates belong together, and whether each can be revoked.
-func (l Lineage) valid() bool {
+func (l RenewalChain) valid() bool {
 	if len(l) == 0 {
 		return false
 	}
@@ -102,20 +102,19 @@ func (c *IssueCertificate) fields(f *codec.Fields) {
 	c.Previous.fields(f)
 }
 
-// onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a lineage. A lineage is a
-// certificate together with its renewals.
+// onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a renewal chain.
 func (cm *certificateMachine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	v := &cm.m.next
 	enrolment := c.Previous == Certificate{}
 
-	// A certificate that Waxwing's CA has issued offline is not recorded yet. It enters the lineage together with its
-	// first renewal, and counts as known only from now on.
+	// A certificate that Waxwing's CA has issued offline is not recorded yet. It enters the renewal chain together with
+	// its first renewal, and counts as known only from now on.
 	previous, recorded := cm.Recorded(&c.Previous)
 	if !recorded {
 		previous = Issued{c.Previous, v.timeMs, enrolment}
 	}
 
-	added := Lineage{previous, {c.Certificate, previous.SinceMs, previous.Enrolled}}
+	added := RenewalChain{previous, {c.Certificate, previous.SinceMs, previous.Enrolled}}
 	if enrolment {
 		added = added[1:] // An enrolment has no previous certificate.
 	}
@@ -125,20 +124,20 @@ func (cm *certificateMachine) onIssueCertificate(c *IssueCertificate, _ *Effects
 
 	// Revocation is checked first, so that not even a repeated command succeeds for a revoked certificate.
 	if cm.Revoked(&added[0].Certificate) || cm.Revoked(&c.Certificate) {
-		return Result{Status: StatusRevoked, Text: RevokedLineage}
+		return Result{Status: StatusRevoked, Text: RevokedRenewalChain}
 	}
 
 	if _, repeat := cm.Recorded(&c.Certificate); repeat {
 		return Result{}
 	}
 
-	known, _ := btree.Get(&cm.lineages, added.ID())
+	known, _ := btree.Get(&cm.renewalChains, added.ID())
 	if !recorded && slices.ContainsFunc(known, func(k Issued) bool { return k.Serial == c.Previous.Serial }) {
 		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
 			"forged; follow docs/runbooks/stolen-issuing-key.md"}
 	}
 	if !enrolment {
-		return cm.extendLineage(known, added)
+		return cm.extendChain(known, added)
 	}
 
 	token, ok := cm.UsableToken(c.Token, v.timeMs)
@@ -148,7 +147,7 @@ func (cm *certificateMachine) onIssueCertificate(c *IssueCertificate, _ *Effects
 
 	// The token is used up only if the certificate is recorded. The origin lets RevokeSince find the certificate if the
 	// token's creator is revoked later.
-	r := cm.extendLineage(known, added)
+	r := cm.extendChain(known, added)
 	if r.Status.Done() {
 		used := *token
 		used.Used = true
@@ -158,10 +157,10 @@ func (cm *certificateMachine) onIssueCertificate(c *IssueCertificate, _ *Effects
 	return r
 }
 
-// extendLineage adds certificates to the lineage known, which is nil if it is new. It drops expired certificates, and
-// earlier ones for the same key. A client that fails to save its certificate asks again with that key, and such retries
-// must not fill the lineage.
-func (cm *certificateMachine) extendLineage(known, added Lineage) Result {
+// extendChain adds certificates to the renewal chain known, which is nil if it is new. It drops expired certificates,
+// and earlier ones for the same key. A client that fails to save its certificate asks again with that key, and such
+// retries must not fill the renewal chain.
+func (cm *certificateMachine) extendChain(known, added RenewalChain) Result {
 	l := slices.DeleteFunc(slices.Clone(known), func(c Issued) bool {
 		return c.ExpiresMs < cm.m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
 	})
@@ -171,55 +170,58 @@ func (cm *certificateMachine) extendLineage(known, added Lineage) Result {
 		}
 	}
 
-	// Expired lineages are normally dropped when a segment rotates. At the limit, that cannot wait.
-	full := func() bool { return known == nil && btree.Len(&cm.lineages) >= cm.m.limits.Lineages }
+	// Expired renewal chains are normally dropped when a segment rotates. At the limit, that cannot wait.
+	full := func() bool { return known == nil && btree.Len(&cm.renewalChains) >= cm.m.limits.RenewalChains }
 	if full() {
-		cm.dropExpiredLineages()
+		cm.dropExpiredChains()
 	}
 
 	switch {
 	case !l.valid():
 		return Result{Status: StatusConflict, Text: "the serial number belongs to another identity"}
-	case len(l) > LineageMax:
+	case len(l) > RenewalChainMax:
 		return Result{Status: StatusLimit, Limit: "renewals", Text: fmt.Sprintf("%d renewals of this certificate are "+
-			"still valid, which is the limit; enrol each machine separately, and check its clock", LineageMax-1)}
+			"still valid, which is the limit; enrol each machine separately, and check its clock", RenewalChainMax-1)}
 	case full():
 		return Result{Status: StatusLimit, Limit: "certificates", Text: fmt.Sprintf("the cluster keeps track of %d "+
-			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", cm.m.limits.Lineages)}
+			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", cm.m.limits.RenewalChains)}
 	}
 
-	btree.Set(&cm.lineages, l.ID(), l)
+	btree.Set(&cm.renewalChains, l.ID(), l)
 	return Result{}
 }
 
-// dropExpiredLineages forgets the lineages that expired more than lineageKept ago. A lineage that has authorised
-// another one stays, so that Descendants can follow the whole chain.
-func (cm *certificateMachine) dropExpiredLineages() {
-	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > cm.m.next.timeMs }
+// dropExpiredChains forgets the renewal chains that expired more than chainKept ago. A renewal chain that has
+// authorised another one stays, so that Descendants can follow every step.
+func (cm *certificateMachine) dropExpiredChains() {
+	kept := func(c Issued) bool { return c.ExpiresMs+chainKept.Milliseconds() > cm.m.next.timeMs }
 	parents := map[string]bool{}
 	for o := range btree.All(&cm.origins) {
 		parents[lineage.ID(o.By.Serial)] = true
 	}
 
-	btree.DeleteFunc(&cm.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
+	btree.DeleteFunc(&cm.renewalChains, func(l RenewalChain) bool {
+		return !slices.ContainsFunc(l, kept) && !parents[l.ID()]
+	})
 	btree.DeleteFunc(&cm.origins, func(o Origin) bool {
-		_, exists := btree.Get(&cm.lineages, o.Lineage)
+		_, exists := btree.Get(&cm.renewalChains, o.RenewalChain)
 		return !exists
 	})
 }
 
-// Lineages yields the lineages in the order of their IDs, beginning at from.
-func (v *certificateView) Lineages(from string) iter.Seq[Lineage] {
-	return btree.From(&v.lineages, from)
+// RenewalChains yields the renewal chains in the order of their IDs, beginning at from.
+func (v *certificateView) RenewalChains(from string) iter.Seq[RenewalChain] {
+	return btree.From(&v.renewalChains, from)
 }
 
-// RevokedLineage is the error text for a certificate that View.Revoked reports.
-const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
+// RevokedRenewalChain is the error text for a certificate that View.Revoked reports.
+const RevokedRenewalChain = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
 	"'waxwing cert enroll' or 'waxwing cert issue'"
 
-// Revoked reports whether the revocation list has a certificate's identity, its key, or a serial number of its lineage.
+// Revoked reports whether the revocation list has a certificate's identity, its key, or a serial number of its renewal
+// chain.
 func (v *certificateView) Revoked(c *Certificate) bool {
-	return v.IdentityRevoked(c.Principal) || v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.lineageRevoked(c)
+	return v.IdentityRevoked(c.Principal) || v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.chainRevoked(c)
 }
 
 // IdentityRevoked reports whether an identity is revoked with all its certificates.
@@ -232,9 +234,9 @@ func (v *certificateView) listed(r Revocation) bool {
 	return ok
 }
 
-// lineageRevoked reports whether a serial number in the lineage of c is revoked. It looks under every issuer in the
-// revocation list, because a lineage continues under the next CA.
-func (v *certificateView) lineageRevoked(c *Certificate) bool {
+// chainRevoked reports whether a serial number in the renewal chain of c is revoked. It looks under every issuer in the
+// revocation list, because a renewal chain continues under the next CA.
+func (v *certificateView) chainRevoked(c *Certificate) bool {
 	first := func(from Revocation) (r Revocation) {
 		for r = range btree.From(&v.revocations, from.key()) {
 			break
@@ -243,7 +245,7 @@ func (v *certificateView) lineageRevoked(c *Certificate) bool {
 	}
 
 	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
-		// All serial numbers of a lineage begin with its ID, so they are adjacent in the tree.
+		// All serial numbers of a renewal chain begin with its ID, so they are adjacent in the tree.
 		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
 		for key, found := range btree.Entries(&v.revocations, prefix.key()) {
 			if !strings.HasPrefix(key, prefix.key()) {
@@ -263,7 +265,7 @@ func (v *certificateView) lineageRevoked(c *Certificate) bool {
 
 // Recorded finds exactly this certificate among those that a node has issued or renewed.
 func (v *certificateView) Recorded(c *Certificate) (Issued, bool) {
-	l, _ := btree.Get(&v.lineages, lineage.ID(c.Serial))
+	l, _ := btree.Get(&v.renewalChains, lineage.ID(c.Serial))
 	for _, issued := range l {
 		if issued.Certificate == *c {
 			return issued, true
@@ -280,7 +282,7 @@ func (v *certificateView) RevokedWith(r *Revocation) (more []Revocation) {
 		return nil
 	}
 
-	for l := range v.Lineages("") {
+	for l := range v.RenewalChains("") {
 		i := slices.IndexFunc(l, func(c Issued) bool { return c.SPKI == r.Value })
 		if i >= 0 && !v.listed(l[i].bySerial()) {
 			serial := l[i].bySerial()

@@ -12,7 +12,7 @@ func (v *certificateView) writeRevocations(w *chunkWriter) {
 
 func (v *certificateView) writeCertificates(w *chunkWriter) {
 	addAll(w, chunkTokens, btree.All(&v.tokens), func(t *Token) itemFields { return t.fields })
-	addAll(w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
+	addAll(w, chunkRenewalChains, v.RenewalChains(""), func(l RenewalChain) itemFields { return l.fields })
 	addAll(w, chunkOrigins, btree.All(&v.origins), func(o Origin) itemFields { return o.fields })
 }
 
@@ -24,9 +24,9 @@ func (cm *certificateMachine) readToken(_ *restorer, c *codec.Cursor) error {
 	return nil
 }
 
-func (cm *certificateMachine) readLineage(_ *restorer, c *codec.Cursor) error {
-	var l Lineage
-	if read(c, l.fields) && (!l.valid() || !btree.Append(&cm.lineages, l.ID(), l)) {
+func (cm *certificateMachine) readRenewalChain(_ *restorer, c *codec.Cursor) error {
+	var l RenewalChain
+	if read(c, l.fields) && (!l.valid() || !btree.Append(&cm.renewalChains, l.ID(), l)) {
 		return checkpointError("a lineage of %d certificates is invalid or out of order", len(l))
 	}
 	return nil
@@ -37,8 +37,8 @@ func (cm *certificateMachine) readOrigin(_ *restorer, c *codec.Cursor) error {
 	if !read(c, o.fields) {
 		return nil
 	}
-	if _, known := btree.Get(&cm.lineages, o.Lineage); !known || !btree.Append(&cm.origins, o.Lineage, o) {
-		return checkpointError("the origin of lineage %q has no certificates, or is out of order", o.Lineage)
+	if _, known := btree.Get(&cm.renewalChains, o.RenewalChain); !known || !btree.Append(&cm.origins, o.RenewalChain, o) {
+		return checkpointError("the origin of lineage %q has no certificates, or is out of order", o.RenewalChain)
 	}
 	return nil
 }

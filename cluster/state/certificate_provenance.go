@@ -8,55 +8,56 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Origin names the certificate that authorised a lineage by creating its token. An origin is kept as long as its
-// lineage, and a lineage is kept as long as another one descends from it.
+// Origin names the certificate that authorised a renewal chain by creating its token. An origin is kept as long as its
+// renewal chain, and a renewal chain is kept as long as another one descends from it.
 type Origin struct {
-	Lineage string      // the ID of the lineage
-	By      Certificate // the certificate that created the token
-	AtMs    int64       // Token.CreatedMs
+	RenewalChain string      // the ID of the renewal chain
+	By           Certificate // the certificate that created the token
+	AtMs         int64       // Token.CreatedMs
 }
 
 func (o *Origin) fields(f *codec.Fields) {
-	codec.Str(f, &o.Lineage, serialDigitsMax)
+	codec.Str(f, &o.RenewalChain, serialDigitsMax)
 	o.By.fields(f)
 	codec.UintMax(f, &o.AtMs, timeMsMax)
 }
 
-// Origin returns the origin of a lineage. It is zero if the owner of the CA issued the first certificate directly.
-func (v *certificateView) Origin(l Lineage) Origin {
+// Origin returns the origin of a renewal chain. It is zero if the owner of the CA issued the first certificate
+// directly.
+func (v *certificateView) Origin(l RenewalChain) Origin {
 	o, _ := btree.Get(&v.origins, l.ID())
 	return o
 }
 
 // Descendants finds everything that a thief of the identity, key or certificate in r can have obtained. It returns the
-// lineages and unused tokens that the target of r authorised at sinceMs or later, and all that those lineages have
-// authorised in turn. Each lineage comes after its parent. A lineage is a certificate together with its renewals.
-func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, tokens []*Token) {
-	// A certificate also matches if r names another renewal in its lineage.
+// renewal chains and unused tokens that the target of r authorised at sinceMs or later, and all that those renewal
+// chains have authorised in turn. Each renewal chain comes after its parent.
+func (v *View) Descendants(r *Revocation, sinceMs int64) (renewalChains []RenewalChain, tokens []*Token) {
+	// A certificate also matches if r names another renewal in its renewal chain.
 	named := func(by *Certificate, atMs int64) bool {
-		renewals, _ := btree.Get(&v.lineages, lineage.ID(by.Serial))
+		renewals, _ := btree.Get(&v.renewalChains, lineage.ID(by.Serial))
 		return atMs >= sinceMs &&
 			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
 	}
 
-	// Collect the direct descendants, and index all other lineages by their parent.
+	// Collect the direct descendants, and index all other renewal chains by their parent.
 	var ids []string
 	children := map[string][]string{}
 	for o := range btree.All(&v.origins) {
 		parent := lineage.ID(o.By.Serial)
 		if named(&o.By, o.AtMs) {
-			ids = append(ids, o.Lineage)
+			ids = append(ids, o.RenewalChain)
 		} else {
-			children[parent] = append(children[parent], o.Lineage)
+			children[parent] = append(children[parent], o.RenewalChain)
 		}
 	}
 
-	// Search breadth first, with ids as the queue. Each lineage is in only one of the lists, so it is queued at most once,
-	// and the loop ends.
+	// Search breadth first, with ids as the queue. Each renewal chain is in only one of the lists, so it is queued at most
+	// once, and the loop ends.
 	descends := map[string]bool{}
 	for i := 0; i < len(ids); i++ {
-		l, _ := btree.Get(&v.lineages, ids[i])
-		lineages = append(lineages, l)
+		l, _ := btree.Get(&v.renewalChains, ids[i])
+		renewalChains = append(renewalChains, l)
 		descends[ids[i]] = true
 		ids = append(ids, children[ids[i]]...)
 	}
@@ -66,7 +67,7 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, to
 			tokens = append(tokens, t)
 		}
 	}
-	return lineages, tokens
+	return renewalChains, tokens
 }
 
 // names reports whether the entry is about this certificate.
@@ -87,8 +88,8 @@ func (v *View) RevokedBy(r Revocation, descendants bool, sinceMs int64) []Revoca
 		return list
 	}
 
-	lineages, _ := v.Descendants(&r, sinceMs)
-	for _, l := range lineages {
+	renewalChains, _ := v.Descendants(&r, sinceMs)
+	for _, l := range renewalChains {
 		entry := l[len(l)-1].bySerial()
 		entry.Reason = codec.CutText("descends from "+r.Value, reasonBytesMax)
 		list = append(list, entry)

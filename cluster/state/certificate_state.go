@@ -4,17 +4,17 @@ import "github.com/waxwing-mq/waxwing/internal/btree"
 
 // certificateView is the part of a View that has the issued certificates, enrolment tokens and revocations.
 type certificateView struct {
-	revocations btree.Tree[string, Revocation]
-	revVersion  uint64
-	tokens      btree.Tree[string, *Token]  // by hash
-	lineages    btree.Tree[string, Lineage] // by ID
-	origins     btree.Tree[string, Origin]  // by ID of the lineage
+	revocations   btree.Tree[string, Revocation]
+	revVersion    uint64
+	tokens        btree.Tree[string, *Token]       // by hash
+	renewalChains btree.Tree[string, RenewalChain] // by ID
+	origins       btree.Tree[string, Origin]       // by ID of the renewal chain
 }
 
 func (v *certificateView) freeze() {
 	btree.Freeze(&v.revocations)
 	btree.Freeze(&v.tokens)
-	btree.Freeze(&v.lineages)
+	btree.Freeze(&v.renewalChains)
 	btree.Freeze(&v.origins)
 }
 

@@ -11,9 +11,9 @@ import (
 
 const dayMs = 24 * 3600 * 1000
 
-// certificate is number n of a lineage. It expires after a day.
-func certificate(lineage, n int) state.Certificate {
-	serial := fmt.Sprintf("77786c31%016x%016x", lineage, n)
+// certificate is number n of a renewal chain. It expires after a day.
+func certificate(renewalChain, n int) state.Certificate {
+	serial := fmt.Sprintf("77786c31%016x%016x", renewalChain, n)
 	return state.Certificate{Principal: "orders", Serial: serial, Issuer: "CN=ca", SPKI: serial[8:] + serial[8:],
 		ExpiresMs: dayMs}
 }
@@ -75,9 +75,9 @@ func TestTokensOfARevokedCreatorMakeRoom(t *testing.T) {
 	l.want(state.StatusOK, createToken(1))
 }
 
-func TestLineages(t *testing.T) {
-	l := newLog(t, state.Limits{Lineages: 2})
-	for n := 1; n < state.LineageMax; n++ {
+func TestRenewalChains(t *testing.T) {
+	l := newLog(t, state.Limits{RenewalChains: 2})
+	for n := 1; n < state.RenewalChainMax; n++ {
 		l.want(state.StatusOK, renewal(certificate(1, 0), certificate(1, n)))
 	}
 	l.want(state.StatusLimit, renewal(certificate(1, 0), certificate(1, 99)))
@@ -85,7 +85,7 @@ func TestLineages(t *testing.T) {
 	l.want(state.StatusOK, renewal(certificate(2, 0), certificate(2, 1)))
 	l.want(state.StatusLimit, renewal(certificate(3, 0), certificate(3, 1)))
 
-	l.at = 2 * dayMs // expired certificates make room, but their serial numbers still revoke the lineage
+	l.at = 2 * dayMs // expired certificates make room, but their serial numbers still revoke the renewal chain
 	last := certificate(1, 99)
 	l.want(state.StatusOK, renewal(certificate(1, 5), last))
 	l.want(state.StatusOK, state.Encode(&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial,
@@ -98,7 +98,7 @@ func TestLineages(t *testing.T) {
 
 	l.at = 33 * dayMs
 	l.want(state.StatusOK, state.Encode(&state.RotateSegment{Segment: 1}))
-	if left := slices.Collect(l.m.View().Lineages("")); len(left) > 0 {
+	if left := slices.Collect(l.m.View().RenewalChains("")); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
 }

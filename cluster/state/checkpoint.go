@@ -37,8 +37,8 @@ import (
 //	12 skipped *      index and checksum of each entry that an operator skipped, by index
 //	15 time *         one item: for each jump of log time, the time after it and its length; the oldest first
 //	16 tokens *       enrolment tokens, by hash
-//	17 lineages *     issued certificates with their renewals, by ID
-//	34 origins *      the certificate that authorised a lineage, by the lineage's ID
+//	17 renewals *     renewal chains: issued certificates with their renewals, by ID
+//	34 origins *      the certificate that authorised a renewal chain, by the chain's ID
 //	19 layout *       [0] the number of merges; [2] the recent merges; [1] the sealed segments, the oldest first
 //	24 idempotency *  hash of the principal, key, digest, memo, time, offsets, any untraced digest; the oldest first
 //	26 kafka *        node id and Kafka address, by member number
@@ -68,40 +68,40 @@ const CheckpointChunkBytes = 256 << 10
 type chunkKind byte
 
 const (
-	chunkHead         chunkKind = 1
-	chunkPolicy       chunkKind = 2
-	chunkTopics       chunkKind = 3
-	chunkPartitions   chunkKind = 4
-	chunkRevocations  chunkKind = 5
-	chunkProducers    chunkKind = 6
-	chunkEnd          chunkKind = 7
-	chunkMembers      chunkKind = 8
-	chunkTickets      chunkKind = 9
-	chunkGroups       chunkKind = 10
-	chunkSchedule     chunkKind = 11
-	chunkSkipped      chunkKind = 12
-	chunkTime         chunkKind = 15
-	chunkTokens       chunkKind = 16
-	chunkLineages     chunkKind = 17
-	chunkLayout       chunkKind = 19
-	chunkIdempotency  chunkKind = 24
-	chunkKafka        chunkKind = 26
-	chunkKafkaGroups  chunkKind = 28
-	chunkErasure      chunkKind = 29
-	chunkMemory       chunkKind = 33
-	chunkOrigins      chunkKind = 34
-	chunkTransactions chunkKind = 40
-	chunkAborted      chunkKind = 41
-	chunkStandbys     chunkKind = 47
-	chunkFencing      chunkKind = 55
-	chunkAncestors    chunkKind = 48
-	chunkTiers        chunkKind = 60
-	chunkQueues       chunkKind = 61
-	chunkAttachments  chunkKind = 62
-	chunkHistories    chunkKind = 63
-	chunkWriters      chunkKind = 64
-	chunkImports      chunkKind = 65
-	chunkPositions    chunkKind = 70
+	chunkHead          chunkKind = 1
+	chunkPolicy        chunkKind = 2
+	chunkTopics        chunkKind = 3
+	chunkPartitions    chunkKind = 4
+	chunkRevocations   chunkKind = 5
+	chunkProducers     chunkKind = 6
+	chunkEnd           chunkKind = 7
+	chunkMembers       chunkKind = 8
+	chunkTickets       chunkKind = 9
+	chunkGroups        chunkKind = 10
+	chunkSchedule      chunkKind = 11
+	chunkSkipped       chunkKind = 12
+	chunkTime          chunkKind = 15
+	chunkTokens        chunkKind = 16
+	chunkRenewalChains chunkKind = 17
+	chunkLayout        chunkKind = 19
+	chunkIdempotency   chunkKind = 24
+	chunkKafka         chunkKind = 26
+	chunkKafkaGroups   chunkKind = 28
+	chunkErasure       chunkKind = 29
+	chunkMemory        chunkKind = 33
+	chunkOrigins       chunkKind = 34
+	chunkTransactions  chunkKind = 40
+	chunkAborted       chunkKind = 41
+	chunkStandbys      chunkKind = 47
+	chunkFencing       chunkKind = 55
+	chunkAncestors     chunkKind = 48
+	chunkTiers         chunkKind = 60
+	chunkQueues        chunkKind = 61
+	chunkAttachments   chunkKind = 62
+	chunkHistories     chunkKind = 63
+	chunkWriters       chunkKind = 64
+	chunkImports       chunkKind = 65
+	chunkPositions     chunkKind = 70
 )
 
 // Checkpoint is the state as of one entry. It never changes; any goroutine may encode it while Apply continues.

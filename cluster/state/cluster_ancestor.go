@@ -107,15 +107,15 @@ func (m *Machine) addAncestor() {
 
 // inheritEpochs gives the partitions of a restored topic the end offsets that its former partitions have in each
 // ancestor. Otherwise a Kafka consumer whose last record is from an earlier epoch would go back to the first offset.
-func (pl placer) inheritEpochs(former []topic.PartitionID, t *Topic) {
-	view := &pl.m.next
+func (rs offsetRestorer) inheritEpochs(former []topic.PartitionID, t *Topic) {
+	view := &rs.m.next
 	view.ancestors = slices.Clone(view.ancestors)
 
 	for i, a := range view.ancestors {
 		var added []Position
 		for index, id := range former {
 			// The former ids are the importer's word, so an end must not lie beyond the restored partition.
-			part := pl.m.parts[t.Partitions[index]]
+			part := rs.m.parts[t.Partitions[index]]
 			end, had := a.End(id)
 			_, known := a.End(part.id)
 			if had && !known {

@@ -126,7 +126,7 @@ func commandsOfVersion2() [][]byte {
 		state.Encode(&state.BeginImport{Name: "back", Source: state.ImportSource{Cluster: "cluster-1", Index: 300},
 			Ranges: []state.OffsetRange{{From: 1, End: 3}}, By: "admin"}),
 		state.Encode(&state.AppendImport{ID: 1, Batches: sourceBatch(1, 3, 1), By: "admin"}),
-		state.Encode(&state.StagePositions{Import: 1, Piece: []byte{1}, By: "admin"}),
+		state.Encode(&state.StagePositions{Import: 1, Chunk: []byte{1}, By: "admin"}),
 		state.Encode(&state.EndImport{ID: 1, Spec: state.Spec{Compact: true}, By: "admin"}),
 		state.Encode(&state.AbortImport{ID: 1, Name: "back", By: "admin"}),
 		checkedGeneration(1, state.KafkaMember{ID: "m"}),

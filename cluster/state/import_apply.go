@@ -311,15 +311,15 @@ func (im *importMachine) end(c *EndImport, e *Effects) Result {
 		}
 	}
 
-	placement, refusal := placer{m}.prepare(&t, c.By, &c.Terms)
-	if placement == nil {
+	offsets, refusal := offsetRestorer{m}.prepare(&t, c.By, &c.Terms)
+	if offsets == nil {
 		return refusal
 	}
-	t.Spec.Queue = t.Spec.Queue && placement.Queue
+	t.Spec.Queue = t.Spec.Queue && offsets.Queue
 
 	im.reveal(imp, &t, e)
-	placer{m}.unstage(imp.ID)
-	placer{m}.place(placement, &t, e)
+	offsetRestorer{m}.unstage(imp.ID)
+	offsetRestorer{m}.place(offsets, &t, e)
 
 	r.Created = true
 	r.Topic = &t
@@ -362,7 +362,7 @@ func (im *importMachine) abort(c *AbortImport, e *Effects) Result {
 
 // drop removes an unfinished import. Its records leave the disks and the bucket like those of any deleted topic.
 func (im *importMachine) drop(imp *Import, e *Effects) {
-	placer{im.m}.unstage(imp.ID)
+	offsetRestorer{im.m}.unstage(imp.ID)
 	btree.Delete(&im.imports.unfinished, imp.Name)
 	im.m.topics.removeTopic(im.m.next.TopicByIncarnation(imp.ID), e)
 }

@@ -79,16 +79,16 @@ func (v *importView) writeStagedPositions(w *chunkWriter) {
 }
 
 func (im *importMachine) readStagedPositions(_ *restorer, c *codec.Cursor) error {
-	piece := new(StagePositions)
-	if !read(c, piece.fields) {
+	chunk := new(StagePositions)
+	if !read(c, chunk.fields) {
 		return nil
 	}
 
 	view := &im.m.next
-	imp := view.ImportByID(piece.Import)
-	inOrder := btree.Append(&im.positions, piece.key(), piece)
-	if imp == nil || imp.Done || !inOrder || !piece.follows(view) {
-		return checkpointError("piece %d of positions has no import %d, or is out of order", piece.Number, piece.Import)
+	imp := view.ImportByID(chunk.Import)
+	inOrder := btree.Append(&im.positions, chunk.key(), chunk)
+	if imp == nil || imp.Done || !inOrder || !chunk.follows(view) {
+		return checkpointError("piece %d of positions has no import %d, or is out of order", chunk.Number, chunk.Import)
 	}
 
 	return nil

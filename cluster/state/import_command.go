@@ -79,8 +79,8 @@ func (c *AppendImport) fields(f *codec.Fields) {
 // a partition lacks records, or if the groups do not fit the Terms. A repeat gets StatusDuplicate.
 type EndImport struct {
 	ID    topic.Incarnation
-	Spec  Spec // Queue applies only if Placement.Queue is true, too.
-	Terms PlacementTerms
+	Spec  Spec // Queue applies only if RestoredOffsets.Queue is true, too.
+	Terms ImportTerms
 	By    string
 }
 

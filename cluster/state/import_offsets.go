@@ -11,13 +11,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Placement says what the end of an import will do to groups (docs/decisions/1050). Its lists are sorted by name.
-type Placement struct {
-	Placed []topic.Name // the groups that go on where they were
+// RestoredOffsets says what the end of an import will do to groups (docs/decisions/1050). Its lists are sorted by name.
+type RestoredOffsets struct {
+	Placed []topic.Name // the groups that resume at their offsets
 	Losses []GroupLoss  // the groups whose position or attachment cannot return
 	Others []topic.Name // the groups that match the topic but get no position, and so may repeat all its records
 	Queue  bool         // The topic was a queue, and all its attachments return.
-	Terms  PlacementTerms
+	Terms  ImportTerms
 
 	revived map[topic.Name]*Group // those of the placed groups that were pruned, and are created again
 	head    positionsHead
@@ -31,14 +31,14 @@ type GroupLoss struct {
 	Reason string // for people, such as "it was removed"
 }
 
-// PlacementTerms is what the importer has agreed to. The end of an import is refused if it would do anything else.
-type PlacementTerms struct {
-	Digest      [32]byte     // identifies Placement.Losses; zero if no positions are staged
+// ImportTerms is what the importer has agreed to. The end of an import is refused if it would do anything else.
+type ImportTerms struct {
+	Digest      [32]byte     // identifies RestoredOffsets.Losses; zero if no positions are staged
 	Denied      []topic.Name // the former groups that the importer may not manage
 	AllowOthers bool         // A topic without staged positions may appear although groups match it.
 }
 
-func (t *PlacementTerms) fields(f *codec.Fields) {
+func (t *ImportTerms) fields(f *codec.Fields) {
 	f.Fixed(t.Digest[:])
 	codec.Packed(f, &t.Denied, formerGroupsMax, func(name *topic.Name, f *codec.Fields) {
 		codec.Str(f, name, topic.MaxBytes)
@@ -49,11 +49,11 @@ func (t *PlacementTerms) fields(f *codec.Fields) {
 var errPositions = errors.New("the positions of the groups are incomplete, malformed, or do not fit the records; " +
 	"abort the import, and begin again")
 
-// PlanPlacement returns what would happen to groups if an import ended now, and its topic got this name. may says
+// PlanRestoredOffsets returns what would happen to groups if an import ended now, and its topic got this name. may says
 // whether the importer may manage a group. It fails if the staged positions are incomplete or malformed.
-func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
-	may func(group topic.Name) bool) (*Placement, error) {
-	p := new(Placement)
+func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
+	may func(group topic.Name) bool) (*RestoredOffsets, error) {
+	p := new(RestoredOffsets)
 	err := p.readGroups(v.stagedPositions(imported))
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
 	}
 
 	p.SetOthers(v.MatchingGroups(name))
-	if p.head.pieces > 0 {
+	if p.head.chunks > 0 {
 		p.Terms.Digest = p.digest()
 	}
 
@@ -95,7 +95,7 @@ func (v *View) PlanPlacement(imported topic.Incarnation, name topic.Name,
 }
 
 // nativeGroup returns a native group as it will be at the end of the import, or nil.
-func (p *Placement) nativeGroup(v *View, name topic.Name) *Group {
+func (p *RestoredOffsets) nativeGroup(v *View, name topic.Name) *Group {
 	if g, exists := v.Group(name); exists {
 		return g
 	}
@@ -104,15 +104,15 @@ func (p *Placement) nativeGroup(v *View, name topic.Name) *Group {
 }
 
 // SetOthers sets Others from a list of all groups that match the topic, and takes that list over.
-func (p *Placement) SetOthers(matching []topic.Name) {
+func (p *RestoredOffsets) SetOthers(matching []topic.Name) {
 	p.Others = slices.DeleteFunc(matching, p.places)
 	slices.Sort(p.Others)
 }
 
 // CheckOthers fails if groups match a topic without staged positions, unless the terms allow that. The proposer of
 // EndImport must call it too, because Apply does not see the groups that match by a regular expression.
-func (p *Placement) CheckOthers(name topic.Name, terms *PlacementTerms) error {
-	if p.head.pieces > 0 || len(p.Others) == 0 || terms.AllowOthers {
+func (p *RestoredOffsets) CheckOthers(name topic.Name, terms *ImportTerms) error {
+	if p.head.chunks > 0 || len(p.Others) == 0 || terms.AllowOthers {
 		return nil
 	}
 
@@ -122,7 +122,7 @@ func (p *Placement) CheckOthers(name topic.Name, terms *PlacementTerms) error {
 
 // digest identifies the losses and the revived groups. It leaves out the reasons, whose wording may differ between
 // releases.
-func (p *Placement) digest() [32]byte {
+func (p *RestoredOffsets) digest() [32]byte {
 	return sha256.Sum256(codec.AppendFields(nil, func(f *codec.Fields) {
 		for _, loss := range p.Losses {
 			codec.Str(f, &loss.Group, topic.MaxBytes)
@@ -134,20 +134,20 @@ func (p *Placement) digest() [32]byte {
 	}))
 }
 
-func (p *Placement) places(group topic.Name) bool {
+func (p *RestoredOffsets) places(group topic.Name) bool {
 	_, found := slices.BinarySearch(p.Placed, group)
 	return found
 }
 
-// readGroups reads the head and the groups, if there are any pieces.
-func (p *Placement) readGroups(pieces []*StagePositions) error {
-	if len(pieces) == 0 {
+// readGroups reads the head and the groups, if there are any chunks.
+func (p *RestoredOffsets) readGroups(chunks []*StagePositions) error {
+	if len(chunks) == 0 {
 		return nil
 	}
 
-	p.details.rest = pieces
+	p.details.rest = chunks
 	valid := p.details.next(p.head.item)
-	if !valid || p.head.pieces != len(pieces) {
+	if !valid || p.head.chunks != len(chunks) {
 		return errPositions
 	}
 

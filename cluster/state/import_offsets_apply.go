@@ -9,12 +9,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// placer gives groups their positions at the end of an import. All checks are in prepare, so that place cannot fail.
-type placer struct{ m *Machine }
+// offsetRestorer gives groups their positions at the end of an import. All checks are in prepare, so that place cannot
+// fail.
+type offsetRestorer struct{ m *Machine }
 
-// preparedPlacement is a Placement with everything that it will store.
-type preparedPlacement struct {
-	*Placement
+// preparedOffsets is a RestoredOffsets with everything that it will store.
+type preparedOffsets struct {
+	*RestoredOffsets
 	by          string
 	parts       map[topic.PartitionID]*partition // the imported partitions, by their former ids
 	cursors     map[cursorKey]*Cursor
@@ -27,7 +28,7 @@ type preparedPlacement struct {
 
 // prepare checks that the groups can be placed as the terms say in t, which is about to be revealed. It changes
 // nothing. If it returns nil, the Result is the refusal.
-func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedPlacement, Result) {
+func (rs offsetRestorer) prepare(t *Topic, by string, terms *ImportTerms) (*preparedOffsets, Result) {
 	name := t.Name
 	denied := slices.Sorted(slices.Values(terms.Denied))
 	may := func(group topic.Name) bool {
@@ -35,32 +36,32 @@ func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedP
 		return !isDenied
 	}
 
-	plan, err := pl.m.next.PlanPlacement(t.Incarnation, name, may)
+	plan, err := rs.m.next.PlanRestoredOffsets(t.Incarnation, name, may)
 	switch {
 	case err != nil:
 		return nil, Result{Status: StatusInvalid, Text: err.Error()}
 	case plan.Terms.Digest != terms.Digest:
 		return nil, Result{Status: StatusConflict, Text: fmt.Sprintf(
 			"the groups of %s have changed during the import; run the restore again, to see what will not return", name)}
-	case plan.head.pieces > 0 && len(plan.head.partitions) != len(t.Partitions):
+	case plan.head.chunks > 0 && len(plan.head.partitions) != len(t.Partitions):
 		return nil, Result{Status: StatusInvalid, Text: errPositions.Error()}
 	}
 	if err := plan.CheckOthers(name, terms); err != nil {
 		return nil, Result{Status: StatusConflict, Text: err.Error()}
 	}
 
-	p := &preparedPlacement{Placement: plan, by: by, topic: t, parts: map[topic.PartitionID]*partition{},
+	p := &preparedOffsets{RestoredOffsets: plan, by: by, topic: t, parts: map[topic.PartitionID]*partition{},
 		cursors: map[cursorKey]*Cursor{}, kafka: map[topic.Name]*KafkaGroup{}, growth: map[topic.Name]int{}}
 	for i, id := range plan.head.partitions {
-		p.parts[id] = pl.m.parts[t.Partitions[i]]
+		p.parts[id] = rs.m.parts[t.Partitions[i]]
 	}
 
-	r := pl.prepareGroups(p, name)
+	r := rs.prepareGroups(p, name)
 	if r.Status == StatusOK {
-		r = pl.readDetails(p)
+		r = rs.readDetails(p)
 	}
 	if r.Status == StatusOK {
-		r = pl.checkMemory(p, t.Incarnation)
+		r = rs.checkMemory(p, t.Incarnation)
 	}
 	if r.Status != StatusOK {
 		return nil, r
@@ -71,8 +72,8 @@ func (pl placer) prepare(t *Topic, by string, terms *PlacementTerms) (*preparedP
 
 // prepareGroups makes the attachments and the Kafka groups. The importer is the author of all that is new, since any
 // other identity would only be its word.
-func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
-	m := pl.m
+func (rs offsetRestorer) prepareGroups(p *preparedOffsets, name topic.Name) Result {
+	m := rs.m
 	created := 0
 
 	for _, former := range p.groups {
@@ -83,7 +84,7 @@ func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
 			p.growth[former.name] += a.bytes()
 		}
 		if g := p.revived[former.name]; g != nil {
-			pl.prepareRevival(p, g, former.pruned)
+			rs.prepareRevival(p, g, former.pruned)
 			created++
 		}
 		if former.id != 0 || !p.places(former.name) {
@@ -107,7 +108,7 @@ func (pl placer) prepareGroups(p *preparedPlacement, name topic.Name) Result {
 
 // readDetails reads the cursors and the Kafka offsets. The cursors pass through the reader of checkpoints, so an
 // importer can store none that a node would refuse at its next start.
-func (pl placer) readDetails(p *preparedPlacement) Result {
+func (rs offsetRestorer) readDetails(p *preparedOffsets) Result {
 	parts := map[topic.PartitionID]*partition{}
 	for _, end := range p.head.otherEnds {
 		parts[end.Partition] = &partition{next: end.Offset}
@@ -125,16 +126,16 @@ func (pl placer) readDetails(p *preparedPlacement) Result {
 		}
 	}
 
-	// Items take more memory once they are read, so the limit on the pieces is not enough.
+	// Items take more memory once they are read, so the limit on the chunks is not enough.
 	for total := 0; p.details.more(); {
-		bytes, valid := pl.readDetail(p, scratch)
+		bytes, valid := rs.readDetail(p, scratch)
 		if !valid || p.details.in.Err() != nil {
 			return Result{Status: StatusInvalid, Text: errPositions.Error()}
 		}
 
 		total += bytes
-		if total > pl.m.limits.GroupBytes {
-			return limitReached(LimitGroupBytes, "at most %d bytes of group state", pl.m.limits.GroupBytes)
+		if total > rs.m.limits.GroupBytes {
+			return limitReached(LimitGroupBytes, "at most %d bytes of group state", rs.m.limits.GroupBytes)
 		}
 	}
 
@@ -145,18 +146,18 @@ func (pl placer) readDetails(p *preparedPlacement) Result {
 			continue
 		}
 
-		g := p.nativeGroup(&pl.m.next, former.name)
+		g := p.nativeGroup(&rs.m.next, former.name)
 		part, isImported := p.parts[key.partition]
 		if !isImported {
 			// A revived group also goes on in those of its other topics that still exist.
-			part = pl.m.parts[key.partition]
+			part = rs.m.parts[key.partition]
 			fits := part != nil && !IsHidden(part.name) && part.next >= parts[key.partition].next
 			if !fits || p.revived[g.Name] == nil || !UsesTopic(&g.Spec, part.name) {
 				continue
 			}
 		}
 
-		pl.findDeadLetters(p, former, c)
+		rs.findDeadLetters(p, former, c)
 		p.cursors[cursorKey{part.id, g.ID}] = c
 		p.growth[former.name] += positionBytes + c.recordBytes()
 	}
@@ -165,14 +166,14 @@ func (pl placer) readDetails(p *preparedPlacement) Result {
 }
 
 // readDetail reads one item, and estimates the memory that it takes.
-func (pl placer) readDetail(p *preparedPlacement, scratch *restorer) (bytes int, valid bool) {
+func (rs offsetRestorer) readDetail(p *preparedOffsets, scratch *restorer) (bytes int, valid bool) {
 	in := &p.details.in
 	last := scratch.groups
 	tag := tagOf(*in)
 
 	switch {
 	case tag == formerOffsetTag:
-		return pl.readOffset(p)
+		return rs.readOffset(p)
 	case tag == cursorTag:
 		return positionBytes, scratch.m.groups.readCursor(scratch, in) == nil
 	case tag == groupTag || tag == holderTag || last.cursor == nil:
@@ -189,9 +190,9 @@ func (pl placer) readDetail(p *preparedPlacement, scratch *restorer) (bytes int,
 }
 
 // readOffset reads a Kafka offset. Its time to live begins anew, or it could expire before its consumers are back.
-func (pl placer) readOffset(p *preparedPlacement) (bytes int, valid bool) {
+func (rs offsetRestorer) readOffset(p *preparedOffsets) (bytes int, valid bool) {
 	var group topic.Name
-	o := &CommittedOffset{timeMs: pl.m.next.timeMs}
+	o := &CommittedOffset{timeMs: rs.m.next.timeMs}
 	valid = p.details.next(o.formerItem(&group))
 	part := p.parts[o.Partition]
 	if !valid || part == nil {
@@ -209,8 +210,8 @@ func (pl placer) readOffset(p *preparedPlacement) (bytes int, valid bool) {
 
 // findDeadLetters resolves the references that View.exportedCursor has written. If the group has lost its dead-letter
 // topic, the originals are parked. Otherwise the queue would delete the last copy of those jobs.
-func (pl placer) findDeadLetters(p *preparedPlacement, former *formerGroup, c *Cursor) {
-	view := &pl.m.next
+func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup, c *Cursor) {
+	view := &rs.m.next
 	g := p.nativeGroup(view, former.name)
 
 	t, exists := view.Topic(g.Spec.DeadLetterTopic())
@@ -238,22 +239,22 @@ func (pl placer) findDeadLetters(p *preparedPlacement, former *formerGroup, c *C
 	}
 }
 
-// checkMemory checks the limits of the groups' creators, as they will be without the staged pieces. A single group may
+// checkMemory checks the limits of the groups' creators, as they will be without the staged chunks. A single group may
 // exceed its own limit, because it had that state before, and can always shrink.
-func (pl placer) checkMemory(p *preparedPlacement, imported topic.Incarnation) Result {
+func (rs offsetRestorer) checkMemory(p *preparedOffsets, imported topic.Incarnation) Result {
 	growth := map[string]int{}
-	for _, piece := range pl.m.next.stagedPositions(imported) {
-		growth[piece.By] -= piece.bytes()
+	for _, chunk := range rs.m.next.stagedPositions(imported) {
+		growth[chunk.By] -= chunk.bytes()
 	}
 
 	for _, group := range p.Placed {
-		creator, exists := pl.m.next.GroupCreator(group)
+		creator, exists := rs.m.next.GroupCreator(group)
 		if !exists {
 			creator = p.by
 		}
 
 		growth[creator] += p.growth[group]
-		if r, ok := pl.m.checkGroupBytes(creator, growth[creator]); !ok {
+		if r, ok := rs.m.checkGroupBytes(creator, growth[creator]); !ok {
 			r.Text += fmt.Sprintf("; make room for the position of group %s, or remove that group", group)
 			return r
 		}
@@ -263,8 +264,8 @@ func (pl placer) checkMemory(p *preparedPlacement, imported topic.Incarnation) R
 }
 
 // place stores what prepare has made. The topic t and its partitions must have their name by now.
-func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
-	m := pl.m
+func (rs offsetRestorer) place(p *preparedOffsets, t *Topic, e *Effects) {
+	m := rs.m
 	for _, history := range p.histories {
 		g := p.revived[history.group]
 		m.usage.addGroup(g)
@@ -278,7 +279,7 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 		if g := p.kafka[name]; g != nil {
 			m.kafkaGroups.store(g)
 		} else if g, _ := m.next.Group(name); g.Spec.DeadLetterTopic() == t.Name {
-			pl.relinkDeadLetters(p, g)
+			rs.relinkDeadLetters(p, g)
 		}
 	}
 	m.groups.flushCursors()
@@ -300,14 +301,14 @@ func (pl placer) place(p *preparedPlacement, t *Topic, e *Effects) {
 		btree.Set(&m.next.attachments.reviews, t.Name, &queueReview{queue: t.Name})
 	}
 
-	pl.startOthers(p.Others, t)
-	pl.inheritEpochs(p.head.partitions, t)
+	rs.startOthers(p.Others, t)
+	rs.inheritEpochs(p.head.partitions, t)
 	e.Change |= ChangedGroups
 }
 
 // relinkDeadLetters makes the queues of a group keep the originals of the dead letters that have just returned.
-func (pl placer) relinkDeadLetters(p *preparedPlacement, g *Group) {
-	m := pl.m
+func (rs offsetRestorer) relinkDeadLetters(p *preparedOffsets, g *Group) {
+	m := rs.m
 	for _, queue := range m.next.QueuesOf(&g.Spec) {
 		for _, id := range queue.Partitions {
 			old, _ := m.groups.peekCursor(g, m.parts[id])
@@ -325,8 +326,8 @@ func (pl placer) relinkDeadLetters(p *preparedPlacement, g *Group) {
 
 // startOthers starts native groups at the first record, so that they do not count the earlier offsets as lost. A group
 // at its limit must not stop the import: it starts there without a cursor, and only its count is off.
-func (pl placer) startOthers(groups []topic.Name, t *Topic) {
-	m := pl.m
+func (rs offsetRestorer) startOthers(groups []topic.Name, t *Topic) {
+	m := rs.m
 	var starts []Position
 	for _, id := range t.Partitions {
 		if low := m.parts[id].low; low > 0 {
@@ -348,9 +349,9 @@ func (pl placer) startOthers(groups []topic.Name, t *Topic) {
 }
 
 // unstage drops the staged positions of an import.
-func (pl placer) unstage(imported topic.Incarnation) {
-	for _, piece := range pl.m.next.stagedPositions(imported) {
-		btree.Delete(&pl.m.next.positions, piece.key())
-		pl.m.usage.groupBytes.add(piece.By, -piece.bytes())
+func (rs offsetRestorer) unstage(imported topic.Incarnation) {
+	for _, chunk := range rs.m.next.stagedPositions(imported) {
+		btree.Delete(&rs.m.next.positions, chunk.key())
+		rs.m.usage.groupBytes.add(chunk.By, -chunk.bytes())
 	}
 }

@@ -105,7 +105,7 @@ type removal struct {
 	l         busyQueue
 	topic     *state.Topic
 	partition state.Partition
-	pieces    [][]byte
+	chunks    [][]byte
 	as        topic.Name
 	denied    topic.Name
 	id        topic.Incarnation // set by begin
@@ -114,7 +114,7 @@ type removal struct {
 func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	t := l.topic(name)
 	partition, _ := l.m.View().Partition(t.Partitions[0])
-	pieces := l.m.View().ExportPositions(t, pruned...)
+	chunks := l.m.View().ExportPositions(t, pruned...)
 
 	l.want(state.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
 	for _, group := range pruned {
@@ -122,7 +122,7 @@ func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	}
 	l.at += 1_000
 
-	return &removal{l: l, topic: t, partition: partition, pieces: pieces, as: name}
+	return &removal{l: l, topic: t, partition: partition, chunks: chunks, as: name}
 }
 
 // begin does all but the end. The records are one gap, since positions do not depend on them.
@@ -136,17 +136,17 @@ func (r *removal) begin() {
 	r.l.want(state.StatusOK,
 		state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &gap, nil), By: "admin"}))
 
-	for number, piece := range r.pieces {
-		r.l.want(state.StatusOK, r.stage(number, piece))
+	for number, chunk := range r.chunks {
+		r.l.want(state.StatusOK, r.stage(number, chunk))
 	}
 }
 
-func (r *removal) stage(number int, piece []byte) []byte {
-	return state.Encode(&state.StagePositions{Import: r.id, Number: uint64(number), Piece: piece, By: "admin"})
+func (r *removal) stage(number int, chunk []byte) []byte {
+	return state.Encode(&state.StagePositions{Import: r.id, Number: uint64(number), Chunk: chunk, By: "admin"})
 }
 
-func (r *removal) plan() *state.Placement {
-	plan, err := r.l.m.View().PlanPlacement(r.id, r.as, func(group topic.Name) bool { return group != r.denied })
+func (r *removal) plan() *state.RestoredOffsets {
+	plan, err := r.l.m.View().PlanRestoredOffsets(r.id, r.as, func(group topic.Name) bool { return group != r.denied })
 	if err != nil {
 		r.l.t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func (r *removal) plan() *state.Placement {
 	return plan
 }
 
-func (r *removal) end(terms state.PlacementTerms) []byte {
+func (r *removal) end(terms state.ImportTerms) []byte {
 	return state.Encode(&state.EndImport{ID: r.id, Spec: r.topic.Spec, Terms: terms, By: "admin"})
 }
 
@@ -277,7 +277,7 @@ func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
 			r.denied = test.denied
 			plan := r.plan()
 
-			l.want(state.StatusConflict, r.end(state.PlacementTerms{Digest: announced, Denied: plan.Terms.Denied}))
+			l.want(state.StatusConflict, r.end(state.ImportTerms{Digest: announced, Denied: plan.Terms.Denied}))
 			l.want(state.StatusOK, r.end(plan.Terms))
 
 			isQueue := l.topic("q").Spec.Queue
@@ -311,8 +311,8 @@ func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
 func TestACopyIsNoQueueAndNeedsConsentForItsGroups(t *testing.T) {
 	l := newBusyQueue(t, state.Limits{})
 	r := l.remove("q")
-	head := r.pieces[0]
-	r.as, r.pieces = "copy", nil
+	head := r.chunks[0]
+	r.as, r.chunks = "copy", nil
 	r.begin()
 	l.want(state.StatusInvalid, r.stage(0, head))
 
@@ -347,7 +347,7 @@ func TestStagedPositionsAreOrderedLimitedAndFreed(t *testing.T) {
 
 	r.begin()
 	terms := r.plan().Terms
-	l.want(state.StatusOK, r.stage(1, r.pieces[1]))
+	l.want(state.StatusOK, r.stage(1, r.chunks[1]))
 	l.want(state.StatusConflict, r.stage(1, large))
 	l.want(state.StatusConflict, r.stage(3, large))
 	l.want(state.StatusOK, r.stage(2, large))
@@ -385,7 +385,7 @@ func damagePositions(t *testing.T, pruned ...topic.Name) {
 	l := newBusyQueue(t, state.Limits{})
 	r := l.remove("q", pruned...)
 	checkpoint := encoded(l.m.Checkpoint())
-	intact := r.pieces[1]
+	intact := r.chunks[1]
 	r.begin()
 	terms := r.plan().Terms
 
@@ -398,8 +398,8 @@ func damagePositions(t *testing.T, pruned ...topic.Name) {
 			}
 			l.m = machine
 
-			r.pieces[1] = slices.Clone(intact)
-			r.pieces[1][i] ^= flip
+			r.chunks[1] = slices.Clone(intact)
+			r.chunks[1][i] ^= flip
 			r.begin()
 			status := l.apply(r.end(terms))[0].Status
 			outcomes[status]++

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// The positions of the groups in a removed topic travel to its import as pieces. A piece has whole items, as a chunk of
+// The positions of the groups in a removed topic travel to its import as chunks. A chunk has whole items, as a chunk of
 // a checkpoint does. The items name partitions by their former ids:
 //
 //	+------+-------------+---------------------------------------+---------------+
@@ -21,8 +21,8 @@ import (
 //	|      | name        | their details (group_checkpoint.go)   |               |
 //	+------+-------------+---------------------------------------+---------------+
 
-// PositionsPieceBytesMax is the largest piece of positions.
-const PositionsPieceBytesMax = 2 * CheckpointChunkBytes
+// PositionsChunkBytesMax is the largest chunk of positions.
+const PositionsChunkBytesMax = 2 * CheckpointChunkBytes
 
 // formerOffsetTag marks a Kafka offset among the items of cursors.
 const formerOffsetTag = 64
@@ -32,14 +32,14 @@ const formerGroupsMax = 100_000
 
 // positionsHead describes the removed topic.
 type positionsHead struct {
-	pieces, groups    int
+	chunks, groups    int
 	queue, unreviewed bool
 	partitions        []topic.PartitionID
 	otherEnds         []Position // the ends of the partitions of other topics in which pruned groups have cursors
 }
 
 func (h *positionsHead) item(f *codec.Fields) {
-	codec.UintMax(f, &h.pieces, 1<<30)
+	codec.UintMax(f, &h.chunks, 1<<30)
 	codec.UintMax(f, &h.groups, formerGroupsMax)
 	f.Bool(&h.queue)
 	f.Bool(&h.unreviewed)
@@ -91,18 +91,18 @@ func (o *CommittedOffset) formerItem(group *topic.Name) itemFields {
 	}
 }
 
-// ExportPositions returns the positions and attachments of all groups in a topic, as the pieces for StagePositions.
-// Equal states give equal pieces. Leases, and offsets in open transactions, are left out.
+// ExportPositions returns the positions and attachments of all groups in a topic, as the chunks for StagePositions.
+// Equal states give equal chunks. Leases, and offsets in open transactions, are left out.
 //
 // pruned names groups that were pruned later. Those that use the topic are exported whole, so that they can return.
 func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
-	pieces := [][]byte{nil} // The head is filled in last, because it counts the pieces.
+	chunks := [][]byte{nil} // The head is filled in last, because it counts the chunks.
 	w := chunkWriter{version: format.Checkpoint.Newest()}
 	w.begin(chunkPositions)
 	headerBytes := len(w.buf)
 	w.yield = func(chunk []byte) bool {
 		if len(chunk) > headerBytes {
-			pieces = append(pieces, bytes.Clone(chunk[headerBytes:]))
+			chunks = append(chunks, bytes.Clone(chunk[headerBytes:]))
 		}
 		return true
 	}
@@ -139,11 +139,11 @@ func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
 	}
 	w.flush()
 
-	head := positionsHead{pieces: len(pieces), groups: len(groups), queue: t.Spec.Queue,
+	head := positionsHead{chunks: len(chunks), groups: len(groups), queue: t.Spec.Queue,
 		unreviewed: v.AwaitsReview(t.Name), partitions: t.Partitions, otherEnds: otherEnds}
-	pieces[0] = codec.AppendStruct(nil, head.item)
+	chunks[0] = codec.AppendStruct(nil, head.item)
 
-	return pieces
+	return chunks
 }
 
 // cursorKeys returns the keys of the stored cursors in a topic, in order.
@@ -259,33 +259,33 @@ func (v *View) exportedCursor(g *Group, id topic.PartitionID) *Cursor {
 	return c
 }
 
-// StagePositions stores one piece of View.ExportPositions for the end of an import. Pieces come in order, and may be
+// StagePositions stores one chunk of View.ExportPositions for the end of an import. Chunks come in order, and may be
 // repeated. Until the end no group is affected, and they count towards the importer's limit on the memory of groups.
 type StagePositions struct {
 	Import topic.Incarnation
 	Number uint64 // from 0
-	Piece  []byte
+	Chunk  []byte
 	By     string
 }
 
 func (c *StagePositions) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Import)
 	codec.Uint(f, &c.Number)
-	f.Bin(&c.Piece, PositionsPieceBytesMax)
-	f.Require(len(c.Piece) > 0, codec.ErrCount)
+	f.Bin(&c.Chunk, PositionsChunkBytesMax)
+	f.Require(len(c.Chunk) > 0, codec.ErrCount)
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
 // key returns the key in importView.positions.
 func (c *StagePositions) key() string { return pairKey(uint64(c.Import), c.Number) }
 
-// bytes estimates the memory of the stored piece.
+// bytes estimates the memory of the stored chunk.
 func (c *StagePositions) bytes() int {
 	const structs = 128
-	return structs + len(c.Piece) + len(c.By)
+	return structs + len(c.Chunk) + len(c.By)
 }
 
-// follows reports whether all earlier pieces are staged.
+// follows reports whether all earlier chunks are staged.
 func (c *StagePositions) follows(v *View) bool {
 	_, hasPrevious := btree.Get(&v.positions, pairKey(uint64(c.Import), c.Number-1))
 	return c.Number == 0 || hasPrevious
@@ -302,7 +302,7 @@ func (im *importMachine) onStagePositions(c *StagePositions, _ *Effects) Result 
 	case imp.Name != imp.Source.Topic:
 		return Result{Status: StatusInvalid,
 			Text: fmt.Sprintf("%s is a copy of %s, so it takes no positions of groups", imp.Name, imp.Source.Topic)}
-	case repeated && bytes.Equal(old.Piece, c.Piece):
+	case repeated && bytes.Equal(old.Chunk, c.Chunk):
 		return Result{}
 	case repeated || !c.follows(&im.m.next):
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("piece %d of the positions in %s does not fit the "+
@@ -320,28 +320,28 @@ func (im *importMachine) onStagePositions(c *StagePositions, _ *Effects) Result 
 	return Result{}
 }
 
-// stagedPositions returns the pieces of an import, in order.
+// stagedPositions returns the chunks of an import, in order.
 func (v *importView) stagedPositions(id topic.Incarnation) (list []*StagePositions) {
-	for piece := range btree.From(&v.positions, pairKey(uint64(id), 0)) {
-		if piece.Import != id {
+	for chunk := range btree.From(&v.positions, pairKey(uint64(id), 0)) {
+		if chunk.Import != id {
 			break
 		}
-		list = append(list, piece)
+		list = append(list, chunk)
 	}
 
 	return list
 }
 
-// positionsReader reads the items of staged pieces.
+// positionsReader reads the items of staged chunks.
 type positionsReader struct {
-	in   codec.Cursor // the rest of the current piece
+	in   codec.Cursor // the rest of the current chunk
 	rest []*StagePositions
 }
 
-// more reports whether in has another item. It moves on to the next piece if necessary.
+// more reports whether in has another item. It moves on to the next chunk if necessary.
 func (r *positionsReader) more() bool {
 	if r.in.Err() == nil && !r.in.More() && len(r.rest) > 0 {
-		r.in = codec.NewCursor(r.rest[0].Piece)
+		r.in = codec.NewCursor(r.rest[0].Chunk)
 		r.rest = r.rest[1:]
 	}
 

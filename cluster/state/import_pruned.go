@@ -63,7 +63,7 @@ func (v *View) exportPruned(g *Group) *prunedGroup {
 // RevivedGroups returns the pruned groups that the end of an import would create again, if the importer may. They also
 // return to their other queues, so the proposer must check its right on these. Invalid positions have no such groups.
 func (v *View) RevivedGroups(imported topic.Incarnation) map[topic.Name]*Group {
-	p := new(Placement)
+	p := new(RestoredOffsets)
 	if err := p.readGroups(v.stagedPositions(imported)); err != nil {
 		return nil
 	}
@@ -104,7 +104,7 @@ func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Gro
 }
 
 // prepareRevival makes the history of a pruned group, and its attachments to the queues that still exist.
-func (pl placer) prepareRevival(p *preparedPlacement, g *Group, pruned *prunedGroup) {
+func (rs offsetRestorer) prepareRevival(p *preparedOffsets, g *Group, pruned *prunedGroup) {
 	g.CreatedBy = p.by
 	g.DeadLetterBy = p.by
 
@@ -118,7 +118,7 @@ func (pl placer) prepareRevival(p *preparedPlacement, g *Group, pruned *prunedGr
 	p.histories = append(p.histories, history)
 	p.growth[g.Name] += history.bytes()
 
-	for _, queue := range pl.m.next.QueuesAmong(pruned.queues) {
+	for _, queue := range rs.m.next.QueuesAmong(pruned.queues) {
 		if UsesTopic(&g.Spec, queue.Name) {
 			a := &Attachment{Queue: queue.Name, Group: g.Name, By: p.by}
 			p.attachments = append(p.attachments, a)

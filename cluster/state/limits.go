@@ -36,12 +36,12 @@ type Limits struct {
 	// identities above their equal share stop growing.
 	Batches int
 
-	PolicyBytes int // size of the policy document; default 256 KiB
-	Revocations int // entries of the revocation list; default 65,536
-	Tokens      int // enrolment tokens that have not expired; default 10,000
-	Lineages    int // issued certificates, without their renewals; default 100,000
-	Groups      int // consumer groups; default 50,000
-	Scheduled   int // records that wait to be delivered; default 1,000,000
+	PolicyBytes   int // size of the policy document; default 256 KiB
+	Revocations   int // entries of the revocation list; default 65,536
+	Tokens        int // enrolment tokens that have not expired; default 10,000
+	RenewalChains int // issued certificates, without their renewals; default 100,000
+	Groups        int // consumer groups; default 50,000
+	Scheduled     int // records that wait to be delivered; default 1,000,000
 
 	// PrincipalScheduled is how many scheduled records one principal can have; default half of Scheduled.
 	PrincipalScheduled int
@@ -89,7 +89,7 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.PolicyBytes, 256<<10)
 	fill(&l.Revocations, 65_536)
 	fill(&l.Tokens, 10_000)
-	fill(&l.Lineages, 100_000)
+	fill(&l.RenewalChains, 100_000)
 	fill(&l.Groups, 50_000)
 	fill(&l.Transactions, 100_000)
 	fill(&l.TransactionalIDs, 160_000)

@@ -40,9 +40,9 @@ func heapOf[T any](build func() T) (kept T, bytes int) {
 	return kept, int(after.HeapAlloc) - int(before.HeapAlloc)
 }
 
-// TestO06Memory checks the memory bounds of docs/internals/limits.md with the maximum number of topics, partitions,
-// producers and windows.
-func TestO06Memory(t *testing.T) {
+// TestManyTopicsFitInMemory (O-06) checks the memory bounds of docs/internals/limits.md with the maximum number of
+// topics, partitions, producers and windows.
+func TestManyTopicsFitInMemory(t *testing.T) {
 	suite.Need(t, suite.Full)
 	n := suite.Pick(10_000, 10_000, 100_000)
 	per := func(bytes int) int { return bytes / n }
@@ -120,9 +120,10 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	}
 }
 
-// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/internals/limits.md names,
-// which restores to the same state; after it, topics can still be made, altered and deleted.
-func TestO06Checkpoint(t *testing.T) {
+// TestManyTopicsSurviveACheckpoint (O-06): this many topics and producers make a checkpoint of the size that
+// docs/internals/limits.md names, which restores to the same state; after it, topics can still be made, altered and
+// deleted.
+func TestManyTopicsSurviveACheckpoint(t *testing.T) {
 	n := suite.Pick(5_000, 5_000, 100_000)
 	m := crowdedMachine(t, n, 0)
 	publishAll(t, m, n, 0, 1)
@@ -167,8 +168,8 @@ func TestO06Checkpoint(t *testing.T) {
 	}
 }
 
-// TestO06Documented: the numbers above are those of docs/internals/limits.md.
-func TestO06Documented(t *testing.T) {
+// TestSizesOfManyTopicsAreDocumented (O-06): the numbers above are those of docs/internals/limits.md.
+func TestSizesOfManyTopicsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../../docs/internals/limits.md")
 	if err != nil {
 		t.Fatal(err)

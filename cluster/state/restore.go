@@ -161,7 +161,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkSkipped, read: (*restorer).readSkipped, optional: true},
 	{kind: chunkTime, read: (*restorer).readAdvances, optional: true, once: true},
 	{kind: chunkTokens, read: readBy((*certificateMachine).readToken), optional: true},
-	{kind: chunkLineages, read: readBy((*certificateMachine).readLineage), optional: true},
+	{kind: chunkRenewalChains, read: readBy((*certificateMachine).readRenewalChain), optional: true},
 	{kind: chunkOrigins, read: readBy((*certificateMachine).readOrigin), optional: true},
 	{kind: chunkLayout, read: readBy((*segmentMachine).readLayout), optional: true},
 	{kind: chunkIdempotency, read: readBy((*producerMachine).readIdempotencyKey), optional: true},

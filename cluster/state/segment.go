@@ -29,7 +29,7 @@ func (sm *segmentMachine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 	case c.Segment == sm.segment:
 		// A checkpoint follows this entry, so drop the expired state first.
 		m.certificates.dropExpiredTokens()
-		m.certificates.dropExpiredLineages()
+		m.certificates.dropExpiredChains()
 		m.transactions.dropOldTransactions()
 
 		sm.layout = sm.layout.Rotated(sm.segment)

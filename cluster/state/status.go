@@ -19,7 +19,7 @@ const (
 	StatusLimit                       // a count or size limit; Text names it
 	StatusInvalid                     // the command makes no sense; Text says why
 	StatusDenied                      // issue a certificate: the token cannot be used
-	StatusRevoked                     // issue a certificate: the identity, the key or the lineage is revoked
+	StatusRevoked                     // issue a certificate: the identity, the key or the renewal chain is revoked
 	StatusNoProducer                  // the transactional id is unknown, or has another producer
 	StatusNoTransaction               // no transaction is open, or it lacks the partition or group
 )

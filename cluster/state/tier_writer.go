@@ -17,7 +17,7 @@ type WriterID uint32
 
 // Writers is what a cluster needs to tell its own objects from those of a copy.
 type Writers struct {
-	Resumed Resumption // the latest resumption
+	Resumed DeletionsResumed // the latest one
 
 	terms []writerTerm // the oldest first; never changed in place
 }
@@ -28,10 +28,10 @@ type writerTerm struct {
 	since uint64
 }
 
-// Resumption records an administrator's statement that no copy of this cluster runs any more, so that deletions in the
-// bucket may resume.
-type Resumption struct {
-	Index    uint64 // the index of its entry; 0 if there was no resumption
+// DeletionsResumed records an administrator's statement that no copy of this cluster runs any more, so that deletions
+// in the bucket may resume.
+type DeletionsResumed struct {
+	Index    uint64 // the index of its entry; 0 if deletions were never resumed
 	TimeMs   int64  // log time
 	StoredMs int64  // by the bucket's clock; objects that copies have stored until then are not needed
 }
@@ -85,7 +85,7 @@ func (tm *tierMachine) onBeginWriter(c *BeginWriter, _ *Effects) Result {
 	return Result{}
 }
 
-// ResumeDeletions records a Resumption.
+// ResumeDeletions records a DeletionsResumed.
 type ResumeDeletions struct {
 	StoredMs int64
 	By       string
@@ -97,7 +97,7 @@ func (c *ResumeDeletions) fields(f *codec.Fields) {
 }
 
 func (tm *tierMachine) onResumeDeletions(c *ResumeDeletions, _ *Effects) Result {
-	tm.writers.Resumed = Resumption{Index: tm.m.next.applied, TimeMs: tm.m.next.timeMs, StoredMs: c.StoredMs}
+	tm.writers.Resumed = DeletionsResumed{Index: tm.m.next.applied, TimeMs: tm.m.next.timeMs, StoredMs: c.StoredMs}
 	return Result{}
 }
 

@@ -23,7 +23,7 @@ import (
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; enforced by eviction
 //	keys                          publishers: Limits.IdempotentBatches
-//	tokens, lineages, origins     creators and users of tokens: Limits.Tokens, Lineages
+//	tokens, renewals, origins     creators and users of tokens: Limits.Tokens, RenewalChains
 //	policy, revocations           only administrators: Limits.PolicyBytes, Revocations
 //	members, tickets              only nodes and administrators: membersMax, ticketKeysMax
 //	kafkaAddresses, memories      only nodes: membersMax
@@ -122,8 +122,8 @@ func (u *usage) rebuild(v *View) {
 		u.groupBytes.add(creator, history.bytes())
 	}
 
-	for piece := range btree.All(&v.positions) {
-		u.groupBytes.add(piece.By, piece.bytes())
+	for chunk := range btree.All(&v.positions) {
+		u.groupBytes.add(chunk.By, chunk.bytes())
 	}
 
 	// Cursors come after the groups, because they are charged to the group's entry in uses.

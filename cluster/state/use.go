@@ -49,7 +49,7 @@ func (m *Machine) Uses(topics, partitions int) []Use {
 		halved(LimitTransactionBytes, used.transactionBytes, limits.TransactionBytes),
 		{"tokens", limits.Tokens, identityLimit(limits.Tokens), btree.Len(&m.next.tokens),
 			mostOf(btree.All(&m.next.tokens), func(t *Token) string { return t.Creator.Principal })},
-		{"certificates", limits.Lineages, limits.Lineages, btree.Len(&m.next.lineages), 0},
+		{"certificates", limits.RenewalChains, limits.RenewalChains, btree.Len(&m.next.renewalChains), 0},
 		{"revocations", limits.Revocations, limits.Revocations, btree.Len(&m.next.revocations), 0},
 	}
 }

@@ -27,7 +27,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 		return fail
 	}
 	if view.Revoked(&c.Previous) {
-		return apierror.New(protocol.CodeRevoked, state.RevokedLineage)
+		return apierror.New(protocol.CodeRevoked, state.RevokedRenewalChain)
 	}
 
 	for _, issuer := range issuers {
@@ -58,7 +58,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 }
 
 const (
-	unrecordedMax  = state.LineageMax / 2 // the most valid certificates of one node that wait to be recorded
+	unrecordedMax  = state.RenewalChainMax / 2 // the most valid certificates of one node that wait to be recorded
 	recordInterval = time.Second
 )
 

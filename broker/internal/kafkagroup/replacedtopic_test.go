@@ -107,7 +107,7 @@ func TestClassicMemberStartsAnewIfAnOlderTopicIsRestored(t *testing.T) {
 func (f *fixture) restore(t *state.Topic) {
 	f.apply(state.Encode(&state.BeginImport{Name: t.Name, CreatedMs: t.CreatedMs, Ranges: []state.OffsetRange{{}}}))
 	f.apply(state.Encode(&state.EndImport{ID: f.replica.View().Import(t.Name).ID,
-		Terms: state.PlacementTerms{AllowOthers: true}}))
+		Terms: state.ImportTerms{AllowOthers: true}}))
 }
 
 func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {

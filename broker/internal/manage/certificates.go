@@ -137,7 +137,7 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 	subject := c.Subject()
 	page := pageSize{}
 	revoked := revokedIssuers(c.Node, view)
-	for lineage := range view.Lineages(m.From) {
+	for lineage := range view.RenewalChains(m.From) {
 		if !oversees(subject, lineage[0].Principal) {
 			continue
 		}
@@ -157,7 +157,7 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 	return answer, nil
 }
 
-func certInfo(view *state.View, l state.Lineage, i int) protocol.CertInfo {
+func certInfo(view *state.View, l state.RenewalChain, i int) protocol.CertInfo {
 	c, o := &l[i], state.Origin{}
 	if c.Enrolled {
 		o = view.Origin(l)

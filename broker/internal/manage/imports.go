@@ -68,7 +68,7 @@ func StagePositions(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	cmd := &state.StagePositions{Import: imp.ID, Number: m.Number, Piece: m.Piece, By: imp.By}
+	cmd := &state.StagePositions{Import: imp.ID, Number: m.Number, Chunk: m.Piece, By: imp.By}
 	return importStep(c, auth, state.Encode(cmd))
 }
 
@@ -119,7 +119,7 @@ func tightestQuota(n *session.Node, name topic.Name) (bytes, used uint64) {
 }
 
 // placementOf plans the end of an import, with the caller's rights on groups. A finished import has no plan.
-func placementOf(c *session.Caller, name string, id uint64) (*state.Placement, *apierror.Error) {
+func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffsets, *apierror.Error) {
 	// The pieces may have come through another node, and a group that is missing here would escape the check of rights.
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
@@ -149,7 +149,7 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.Placement, *
 		return session.ManagingGroup.Decide(subject, group).Allow
 	}
 
-	plan, err := view.PlanPlacement(imp.ID, imp.Name, manages)
+	plan, err := view.PlanRestoredOffsets(imp.ID, imp.Name, manages)
 	if err != nil {
 		return nil, apierror.Invalid("restore topic %s: %v", name, err)
 	}

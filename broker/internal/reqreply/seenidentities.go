@@ -101,7 +101,7 @@ func (rt *Router) knownIssuer(given string) string {
 			names = append(names, c.Subject.String())
 		}
 	}
-	for l := range rt.node.Replica.View().Lineages("") {
+	for l := range rt.node.Replica.View().RenewalChains("") {
 		if name := l[len(l)-1].Issuer; !slices.Contains(names, name) {
 			names = append(names, name)
 		}

@@ -442,10 +442,10 @@ func (l *commandLog) imports() {
 	stored := batch.Append(nil, &batch.Meta{BaseOffset: 3, Count: 1, TimeMs: firstEntryMs}, record)
 	l.do(state.Encode(&state.AppendImport{ID: id, Batches: stored, By: someone, SPKI: [32]byte{4}, PolicyVersion: 1}))
 	for i, piece := range source.ExportPositions(queue) {
-		l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Piece: piece, By: someone}))
+		l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: someone}))
 	}
 
-	placement := must(l.machine.View().PlanPlacement(id, "jobs", func(topic.Name) bool { return true }))
+	placement := must(l.machine.View().PlanRestoredOffsets(id, "jobs", func(topic.Name) bool { return true }))
 	l.do(state.Encode(&state.EndImport{ID: id, Spec: queue.Spec, By: someone, Terms: placement.Terms}))
 
 	begin.Name = "copy"
