@@ -46,7 +46,7 @@ func (tm *tierMachine) readTier(r *restorer, c *codec.Cursor) error {
 	return nil
 }
 
-// writeWriters writes the writer IDs and the last resumption. It writes no chunk if it would be empty.
+// writeWriters writes the writer IDs and when deletions were resumed. It writes no chunk if it would be empty.
 func (v *tierView) writeWriters(w *chunkWriter) {
 	if !v.writers.isEmpty() {
 		w.begin(chunkWriters)
