@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// row is a field in a table of PROTOCOL.md, or a key of a management message.
+// row is a field in a table of the pages, or a key of a management message.
 type row struct {
 	name, kind string
 	key        bool
@@ -28,13 +28,20 @@ var (
 	listOf   = regexp.MustCompile(`^list (?:≤ (\d+) )?of (.+)$`)
 )
 
-// document reads the field tables of PROTOCOL.md, by heading ("16 PUBLISH", "TopicSpec"). A paragraph that begins
+// pages describe the frames of clients, and those between nodes. Together they have each kind exactly once.
+var pages = []string{"../PROTOCOL.md", "../docs/internals/links.md"}
+
+// document reads the field tables of the pages, by heading ("16 PUBLISH", "TopicSpec"). A paragraph that begins
 // with "Keys:" stands for a table.
 func document(t *testing.T) map[string][]row {
 	t.Helper()
-	text, err := os.ReadFile("../PROTOCOL.md")
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, page := range pages {
+		content, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, content...)
 	}
 
 	tables := map[string][]row{}
@@ -46,7 +53,7 @@ func document(t *testing.T) map[string][]row {
 		if h := heading.FindStringSubmatch(line); h != nil {
 			at = strings.TrimSpace(h[1] + " " + h[2])
 			if _, twice := tables[at]; twice {
-				t.Errorf("PROTOCOL.md has two sections %q", at)
+				t.Errorf("%v have two sections %q", pages, at)
 			}
 			tables[at] = nil
 		}
@@ -70,13 +77,13 @@ func document(t *testing.T) map[string][]row {
 	return tables
 }
 
-// TestDocument checks the tables of PROTOCOL.md against the code: every kind, every field, its type and its limit.
+// TestDocument checks the tables of the pages against the code: every kind, every field, its type and its limit.
 func TestDocument(t *testing.T) {
 	tables := document(t)
 	for _, k := range protocol.Kinds() {
 		title := fmt.Sprintf("%d %v", k, k)
 		if _, ok := tables[title]; !ok {
-			t.Errorf("PROTOCOL.md has no section %q", title)
+			t.Errorf("%v have no section %q", pages, title)
 		}
 		d := documented{t, tables, k}
 		m := protocol.New(k)

@@ -102,7 +102,7 @@ func (k Kind) Management() bool {
 	return k.Known() && !ok
 }
 
-// String is the kind's name in PROTOCOL.md.
+// String is the kind's name in PROTOCOL.md or docs/internals/links.md.
 func (k Kind) String() string {
 	if k.Known() {
 		return kinds[k].name

@@ -41,7 +41,7 @@ var purposeNames = [...]string{PeerRaft: "raft", PeerForward: "forward", PeerGro
 	PeerControl: "control", PeerRead: "read", PeerRequest: "request", PeerCommit: "commit", PeerChain: "chain",
 	PeerFence: "fence"}
 
-// String is the purpose's name in PROTOCOL.md.
+// String is the purpose's name in docs/internals/links.md.
 func (p PeerPurpose) String() string {
 	if int(p) < len(purposeNames) && purposeNames[p] != "" {
 		return purposeNames[p]

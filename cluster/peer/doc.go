@@ -1,5 +1,5 @@
 // Package peer makes links between nodes: mutual TLS on the peer port, then PEER_HELLO, and only then the first byte of
-// the link's own protocol. PROTOCOL.md section 6 has the frames, docs/internals/design.md section 2, rule 5 the rules.
+// the link's own protocol. docs/internals/links.md has the frames, and docs/internals/identity.md the rules.
 //
 // Invariants:
 //

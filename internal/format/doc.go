@@ -2,7 +2,7 @@
 //
 // The cluster version is one number in the replicated state. It decides which version of each stored format the nodes
 // write, so a new program writes what the old one can read until an admin finalizes the upgrade. Connections negotiate
-// their version instead. PROTOCOL.md has the table, and docs/decisions/0341 the reasons.
+// their version instead. docs/internals/formats.md has the table and the reasons.
 //
 // To change a format: raise the constant released, and add that number to the lists of the format and of DataFolder.
 // Write the new version only where At returns it, and go on reading the old ones. A new kind of command is a change of

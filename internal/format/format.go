@@ -40,7 +40,7 @@ var (
 	Token         = define("token")     // for enrolment, and the cursors, leases and page tokens of HTTPS
 	Tier          = define("tier")      // the objects with offloaded records, and their names
 
-	// All lists them in the order of the table in PROTOCOL.md.
+	// All lists them in the order of the table in docs/internals/formats.md.
 	All = []Format{Wire, PeerLink, Command, Checkpoint, Batch, Segment, Manifest, Backup, DataFolder, Configuration,
 		Archive, AuditLog, Token, Tier}
 )

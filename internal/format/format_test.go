@@ -11,9 +11,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestTable compares the table in PROTOCOL.md with the code.
+// TestTable compares the table in docs/internals/formats.md with the code.
 func TestTable(t *testing.T) {
-	page, err := os.ReadFile("../../PROTOCOL.md")
+	page, err := os.ReadFile("../../docs/internals/formats.md")
 	if err != nil {
 		t.Fatal(err)
 	}
