@@ -37,7 +37,7 @@ ALL_MODULES = $(dir $(shell git ls-files '*go.mod'))
 MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes test/openapiclient
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
-# not run a part of it. No test result comes from the cache. docs/decisions/0270-time-of-the-checks.md has the reasons.
+# not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
 SHARED := $(CHECK) $(FULL) short race-long celery-long soak soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0

@@ -15,8 +15,8 @@ import (
 )
 
 // A fence is an administrator's signed statement that this cluster replaces an older one, its ancestor. The ancestor
-// stops taking writes once it has committed the fence (docs/decisions/0692). The leader keeps offering the fence to the
-// ancestor's nodes until one confirms it.
+// stops taking writes once it has committed the fence (docs/internals/recovery.md). The leader keeps offering the fence
+// to the ancestor's nodes until one confirms it.
 const (
 	offerEvery     = time.Second
 	offerGoneEvery = time.Minute      // if the ancestor was declared gone, or another cluster answers at its address

@@ -80,7 +80,7 @@ func (s *replicaSet) failures() (failed chan error) {
 }
 
 // TestRule5Wipe: emptying the log after an install fails, or the node crashes just before or after that step, and the
-// old log remains. That is a fail-stop, and the next start repairs it (docs/internals/design.md section 8, rule 8).
+// old log remains. That is a fail-stop, and the next start repairs it (docs/internals/catchup.md, rule 8).
 func TestRule5Wipe(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {

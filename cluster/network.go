@@ -83,7 +83,7 @@ type PeerOptions struct {
 
 // Bounds of PeerOptions.Election. A leader sends a heartbeat every tenth to fifth of the election timeout, and steps
 // down if it has heard no majority for four fifths of it. That must cover a heartbeat, a round trip and any delays
-// (docs/decisions/0078).
+// (docs/internals/raft.md).
 const (
 	ElectionDefault = time.Second
 	ElectionMin     = 200 * time.Millisecond

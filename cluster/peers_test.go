@@ -139,7 +139,7 @@ type link struct {
 	size     atomic.Int64 // of the last one's stream
 }
 
-// AppendEntriesPipeline: replication is not pipelined (docs/internals/design.md section 8).
+// AppendEntriesPipeline refuses, so raft sends one request at a time over this link.
 func (l *link) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
-// TestOutcomes: only errors from before raft writes an entry are rejections (docs/internals/design.md section 4).
+// TestOutcomes: only errors from before raft writes an entry are rejections (docs/internals/design.md).
 func TestOutcomes(t *testing.T) {
 	for err, want := range map[error]propose.Outcome{
 		raft.ErrNotLeader:                    propose.Rejected,
@@ -40,7 +40,7 @@ func queueOptions(source *leader.Source, bytesMax int) propose.Options {
 		Logger:      slog.New(slog.DiscardHandler), Metrics: propose.NewMetrics(nil)}
 }
 
-// TestGroupCommit checks the rule of docs/internals/design.md section 6. The synctest bubble shows which commands wait.
+// TestGroupCommit checks the rule of docs/internals/raft.md. The synctest bubble shows which commands wait.
 func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		entries, commit := make(chan int, 100), make(chan struct{})

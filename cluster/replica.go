@@ -302,7 +302,7 @@ func (r *Replica) startRaft() (err error) {
 	return errors.Join(err, r.fsm.failure) // raft only logs why it could not restore
 }
 
-// raftConfig returns raft's settings, which docs/internals/design.md section 8 explains.
+// raftConfig returns raft's settings, which docs/internals/raft.md and catchup.md explain.
 func raftConfig(node string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(node)

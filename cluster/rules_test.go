@@ -25,8 +25,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// The rules that make a sealed segment raft's snapshot, with the nodes that each is about. DESIGN.md has the table:
-// rule, code, test.
+// The rules that make a sealed segment raft's snapshot, with the nodes that each is about.
+// docs/internals/catchup.md has the table: rule, code, test.
 
 var three = []raft.ServerID{"n1", "n2", "n3"}
 

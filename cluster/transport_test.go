@@ -75,7 +75,7 @@ func (n *tlsNet) wire(node string) *wire {
 }
 
 // TestTransportSenders: raft gets a request only if it names the node whose certificate its link has
-// (docs/internals/design.md section 2, rule 5; raft takes any name, and skips its membership check for none).
+// (docs/internals/identity.md, rule 5; raft takes any name, and skips its membership check for none).
 func TestTransportSenders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTLSNet(t)

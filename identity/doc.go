@@ -1,5 +1,5 @@
 // Package identity turns a verified certificate chain into a Principal. No other package builds a tls.Config or parses
-// certificates and keys. docs/internals/design.md section 2 is normative.
+// certificates and keys. docs/internals/identity.md is normative.
 //
 // Every rule runs in tls.Config.VerifyConnection, which Go also calls for resumed connections (it does not call
 // VerifyPeerCertificate for them), and again in Source.Peer, so that no path skips a check. Errors of the chain

@@ -40,7 +40,7 @@ func (s *Source) Root() *x509.Certificate { return s.current.Load().root() }
 
 // WithoutRetired returns a chain without the cross-certificates from retired roots. After a change of the root, the
 // issuing CA appears in a chain once for each root, the newest last. OpenSSL tries only the first of these, and would
-// fail if its root is no longer trusted (docs/decisions/0490).
+// fail if its root is no longer trusted (docs/internals/identity.md).
 func (s *Source) WithoutRetired(chain []*x509.Certificate) []*x509.Certificate {
 	return s.current.Load().withoutRetired(chain)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // TrustDomainPrefix begins the organizational unit in which a CA names its trust domain. A name constraint on URIs
-// would say the same, but rustls refuses every certificate below one (docs/decisions/0910).
+// would say the same, but rustls refuses every certificate below one (docs/internals/identity.md).
 const TrustDomainPrefix = "spiffe://"
 
 // TrustDomainsOf returns the trust domains that a CA names in its subject. A CA of package ca names one.

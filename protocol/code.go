@@ -57,7 +57,7 @@ func (c Code) Retryable() bool {
 	return false
 }
 
-// Outcome says what became of a write (docs/internals/design.md section 4).
+// Outcome says what became of a write (docs/internals/design.md).
 type Outcome uint8
 
 // Outcomes.

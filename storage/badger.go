@@ -50,7 +50,7 @@ const (
 	memtableBytes  = 8 << 20 // size at which a memtable is written to a table
 )
 
-// segmentOptions are the measured options of docs/internals/design.md section 7; do not change one without
+// segmentOptions are the measured options of docs/internals/storage.md; do not change one without
 // repeating the fault tests.
 func segmentOptions(dir string, size int64, log badger.Logger) badger.Options {
 	o := badger.DefaultOptions(dir)

@@ -13,7 +13,7 @@
 //   - A missing batch, or one with a wrong CRC, is reported as ErrCorrupt and never skipped.
 //   - A sealed segment is durable, was read back from disk, and never changes.
 //
-// Unsealed segments are not durable. The raft log has their batches (docs/internals/design.md section 7). A start
+// Unsealed segments are not durable. The raft log has their batches (docs/internals/storage.md). A start
 // deletes the folders of unsealed segments, and the replay of the raft log writes them again.
 //
 // Terms:

@@ -132,7 +132,7 @@ func TestReadFindsEachOffsetAmongManySmallBatches(t *testing.T) {
 	}
 }
 
-// TestValues checks how batches are grouped into values (docs/internals/design.md section 7).
+// TestValues checks how batches are grouped into values (docs/internals/storage.md).
 func TestValues(t *testing.T) {
 	l := open(t, storage.Options{})
 	for range 400 { // two partitions take turns
@@ -415,7 +415,7 @@ func TestOffsetAt(t *testing.T) {
 	}
 }
 
-// TestSegmentOptions holds the table of docs/internals/design.md section 7 against the code.
+// TestSegmentOptions holds the options of docs/internals/storage.md against the code.
 func TestSegmentOptions(t *testing.T) {
 	o := storage.SegmentOptions("x")
 	for name, ok := range map[string]bool{

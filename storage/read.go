@@ -203,7 +203,7 @@ func (r *coldRead) collect(value []byte) error {
 			}
 
 			// Nothing is collected yet, so the wanted offset may be in a later, intact batch. Parse skips the damaged one by its
-			// length. Searching for the next batch could find one forged inside a record (docs/decisions/0420).
+			// length. Searching for the next batch could find one forged inside a record (docs/internals/storage.md).
 			continue
 		}
 

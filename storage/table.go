@@ -21,7 +21,7 @@ import (
 // last free block at that moment, the copy causes a signal (SIGBUS), which ends the process. Space for the file cannot
 // be reserved, because Badger must create it. So this package writes the tables itself, with the functions that
 // Badger's goroutine calls. It can convert the signal to an error, and write the table again once there is space
-// (docs/decisions/0213).
+// (docs/internals/storage.md).
 //
 // These functions are internal to Badger. Check them when you upgrade it.
 

@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 )
 
-// Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/internals/design.md
-// section 7), so it collects batches and groups those of one partition into larger values.
+// Limits of the background writer. Small Badger values cost six times the CPU of large ones
+// (docs/internals/storage.md), so it collects batches and groups those of one partition into larger values.
 const (
 	chunkBytesMin    = 4 << 20   // size at which the batches of few partitions are written
 	valueBytesWanted = 16 << 10  // what the writer tries to collect for each partition

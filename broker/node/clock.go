@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// This file lets a node's certificate outlive a wrong clock (docs/decisions/0940).
+// This file lets a node's certificate outlive a wrong clock (docs/internals/identity.md).
 
 const (
 	clockAdvice    = "set the clock if it is wrong, or else renew or replace the certificate (docs/runbooks/clocks.md)"

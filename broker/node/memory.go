@@ -15,7 +15,7 @@ import (
 
 // fitMemory lowers caches, queues and limits to their shares of Limits.MemoryBytes. It never raises one. Each has a
 // fixed share, so that no stage can use up the memory that the next one needs. docs/internals/limits.md has the table,
-// and docs/decisions/0460 the reasons.
+// and docs/internals/resources.md the reasons.
 func (o *Options) fitMemory() error {
 	o.Limits = o.Limits.Fitted()
 	l := &o.Limits

@@ -10,7 +10,7 @@ import (
 const revocationResetFile = "revocation-reset.json"
 
 // RevocationReset is what `waxwing revoke reset` has left in the folder of a stopped node. The node proposes it at its
-// next start (docs/decisions/0501).
+// next start (docs/internals/identity.md).
 type RevocationReset struct {
 	// Revocations that were added between these times are undone. Unix milliseconds.
 	SinceMs int64 `json:"since_ms"`

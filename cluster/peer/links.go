@@ -178,7 +178,7 @@ func (l *Links) recheck(c *Conn) {
 }
 
 // Suspend ends every link and refuses new ones, in and out, until Resume: a node whose disk hangs cannot step down
-// (docs/internals/design.md section 7), but followers that hear nothing elect another leader.
+// (docs/internals/raft.md), but followers that hear nothing elect another leader.
 func (l *Links) Suspend(why error) {
 	l.mu.Lock()
 	l.suspended = why

@@ -24,7 +24,7 @@ func (r Range) compare(o Range) int {
 
 // replaceLost gives the stream a placeholder for each segment that the operator ignores and that has no copy. A
 // placeholder covers the lost offsets with void batches. A missing range instead would make the node wait for a repair
-// (docs/decisions/0710).
+// (docs/internals/recovery.md).
 func (r *replayer) replaceLost() error {
 	if !r.stream.HasLostSegments() {
 		return nil

@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// If the majority of a cluster is lost for good, one survivor becomes a new cluster (docs/decisions/0104):
+// If the majority of a cluster is lost for good, one survivor becomes a new cluster (docs/internals/recovery.md):
 //
 //	1 term       a term above all that the node knows
 //	2 decision   two entries in one append: raft's configuration with this node alone, and a Recover with a Rotate

@@ -20,7 +20,7 @@ import (
 )
 
 // Survivor is the locked folder of a stopped node whose cluster has lost its majority for good. Recover turns that node
-// into a single-node cluster (docs/decisions/0104).
+// into a single-node cluster (docs/internals/recovery.md).
 //
 // OpenSurvivor has checked every batch of every sealed segment (except on a standby), every entry of the raft log, the
 // resulting state, and that no record is missing. A Survivor is not safe for concurrent use.

@@ -11,8 +11,8 @@ import (
 // undoneFencesMax is how many undone fences a cluster remembers.
 const undoneFencesMax = 256
 
-// Fencing is what a cluster knows about clusters that replace each other (docs/decisions/0692). Its lists are never
-// changed in place.
+// Fencing is what a cluster knows about clusters that replace each other (docs/internals/recovery.md). Its lists are
+// never changed in place.
 type Fencing struct {
 	Offers     []FenceOffer // the fences for the ancestors that this cluster replaces, the oldest first
 	ReplacedBy string       // the ID of the cluster that replaces this one; empty if this one is not fenced

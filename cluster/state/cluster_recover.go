@@ -8,7 +8,7 @@ import (
 )
 
 // Recover makes a new cluster, with the id Cluster, out of one whose last entries may be lost. Every kind of recovery
-// and restore applies it before the cluster serves (docs/decisions/0700). From is the old cluster id; on another
+// and restore applies it before the cluster serves (docs/internals/recovery.md). From is the old cluster id; on another
 // cluster the command changes nothing. It must be the first command of its entry.
 //
 // The old cluster becomes an Ancestor, and the Epoch rises. Kafka groups lose their members, open transactions are

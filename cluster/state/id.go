@@ -9,7 +9,7 @@ import "github.com/waxwing-mq/waxwing/protocol/topic"
 //	|     0     | cluster number | counter              |
 //	+-----------+----------------+----------------------+
 //
-// So a topic can later move to another cluster and keep its ids (docs/decisions/0340). Ids do not tell which of two
+// So a topic can later move to another cluster and keep its ids (docs/internals/state.md). Ids do not tell which of two
 // things is newer.
 const (
 	ClusterNumberMax = 1<<12 - 1

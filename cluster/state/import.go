@@ -11,7 +11,7 @@ import (
 )
 
 // An import fills a hidden topic with records at their former offsets, and then gives it its name in one entry
-// (docs/decisions/1040):
+// (docs/internals/recovery.md):
 //
 //	               AppendImport
 //	                 +-----+

@@ -11,7 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// RestoredOffsets says what the end of an import will do to groups (docs/decisions/1050). Its lists are sorted by name.
+// RestoredOffsets says what the end of an import will do to groups (docs/internals/recovery.md). Its lists are sorted
+// by name.
 type RestoredOffsets struct {
 	Placed []topic.Name // the groups that resume at their offsets
 	Losses []GroupLoss  // the groups whose position or attachment cannot return

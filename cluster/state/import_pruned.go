@@ -11,7 +11,7 @@ import (
 )
 
 // PruneGroup is a DeleteGroup that the archive shows under another name. The restore of a topic that was removed before
-// it brings the group back (docs/decisions/1050).
+// it brings the group back (docs/internals/recovery.md).
 type PruneGroup struct{ DeleteGroup }
 
 func (im *importMachine) onPruneGroup(c *PruneGroup, e *Effects) Result {

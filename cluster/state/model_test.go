@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// model is the rules of docs/internals/design.md section 4 in the plainest form: it keeps every batch ever
+// model is the rules of docs/internals/design.md in the plainest form: it keeps every batch ever
 // accepted and searches.
 type model struct {
 	topics  map[topic.Name]*modelTopic

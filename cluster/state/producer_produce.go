@@ -157,8 +157,8 @@ func (pm *producerMachine) advanceSequence(c *Produce, part *partition, b *Publi
 	needsRoom := ps.kafka && w == nil
 	b.Sequence = w.unwrap(b)
 
-	// After a recovery, a producer may skip sequences once (docs/decisions/0700). The batches in between are lost anyway,
-	// and librdkafka treats a reported gap as fatal. c.Oldest says that no earlier batch can still arrive, and an
+	// After a recovery, a producer may skip sequences once (docs/internals/recovery.md). The batches in between are lost
+	// anyway, and librdkafka treats a reported gap as fatal. c.Oldest says that no earlier batch can still arrive, and an
 	// inherited window has got no batch since the recovery.
 	maySkip := c.Transaction == nil && c.Oldest && w != nil
 	if maySkip && w.skips(b) && m.next.inherited(part.id, w) {

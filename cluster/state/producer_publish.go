@@ -111,7 +111,7 @@ func infoFields(f *codec.Fields, info *batch.Info) {
 	}
 }
 
-// countMax limits the records of a batch (docs/internals/design.md section 4).
+// countMax limits the records of a batch (docs/internals/design.md).
 const countMax = 65_535
 
 // publishPool lets checkPublish decode without allocating.

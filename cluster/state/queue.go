@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Queue is a topic with the setting Queue, and the groups for which it keeps records (docs/decisions/0740).
+// Queue is a topic with the setting Queue, and the groups for which it keeps records (docs/internals/groups.md).
 type Queue struct {
 	*Topic
 	view   *View

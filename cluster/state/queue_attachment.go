@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// From cluster version 2 on, a queue keeps records only for the groups that are attached to it (docs/decisions/0890).
-// Such a group is said to count for the queue.
+// From cluster version 2 on, a queue keeps records only for the groups that are attached to it
+// (docs/internals/groups.md). Such a group is said to count for the queue.
 //
 // Attaching needs a right on the queue, but the state machine does not evaluate the policy. So the node that proposes a
 // command lists the queues on which its caller has a right, as of the last entry that this node has applied. Groups

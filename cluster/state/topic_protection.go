@@ -111,7 +111,7 @@ func protectionRefusal(err error) Result {
 	return Result{Status: StatusConflict, Text: err.Error()}
 }
 
-// protector checks the commands that may delete records (docs/decisions/1030). Each
+// protector checks the commands that may delete records (docs/internals/retention.md). Each
 // check returns an error if a protected topic would lose records. It ignores partitions that do not exist.
 type protector struct{ m *Machine }
 

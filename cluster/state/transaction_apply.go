@@ -15,7 +15,7 @@ func (tm *transactionMachine) onInitTransactions(c *InitTransactions, e *Effects
 	var forgotten *Transaction
 	switch {
 	case !exists:
-		// A new id is never refused. At the limit, an old idle id is evicted (docs/decisions/0790).
+		// A new id is never refused. At the limit, an old idle id is evicted (docs/internals/kafka.md).
 		if id := tm.m.usage.idleIDs.victim(c.By.Principal, tm.m.limits.TransactionalIDs); id != nil {
 			forgotten = tm.expand(id)
 			tm.dropTransaction(id)

@@ -153,7 +153,8 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	}, nil
 }
 
-// lastDayPrefix begins the organizational unit that holds the last day. Tools show it there (docs/decisions/0500).
+// lastDayPrefix begins the organizational unit that holds the last day. Tools show it there
+// (docs/internals/identity.md).
 const lastDayPrefix = "not renewed beyond "
 
 // ErrLastDay means that a certificate was issued as not renewable, or is valid until its last day already.

@@ -155,7 +155,7 @@ func Rotate(dir string, o Rotation) (*Authority, error) {
 	return Open(dir)
 }
 
-// rotate makes a new issuing CA, and a new root if o.Root is set, and saves them (docs/decisions/0490).
+// rotate makes a new issuing CA, and a new root if o.Root is set, and saves them (docs/internals/identity.md).
 func (a *Authority) rotate(o Rotation) error {
 	keyFile := a.rootKeyFile(o.RootKeyFile)
 	roots, err := readSigners(a.path(RootsFile), keyFile)

@@ -1,5 +1,5 @@
 // Package lineage ties a certificate to its renewals by their serial numbers. Revoking one of them revokes all, so a
-// thief cannot escape a revocation by renewing first (docs/decisions/0290). A serial number of Waxwing's CA is
+// thief cannot escape a revocation by renewing first (docs/internals/identity.md). A serial number of Waxwing's CA is
 //
 //	+---------+-----------------------+----------------+
 //	| "wxl1"  | the same in a lineage | new each time  |

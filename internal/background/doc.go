@@ -1,5 +1,5 @@
 // Package background shares a node's processors between the foreground, which appends records to the log, and work
-// that can wait (docs/decisions/0600).
+// that can wait (docs/internals/resources.md).
 //
 //   - While nothing is appended, all work runs at full speed, unless it is suspended for an election.
 //   - Otherwise sealing, merging, compacting, scrubbing and deleting take turns in slices of about a millisecond, and

@@ -4,5 +4,5 @@
 // panic. A guard covers one goroutine, so a decoder must be configured to start none.
 //
 // In a test binary, a panic that Inject has not caused still ends the process. Otherwise a test or a fuzzer would take
-// it for an ordinary refusal. docs/decisions/0860-panics.md has the reasons.
+// it for an ordinary refusal. docs/internals/resources.md has the reasons.
 package guard

@@ -15,7 +15,7 @@ type Limits struct {
 	EventMs int64 // the latest allowed event time, in Unix milliseconds; 0 means no limit
 }
 
-// DefaultLimits are the limits of docs/internals/design.md section 4.
+// DefaultLimits are the limits of docs/internals/design.md.
 func DefaultLimits() Limits { return Limits{RecordBytes: 8 << 20, Records: 65535, Bytes: 8 << 20} }
 
 // Headers is how many headers a record may have: one for every 64 bytes of the largest record, and at least 1,024. A

@@ -216,7 +216,7 @@ func (r *Remover) remove(b *Batch) error {
 const repackedSuffix = "\x51\x2a\x4d\x18\x00\x00\x00\x00"
 
 // Canonical returns the form of a stored batch that is the same on all replicas. That is the batch itself, unless a
-// Remover has compressed it: then it is unpacked, because versions of zstd differ (docs/decisions/0830).
+// Remover has compressed it: then it is unpacked, because versions of zstd differ (docs/internals/formats.md).
 func Canonical(stored []byte) []byte {
 	if !bytes.HasSuffix(stored, []byte(repackedSuffix)) {
 		return stored

@@ -14,7 +14,7 @@ func TestBinaryLeavesOutHeavyLibraries(t *testing.T) {
 	for _, p := range listFor(t, runtime.GOOS, runtime.GOARCH, "cmd/waxwing") {
 		for _, imported := range p.Imports {
 			if p.ImportPath == "github.com/minio/minio-go/v7" && imported == "go.yaml.in/yaml/v3" {
-				continue // docs/decisions/0640-s3.md
+				continue // docs/internals/dependencies.md
 			}
 			for _, heavy := range []string{"gonum.org/", "github.com/spf13/cobra/doc", "github.com/cpuguy83/go-md2man",
 				"github.com/russross/blackfriday", "go.yaml.in/yaml/v3", "gopkg.in/yaml"} {

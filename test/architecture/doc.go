@@ -1,5 +1,5 @@
 // Package architecture tests the structure of the project: imports only go down the layers, and each large dependency
-// has one owner. The tables in layers.go mirror docs/internals/design.md section 1.
+// has one owner. The tables are in layers.go.
 //
 // It reads import declarations and a few calls as syntax; it does not type-check.
 //

@@ -93,7 +93,7 @@ type owner struct {
 	by      []string
 }
 
-// owners is the last column of the table in docs/internals/design.md section 1. Tests are free to use a dependency as
+// owners says who may import a library of docs/internals/dependencies.md. Tests are free to use a dependency as
 // an oracle, so only non-test files must follow it.
 var owners = []owner{
 	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},

@@ -2,7 +2,7 @@
 // recent enough to serve clients.
 //
 // A node's copies are old if it was stopped, paused or partitioned, or if it lags. So it regularly confirms their
-// versions with the leader, and serves clients only while the last confirmation is recent (docs/decisions/0205).
+// versions with the leader, and serves clients only while the last confirmation is recent (docs/internals/policy.md).
 // A starting node cannot apply its log without a majority. Until then it only reports its status, and authorises that
 // by the policy and the revocations on its disk.
 package authz

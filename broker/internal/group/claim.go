@@ -62,7 +62,7 @@ func mayOvertake(spec *state.GroupSpec) bool {
 }
 
 // mayInherit reports whether a member may have a record from an earlier leader. Leases are not replicated, so this
-// leader must take the member's word for these (docs/decisions/0880).
+// leader must take the member's word for these (docs/internals/groups.md).
 func (c *coordinator) mayInherit(now time.Time, g *state.Group, r lease.Record, attempt uint64) bool {
 	start := c.all.termStart.Load()
 	if start == nil || g.Paused && !now.Before(c.claimsUntil) {

@@ -20,8 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// deadLetterCommandBytes limits a command with dead letters to about the size of a raft entry (docs/internals/design.md
-// section 6).
+// deadLetterCommandBytes limits a command with dead letters to about the size of a raft entry (docs/internals/raft.md).
 const deadLetterCommandBytes = 200 << 10
 
 // deadLetterReadBytes limits what is read for one command, so that other readers get their turn.

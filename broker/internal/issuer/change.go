@@ -48,7 +48,7 @@ func (i *Issuer) checkHosts(issuingCA *ca.Authority, hosts []string) *apierror.E
 }
 
 // renewingCA returns the CA that signs the successor of presented[0]. A host that was added after this node got its
-// issuer file presents a certificate of the same CA with more names (docs/decisions/0920).
+// issuer file presents a certificate of the same CA with more names (docs/internals/identity.md).
 func (i *Issuer) renewingCA(presented []*x509.Certificate) *ca.Authority {
 	own := i.options.Config().CA
 	if own.CheckHosts(ca.HostsOf(presented[0].DNSNames, presented[0].IPAddresses)) == nil {
@@ -78,7 +78,7 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 	}
 
 	// After a theft of the CA's key, a record in the log counts only for clients that were recorded before the theft: a
-	// thief can forge an admin, and so get anything recorded (docs/decisions/0760).
+	// thief can forge an admin, and so get anything recorded (docs/internals/identity.md).
 	known, recorded := view.Recorded(&described)
 	theft := issuingCA.Stolen()
 	genuine := theft.IsZero() || who.Role != identity.RoleBroker && known.SinceMs < theft.UnixMilli()

@@ -8,7 +8,7 @@ import (
 )
 
 // unconstrainedSince is the first cluster version in which every node can read the issuer file of a CA without a name
-// constraint on URIs, and enforces the trust domain in its subject (docs/decisions/0910).
+// constraint on URIs, and enforces the trust domain in its subject (docs/internals/identity.md).
 const unconstrainedSince format.ClusterVersion = 2
 
 // CheckVersion returns an error if the cluster version is too low to issue from a CA.

@@ -2,5 +2,5 @@
 // topics.
 //
 // It starts no goroutines and makes nobody wait. Package session does the waiting, and package reqreply tells the other
-// nodes what was published here. docs/decisions/0520 has the reasons.
+// nodes what was published here. docs/internals/resources.md has the reasons.
 package quota

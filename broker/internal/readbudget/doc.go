@@ -5,5 +5,5 @@
 // being released. And it holds none while it waits for a client or for the bucket.
 //
 // Nobody starves: owners take turns, and small reservations do not overtake a large one whose turn it is.
-// docs/decisions/0866 has the reasons.
+// docs/internals/resources.md has the reasons.
 package readbudget

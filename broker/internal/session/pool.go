@@ -79,8 +79,8 @@ func noMemory(c *Caller, what string) *apierror.Error {
 }
 
 // pool is memory that all identities share. An identity gets more while it holds less than is free. So identities that
-// take all they can end up with equal shares, and leave one more share free (docs/decisions/0460). A nil pool has no
-// limit.
+// take all they can end up with equal shares, and leave one more share free (docs/internals/resources.md). A nil pool
+// has no limit.
 type pool struct {
 	size int64
 	used atomic.Int64

@@ -1,5 +1,5 @@
 // Package doubt stops all deletions in the bucket while another cluster with this one's ID may need its objects. Such a
-// cluster comes from a copy of the data folders. docs/decisions/0857 has the reasons.
+// cluster comes from a copy of the data folders. docs/internals/archive.md has the reasons.
 //
 //   - A leader that finds an object under its ID that its cluster has not written is in doubt. It writes a notice into
 //     the bucket, and another one at each interval for as long as the doubt lasts.

@@ -35,7 +35,7 @@ func TimeoutsOf(election time.Duration) Timeouts {
 const earlyPause = 10
 
 // EarlyElection makes a follower start an election sooner when the leader has closed its links, as happens when its
-// process ends (docs/decisions/0078).
+// process ends (docs/internals/raft.md).
 //
 // It does not elect anybody by itself. It only shortens raft's timeouts on this node for a while: raft still wants a
 // silence of Timeouts.Early, two heartbeats or more, and pre-vote refuses the node while a majority hears the leader.

@@ -60,7 +60,7 @@ func (l Lock) Release() { <-l }
 //
 // raft stops taking writes when a transfer begins, and may take 10 s to notice that the other node does not answer. So
 // a candidate is checked first, while everything goes on: it must answer, follow this node, and have got entries just
-// now (docs/decisions/0078).
+// now (docs/internals/raft.md).
 type Transferer struct {
 	Node     *raftnode.Node
 	Control  *control.Client     // nil = raft chooses the node (tests)

@@ -23,7 +23,7 @@ const (
 )
 
 // Comparer tells whether this node's wall clock agrees with those of the voters. Log time alone cannot tell: it is
-// wrong for a long time after a long stop, or after most clocks were ahead (docs/decisions/0940).
+// wrong for a long time after a long stop, or after most clocks were ahead (docs/internals/identity.md).
 type Comparer struct {
 	options Options
 	isolate atomic.Bool // see Isolates

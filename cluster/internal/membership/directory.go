@@ -46,7 +46,7 @@ func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self 
 		hellos: map[string]state.Member{}, lost: map[string]bool{}, versions: map[string]format.ClusterVersion{}}
 }
 
-// CheckHello returns an error if a node may not have a link to this one (docs/internals/design.md section 2, rule 5).
+// CheckHello returns an error if a node may not have a link to this one (docs/internals/identity.md, rule 5).
 // The node's name and disk must be in raft's newest configuration, or a member must have named them. While this node
 // has no log, it also accepts the nodes of its join list. The rules for control links are looser; see below. CheckHello
 // also records what the hello reveals, some of it even if the link is refused.

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Sizes of group commit (docs/internals/design.md section 6, measured).
+// Sizes of group commit (docs/internals/raft.md, measured).
 const (
 	batchBytesMax    = 256 << 10 // a full batch; a larger command is a batch of its own
 	smallInFlightMax = 4         // batches of any size leave while fewer are in flight
@@ -19,7 +19,7 @@ const (
 
 	// On a slow network both limits grow by one for each distanceStep of the round trip, so that a command need not wait
 	// for the answers to earlier ones. A shorter step would allow more small batches, and each costs all nodes CPU time
-	// (docs/decisions/0590).
+	// (docs/internals/raft.md).
 	distanceStep = 350 * time.Microsecond
 	stepsMax     = 48
 

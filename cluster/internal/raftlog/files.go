@@ -85,7 +85,7 @@ type (
 const forgetBytes = 1 << 20
 
 // WriteAt writes to the file, and drops as much of the previous one from the page cache. Only a restart or a follower
-// that is far behind reads old entries, so their memory serves the next writes instead (docs/decisions/0400).
+// that is far behind reads old entries, so their memory serves the next writes instead (docs/internals/raft.md).
 func (f *writableFile) WriteAt(b []byte, at int64) (int, error) {
 	if end := at + int64(len(b)); end/forgetBytes > at/forgetBytes {
 		pagecache.ForgetStart(f.previous, end)

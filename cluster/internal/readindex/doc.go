@@ -2,5 +2,5 @@
 //
 // A linearizable read shows everything that was acknowledged to any client before the read began. Any node serves it:
 // the leader confirms that it still leads and returns its commit index, and the node waits until it has applied that
-// entry. No clock is involved (docs/decisions/0108).
+// entry. No clock is involved (docs/internals/raft.md).
 package readindex

@@ -15,8 +15,8 @@ type sendFunc func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest
 // entries, or 50 to 100 ms later (CommitTimeout); until then a follower would not show a record that was acknowledged.
 //
 // It sends the request that raft would send later: an AppendEntries without entries, after the last entry that the
-// follower has acknowledged (docs/decisions/0215). It sends nothing while raft has entries for the follower, since they
-// carry the commit index, and nothing to a follower on which no reader waits (commitwatch.go).
+// follower has acknowledged (docs/internals/raft.md). It sends nothing while raft has entries for the follower, since
+// they carry the commit index, and nothing to a follower on which no reader waits (commitwatch.go).
 type commitIndexSender struct {
 	node *raftnode.Node
 	send sendFunc

@@ -30,7 +30,7 @@ var (
 )
 
 // pipeline sends requests to a far follower without waiting for the answers. It uses raft's own pipeline for the wire,
-// and differs from it in these ways (docs/decisions/0590):
+// and differs from it in these ways (docs/internals/raft.md):
 //
 //   - Each request passes the same checks and notes as one that is sent alone (Transport.begin).
 //   - It ends at the first failure or refusal, and then releases the sender. raft stops taking answers there, and its

@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Settings of raft's network (docs/internals/design.md section 8).
+// Settings of raft's network (docs/internals/raft.md).
 const (
 	rpcTimeout = 10 * time.Second
 	rpcPool    = 3 // idle links kept for each node
@@ -57,7 +57,7 @@ type Intercept func(to raft.ServerID, request, answer any) error
 
 // Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Inbound ones
 // are read by Handle, which checks each against the node at the other end of its link: raft itself accepts any name of
-// a sender (docs/internals/design.md section 2, rule 5).
+// a sender (docs/internals/identity.md, rule 5).
 //
 // Addresses are NODE/DISK@HOST:PORT (raftnode.DiskAddress).
 type Transport struct {

@@ -25,7 +25,7 @@ const (
 // empty, and a struct.
 //
 // raft's own decoder cannot be configured. It enlarges an entry in steps of 256 KiB and copies it each time, so its
-// cost grows with the square of the size (docs/decisions/1020).
+// cost grows with the square of the size (docs/internals/raft.md).
 type serverCodec struct {
 	in      *bufio.Reader
 	out     *bufio.Writer

@@ -45,7 +45,7 @@ var differences = []difference{
 	{page: "A search by time finds only records",
 		why:   "Kafka also finds the marker of a transaction, which has the broker's time and which no program can read",
 		lines: []string{`list time=2 marker .*(Offset|Timestamp|LeaderEpoch): Kafka \d+, Waxwing -1$`}},
-	{why: "old clients pass an aborted record at offset 0 once more is stable; docs/decisions/0560 says why",
+	{why: "old clients pass an aborted record at offset 0 once more is stable; docs/internals/kafka.md says why",
 		lines: []string{`^v(\d|10) c fetch .*committed .* \.Next: Kafka 1, Waxwing 0$`}},
 	{why: "after DeleteRecords in an open transaction, Kafka names a stable offset that it would refuse to fetch",
 		lines: []string{`(fetch|list) committed.* trimmed .*Offset: Kafka 0, Waxwing 2$`}},

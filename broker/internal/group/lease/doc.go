@@ -1,5 +1,5 @@
 // Package lease decides which member of a consumer group gets which record. A Table holds the leases of one group, in
-// the memory of the leader. docs/decisions/0730 has the reasons for its rules.
+// the memory of the leader. docs/internals/groups.md has the reasons for its rules.
 //
 // # States of a record
 //

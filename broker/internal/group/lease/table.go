@@ -400,7 +400,7 @@ func (t *Table) WasLeased(m Member, r Record, attempt uint64) bool {
 }
 
 // maySettleLate reports whether a member may settle a record that nobody holds. For a delivery that is older than this
-// table, the state does not say which member got it, so any member may (docs/decisions/0880).
+// table, the state does not say which member got it, so any member may (docs/internals/groups.md).
 func (t *Table) maySettleLate(m Member, r Record, attempt uint64, cursor *state.Cursor) bool {
 	if last, known := t.lastDelivery[r]; known {
 		return last.member == m && attempt <= last.attempt

@@ -12,7 +12,7 @@ import (
 )
 
 // placement says which nodes are named as the replicas of a topic's partitions: those that a client has asked for,
-// although every node stores them (docs/decisions/0571). The zero value names all nodes. In KafkaConfigs it is
+// although every node stores them (docs/internals/kafka.md). The zero value names all nodes. In KafkaConfigs it is
 // "replicas=2", or "assignment=1,2/2,3/3,1".
 type placement struct {
 	factor int

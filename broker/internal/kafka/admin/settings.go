@@ -17,7 +17,7 @@ import (
 )
 
 // configs has the values of the configs that are set on a topic, by name. A request reads them from the topic's
-// settings, changes them as Kafka would, and turns them into settings again (docs/decisions/0571).
+// settings, changes them as Kafka would, and turns them into settings again (docs/internals/kafka.md).
 type configs map[string]string
 
 // deletes reports whether the cleanup policy lets retention delete the oldest records.

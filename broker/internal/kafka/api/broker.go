@@ -36,7 +36,7 @@ func (c *Conn) Brokers() (list []Broker) {
 }
 
 // LeaderEpoch returns the leader epoch of all partitions, offsets and batches. A recovery or restore raises it, but an
-// election does not (docs/decisions/0700).
+// election does not (docs/internals/recovery.md).
 func (c *Conn) LeaderEpoch() int32 { return int32(c.Caller().Epoch()) }
 
 // Leader returns the broker that clients are told to use; see LeaderOf.

@@ -146,7 +146,7 @@ const markerVersion = 11
 
 // EndPart ends the batches of one partition, for which the offsets from..next-1 were read. If the last of these offsets
 // have no record, the client must still advance to next, or it would ask for them again. Clients fail on empty batches,
-// so EndPart writes a control batch, if maxBytes allows. docs/decisions/0560 has the details.
+// so EndPart writes a control batch, if maxBytes allows. docs/internals/kafka.md has the details.
 func (w *Writer) EndPart(from, next topic.Offset, maxBytes int) {
 	marker := openBatch{count: 1, base: next - 1, last: next - 1, baseMs: noTime, maxMs: noTime, control: true}
 	hasRecords := w.open.count > 0
