@@ -17,14 +17,13 @@ func TestReadmeIsShort(t *testing.T) {
 	}
 }
 
-// TestIndexListsEveryPage: docs/README.md links to each page below docs. Decisions have an index of their own.
+// TestIndexListsEveryPage: docs/README.md links to each page below docs.
 func TestIndexListsEveryPage(t *testing.T) {
 	pages := maps.Collect(files(t, "docs/*.md"))
 	index := pages["docs/README.md"]
 	for page := range pages {
 		name := strings.TrimPrefix(page, "docs/")
-		isDecision := strings.HasPrefix(name, "decisions/") && name != "decisions/README.md"
-		if name != "README.md" && !isDecision && !strings.Contains(index, "]("+name+")") {
+		if name != "README.md" && !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}

@@ -72,10 +72,6 @@ func TestEveryCommandIsTested(t *testing.T) {
 	topPages, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range append(append(pages, topPages...), "../../README.md") {
 		page := strings.TrimPrefix(filepath.ToSlash(file), "../../")
-		if strings.HasPrefix(page, "docs/decisions/") {
-			continue
-		}
-
 		for _, block := range blocksOf(t, page) {
 			for _, line := range block.commands() {
 				if !block.excused && !isTested(page, line) {
