@@ -59,15 +59,15 @@ func (q *batchQueue) noteBadRecord(b *pubBatch, m *protocol.Error) {
 	}
 }
 
-// piece is a range of records in a refused batch.
-type piece struct {
+// subBatch is a range of records in a refused batch.
+type subBatch struct {
 	count uint32
 	bytes int
 	isBad bool
 }
 
-// piecesOf divides a batch in the middle, and around the records that are known to be bad.
-func (q *batchQueue) piecesOf(part *protocol.PublishBatch) (pieces []piece) {
+// subBatchesOf divides a batch in the middle, and around the records that are known to be bad.
+func (q *batchQueue) subBatchesOf(part *protocol.PublishBatch) (subBatches []subBatch) {
 	knowsDefect := time.Since(q.bad.at) < badRecordAge
 	records := batch.Records(part.Records)
 
@@ -78,13 +78,13 @@ func (q *batchQueue) piecesOf(part *protocol.PublishBatch) (pieces []piece) {
 		size := before - len(records.Rest())
 
 		isBad := knowsDefect && q.bad.hasDefect(&r, size)
-		if i == 0 || i == part.Count/2 || isBad != pieces[len(pieces)-1].isBad {
-			pieces = append(pieces, piece{isBad: isBad})
+		if i == 0 || i == part.Count/2 || isBad != subBatches[len(subBatches)-1].isBad {
+			subBatches = append(subBatches, subBatch{isBad: isBad})
 		}
-		pieces[len(pieces)-1].count++
-		pieces[len(pieces)-1].bytes += size
+		subBatches[len(subBatches)-1].count++
+		subBatches[len(subBatches)-1].bytes += size
 	}
-	return pieces
+	return subBatches
 }
 
 // halve replaces a batch that the broker has just refused by its halves, which wait for new sequences.
@@ -99,7 +99,7 @@ func (q *batchQueue) halve(b *pubBatch) {
 
 	var halves []*pubBatch
 	var first uint32
-	for _, p := range q.piecesOf(part) {
+	for _, p := range q.subBatchesOf(part) {
 		half := &pubBatch{producer: b.producer, created: b.created, whole: whole, first: b.first + first}
 		half.parts = []protocol.PublishBatch{{Topic: part.Topic, Partition: part.Partition,
 			Sequence: part.Sequence + uint64(first), Count: p.count, Records: bytes.Clone(part.Records[:p.bytes])}}

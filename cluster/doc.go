@@ -30,7 +30,7 @@
 //	segmentsync  copies sealed segments between nodes, to catch up or to repair
 //	archiver     uploads entries and segments to the bucket, for restores
 //	offloader    moves old records of tiered topics to the bucket
-//	doubt        stops deletions in the bucket while they may be unsafe
+//	cloneguard   stops deletions in the bucket while they may be unsafe
 //
 // The direct subpackages are also used outside cluster:
 //

@@ -294,7 +294,7 @@ func (r *Replica) startRaft() (err error) {
 			RaftLog: r.log, Skipped: r.fsm.skipped.Contains, Logger: log, View: r.View, NowMs: r.clock.NowMs,
 			Applied: r.fsm.applied, AppliedBytes: r.fsm.replayed.Load, WaitApplied: r.fsm.wait, Rotate: r.Rotate,
 			ActiveEmpty: r.fsm.active.Empty, ErasureLate: r.eraser.Late, Tier: r.offloader.Lead,
-			Prepare: r.offloader.WriteLineage, Propose: r.ProposeAndWait, Guard: r.offloader.Guard})
+			Prepare: r.offloader.WriteAncestry, Propose: r.ProposeAndWait, Guard: r.offloader.Guard})
 	}
 
 	err = r.node.Start(conf, r.fsm, segmentsync.SnapshotStore{Log: r.options.Log, Installer: r.installer,

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/internal/offloader"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -32,7 +32,7 @@ func (r *Replica) openTier() {
 		return
 	}
 
-	guard := &doubt.Guard{Bucket: o.Archive.Bucket, Keep: o.Archive.Keep, View: r.View, NowMs: r.clock.NowMs,
+	guard := &cloneguard.Guard{Bucket: o.Archive.Bucket, Keep: o.Archive.Keep, View: r.View, NowMs: r.clock.NowMs,
 		Logger: o.Logger, Propose: r.ProposeAndWait}
 	r.offloader = offloader.New(offloader.Options{Log: r.records, View: r.View, NowMs: r.clock.NowMs,
 		Propose: r.ProposeAndWait, Logger: o.Logger, Keep: o.Archive.Keep, RetainEvery: o.RetainEvery,
@@ -157,5 +157,5 @@ func (r *Replica) Resumption(ctx context.Context, by string) (*state.ResumeDelet
 		return nil, r.needsVersion("this", state.CommandSince(byte(state.CommandKind(cmd))))
 	}
 
-	return r.offloader.Guard.Resumption(ctx, by)
+	return r.offloader.Guard.ResumeCommand(ctx, by)
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 )
 
 // The ALPN protocols in which an issuing node takes a certificate request on its client port.
@@ -26,7 +26,7 @@ const Backdate = 5 * time.Minute
 
 // Lifetime returns for how long a certificate was issued, without Backdate.
 func Lifetime(c *x509.Certificate) time.Duration {
-	if lineage.IsWaxwingSerial(SerialText(c.SerialNumber)) {
+	if renewalchain.IsWaxwingSerial(SerialText(c.SerialNumber)) {
 		return c.NotAfter.Sub(c.NotBefore) - Backdate
 	}
 	return c.NotAfter.Sub(c.NotBefore)

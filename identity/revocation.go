@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity/dname"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/principal"
 )
@@ -33,8 +33,8 @@ type Revocations struct {
 func identityTarget(p Principal) string { return "i" + string(p) }
 func keyTarget(hash [32]byte) string    { return "k" + string(hash[:]) }
 
-// serialTarget names the lineage, so that an entry covers renewals.
-func serialTarget(issuer, serial string) string { return "s" + lineage.ID(serial) + " " + issuer }
+// serialTarget names the renewal chain, so that an entry covers renewals.
+func serialTarget(issuer, serial string) string { return "s" + renewalchain.ID(serial) + " " + issuer }
 
 // Clone returns a list that can be changed while r is in use. It takes constant time. r must not change afterwards.
 func (r *Revocations) Clone() Revocations {
@@ -61,7 +61,7 @@ func (r *Revocations) count(identity, spki, issuer, serial string, change int) {
 	case len(hash) == sha256.Size:
 		target = keyTarget([32]byte(hash))
 	case serial != "":
-		target = serialTarget(dname.Key(lineage.Issuer(issuer, serial)), serial)
+		target = serialTarget(dname.Key(renewalchain.Issuer(issuer, serial)), serial)
 	default:
 		return
 	}
@@ -86,7 +86,7 @@ func (r *Revocations) whyRevoked(c chainCert) string {
 	}
 
 	// A serial number from Waxwing's CA may be listed under the issuer "", which stands for every issuer.
-	for _, issuer := range []string{c.serial.Issuer, c.issuerKey, lineage.Issuer(c.serial.Issuer, c.serial.Serial)} {
+	for _, issuer := range []string{c.serial.Issuer, c.issuerKey, renewalchain.Issuer(c.serial.Issuer, c.serial.Serial)} {
 		if r.has(serialTarget(issuer, c.serial.Serial)) {
 			return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
 		}

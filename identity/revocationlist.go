@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 )
 
 // revocationList is one list from tls.crl. It applies only to certificates that were signed with the same key as the
@@ -18,7 +18,7 @@ import (
 // is then used from the first verified chain that contains the issuer, and a forged list is never used.
 type revocationList struct {
 	*x509.RevocationList
-	serials map[string]struct{} // the lineage.ID of each revoked serial number
+	serials map[string]struct{} // the renewalchain.ID of each revoked serial number
 
 	mu        sync.Mutex
 	signer    *x509.Certificate     // Guarded by mu. The CA that signed the list; nil = not seen yet.
@@ -76,7 +76,7 @@ func lookUp(lists []*revocationList, c, issuer *x509.Certificate) (listed bool, 
 		if !l.signedBy(issuer) {
 			continue
 		}
-		_, on := l.serials[lineage.ID(SerialText(c.SerialNumber))]
+		_, on := l.serials[renewalchain.ID(SerialText(c.SerialNumber))]
 		listed = listed || on
 		end = earlier(end, l.NextUpdate)
 	}
@@ -130,7 +130,7 @@ func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error)
 	l := &revocationList{RevocationList: parsed, serials: make(map[string]struct{},
 		len(parsed.RevokedCertificateEntries))}
 	for _, e := range parsed.RevokedCertificateEntries {
-		l.serials[lineage.ID(SerialText(e.SerialNumber))] = struct{}{}
+		l.serials[renewalchain.ID(SerialText(e.SerialNumber))] = struct{}{}
 	}
 
 	l.RevokedCertificateEntries = nil // frees memory; only serials is used from here on

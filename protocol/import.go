@@ -76,7 +76,7 @@ type ImportBegun struct {
 
 func (*ImportBegun) Kind() Kind { return KindImportBegun }
 
-// ImportPositions carries one piece of the positions of groups. Send the pieces one by one, numbered from 0.
+// ImportPositions carries one chunk of the positions of groups. Send the chunks one by one, numbered from 0.
 type ImportPositions struct {
 	Name   string `json:"name" max:"255"`
 	ID     uint64 `json:"id"`
@@ -96,7 +96,7 @@ func (*ImportPlan) Kind() Kind { return KindImportPlan }
 
 // ImportPlanned answers ImportPlan.
 type ImportPlanned struct {
-	Placed []string     `json:"placed"` // the groups that go on where they were
+	Placed []string     `json:"placed"` // the groups that resume at their offsets
 	Losses []ImportLoss `json:"losses"`
 	Others []string     `json:"others"` // other groups that match the name, and start at the first record
 	Hidden uint64       `json:"hidden"` // how many more such groups there are that the caller may not see

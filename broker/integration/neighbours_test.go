@@ -71,7 +71,7 @@ auto_create: [{topics: ">", queue: true}]`
 	})
 }
 
-func TestQuestionsAboutASlowKafkaGroupLeaveRoomForOthers(t *testing.T) {
+func TestRequestsAboutASlowKafkaGroupLeaveRoomForOthers(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		const questionsMax = 64

@@ -71,7 +71,7 @@ func TestOnlyOwnCertificatesCross(t *testing.T) {
 		foreign := c.offline(company, ca.Request{Name: "orders"})
 		wantError(t, c.publish(foreign), nil)
 		wantText(t, client.Renew(t.Context(), foreign), "did not issue it")
-		twin, err := c.pki.Renewal(leaf(t, recorded.CertFile)) // of a recorded lineage, with another key
+		twin, err := c.pki.Renewal(leaf(t, recorded.CertFile)) // of a recorded renewal chain, with another key
 		wantError(t, err, nil)
 		wantText(t, client.Renew(t.Context(), c.offline(c.pki.Authority, twin)), "did not issue it")
 
@@ -128,8 +128,8 @@ func TestCertificatesOfARevokedCAAreListedAsRevoked(t *testing.T) {
 	})
 }
 
-// TestRevocationCrossesWithTheLineage: the thief has moved to the new CA, and the owner has not.
-func TestRevocationCrossesWithTheLineage(t *testing.T) {
+// TestRevocationCrossesWithTheRenewalChain: the thief has moved to the new CA, and the owner has not.
+func TestRevocationCrossesWithTheRenewalChain(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		owners, next := []client.Options{c.enrolled("orders"), c.enrolled("orders")}, identitytest.New(t).Authority

@@ -185,8 +185,8 @@ func TestClientRenewsItself(t *testing.T) {
 	}
 }
 
-// TestRevocationCoversUnlistedRenewals: the admin's first certificate has expired and is forgotten when the lineage is
-// revoked, and another one was never recorded, as after a renewal without a quorum.
+// TestRevocationCoversUnlistedRenewals: the admin's first certificate has expired and is forgotten when the renewal
+// chain is revoked, and another one was never recorded, as after a renewal without a quorum.
 func TestRevocationCoversUnlistedRenewals(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		admin := c.enrolled("mallory")

@@ -344,7 +344,7 @@ func TestRenewalLastsAtMostAYear(t *testing.T) {
 	})
 }
 
-// A thief of the issuing key forges a serial number in the lineage of an enrolled certificate.
+// A thief of the issuing key forges a serial number in the renewal chain of an enrolled certificate.
 func TestForgedSerialIsAuthorisedByNobody(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		owner := c.enrolled("orders")

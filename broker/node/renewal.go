@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/identity/renew"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -45,7 +45,7 @@ func (n *Node) renewalProblem() string {
 	leaf := n.identity.Leaf()
 	if !n.options.renews() {
 		// Another CA has tools of its own, which the node cannot see.
-		ownCA := lineage.IsWaxwingSerial(identity.SerialText(leaf.SerialNumber))
+		ownCA := renewalchain.IsWaxwingSerial(identity.SerialText(leaf.SerialNumber))
 		if !ownCA || n.options.RenewedExternally || n.options.Identity.CertFile == "" {
 			return ""
 		}

@@ -16,7 +16,7 @@ import (
 //	                                   committed entries; .c with an administrative change, .r with a revocation
 //	CLUSTER/segment/ID-AT-RANDOM       the records of one sealed segment, whose upload began at the entry AT
 //	CLUSTER/base/INDEX-FROM-TIME-MARK  a checkpoint, and the segment objects that belong to it
-//	CLUSTER/doubt/INDEX-EVERY-RANDOM   a notice that nothing may be deleted; package doubt writes it
+//	CLUSTER/doubt/INDEX-EVERY-RANDOM   a conflict marker, which stops deletions; see package cloneguard
 //	CLUSTER/snapshot/INDEX             a whole backup; it is a file, and has this name only inside
 const (
 	logFolder      = "/log/"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -213,7 +213,7 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 
 		s.AwaitSwept()
 		s.WantRecords("a", 0, 30)
-		if got := buckettest.Names(t, s.Bucket.Bucket, doubt.Prefix(id), ""); len(got) > 0 {
+		if got := buckettest.Names(t, s.Bucket.Bucket, cloneguard.Prefix(id), ""); len(got) > 0 {
 			t.Errorf("a leader took its successor for a copy: %q", got)
 		}
 	})

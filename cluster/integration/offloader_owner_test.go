@@ -192,7 +192,7 @@ func writesOnlyItsOwn(s archivetest.TieredSite) {
 	id := s.View().ClusterID()
 	s.Bucket.SetFault(func(_ context.Context, r archivetest.Request) error {
 		own := strings.HasPrefix(strings.TrimPrefix(r.Name, "tier/"), id+"/") ||
-			strings.HasPrefix(r.Name, tier.LineagePrefix+id+"/")
+			strings.HasPrefix(r.Name, tier.AncestryPrefix+id+"/")
 		if !own && r.Verb != "get" && r.Verb != "list" {
 			s.T.Errorf("%s %s", r.Verb, r.Name)
 		}
@@ -331,7 +331,7 @@ func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
 		s.Forge(archive.BasePrefix(id)+"-stray", archive.Base{Index: 1 << 40, From: 1 << 40}.Name(id),
 			tier.Name(0, state.TierObject{Cluster: id, At: 1}), tier.Name(a, state.TierObject{Cluster: id, At: 1}),
 			tier.Name(a+100, state.TierObject{Cluster: id}), tier.Name(a, state.TierObject{Cluster: "other"}))
-		s.AwaitDoubt()
+		s.AwaitCloneConflict()
 		s.Resume()
 		s.AwaitSwept()
 

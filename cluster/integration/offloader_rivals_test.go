@@ -74,7 +74,7 @@ func (r *rivals) startClone() {
 	}
 
 	r.rival.Start("n1")
-	r.rival.AwaitDoubt()
+	r.rival.AwaitCloneConflict()
 	r.ofClones = append(r.ofClones, archive.WriterSuffix(r.rival.Writer()))
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
@@ -52,8 +52,8 @@ func (c *Issued) fields(f *codec.Fields) {
 	f.Bool(&c.Enrolled)
 }
 
-// RenewalChain is a certificate and its renewals (package lineage), the oldest first. Expired certificates are dropped
-// at the next renewal. A renewal chain is never empty and never changed in place.
+// RenewalChain is a certificate and its renewals (package renewalchain), the oldest first. Expired certificates are
+// dropped at the next renewal. A renewal chain is never empty and never changed in place.
 type RenewalChain []Issued
 
 const (
@@ -65,7 +65,7 @@ const (
 )
 
 // ID identifies the renewal chain.
-func (l RenewalChain) ID() string { return lineage.ID(l[0].Serial) }
+func (l RenewalChain) ID() string { return renewalchain.ID(l[0].Serial) }
 
 func (l *RenewalChain) fields(f *codec.Fields) {
 	codec.Packed(f, (*[]Issued)(l), RenewalChainMax, (*Issued).fields)
@@ -79,8 +79,8 @@ func (l RenewalChain) valid() bool {
 
 	for _, cert := range l {
 		serial := cert.bySerial()
-		revocable := lineage.IsWaxwingSerial(cert.Serial) && serial.problem() == ""
-		belongs := lineage.ID(cert.Serial) == l.ID() && cert.Principal == l[0].Principal
+		revocable := renewalchain.IsWaxwingSerial(cert.Serial) && serial.problem() == ""
+		belongs := renewalchain.ID(cert.Serial) == l.ID() && cert.Principal == l[0].Principal
 		if !revocable || !belongs {
 			return false
 		}
@@ -119,7 +119,7 @@ func (cm *certificateMachine) onIssueCertificate(c *IssueCertificate, _ *Effects
 		added = added[1:] // An enrolment has no previous certificate.
 	}
 	if !added.valid() {
-		return Result{Status: StatusInvalid, Text: "the serial number has no lineage; enrol again"}
+		return Result{Status: StatusInvalid, Text: "the serial number has no renewal chain; enrol again"}
 	}
 
 	// Revocation is checked first, so that not even a repeated command succeeds for a revoked certificate.
@@ -197,7 +197,7 @@ func (cm *certificateMachine) dropExpiredChains() {
 	kept := func(c Issued) bool { return c.ExpiresMs+chainKept.Milliseconds() > cm.m.next.timeMs }
 	parents := map[string]bool{}
 	for o := range btree.All(&cm.origins) {
-		parents[lineage.ID(o.By.Serial)] = true
+		parents[renewalchain.ID(o.By.Serial)] = true
 	}
 
 	btree.DeleteFunc(&cm.renewalChains, func(l RenewalChain) bool {
@@ -246,12 +246,12 @@ func (v *certificateView) chainRevoked(c *Certificate) bool {
 
 	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
 		// All serial numbers of a renewal chain begin with its ID, so they are adjacent in the tree.
-		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
+		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: renewalchain.ID(c.Serial)}
 		for key, found := range btree.Entries(&v.revocations, prefix.key()) {
 			if !strings.HasPrefix(key, prefix.key()) {
 				break
 			}
-			if lineage.Same(found.Issuer, found.Value, c.Issuer, c.Serial) {
+			if renewalchain.Same(found.Issuer, found.Value, c.Issuer, c.Serial) {
 				return true
 			}
 		}
@@ -265,7 +265,7 @@ func (v *certificateView) chainRevoked(c *Certificate) bool {
 
 // Recorded finds exactly this certificate among those that a node has issued or renewed.
 func (v *certificateView) Recorded(c *Certificate) (Issued, bool) {
-	l, _ := btree.Get(&v.renewalChains, lineage.ID(c.Serial))
+	l, _ := btree.Get(&v.renewalChains, renewalchain.ID(c.Serial))
 	for _, issued := range l {
 		if issued.Certificate == *c {
 			return issued, true

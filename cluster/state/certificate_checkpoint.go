@@ -27,7 +27,7 @@ func (cm *certificateMachine) readToken(_ *restorer, c *codec.Cursor) error {
 func (cm *certificateMachine) readRenewalChain(_ *restorer, c *codec.Cursor) error {
 	var l RenewalChain
 	if read(c, l.fields) && (!l.valid() || !btree.Append(&cm.renewalChains, l.ID(), l)) {
-		return checkpointError("a lineage of %d certificates is invalid or out of order", len(l))
+		return checkpointError("a renewal chain of %d certificates is invalid or out of order", len(l))
 	}
 	return nil
 }
@@ -38,7 +38,7 @@ func (cm *certificateMachine) readOrigin(_ *restorer, c *codec.Cursor) error {
 		return nil
 	}
 	if _, known := btree.Get(&cm.renewalChains, o.RenewalChain); !known || !btree.Append(&cm.origins, o.RenewalChain, o) {
-		return checkpointError("the origin of lineage %q has no certificates, or is out of order", o.RenewalChain)
+		return checkpointError("the origin of chain %q has no certificates, or is out of order", o.RenewalChain)
 	}
 	return nil
 }

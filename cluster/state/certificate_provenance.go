@@ -3,7 +3,7 @@ package state
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
@@ -35,7 +35,7 @@ func (v *certificateView) Origin(l RenewalChain) Origin {
 func (v *View) Descendants(r *Revocation, sinceMs int64) (renewalChains []RenewalChain, tokens []*Token) {
 	// A certificate also matches if r names another renewal in its renewal chain.
 	named := func(by *Certificate, atMs int64) bool {
-		renewals, _ := btree.Get(&v.renewalChains, lineage.ID(by.Serial))
+		renewals, _ := btree.Get(&v.renewalChains, renewalchain.ID(by.Serial))
 		return atMs >= sinceMs &&
 			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
 	}
@@ -44,7 +44,7 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (renewalChains []Renewa
 	var ids []string
 	children := map[string][]string{}
 	for o := range btree.All(&v.origins) {
-		parent := lineage.ID(o.By.Serial)
+		parent := renewalchain.ID(o.By.Serial)
 		if named(&o.By, o.AtMs) {
 			ids = append(ids, o.RenewalChain)
 		} else {
@@ -63,7 +63,7 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (renewalChains []Renewa
 	}
 
 	for t := range v.Tokens("", v.timeMs) {
-		if named(&t.Creator, t.CreatedMs) || descends[lineage.ID(t.Creator.Serial)] {
+		if named(&t.Creator, t.CreatedMs) || descends[renewalchain.ID(t.Creator.Serial)] {
 			tokens = append(tokens, t)
 		}
 	}
@@ -78,7 +78,7 @@ func (r *Revocation) names(c Certificate) bool {
 	case RevokeSPKI:
 		return r.Value == c.SPKI
 	}
-	return lineage.Same(r.Issuer, r.Value, c.Issuer, c.Serial)
+	return renewalchain.Same(r.Issuer, r.Value, c.Issuer, c.Serial)
 }
 
 // RevokedBy returns the entries that revoking r adds, with or without its descendants since a time.

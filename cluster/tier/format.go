@@ -35,8 +35,8 @@ import (
 //	table: version byte, the links to earlier objects, an entry for each block
 const folder = "tier/"
 
-// LineagePrefix begins the names of the objects in which restored clusters name their ancestors.
-const LineagePrefix = folder + "lineage/"
+// AncestryPrefix begins the names of the objects in which restored clusters name their ancestors.
+const AncestryPrefix = folder + "lineage/"
 
 // Prefix begins the names of the objects that a cluster has written.
 func Prefix(cluster string) string { return folder + cluster + "/" }

@@ -27,7 +27,7 @@ type Result struct {
 	AlreadyDone bool `json:"already_done"`
 
 	Queue    bool     `json:"queue,omitempty"`
-	Groups   []string `json:"groups,omitempty"`   // the groups that go on where they were
+	Groups   []string `json:"groups,omitempty"`   // the groups that resume at their offsets
 	Warnings []string `json:"warnings,omitempty"` // what does not return as it was, for people
 }
 
@@ -140,7 +140,7 @@ func (r *restore) warnOfRetention() {
 	}
 }
 
-// warnOfGroups names the groups that do not go on where they were.
+// warnOfGroups names the groups that do not resume at their offsets.
 func (r *restore) warnOfGroups(plan *protocol.ImportPlanned) {
 	for _, loss := range plan.Losses {
 		r.warnf("group %s: %s", loss.Group, loss.Reason)

@@ -188,8 +188,8 @@ func (r *restore) complete(ctx context.Context) error {
 			return err
 		}
 
-		for i, piece := range r.source.View.ExportPositions(r.source.Topic, r.prunedGroups()...) {
-			request := &protocol.ImportPositions{Name: r.name, ID: r.begun.ID, Number: uint64(i), Piece: piece}
+		for i, chunk := range r.source.View.ExportPositions(r.source.Topic, r.prunedGroups()...) {
+			request := &protocol.ImportPositions{Name: r.name, ID: r.begun.ID, Number: uint64(i), Piece: chunk}
 			if _, err := r.client.Import(ctx, r.name, request); err != nil {
 				return err
 			}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 )
 
 // AddHosts lets the issuing CA of a folder certify more hosts. The root signs the same key and name again, so all that
@@ -56,7 +56,7 @@ func (a *Authority) addHosts(keyFile string, hosts Hosts) error {
 
 		// The validity stays, because nodes would take a later start for a newer CA.
 		template := *old
-		template.SerialNumber = lineage.NextSerial(old.SerialNumber)
+		template.SerialNumber = renewalchain.NextSerial(old.SerialNumber)
 		permitted.constrain(&template)
 
 		wider, err := sign(&template, roots[i].cert, old.PublicKey, roots[i].key)

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
@@ -160,7 +160,7 @@ func newRoot(template x509.Certificate) (root signer, err error) {
 func signCA(c x509.Certificate, kind string, years, pathLen int, key crypto.Signer,
 	parent *signer) (*x509.Certificate, error) {
 	c.Subject.CommonName = trustDomainOf(&c) + " " + kind + " " + c.Subject.CommonName
-	c.SerialNumber = lineage.NextSerial(nil)
+	c.SerialNumber = renewalchain.NextSerial(nil)
 	c.NotAfter = c.NotBefore.Add(identity.Backdate).AddDate(years, 0, 0)
 	c.MaxPathLen = pathLen
 	c.MaxPathLenZero = pathLen == 0

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
@@ -63,7 +63,7 @@ func (a *Authority) signedByFormer(list *x509.RevocationList) bool {
 // find returns the entry that revokes a serial number, nil if there is none.
 func find(entries []x509.RevocationListEntry, number *big.Int) *x509.RevocationListEntry {
 	for i := range entries {
-		if lineage.ID(identity.SerialText(entries[i].SerialNumber)) == lineage.ID(identity.SerialText(number)) {
+		if renewalchain.ID(identity.SerialText(entries[i].SerialNumber)) == renewalchain.ID(identity.SerialText(number)) {
 			return &entries[i]
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 )
 
 // Request says what certificate is wanted.
@@ -33,7 +33,7 @@ type Request struct {
 	LastDay time.Time // neither the certificate nor a renewal is valid after it; zero = renewals never end
 	NoRenew bool      // sets LastDay to the expiry of this certificate
 
-	renews *big.Int // serial number of the previous certificate of a lineage; nil = a new lineage
+	renews *big.Int // serial number of the previous certificate of a renewal chain; nil = a new renewal chain
 }
 
 // Issued is a certificate with its key.
@@ -140,7 +140,7 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	}
 
 	return &x509.Certificate{
-		SerialNumber:          lineage.NextSerial(r.renews),
+		SerialNumber:          renewalchain.NextSerial(r.renews),
 		Subject:               subject,
 		URIs:                  []*url.URL{uri},
 		DNSNames:              r.DNS,
@@ -213,13 +213,14 @@ func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 
 	r.TTL = cmp.Or(ttl, r.TTL)
 
-	// A lineage keeps a thief from escaping a revocation by renewing. Only the CA's owner can call Renew, so the new
-	// certificate begins its own lineage.
+	// A renewal chain keeps a thief from escaping a revocation by renewing. Only the CA's owner can call Renew, so the new
+	// certificate begins its own renewal chain.
 	r.renews = nil
 	return a.Issue(r)
 }
 
-// Renewal returns the request for the next certificate of old's lineage. It has the same identity, names and lifetime.
+// Renewal returns the request for the next certificate of old's renewal chain. It has the same identity, names and
+// lifetime.
 func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
 	if err := a.checkRenewal(old); err != nil {
 		return Request{}, fmt.Errorf("renew certificate: %w", err)

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
@@ -51,11 +51,11 @@ func (f Files) FallBack(better func(previous []*x509.Certificate) bool) (done bo
 	return true, writeLike(f.PreviousFile(), replaced, f.Key, 0o600)
 }
 
-// interchangeable reports whether two certificates have the same lineage and CA. If not, an operator has replaced one
-// by the other, and may have revoked it.
+// interchangeable reports whether two certificates have the same renewal chain and CA. If not, an operator has replaced
+// one by the other, and may have revoked it.
 func interchangeable(a, b *x509.Certificate) bool {
 	return bytes.Equal(a.RawIssuer, b.RawIssuer) &&
-		lineage.ID(identity.SerialText(a.SerialNumber)) == lineage.ID(identity.SerialText(b.SerialNumber))
+		renewalchain.ID(identity.SerialText(a.SerialNumber)) == renewalchain.ID(identity.SerialText(b.SerialNumber))
 }
 
 // combined returns the key, followed by the chain.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -72,7 +72,7 @@ func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
 	roots, _ := identity.ReadCertificates(h.CAFile) // storeRoots reports the error
 	for _, root := range roots {
 		key := identity.SPKIHash(root)
-		if lineage.IsWaxwingSerial(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
+		if renewalchain.IsWaxwingSerial(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
 			m.Roots = append(m.Roots, key[:]...)
 		}
 	}

@@ -93,7 +93,7 @@ func TestRenewalInTheSecondOfExpiryBlamesNoClock(t *testing.T) {
 	})
 }
 
-func TestFallBackExchangesOnlyPairsOfOneLineage(t *testing.T) {
+func TestFallBackExchangesOnlyPairsOfOneRenewalChain(t *testing.T) {
 	pki, files := newFiles(t)
 	fallBack := func(wantDone bool, want *ca.Issued) {
 		t.Helper()

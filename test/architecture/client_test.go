@@ -12,11 +12,11 @@ import (
 // TestClientDependencies lists all that a program links by importing the client: no Prometheus, no protobuf and no
 // broker code.
 func TestClientDependencies(t *testing.T) {
-	ours := []string{"protocol/batch", "client", "identity", "identity/lineage", "identity/renew", "client/clientconfig",
+	ours := []string{"protocol/batch", "client", "identity", "identity/renewalchain", "identity/renew",
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
 		"protocol/snapshot", "protocol/topic", "internal/units", "protocol/recordjson", "internal/principal",
 		"internal/guard", "internal/toolchain", "protocol/idempotency", "identity/dname",
-		"internal/safefile", "internal/secret", "internal/btree"}
+		"internal/safefile", "internal/secret", "internal/btree", "client/clientconfig"}
 
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
 		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}

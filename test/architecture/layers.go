@@ -39,7 +39,7 @@ var layers = [][]string{
 	{"internal/background", "client/clientconfig"},
 
 	// Formats and identity.
-	{"protocol/topic", "internal/codec", "storage/bucket", "identity/lineage"},
+	{"protocol/topic", "internal/codec", "storage/bucket", "identity/renewalchain"},
 	{"protocol/batch", "protocol/topicregex"},
 	{"protocol/recordjson"},
 	{"protocol", "identity", "protocol/snapshot"},
@@ -61,7 +61,7 @@ var layers = [][]string{
 	{"cluster/internal/transport", "cluster/internal/logtime", "cluster/internal/cleaner",
 		"cluster/internal/segmentsync"},
 	{"cluster/internal/control", "cluster/internal/divergence", "cluster/internal/ticketkey",
-		"cluster/internal/readindex", "cluster/internal/retention", "cluster/internal/doubt"},
+		"cluster/internal/readindex", "cluster/internal/retention", "cluster/internal/cloneguard"},
 	{"cluster/internal/archiver", "cluster/internal/offloader", "cluster/internal/leadership"},
 	{"cluster/internal/membership"},
 	{"cluster", "client", "identity/workload"},

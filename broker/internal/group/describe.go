@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// describersMax is how many questions of one node may wait at the leader; see answerLater.
+// describersMax is how many requests of one node may wait at the leader; see answerLater.
 const describersMax = 64
 
 // KafkaStatus returns the result of Options.KafkaStatus on the leader, or nil if the leader does not answer. A leader

@@ -137,17 +137,17 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 	subject := c.Subject()
 	page := pageSize{}
 	revoked := revokedIssuers(c.Node, view)
-	for lineage := range view.RenewalChains(m.From) {
-		if !oversees(subject, lineage[0].Principal) {
+	for chain := range view.RenewalChains(m.From) {
+		if !oversees(subject, chain[0].Principal) {
 			continue
 		}
-		if page.full() { // A lineage, which is a certificate with its renewals, is never split between pages.
-			answer.Next = lineage.ID()
+		if page.full() { // A renewal chain, which is a certificate with its renewals, is never split between pages.
+			answer.Next = chain.ID()
 			break
 		}
 
-		for i := range lineage {
-			info := certInfo(view, lineage, i)
+		for i := range chain {
+			info := certInfo(view, chain, i)
 			info.Revoked = info.Revoked || revoked[info.Issuer]
 			page.add(info.Identity, info.Issuer, info.By)
 			answer.Entries = append(answer.Entries, info)

@@ -60,7 +60,7 @@ func beginCommand(c *session.Caller, m *protocol.ImportBegin) (*state.BeginImpor
 	return cmd, c.CheckSettings(cmd.Name, cmd.Spec)
 }
 
-// StagePositions stores one piece of the positions of groups. The rights on these groups are checked at the end.
+// StagePositions stores one chunk of the positions of groups. The rights on these groups are checked at the end.
 func StagePositions(c *session.Caller, auth cluster.AuthVersion,
 	m *protocol.ImportPositions) (protocol.Message, *apierror.Error) {
 	_, imp, fail := session.FindImport(c, m.Name, m.ID)
@@ -120,7 +120,7 @@ func tightestQuota(n *session.Node, name topic.Name) (bytes, used uint64) {
 
 // placementOf plans the end of an import, with the caller's rights on groups. A finished import has no plan.
 func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffsets, *apierror.Error) {
-	// The pieces may have come through another node, and a group that is missing here would escape the check of rights.
+	// The chunks may have come through another node, and a group that is missing here would escape the check of rights.
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
@@ -226,7 +226,7 @@ func importStep(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (protoc
 // a fault of this program.
 func doChecked(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
 	if state.Check(cmd) != nil {
-		return state.Result{}, 0, apierror.Invalid("an offset, time, setting or piece is out of range; see PROTOCOL.md")
+		return state.Result{}, 0, apierror.Invalid("an offset, time, setting or chunk is out of range; see PROTOCOL.md")
 	}
 
 	return c.Do(auth, cmd)

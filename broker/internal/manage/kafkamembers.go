@@ -23,10 +23,10 @@ func addKafkaMembers(c *session.Caller, view *state.View, g *state.KafkaGroup, i
 	kafka := info.KafkaInfo
 	kafka.Assignments, kafka.More = visibleAssignments(c.Subject(), view, g.ProtocolType, members)
 
-	if err := c.Account.Questions.Acquire(c.Context(), 1); err != nil {
+	if err := c.Account.LeaderRequests.Acquire(c.Context(), 1); err != nil {
 		return // The state stays unknown, as when the leader does not answer.
 	}
-	defer c.Account.Questions.Release(1)
+	defer c.Account.LeaderRequests.Release(1)
 
 	status := c.Node.Groups.KafkaStatus(c.Context(), g.Name)
 	if status != nil {

@@ -198,10 +198,10 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 // takes the tokens from the view before the revocation, because the revocation may have ended them.
 func withDescendants(a *protocol.Revoked, before, after *state.View, r *state.Revocation,
 	sinceMs int64) *protocol.Revoked {
-	lineages, _ := after.Descendants(r, sinceMs)
+	chains, _ := after.Descendants(r, sinceMs)
 	_, tokens := before.Descendants(r, sinceMs)
 	var page pageSize
-	for _, l := range lineages {
+	for _, l := range chains {
 		if info := certInfo(after, l, len(l)-1); page.add(info.Identity, info.Issuer, info.By) {
 			a.Certificates = append(a.Certificates, info)
 		}
@@ -213,7 +213,7 @@ func withDescendants(a *protocol.Revoked, before, after *state.View, r *state.Re
 		}
 	}
 
-	a.Omitted = uint32(len(lineages) + len(tokens) - len(a.Certificates) - len(a.Tokens))
+	a.Omitted = uint32(len(chains) + len(tokens) - len(a.Certificates) - len(a.Tokens))
 	return a
 }
 

@@ -36,16 +36,16 @@ type Account struct {
 	Partitions   atomic.Int64 // partitions in which subscriptions have a position
 	groups       atomic.Int64 // on the leader: bytes of the group coordinators that this identity has started
 
-	receiving Budget // large requests that are being received
-	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
-	publishes Budget // unanswered publishes
-	creations Budget // topics that auto_create rules are creating; it counts topics, not bytes
-	Unpacking Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
-	Matching  Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
-	Questions Budget // open questions to the leader about Kafka groups; it counts questions, not bytes
-	Surveys   Budget // running measurements of all groups, for the web page; it counts them, too
-	requests  Budget // open requests of a front end that reads several at once
-	streams   Budget // open streams, and their positions
+	receiving      Budget // large requests that are being received
+	decoded        Budget // requests and answers that a front end holds in a form that is larger than on the wire
+	publishes      Budget // unanswered publishes
+	creations      Budget // topics that auto_create rules are creating; it counts topics, not bytes
+	Unpacking      Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
+	Matching       Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
+	LeaderRequests Budget // open requests to the leader about Kafka groups; it counts requests, not bytes
+	Surveys        Budget // running measurements of all groups, for the web page; it counts them, too
+	requests       Budget // open requests of a front end that reads several at once
+	streams        Budget // open streams, and their positions
 }
 
 // Accounts are the accounts of all identities that are connected to a node.
@@ -65,11 +65,11 @@ const accountsKept = 1024
 // surveysMax limits Account.Surveys. The time and memory of each grow with the number of groups.
 const surveysMax = 2
 
-// Limits of Account.Questions. The leader takes only 64 questions of a node at once, and an identity can make its own
-// groups slow to answer.
+// Limits of Account.LeaderRequests. The leader takes only 64 requests of a node at once, and an identity can make its
+// own groups slow to answer.
 const (
-	questionsMax = 4
-	questionWait = 2 * time.Second
+	leaderRequestsMax = 4
+	leaderRequestWait = 2 * time.Second
 )
 
 // NewAccounts makes the accounts of a node. r may be nil.
@@ -128,17 +128,17 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		failures:    rate.NewLimiter(rate.Limit(limits.FailuresPerSecond), failuresBurst*limits.FailuresPerSecond),
 		changes:     rate.NewLimiter(rate.Limit(limits.ChangesPerDay)/(24*3600), limits.ChangesPerDay),
 
-		publishes: Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
-		receiving: Budget{max: bytes, pool: a.pools.receiving},
-		decoded:   Budget{max: bytes, pool: a.pools.decoded},
-		requests:  Budget{max: bytes, pool: a.pools.open},
-		streams:   Budget{max: math.MaxInt, pool: a.pools.open},
-		creations: Budget{max: creationsMax},
-		Unpacking: Budget{max: 1},
-		Matching:  Budget{max: 1},
-		Questions: Budget{max: questionsMax, wait: questionWait},
-		Surveys:   Budget{max: surveysMax},
-		Unsent:    newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
+		publishes:      Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
+		receiving:      Budget{max: bytes, pool: a.pools.receiving},
+		decoded:        Budget{max: bytes, pool: a.pools.decoded},
+		requests:       Budget{max: bytes, pool: a.pools.open},
+		streams:        Budget{max: math.MaxInt, pool: a.pools.open},
+		creations:      Budget{max: creationsMax},
+		Unpacking:      Budget{max: 1},
+		Matching:       Budget{max: 1},
+		LeaderRequests: Budget{max: leaderRequestsMax, wait: leaderRequestWait},
+		Surveys:        Budget{max: surveysMax},
+		Unsent:         newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
 	}
 	account.rates.Store(&rates{})
 

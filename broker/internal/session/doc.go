@@ -1,6 +1,6 @@
-// Package session serves one identified caller, whatever protocol it speaks. It enforces rights, quotas and limits,
-// writes the audit log, and runs publishing, subscriptions and consumers. It also ends a session: when the certificate
-// expires or is revoked, when the node loses its quorum, and when the disk hangs.
+// Package session serves one identified caller, whatever protocol it speaks. It enforces rights (permissions),
+// backpressure, quotas and limits, writes the audit log, and runs publishing, subscriptions and consumers. It also ends
+// a session: when the certificate expires or is revoked, when the node loses its quorum, and when the disk hangs.
 //
 // Its state has three levels:
 //

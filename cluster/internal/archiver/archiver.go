@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/internal/control"
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -66,7 +66,7 @@ type Options struct {
 	ErasureLate func() bool // erasure cannot wait for the archive any longer
 
 	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
-	Guard   *doubt.Guard
+	Guard   *cloneguard.Guard
 
 	// Prepare must succeed in each term before anything is uploaded.
 	Prepare func(context.Context) error

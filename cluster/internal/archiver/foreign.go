@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -144,7 +144,7 @@ func (a *Archiver) Inspect(ctx context.Context) error {
 // the first object in each of the subfolders that may be large.
 func (a *Archiver) inspectFolder(ctx context.Context, after string) error {
 	cluster := a.cluster()
-	large := []string{doubt.Prefix(cluster), archive.LogPrefix(cluster), archive.SegmentPrefix(cluster)}
+	large := []string{cloneguard.Prefix(cluster), archive.LogPrefix(cluster), archive.SegmentPrefix(cluster)}
 
 	for o, err := range a.Bucket.List(ctx, cluster+"/", after) {
 		if err == nil && a.originOf(o.Name) != ownHistory {
@@ -165,12 +165,12 @@ func (a *Archiver) inspectFolder(ctx context.Context, after string) error {
 	return nil
 }
 
-// deleteAbandoned deletes the archive of a copy that an administrator has declared gone. The notices go last, so that
+// deleteAbandoned deletes the archive of a copy that an administrator has declared gone. The markers go last, so that
 // they trigger the next attempt if this one is interrupted.
 func (a *Archiver) deleteAbandoned(ctx context.Context) error {
 	cluster := a.cluster()
-	notices, err := a.listAbandoned(ctx, doubt.Prefix(cluster), notArchive)
-	if err != nil || len(notices) == 0 {
+	markers, err := a.listAbandoned(ctx, cloneguard.Prefix(cluster), notArchive)
+	if err != nil || len(markers) == 0 {
 		return err
 	}
 
@@ -189,7 +189,7 @@ func (a *Archiver) deleteAbandoned(ctx context.Context) error {
 		}
 	}
 
-	return unlessLocked(a.deleteAll(ctx, notices))
+	return unlessLocked(a.deleteAll(ctx, markers))
 }
 
 // listAbandoned returns the objects with a prefix and an origin that the guard considers abandoned.
@@ -220,7 +220,7 @@ func (a *Archiver) deleteAll(ctx context.Context, names []string) error {
 	return nil
 }
 
-// delete deletes an object, unless a doubt has arisen since the sweep began.
+// delete deletes an object, unless a conflict has arisen since the sweep began.
 func (a *Archiver) delete(ctx context.Context, name string) error {
 	if err := a.Guard.Problem(); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -114,7 +114,7 @@ func (a *Archiver) mayBeForeign(ctx context.Context, b archive.Base) (bool, erro
 	}
 
 	err := a.Guard.MayDelete(ctx)
-	if errors.Is(err, doubt.ErrStopped) {
+	if errors.Is(err, cloneguard.ErrStopped) {
 		return true, nil
 	}
 

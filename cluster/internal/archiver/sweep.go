@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -36,7 +36,7 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 		if needsSurvey(err) {
 			return err
 		}
-		if errors.Is(err, doubt.ErrStopped) {
+		if errors.Is(err, cloneguard.ErrStopped) {
 			err = nil // Status gets this problem from the guard, which knows at once when it ends.
 		}
 		a.problems.Report(ctx, sweeping, err)

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/background"
@@ -54,7 +54,7 @@ type Options struct {
 
 	OtherDiskShort func() bool // reports whether another node is short of disk space
 
-	Guard *doubt.Guard
+	Guard *cloneguard.Guard
 
 	// InspectArchive reports the foreign objects in the archive to the guard.
 	InspectArchive func(context.Context) error

@@ -31,11 +31,11 @@ func (o *Offloader) RemoveCluster(ctx context.Context, cluster string, withArchi
 		return 0, false, err
 	}
 
-	// The bases go first, so that no restore can begin that needs the rest. The lineage goes last, because the checks of
+	// The bases go first, so that no restore can begin that needs the rest. The ancestry goes last, because the checks of
 	// the next call need it.
 	r.until = time.Now().Add(removeFor)
 	prefixes := []string{archive.BasePrefix(cluster), cluster + "/", tier.Prefix(cluster), tier.SuccessorPrefix(cluster),
-		lineagePrefix(cluster)}
+		ancestryPrefix(cluster)}
 
 	for _, prefix := range prefixes {
 		more, err := r.deleteFolder(ctx, prefix)
@@ -59,7 +59,7 @@ type removal struct {
 
 // check returns an error that says why the objects must stay, or nil if they may be deleted.
 func (r *removal) check(ctx context.Context, withArchive bool) error {
-	if err := r.checkLineage(ctx); err != nil {
+	if err := r.checkAncestry(ctx); err != nil {
 		return err
 	}
 	if err := r.Guard.MayDelete(ctx); err != nil {
@@ -77,11 +77,11 @@ func (r *removal) check(ctx context.Context, withArchive bool) error {
 	return r.checkStopped(ctx)
 }
 
-// checkLineage makes sure that no other cluster reads the objects, and that this one is in charge of them. That holds
+// checkAncestry makes sure that no other cluster reads the objects, and that this one is in charge of them. That holds
 // only for a cluster that was restored from this one, or from an ancestor that this one has replaced, and has no
 // descendants itself. The check may write claims to the bucket (see ownership). It also sets r.quiet, the time for
 // which the cluster must have written nothing.
-func (r *removal) checkLineage(ctx context.Context) error {
+func (r *removal) checkAncestry(ctx context.Context) error {
 	if r.cluster == r.View().ClusterID() {
 		return errors.New("it is this cluster")
 	}
@@ -90,7 +90,7 @@ func (r *removal) checkLineage(ctx context.Context) error {
 			"fence --old %s, and follow waxwing cluster status", r.cluster)
 	}
 
-	all, err := r.lineages(ctx)
+	all, err := r.ancestries(ctx)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (r *removal) checkLineage(ctx context.Context) error {
 		return fmt.Errorf("it was restored from cluster %s, which this one has not replaced", from)
 	}
 
-	// Anybody with access to the bucket can write a lineage, so it can only lengthen the wait.
+	// Anybody with access to the bucket can write an ancestry, so it can only lengthen the wait.
 	r.quiet = quietIntervals * max(r.gcSnapshotEvery(), all[r.cluster].writesEvery)
 	return nil
 }
@@ -135,7 +135,7 @@ func (r *removal) whyUnrelated(ctx context.Context) error {
 }
 
 // checkStopped returns an error if the cluster has written something recently. It looks at the objects that a cluster
-// writes at its start or at intervals: its lineage, GC snapshots, bases, and the log after the newest base.
+// writes at its start or at intervals: its ancestry, GC snapshots, bases, and the log after the newest base.
 func (r *removal) checkStopped(ctx context.Context) error {
 	// The times of objects come from the bucket's clock, which only a new object can tell.
 	name, err := r.probe(ctx)
@@ -150,7 +150,7 @@ func (r *removal) checkStopped(ctx context.Context) error {
 	r.now = probe.Modified
 	_ = r.Log.Store.Bucket.Delete(ctx, name) // It is tiny, and a cluster with a tier sweeps it anyway.
 
-	for _, prefix := range []string{lineagePrefix(r.cluster), tier.PartitionPrefix(r.cluster, 0)} {
+	for _, prefix := range []string{ancestryPrefix(r.cluster), tier.PartitionPrefix(r.cluster, 0)} {
 		if _, err := r.checkFolder(ctx, prefix, ""); err != nil {
 			return err
 		}

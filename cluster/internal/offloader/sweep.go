@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
@@ -85,7 +85,7 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 		}
 
 		// The status gets these two problems from tier.Losses and the guard, which know at once when they end.
-		if errors.Is(err, errOpenLoss) || errors.Is(err, doubt.ErrStopped) {
+		if errors.Is(err, errOpenLoss) || errors.Is(err, cloneguard.ErrStopped) {
 			err = nil
 		}
 		o.problems.Report(ctx, sweeping, err)
@@ -102,7 +102,7 @@ func (o *Offloader) pass(ctx context.Context, due bool) error {
 	}
 
 	if err == nil {
-		err = o.WriteLineage(ctx)
+		err = o.WriteAncestry(ctx)
 	} else {
 		own = o.presumedOwnership()
 	}
@@ -127,7 +127,7 @@ type sweep struct {
 
 	abandoned map[state.TierObject]bool // objects of a copy of this cluster that has been gone for long enough
 	metLoss   atomic.Bool
-	metDoubt  atomic.Bool
+	stopped   atomic.Bool
 }
 
 // sweep checks that the objects of all readable records exist, and extends their locks. It deletes the other objects
@@ -158,8 +158,8 @@ func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (er
 	if s.metLoss.Load() {
 		return errOpenLoss
 	}
-	if s.metDoubt.Load() {
-		return doubt.ErrStopped
+	if s.stopped.Load() {
+		return cloneguard.ErrStopped
 	}
 
 	// Only a complete sweep is recorded. After any other, sweepLoop tries again.
@@ -427,7 +427,7 @@ func (s *sweep) sample(object state.OffsetRange) state.OffsetRange {
 // delete deletes objects, if the cluster still owns them. Locked ones wait for a later sweep.
 func (s *sweep) delete(ctx context.Context, id topic.PartitionID, objects []state.TierObject) error {
 	if s.Guard.Problem() != nil { // The guard goes on looking during a long sweep.
-		s.metDoubt.Store(true)
+		s.stopped.Store(true)
 		return nil // The other partitions still need their checks and locks.
 	}
 

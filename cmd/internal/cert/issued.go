@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -124,7 +124,7 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 	if issuer != "" && issuer != authority.Issuer().Subject.String() {
 		return cli.UsageError("cert revoke: the certificate is from %s, not from the CA in %s; leave out --pki", issuer, pki)
 	}
-	if issuer == "" && !lineage.IsWaxwingSerial(identity.SerialText(number)) {
+	if issuer == "" && !renewalchain.IsWaxwingSerial(identity.SerialText(number)) {
 		return cli.UsageError("cert revoke: the CA in %s issues no such serial number; name the certificate's file", pki)
 	}
 	if err := authority.Revoke(number); err != nil {

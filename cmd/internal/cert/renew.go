@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/dname"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/identity/renew"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 )
@@ -258,5 +258,5 @@ func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificat
 func revokes(r *client.Revocation, c *x509.Certificate) bool {
 	key := identity.SPKIHash(c)
 	return len(c.URIs) == 1 && r.Identity == c.URIs[0].String() || r.SPKI == hex.EncodeToString(key[:]) ||
-		lineage.Same(dname.Key(r.Issuer), r.Serial, dname.Key(c.Issuer.String()), identity.SerialText(c.SerialNumber))
+		renewalchain.Same(dname.Key(r.Issuer), r.Serial, dname.Key(c.Issuer.String()), identity.SerialText(c.SerialNumber))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -49,7 +49,7 @@ step, with all that it has authorised since that time.`,
 					return err
 				}
 			}
-			if f.entry.Serial != "" && !lineage.IsWaxwingSerial(protocol.SerialDigits(f.entry.Serial)) && !force {
+			if f.entry.Serial != "" && !renewalchain.IsWaxwingSerial(protocol.SerialDigits(f.entry.Serial)) && !force {
 				return cli.UsageError("revoke reset: a stopped node cannot check the issuer; use --spki or --identity, or " +
 					"copy the issuer from 'waxwing cert inspect' and add --force")
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -230,7 +230,7 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 	// of their serial number, or by the name of a former issuer.
 	fromOldCA := func(issuer, serial string) bool {
 		former := func(f ca.Former) bool { return f.Subject.String() == issuer }
-		return issuer != current && (lineage.IsWaxwingSerial(serial) || slices.ContainsFunc(authority.Former(), former))
+		return issuer != current && (renewalchain.IsWaxwingSerial(serial) || slices.ContainsFunc(authority.Former(), former))
 	}
 
 	for _, m := range status.Members {
@@ -260,7 +260,7 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 
 	// In the list, each certificate is followed by its renewals. Only the newest one counts.
 	for i, cert := range issued {
-		renewed := i+1 < len(issued) && lineage.ID(issued[i+1].Serial) == lineage.ID(cert.Serial)
+		renewed := i+1 < len(issued) && renewalchain.ID(issued[i+1].Serial) == renewalchain.ID(cert.Serial)
 		if !renewed && !cert.Revoked && time.Now().Before(cert.NotAfter) && fromOldCA(cert.Issuer, cert.Serial) {
 			users = append(users, oldUser{"certificate", cert.Identity,
 				fmt.Sprintf("until %s, serial %s of %s", cli.FormatTime(cert.NotAfter), cert.Serial, cert.Issuer)})

@@ -50,7 +50,7 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		{"is fenced", func() { info.ReplacedBy = "B" }},
 		{"not confirmed", func() { info.Unfenced = []string{"A"} }},
 		{"tier fails", func() { m.Tier = &protocol.TierStatus{Error: "denied"} }},
-		{"archive fails", func() { m.Archive = &protocol.ArchiveStatus{Error: "denied"} }},
+		{"archiving failed", func() { m.Archive = &protocol.ArchiveStatus{Error: "denied"} }},
 		{"archive lacks", func() { m.Archive = &protocol.ArchiveStatus{Restorable: 1, AgeMs: 3_600_000} }},
 	} {
 		info = healthyCluster()

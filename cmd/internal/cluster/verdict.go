@@ -73,7 +73,7 @@ func clusterProblems(info *client.ClusterInfo) []string {
 	switch archive := info.Archive(); {
 	case archive == nil:
 	case archive.Error != "":
-		problems = append(problems, "the archive fails: "+archive.Error)
+		problems = append(problems, "archiving failed: "+archive.Error)
 	case archive.Restorable == 0, archive.GapOpen(), milliseconds(archive.AgeMs) > archiveAgeMax:
 		problems = append(problems, "the archive lacks recent entries; if this lasts, see docs/runbooks/archive.md")
 	}

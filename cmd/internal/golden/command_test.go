@@ -190,9 +190,9 @@ func (l *commandLog) members() {
 	l.do(state.Encode(&state.SetMemory{Node: "n1", Bytes: 1 << 32}))
 }
 
-// certificate is number n of a lineage.
-func certificate(lineage, n int) state.Certificate {
-	serial := fmt.Sprintf("77786c31%016x%016x", lineage, n)
+// certificate is number n of a renewal chain.
+func certificate(chain, n int) state.Certificate {
+	serial := fmt.Sprintf("77786c31%016x%016x", chain, n)
 	return state.Certificate{Principal: someone, Serial: serial, Issuer: "CN=ca", SPKI: serial[8:] + serial[8:],
 		ExpiresMs: firstEntryMs + dayMs, Digest: serial[8:] + serial[8:]}
 }

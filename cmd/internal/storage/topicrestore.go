@@ -55,7 +55,7 @@ func NewTopicRestoreCommand(a *cli.App, usage map[string]string) *cobra.Command 
 		Use:   "restore NAME URL|FILE",
 		Short: "Bring a removed topic back, while the cluster keeps running",
 		Long: `Bring a topic back from the archive at URL, as it was just before its removal. Records keep their
-offsets and times, and groups go on where they were. The command reserves the name, says what will
+offsets and times, and groups resume at their offsets. The command reserves the name, says what will
 not return, and asks. Nobody sees the topic until it is complete. After an interruption, run the
 command again: it resumes. It waits up to 5 minutes for a cluster that does not answer; --timeout
 limits the whole command.
@@ -267,7 +267,7 @@ func (r *topicRestore) confirm(plan *topicrestore.Result) error {
 		a.Infof("resuming after %s", cli.Plural(int(plan.ResumedAt), "offset"))
 	}
 	if len(plan.Groups) > 0 {
-		a.Infof("groups that go on where they were: %s", cli.Printable(strings.Join(plan.Groups, ", ")))
+		a.Infof("groups that resume at their offsets: %s", cli.Printable(strings.Join(plan.Groups, ", ")))
 	}
 
 	a.Infof("you become the publisher of the records; their origin names the first one")

@@ -398,15 +398,15 @@ func copyFolder(t *testing.T, to, from string) {
 	}
 }
 
-// InDoubt reports whether a foreign object has stopped the deletions.
-func (s TieredSite) InDoubt() bool {
+// HasCloneConflict reports whether a foreign object has stopped the deletions.
+func (s TieredSite) HasCloneConflict() bool {
 	return strings.Contains(s.Status().Error, "waxwing archive resume")
 }
 
-// AwaitDoubt waits until deletions are stopped, and checks the alert.
-func (s TieredSite) AwaitDoubt() {
+// AwaitCloneConflict waits until deletions are stopped, and checks the alert.
+func (s TieredSite) AwaitCloneConflict() {
 	s.T.Helper()
-	s.Until("the doubt", s.InDoubt)
+	s.Until("the conflict", s.HasCloneConflict)
 	if s.Metric("waxwing_archive_failing") != 1 {
 		s.T.Error("no alert is raised")
 	}

@@ -1,4 +1,4 @@
-package doubt
+package cloneguard
 
 import (
 	"context"
@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	intervalMax      = 30 * time.Second // the longest time between two checks for another cluster, or two notices
+	intervalMax      = 30 * time.Second // the longest time between two checks for another cluster, or two markers
 	intervalsPerKeep = 16               // shortens the interval if Keep is short
-	objectionRounds  = 3                // intervals in which another cluster can object to a resumption
+	graceIntervals   = 3                // intervals in which another cluster can write a marker after a resume
 	firstUploadWait  = 2 * intervalMax  // the time that another cluster gets to find the first upload of a node
 )
 
 // ErrStopped is wrapped by every error that says that nothing may be deleted now.
 var ErrStopped = errors.New("nothing is deleted in the bucket")
 
-// ErrNotStopped means that there is no doubt for a resumption to end.
+// ErrNotStopped means that there is no conflict for a resume to end.
 var ErrNotStopped = errors.New("deletions are not stopped, so there is nothing to resume")
 
 var errResuming = fmt.Errorf("%w for two minutes after deletions were resumed", ErrStopped)
@@ -44,18 +44,18 @@ type Guard struct {
 	firstUpload atomic.Pointer[time.Time] // when this process first uploaded entries
 
 	mu        sync.Mutex
-	evidence  bucket.Object // Guarded by mu. The object that caused the doubt; its name is empty if there is none.
-	announced time.Time     // Guarded by mu. When the bucket was last known to have a notice; zero if not yet.
+	evidence  bucket.Object // Guarded by mu. The object that caused the conflict; its name is empty if there is none.
+	announced time.Time     // Guarded by mu. When the bucket was last known to have a marker; zero if not yet.
 }
 
 // Interval is how often a leader must look for another cluster.
 func (g *Guard) Interval() time.Duration { return min(intervalMax, g.Keep/intervalsPerKeep) }
 
-// Lead looks for notices, and writes them while it is in doubt, until ctx ends.
+// Lead looks for markers, and writes them while it has a conflict, until ctx ends.
 func (g *Guard) Lead(ctx context.Context) {
 	for range tick.NowAndEvery(ctx, g.Interval()) {
 		began := time.Now()
-		open, _, err := g.readNotices(ctx)
+		open, _, err := g.readMarkers(ctx)
 		if err != nil {
 			continue // The archiver reports a bucket that fails, and MayDelete allows nothing then.
 		}
@@ -66,31 +66,31 @@ func (g *Guard) Lead(ctx context.Context) {
 	}
 }
 
-// learn updates the doubt from a listing of the notices that began at the time listed. open is the first notice that no
-// resumption covers, or the zero value. learn returns the name of the evidence, or "" if there is no doubt.
+// learn updates the conflict from a listing of the markers that began at the time listed. open is the first marker that
+// no resume covers, or the zero value. learn returns the name of the evidence, or "" if there is no conflict.
 func (g *Guard) learn(open bucket.Object, listed time.Time) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
 	switch {
 	case open.Name != "" && g.evidenceLocked() == "":
-		g.doubtLocked(open)
+		g.stopLocked(open)
 		g.announced = listed
 	case open.Name == "" && !g.announced.IsZero() && g.announced.Before(listed):
-		// There was a notice before the listing began, so somebody has deleted the notices.
+		// There was a marker before the listing began, so somebody has deleted the markers.
 		g.evidence = bucket.Object{}
 	}
 
 	return g.evidenceLocked()
 }
 
-func (g *Guard) doubtLocked(evidence bucket.Object) {
+func (g *Guard) stopLocked(evidence bucket.Object) {
 	g.evidence = evidence
 	g.announced = time.Time{}
 	g.Logger.Error("deletions in the bucket are stopped", "error", stoppedBy(evidence.Name))
 }
 
-// evidenceLocked returns the name of the evidence, or "" if there is none or a resumption covers it.
+// evidenceLocked returns the name of the evidence, or "" if there is none or a resume covers it.
 func (g *Guard) evidenceLocked() string {
 	if g.isResolved(g.evidence) {
 		return ""
@@ -99,16 +99,16 @@ func (g *Guard) evidenceLocked() string {
 	return g.evidence.Name
 }
 
-// announce writes a notice. Until that has succeeded, the doubt exists only in this node's memory.
+// announce writes a marker. Until that has succeeded, the conflict exists only in this node's memory.
 func (g *Guard) announce(ctx context.Context, evidence string) {
-	// Take the view before the check. If a resumption comes after the check, the notice has an earlier index, and so does
+	// Take the view before the check. If a resume comes after the check, the marker has an earlier index, and so does
 	// not stop the deletions again.
 	view := g.View()
 	if g.Problem() == nil {
 		return
 	}
 
-	if _, err := g.putNotice(ctx, view, "It has found "+evidence); err != nil {
+	if _, err := g.putMarker(ctx, view, "It has found "+evidence); err != nil {
 		return // Lead tries again.
 	}
 
@@ -132,7 +132,7 @@ func (g *Guard) Suspect(ctx context.Context, o bucket.Object) error {
 	}
 
 	g.mu.Lock()
-	g.doubtLocked(o)
+	g.stopLocked(o)
 	g.mu.Unlock()
 
 	g.announce(ctx, o.Name)
@@ -146,7 +146,7 @@ func (g *Guard) MayDelete(ctx context.Context) error {
 		return err
 	}
 
-	open, longest, err := g.readNotices(ctx)
+	open, longest, err := g.readMarkers(ctx)
 	if err != nil {
 		return err
 	}
@@ -154,8 +154,8 @@ func (g *Guard) MayDelete(ctx context.Context) error {
 		return stoppedBy(open.Name)
 	}
 
-	// If the other cluster still runs, it writes a new notice at each of its intervals. Give it time for that.
-	if longest > 0 && g.sinceResumption() < objectionRounds*longest {
+	// If the other cluster still runs, it writes a new marker at each of its intervals. Give it time for that.
+	if longest > 0 && g.sinceResume() < graceIntervals*longest {
 		return errResuming
 	}
 
@@ -175,17 +175,17 @@ func (g *Guard) MaySweep(ctx context.Context) error {
 	return g.MayDelete(ctx)
 }
 
-func (g *Guard) sinceResumption() time.Duration {
+func (g *Guard) sinceResume() time.Duration {
 	return time.Duration(g.NowMs()-g.View().Writers().Resumed.TimeMs) * time.Millisecond
 }
 
 // IsAbandoned reports whether a foreign object may be deleted, provided that MayDelete allows deletions. It stays for
-// Keep after the resumption, because it may have the only copy of entries that this cluster has lost.
+// Keep after the resume, because it may have the only copy of entries that this cluster has lost.
 func (g *Guard) IsAbandoned(o bucket.Object) bool {
-	return g.isResolved(o) && g.sinceResumption() > g.Keep
+	return g.isResolved(o) && g.sinceResume() > g.Keep
 }
 
-// Problem returns why this node is in doubt, or nil. It does not ask the bucket.
+// Problem returns why this node has a conflict, or nil. It does not ask the bucket.
 func (g *Guard) Problem() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -203,9 +203,9 @@ func stoppedBy(evidence string) error {
 		ErrStopped, evidence)
 }
 
-// Resumption returns the command that ends the doubt, or ErrNotStopped. Any node may call it.
-func (g *Guard) Resumption(ctx context.Context, by string) (*state.ResumeDeletions, error) {
-	open, _, err := g.readNotices(ctx)
+// ResumeCommand returns the command that ends the conflict, or ErrNotStopped. Any node may call it.
+func (g *Guard) ResumeCommand(ctx context.Context, by string) (*state.ResumeDeletions, error) {
+	open, _, err := g.readMarkers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -213,8 +213,8 @@ func (g *Guard) Resumption(ctx context.Context, by string) (*state.ResumeDeletio
 		return nil, ErrNotStopped
 	}
 
-	// The resumption covers all objects up to now, by the bucket's clock. Only a new object tells that time.
-	name, err := g.putNotice(ctx, g.View(), "An administrator is about to resume its deletions")
+	// The resume covers all objects up to now, by the bucket's clock. Only a new object tells that time.
+	name, err := g.putMarker(ctx, g.View(), "An administrator is about to resume its deletions")
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package lineage
+package renewalchain
 
 import (
 	"crypto/rand"
@@ -9,12 +9,12 @@ import (
 const (
 	prefix      = "wxl1"
 	prefixHex   = "77786c31"
-	idBytes     = 12 // the prefix and the random bytes that a lineage shares
+	idBytes     = 12 // the prefix and the random bytes that a renewal chain shares
 	serialBytes = 20 // the most that RFC 5280 allows
 )
 
-// NextSerial returns a new serial number in the lineage of previous. If previous is nil or not from Waxwing's CA, the
-// number begins a new lineage.
+// NextSerial returns a new serial number in the renewal chain of previous. If previous is nil or not from Waxwing's CA,
+// the number begins a new renewal chain.
 func NextSerial(previous *big.Int) *big.Int {
 	b := make([]byte, serialBytes)
 	copy(b, prefix)
@@ -30,7 +30,7 @@ func IsWaxwingSerial(serial string) bool {
 	return len(serial) == 2*serialBytes && strings.HasPrefix(serial, prefixHex)
 }
 
-// ID returns what all serial numbers of a lineage begin with. Compare these to decide about a revocation.
+// ID returns what all serial numbers of a renewal chain begin with. Compare these to decide about a revocation.
 func ID(serial string) string {
 	if IsWaxwingSerial(serial) {
 		return serial[:2*idBytes]
@@ -39,7 +39,7 @@ func ID(serial string) string {
 }
 
 // Issuer returns the issuer under which a serial number is revoked. For a serial number from Waxwing's CA it is "",
-// which means any issuer, because a lineage continues under the next CA.
+// which means any issuer, because a renewal chain continues under the next CA.
 func Issuer(issuer, serial string) string {
 	if IsWaxwingSerial(serial) {
 		return ""

@@ -21,15 +21,15 @@ import (
 // A cluster knows its ancestors, but not the clusters that were restored from it. So each restored cluster lists its
 // ancestors in an object, one on each line, before it writes anything else to the bucket.
 
-const lineageBytesMax = 8 << 10
+const ancestryBytesMax = 8 << 10
 
-// lineage is the content of a restored cluster's object under tier.LineagePrefix.
-type lineage struct {
+// ancestry is the content of a restored cluster's object under tier.AncestryPrefix.
+type ancestry struct {
 	ancestors   []string      // the oldest first
 	writesEvery time.Duration // the longest time for which it may write nothing while it runs
 }
 
-func lineagePrefix(cluster string) string { return tier.LineagePrefix + cluster + "/" }
+func ancestryPrefix(cluster string) string { return tier.AncestryPrefix + cluster + "/" }
 
 // ancestors returns the IDs of the clusters that this one comes from, the oldest first.
 func (o *Offloader) ancestors() (ids []string) {
@@ -43,9 +43,9 @@ func (o *Offloader) ancestors() (ids []string) {
 	return ids
 }
 
-// WriteLineage lists this cluster's ancestors in the bucket. It does nothing if there are none, if the cluster version
+// WriteAncestry lists this cluster's ancestors in the bucket. It does nothing if there are none, if the cluster version
 // has no tiering yet, or if the tier is in another bucket.
-func (o *Offloader) WriteLineage(ctx context.Context) error {
+func (o *Offloader) WriteAncestry(ctx context.Context) error {
 	view := o.View()
 	ancestors := o.ancestors()
 	if len(ancestors) == 0 || view.NeedsUpgrade(state.Encode(&state.BeginTiering{})) {
@@ -59,7 +59,7 @@ func (o *Offloader) WriteLineage(ctx context.Context) error {
 		return err
 	}
 
-	name := lineagePrefix(view.ClusterID()) + strconv.FormatInt(o.gcSnapshotEvery().Milliseconds(), 10)
+	name := ancestryPrefix(view.ClusterID()) + strconv.FormatInt(o.gcSnapshotEvery().Milliseconds(), 10)
 	if _, err := bucket.Stat(ctx, o.Log.Store.Bucket, name); !errors.Is(err, bucket.ErrNotFound) {
 		return err
 	}
@@ -79,35 +79,35 @@ func (o *Offloader) heartbeatLoop(ctx context.Context) {
 	}
 }
 
-// lineages returns the restored clusters of the bucket, by ID.
-func (o *Offloader) lineages(ctx context.Context) (map[string]lineage, error) {
-	all := map[string]lineage{}
+// ancestries returns the restored clusters of the bucket, by ID.
+func (o *Offloader) ancestries(ctx context.Context) (map[string]ancestry, error) {
+	all := map[string]ancestry{}
 
-	for object, err := range o.Log.Store.Bucket.List(ctx, tier.LineagePrefix, "") {
+	for object, err := range o.Log.Store.Bucket.List(ctx, tier.AncestryPrefix, "") {
 		if err != nil {
 			return nil, err
 		}
 
-		cluster, interval, _ := strings.Cut(strings.TrimPrefix(object.Name, tier.LineagePrefix), "/")
+		cluster, interval, _ := strings.Cut(strings.TrimPrefix(object.Name, tier.AncestryPrefix), "/")
 		ms, err := strconv.ParseUint(interval, 10, 32)
 		if err != nil || !isClusterID(cluster) {
 			continue
 		}
 
-		text, err := o.readText(ctx, object.Name, lineageBytesMax)
+		text, err := o.readText(ctx, object.Name, ancestryBytesMax)
 		if err != nil {
 			return nil, err
 		}
 
 		// A cluster has several of these objects if its interval has changed. The longest interval is the safe one.
-		all[cluster] = lineage{ancestors: strings.Fields(text),
+		all[cluster] = ancestry{ancestors: strings.Fields(text),
 			writesEvery: max(all[cluster].writesEvery, time.Duration(ms)*time.Millisecond)}
 	}
 
 	return all, nil
 }
 
-// isClusterID keeps a forged lineage from naming a folder such as tier/ or tier/marker/.
+// isClusterID keeps a forged ancestry from naming a folder such as tier/ or tier/marker/.
 func isClusterID(id string) bool {
 	const shortest = 16
 	return len(id) >= shortest && !strings.ContainsFunc(id, func(r rune) bool {
@@ -128,7 +128,7 @@ func (o *Offloader) readText(ctx context.Context, name string, maxBytes int64) (
 }
 
 // branchPoint returns the last ancestor of another cluster that is this cluster or one of its ancestors, or "".
-func (o *Offloader) branchPoint(other lineage) string {
+func (o *Offloader) branchPoint(other ancestry) string {
 	line := o.ancestorsAndSelf()
 	for _, id := range slices.Backward(other.ancestors) {
 		if slices.Contains(line, id) {
@@ -145,7 +145,7 @@ func (o *Offloader) ancestorsAndSelf() []string { return append(o.ancestors(), o
 // advise updates the status lines about clusters whose objects no sweep deletes. It ignores errors, which the archiver
 // and the next sweep report.
 func (o *Offloader) advise(ctx context.Context) {
-	restored, err := o.lineages(ctx)
+	restored, err := o.ancestries(ctx)
 	if err != nil {
 		return
 	}
@@ -167,7 +167,7 @@ func (o *Offloader) advise(ctx context.Context) {
 
 // adviseOnBranches names the clusters that were restored from one that this cluster owns. Nothing sweeps their objects
 // once they have stopped.
-func (o *Offloader) adviseOnBranches(all map[string]lineage, own ownership) (advice []string) {
+func (o *Offloader) adviseOnBranches(all map[string]ancestry, own ownership) (advice []string) {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		from := o.branchPoint(all[id])
 		if slices.Contains(own.claimed, from) && !slices.Contains(o.ancestorsAndSelf(), id) {

@@ -47,7 +47,7 @@ func runBesideClone(t *testing.T, otherCA bool) {
 	s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = locks }
 	s.Restart()
 	if err := s.Connect().Cluster().ResumeDeletions(t.Context()); !errors.Is(err, client.ErrConflict) {
-		t.Errorf("resuming without a doubt gives %v", err)
+		t.Errorf("resuming without a conflict gives %v", err)
 	}
 
 	clone := s.Clone(otherCA)
@@ -55,8 +55,8 @@ func runBesideClone(t *testing.T, otherCA bool) {
 	clone.Start("n1")
 	clone.Remove("b")
 	clone.Write("a", 60, 100) // It gets far ahead.
-	s.AwaitDoubt()
-	clone.AwaitDoubt()
+	s.AwaitCloneConflict()
+	clone.AwaitCloneConflict()
 	forbidDeletions(s)
 
 	s.Restart()
@@ -77,9 +77,9 @@ func runBesideClone(t *testing.T, otherCA bool) {
 
 	// Neither gets away with it while the other one runs.
 	clone.Resume()
-	clone.AwaitDoubt()
+	clone.AwaitCloneConflict()
 	s.Resume()
-	s.AwaitDoubt()
+	s.AwaitCloneConflict()
 
 	clone.Stop("n1")
 	s.Resume()
@@ -107,11 +107,11 @@ func TestAnOldCopyOfTheDataFolderKeepsTheNewerHistory(t *testing.T) {
 
 		forbidDeletions(old)
 		old.Start("n1")
-		old.AwaitDoubt()
+		old.AwaitCloneConflict()
 		old.Publish(40)
 		old.Restart() // Now it is ahead of the archive.
 		old.Work(archivetest.Keep + archivetest.Keep/2)
-		old.AwaitDoubt()
+		old.AwaitCloneConflict()
 		old.AwaitArchived()
 
 		_, err := old.Catalog().Choose(t.Context(), "")
@@ -148,7 +148,7 @@ func TestAnyUnexplainedObjectStopsDeletions(t *testing.T) {
 			time.Sleep(time.Second)
 			s.Forge(name)
 			s.AwaitError(name)
-			s.AwaitDoubt()
+			s.AwaitCloneConflict()
 
 			forbidDeletions(s)
 			s.Work(archivetest.Keep / 2)
@@ -179,7 +179,7 @@ func TestAQuietOriginalStopsAHastyClone(t *testing.T) {
 		clone.Remove("a")
 		time.Sleep(archivetest.SweptWithin)
 
-		if _, err := s.Catalog().Choose(t.Context(), ""); !errors.Is(err, archive.ErrHistories) || !s.InDoubt() {
+		if _, err := s.Catalog().Choose(t.Context(), ""); !errors.Is(err, archive.ErrHistories) || !s.HasCloneConflict() {
 			t.Errorf("a restore gets %v, and the status is %+v", err, s.Status())
 		}
 	})

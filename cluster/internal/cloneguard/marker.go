@@ -1,4 +1,4 @@
-package doubt
+package cloneguard
 
 import (
 	"context"
@@ -13,23 +13,23 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
-// Prefix begins the names of the notices for a cluster ID.
+// Prefix begins the names of the markers for a cluster ID.
 func Prefix(cluster string) string { return cluster + "/doubt/" }
 
-// notice holds the fields in the name of a notice. A notice needs no signature, because it can only stop deletions.
-type notice struct {
+// marker holds the fields in the name of a marker. A marker needs no signature, because it can only stop deletions.
+type marker struct {
 	index      uint64 // the last entry that its writer had applied
-	intervalMs uint32 // the time until its writer's next notice
+	intervalMs uint32 // the time until its writer's next marker
 	random     uint32
 	writer     state.WriterID
 }
 
-func (n notice) name(cluster string) string {
+func (n marker) name(cluster string) string {
 	return fmt.Sprintf("%s%020d-%d-%08x%s", Prefix(cluster), n.index, n.intervalMs, n.random,
 		archive.WriterSuffix(n.writer))
 }
 
-func parseNotice(cluster, name string) (n notice, ok bool) {
+func parseMarker(cluster, name string) (n marker, ok bool) {
 	rest, writer := archive.CutWriter(strings.TrimPrefix(name, Prefix(cluster)))
 	n.writer = writer
 	_, _ = fmt.Sscanf(rest, "%d-%d-%x", &n.index, &n.intervalMs, &n.random) // the comparison below catches every error
@@ -37,9 +37,9 @@ func parseNotice(cluster, name string) (n notice, ok bool) {
 	return n, n.name(cluster) == name
 }
 
-// putNotice writes a notice, and returns its name. Only people read the reason.
-func (g *Guard) putNotice(ctx context.Context, view *state.View, reason string) (string, error) {
-	n := notice{index: view.Applied(), intervalMs: uint32(g.Interval().Milliseconds()), random: rand.Uint32(),
+// putMarker writes a marker, and returns its name. Only people read the reason.
+func (g *Guard) putMarker(ctx context.Context, view *state.View, reason string) (string, error) {
+	n := marker{index: view.Applied(), intervalMs: uint32(g.Interval().Milliseconds()), random: rand.Uint32(),
 		writer: view.Writers().Current()}
 	name := n.name(view.ClusterID())
 	text := "A Waxwing cluster suspects another one with its ID in this bucket, and deletes nothing. " + reason + "\n"
@@ -52,9 +52,9 @@ func (g *Guard) putNotice(ctx context.Context, view *state.View, reason string) 
 	return name, err
 }
 
-// readNotices returns the first notice that the last resumption does not cover. If it covers all, readNotices returns
+// readMarkers returns the first marker that the last resume does not cover. If it covers all, readMarkers returns
 // the longest interval that they name.
-func (g *Guard) readNotices(ctx context.Context) (open bucket.Object, longest time.Duration, _ error) {
+func (g *Guard) readMarkers(ctx context.Context) (open bucket.Object, longest time.Duration, _ error) {
 	cluster := g.View().ClusterID()
 
 	for o, err := range g.Bucket.List(ctx, Prefix(cluster), "") {
@@ -62,14 +62,14 @@ func (g *Guard) readNotices(ctx context.Context) (open bucket.Object, longest ti
 			return o, 0, err
 		}
 
-		n, _ := parseNotice(cluster, o.Name)
+		n, _ := parseMarker(cluster, o.Name)
 		longest = max(longest, min(time.Duration(n.intervalMs)*time.Millisecond, intervalMax))
 	}
 
 	return bucket.Object{}, longest, nil
 }
 
-// isResolved reports whether the last resumption covers an object, so that the object no longer causes doubt.
+// isResolved reports whether the last resume covers an object, so that the object no longer causes a conflict.
 func (g *Guard) isResolved(o bucket.Object) bool {
 	view := g.View()
 	resumed := view.Writers().Resumed
@@ -77,10 +77,10 @@ func (g *Guard) isResolved(o bucket.Object) bool {
 		return false
 	}
 
-	// This cluster's last notice may have reached the bucket after the resumption, so its own notices are judged by their
+	// This cluster's last marker may have reached the bucket after the resume, so its own markers are judged by their
 	// index instead of their time.
-	n, isNotice := parseNotice(view.ClusterID(), o.Name)
-	if isNotice && n.index < resumed.Index && n.writer != 0 && view.Writers().Explains(n.writer, n.index) {
+	n, isMarker := parseMarker(view.ClusterID(), o.Name)
+	if isMarker && n.index < resumed.Index && n.writer != 0 && view.Writers().Explains(n.writer, n.index) {
 		return true
 	}
 
