@@ -19,7 +19,7 @@ WAITING := clients celery life
 
 # The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
-SMOKE := TestScripts|TestC01KillNineOfThree|TestC02PowerCut|TestStandbyPage|TestArchivePage|TestDevKcat
+SMOKE := TestScripts|TestKilledLeaderLosesNothing|TestPowerCutLosesNothing|TestStandbyPage|TestArchivePage|TestDevKcat
 
 # The tests of the full suite that compare the program with a page or a table, and take only seconds.
 TEXTS := TestCommandsAtTheirLimits|TestDocumentedCommands|TestReadmeCommands|TestReadmeWorker|TestReadmeCompanyCA
@@ -254,7 +254,7 @@ fuzz: ## every fuzz target for FUZZTIME
 	@.ci/fuzz $(FUZZTIME)
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
-	WAXWING_SUITE=nightly $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
+	WAXWING_SUITE=nightly $(GO) test -count=1 -v -run '^TestMutantsTurnTheirTestsRed$$/($(ONLY))' -timeout 2h ./test/mutant
 
 peers: ## the same jobs with other brokers in turn
 	cd bench/peers && $(GO) run .

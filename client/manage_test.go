@@ -273,7 +273,7 @@ func TestReadYourWrites(t *testing.T) {
 }
 
 // U-03: a broker that chooses a version this client does not speak is refused with a clear message.
-func TestU03OtherVersion(t *testing.T) {
+func TestUnknownProtocolVersionIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
 		var offered []uint64

@@ -15,7 +15,7 @@ import (
 
 // T-18: the client refuses a server that is not a broker of its trust domain under the
 // name it dialled, says why, and sends nothing: not even HELLO.
-func TestT18WrongServer(t *testing.T) {
+func TestClientSendsNothingToAWrongServer(t *testing.T) {
 	for name, tt := range map[string]struct {
 		id, host string
 		otherCA  bool
@@ -105,7 +105,7 @@ func TestDialNotTLS(t *testing.T) {
 
 // T-17: certificate and key are replaced while records flow; nothing is dropped, the
 // next connection uses the new ones, and bad files change nothing and are reported.
-func TestT17RotationUnderLoad(t *testing.T) {
+func TestClientRenewalDropsNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "T-17")
 	w := newFixture(t)
 	w.broker.create("orders", 1)

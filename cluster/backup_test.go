@@ -91,10 +91,12 @@ func restore(t testing.TB, file, dir string) (*recovery.RestoreReport, error) {
 	return recovery.Restore(t.Context(), recovery.RestoreOptions{File: f, Dir: dir, NodeID: "n1"})
 }
 
-// TestB01BackupUnderLoad saves snapshots while three producers publish, retention runs, and segments are rotated,
-// sealed, deleted and merged. Each restored snapshot has exactly what was acknowledged up to its index, and continues
-// from there.
-func TestB01BackupUnderLoad(t *testing.T) {
+// TestSnapshotsUnderLoadRestore saves snapshots while three producers publish, retention runs, and segments are
+// rotated, sealed, deleted and merged. Each restored snapshot has exactly what was acknowledged up to its index, and
+// continues from there.
+//
+// Catalogue: B-01.
+func TestSnapshotsUnderLoadRestore(t *testing.T) {
 	suite.Need(t, suite.Full)
 	n := clustertest.StartWith(t, t.TempDir(), smallSegment)
 	parts := []*loaded{
@@ -319,9 +321,11 @@ func listing(t testing.TB, dir string) (list []string) {
 	return list
 }
 
-// TestB02RefusesDamagedFiles: a restore refuses a file that has flipped bits or trailing bytes, is truncated, or is of
-// another kind or a newer version. It neither creates the folder nor writes to it.
-func TestB02RefusesDamagedFiles(t *testing.T) {
+// TestRestoreRefusesDamagedFiles: a restore refuses a file that has flipped bits or trailing bytes, is truncated, or is
+// of another kind or a newer version. It neither creates the folder nor writes to it.
+//
+// Catalogue: B-02.
+func TestRestoreRefusesDamagedFiles(t *testing.T) {
 	suite.Need(t, suite.Full)
 	good, err := os.ReadFile(goodSnapshot(t))
 	if err != nil {
@@ -379,9 +383,11 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 	refused("half of zeros", append(bytes.Clone(good[:len(good)/2]), make([]byte, len(good)-len(good)/2)...))
 }
 
-// TestB02RefusesFolders: a restore refuses a folder that is not empty, and leaves it unchanged. Files of the file
-// system or of the lock do not count.
-func TestB02RefusesFolders(t *testing.T) {
+// TestRestoreRefusesUsedFolders: a restore refuses a folder that is not empty, and leaves it unchanged. Files of the
+// file system or of the lock do not count.
+//
+// Catalogue: B-02.
+func TestRestoreRefusesUsedFolders(t *testing.T) {
 	suite.Need(t, suite.Full)
 	file := goodSnapshot(t)
 	used, _, _ := sealedNode(t)
@@ -564,9 +570,11 @@ func forge(t testing.TB, file []byte, change func(*snapshot.Head), keep func(seg
 	}
 }
 
-// TestB02ForgedParts: files with valid parts that do not belong together: a missing segment, another cluster, another
-// index, another term, as many as there are segments.
-func TestB02ForgedParts(t *testing.T) {
+// TestRestoreRefusesMismatchedParts: files with valid parts that do not belong together: a missing segment, another
+// cluster, another index, another term, as many as there are segments.
+//
+// Catalogue: B-02.
+func TestRestoreRefusesMismatchedParts(t *testing.T) {
 	good, err := os.ReadFile(goodSnapshot(t))
 	if err != nil {
 		t.Fatal(err)

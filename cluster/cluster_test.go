@@ -473,9 +473,11 @@ func TestSeveralStopTogether(t *testing.T) {
 	})
 }
 
-// TestR08NewDisk: a node whose disk was replaced, under its old id, gets no link and has no vote: with it and one other
-// node there is no majority. With its old disk it is let in again.
-func TestR08NewDisk(t *testing.T) {
+// TestNodeWithANewDiskHasNoVote: a node whose disk was replaced, under its old id, gets no link and has no vote: with
+// it and one other node there is no majority. With its old disk it is let in again.
+//
+// Catalogue: R-08.
+func TestNodeWithANewDiskHasNoVote(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for _, lost := range []string{"n1", "n3"} { // n1 would begin a cluster
 		t.Run(lost, func(t *testing.T) {
@@ -599,9 +601,11 @@ func TestSeveralOtherList(t *testing.T) {
 	})
 }
 
-// TestD02Stall: a leader whose disk does not answer has no links any more, and gets no new ones: its followers notice
-// that it is gone, and it can acknowledge nothing. When the disk answers again all continue.
-func TestD02Stall(t *testing.T) {
+// TestLeaderWithAStalledDiskDropsItsLinks: a leader whose disk does not answer has no links any more, and gets no new
+// ones: its followers notice that it is gone, and it can acknowledge nothing. When the disk answers again all continue.
+//
+// Catalogue: D-02.
+func TestLeaderWithAStalledDiskDropsItsLinks(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		old, p := f.startWithRecords()

@@ -19,9 +19,11 @@ type raftStore interface {
 	raft.StableStore
 }
 
-// TestR09Contract checks that the store behaves as raft expects. raft's own in-memory store must pass, too, which
-// validates the test.
-func TestR09Contract(t *testing.T) {
+// TestStoreKeepsTheContractOfRaft checks that the store behaves as raft expects. raft's own in-memory store must pass,
+// too, which validates the test.
+//
+// Catalogue: R-09.
+func TestStoreKeepsTheContractOfRaft(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T) raftStore{
 		"ours": func(t *testing.T) raftStore {
 			s := openStore(t, t.TempDir(), nil)
@@ -183,9 +185,11 @@ func stableContract(t *testing.T, s raftStore) {
 	}
 }
 
-// TestR09Refused: a write that would leave a missing range, a fork or a wrong order is refused and reported. Nothing is
-// written after it.
-func TestR09Refused(t *testing.T) {
+// TestStoreRefusesGapsAndForks: a write that would leave a missing range, a fork or a wrong order is refused and
+// reported. Nothing is written after it.
+//
+// Catalogue: R-09.
+func TestStoreRefusesGapsAndForks(t *testing.T) {
 	for name, step := range map[string]func(s cluster.RaftStore) error{
 		"a missing range":      func(s cluster.RaftStore) error { return s.StoreLog(entryAt(12)) },
 		"the last entry again": func(s cluster.RaftStore) error { return s.StoreLog(entryAt(10)) },
@@ -223,8 +227,11 @@ func TestR09Refused(t *testing.T) {
 	}
 }
 
-// TestR09Reopen: after each write the next open finds exactly what was written, however the writes came.
-func TestR09Reopen(t *testing.T) {
+// TestReopenedStoreHasEveryWrite: after each write the next open finds exactly what was written, however the writes
+// came.
+//
+// Catalogue: R-09.
+func TestReopenedStoreHasEveryWrite(t *testing.T) {
 	dir := t.TempDir()
 	next := uint64(1)
 	for round, size := range []int{1, 2, 64, 7, 1, 30} {

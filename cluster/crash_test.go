@@ -216,15 +216,17 @@ var elsewhere = map[string]string{
 }
 
 const (
-	anInstall = "TestC03InstallFaults"
+	anInstall = "TestInstallSurvivesAFaultAtAnyStep"
 	aSnapshot = "TestSaveFaults of test/e2e"
 	aRestore  = "TestRestoreFaults"
 	aTier     = "TestTierFaultAtEachStep of cluster/internal/offloader"
 )
 
-// TestC05FaultAtEachStep: injects each fault into a real process at each persistent step. The next start succeeds and
-// has all acknowledged records, in order.
-func TestC05FaultAtEachStep(t *testing.T) {
+// TestFaultAtAnyStepLosesNothing: injects each fault into a real process at each persistent step. The next start
+// succeeds and has all acknowledged records, in order.
+//
+// Catalogue: C-05.
+func TestFaultAtAnyStepLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for i, point := range failpoint.Points() {
 		if test := elsewhere[point]; test != "" {

@@ -322,10 +322,12 @@ func (t tally) print(tb testing.TB) {
 // seeded is a source of randomness whose seed is printed.
 func seeded(t *testing.T) *rand.Rand { return rand.New(rand.NewPCG(suite.Seed(t), 3)) }
 
-// TestD03BitFlips flips a random bit in each kind of file of a stopped node. The node refuses to start and gives
-// advice, or reports the damaged records as CORRUPT, or is unaffected. It never returns wrong bytes, skips a record, or
-// silently loses an acknowledged one.
-func TestD03BitFlips(t *testing.T) {
+// TestFlippedBitsAreNeverServed flips a random bit in each kind of file of a stopped node. The node refuses to start
+// and gives advice, or reports the damaged records as CORRUPT, or is unaffected. It never returns wrong bytes, skips a
+// record, or silently loses an acknowledged one.
+//
+// Catalogue: D-03.
+func TestFlippedBitsAreNeverServed(t *testing.T) {
 	suite.Need(t, suite.Full)
 	s := newDirImage(t)
 	r := seeded(t)
@@ -373,8 +375,11 @@ func flipFile(t *testing.T, name string, at int64, bit int) {
 	}
 }
 
-// TestD04Files truncates files, zeroes a page of them, deletes them and exchanges two of a kind, with the same rules.
-func TestD04Files(t *testing.T) {
+// TestDamagedFilesAreNeverServed truncates files, zeroes a page of them, deletes them and exchanges two of a kind, with
+// the same rules.
+//
+// Catalogue: D-04.
+func TestDamagedFilesAreNeverServed(t *testing.T) {
 	suite.Need(t, suite.Full)
 	s := newDirImage(t)
 	r := seeded(t)
@@ -443,9 +448,11 @@ func (i *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same
 	return fmt.Sprintf("%s and %s: exchanged", name, other)
 }
 
-// TestD05RunTimeFlips flips bits under the open files of a running node: what is read is right or CORRUPT, and a check
-// of the segment finds what a read does not.
-func TestD05RunTimeFlips(t *testing.T) {
+// TestDamageAtRunTimeIsNeverServed flips bits under the open files of a running node: what is read is right or CORRUPT,
+// and a check of the segment finds what a read does not.
+//
+// Catalogue: D-05.
+func TestDamageAtRunTimeIsNeverServed(t *testing.T) {
 	suite.Need(t, suite.Full)
 	s := newDirImage(t)
 	r := seeded(t)

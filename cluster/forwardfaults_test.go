@@ -85,9 +85,12 @@ func (n *forwardNet) followLeaders(ctx context.Context) (wait func()) {
 	return work.Wait
 }
 
-// TestR01Forwarding: clients on all nodes publish while leadership moves, links break and leaders are cut off. Every
-// acknowledged record is in the log once, in the order of its producer, and answers came in the order of the commands.
-func TestR01Forwarding(t *testing.T) {
+// TestForwardedPublishesSurviveFaults: clients on all nodes publish while leadership moves, links break and leaders are
+// cut off. Every acknowledged record is in the log once, in the order of its producer, and answers came in the order of
+// the commands.
+//
+// Catalogue: R-01.
+func TestForwardedPublishesSurviveFaults(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for seed := range suite.Pick(2, 4, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

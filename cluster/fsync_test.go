@@ -56,9 +56,11 @@ func writeAndSay(dir string) int {
 	return 0
 }
 
-// TestR09FsyncPerWrite: every write of entries, term and vote, and the truncation of a tail, has gone through an fsync
-// of its own before it returns. strace watches the calls of a real process.
-func TestR09FsyncPerWrite(t *testing.T) {
+// TestEachRaftWriteIsFsynced: every write of entries, term and vote, and the truncation of a tail, has gone through an
+// fsync of its own before it returns. strace watches the calls of a real process.
+//
+// Catalogue: R-09.
+func TestEachRaftWriteIsFsynced(t *testing.T) {
 	strace, err := exec.LookPath("strace")
 	if err != nil {
 		t.Skipf("R-09: %v", err)

@@ -49,7 +49,7 @@ func TestInstallChild(t *testing.T) {
 	logtest.Expect(t)
 	dir := os.Getenv(installEnv)
 	if dir == "" {
-		t.Skip("it is run by TestC03InstallFaults")
+		t.Skip("it is run by TestInstallSurvivesAFaultAtAnyStep")
 	}
 
 	synctest.Test(t, func(t *testing.T) {
@@ -77,9 +77,9 @@ func TestInstallChild(t *testing.T) {
 	})
 }
 
-// TestC03InstallFaults (C-03) injects each fault into a real process at each persistent step of an install. The next
-// start succeeds, and the node gets exactly the data of the others.
-func TestC03InstallFaults(t *testing.T) {
+// TestInstallSurvivesAFaultAtAnyStep (C-03) injects each fault into a real process at each persistent step of an
+// install. The next start succeeds, and the node gets exactly the data of the others.
+func TestInstallSurvivesAFaultAtAnyStep(t *testing.T) {
 	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	for i, point := range slices.Sorted(maps.Keys(installPoints)) {

@@ -27,9 +27,9 @@ func (s *replicaSet) deadLinks() {
 	s.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &limitedConn{conn, new(atomic.Int64)} })
 }
 
-// TestRule4OpenSnapshot: from the first attempt of an install, the leader pins all segments and the log after X, even
-// if more is sealed. It releases them when the requests stop.
-func TestRule4OpenSnapshot(t *testing.T) {
+// TestLeaderPinsWhatItOffers: from the first attempt of an install, the leader pins all segments and the log after X,
+// even if more is sealed. It releases them when the requests stop.
+func TestLeaderPinsWhatItOffers(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -79,9 +79,10 @@ func (s *replicaSet) failures() (failed chan error) {
 	return failed
 }
 
-// TestRule5Wipe: emptying the log after an install fails, or the node crashes just before or after that step, and the
-// old log remains. That is a fail-stop, and the next start repairs it (docs/internals/catchup.md, rule 8).
-func TestRule5Wipe(t *testing.T) {
+// TestStartFinishesAnInterruptedWipe: emptying the log after an install fails, or the node crashes just before or after
+// that step, and the old log remains. That is a fail-stop, and the next start repairs it (docs/internals/catchup.md,
+// rule 8).
+func TestStartFinishesAnInterruptedWipe(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		t.Run(string(action), func(t *testing.T) {
@@ -124,9 +125,9 @@ func TestRule5Wipe(t *testing.T) {
 	}
 }
 
-// TestRule5TailBeyond: the install removes uncommitted entries after X. raft would still assume that it has them, so
-// the node stops. It is correct after a restart.
-func TestRule5TailBeyond(t *testing.T) {
+// TestInstallOverAnUncommittedTailStopsTheNode: the install removes uncommitted entries after X. raft would still
+// assume that it has them, so the node stops. It is correct after a restart.
+func TestInstallOverAnUncommittedTailStopsTheNode(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
@@ -174,9 +175,9 @@ func TestRule5TailBeyond(t *testing.T) {
 	})
 }
 
-// TestRule6Stream: raft's stream must be complete, match the position and members of the request, and be ahead of the
-// node. Any other stream changes nothing.
-func TestRule6Stream(t *testing.T) {
+// TestWrongInstallStreamChangesNothing: raft's stream must be complete, match the position and members of the request,
+// and be ahead of the node. Any other stream changes nothing.
+func TestWrongInstallStreamChangesNothing(t *testing.T) {
 	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
@@ -244,9 +245,9 @@ func TestRule6Stream(t *testing.T) {
 	})
 }
 
-// TestRule8Installed checks a start after an install. The log may begin right after X. A log with a missing range or
-// lost acknowledged entries is refused.
-func TestRule8Installed(t *testing.T) {
+// TestStartAfterAnInstallChecksTheLog checks a start after an install. The log may begin right after X. A log with a
+// missing range or lost acknowledged entries is refused.
+func TestStartAfterAnInstallChecksTheLog(t *testing.T) {
 	suite.Need(t, suite.Full)
 	cut := func(from, to func(first, last uint64) uint64) func(*wal.WAL) error {
 		return func(w *wal.WAL) error {
@@ -303,9 +304,9 @@ func TestRule8Installed(t *testing.T) {
 	}
 }
 
-// TestRule9Conflict: a node that was just installed has not got entry X. It gets X+1 from a leader that is cut off with
-// it, never committed, and recovers by truncating it, without another install.
-func TestRule9Conflict(t *testing.T) {
+// TestInstalledNodeTruncatesAConflict: a node that was just installed has not got entry X. It gets X+1 from a leader
+// that is cut off with it, never committed, and recovers by truncating it, without another install.
+func TestInstalledNodeTruncatesAConflict(t *testing.T) {
 	suite.Need(t, suite.Full)
 	five := []raft.ServerID{"n1", "n2", "n3", "n4", "n5"}
 	inReplicaSet(t, five, func(t *testing.T, c *replicaSet) {

@@ -41,9 +41,11 @@ func tail(t *testing.T, dir string) (name string, data []byte) {
 	return files[0], data
 }
 
-// TestD03TailIsMissed: raft-wal takes damage in its newest file for a torn write and drops the entries after it,
-// whether the newest entry or all but the first. The log must say so, and must leave the file as it is.
-func TestD03TailIsMissed(t *testing.T) {
+// TestLostTailOfTheRaftLogIsNoticed: raft-wal takes damage in its newest file for a torn write and drops the entries
+// after it, whether the newest entry or all but the first. The log must say so, and must leave the file as it is.
+//
+// Catalogue: D-03.
+func TestLostTailOfTheRaftLogIsNoticed(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for name, damage := range map[string]func(t *testing.T, dir string){
 		"newest entry": func(t *testing.T, dir string) { flip(t, dir, entryAt(10).Data) },
@@ -150,8 +152,11 @@ func TestMarkDamaged(t *testing.T) {
 	}
 }
 
-// TestD03Meta: each bit of META, its loss, and its exchange for another file are noticed before anything is deleted.
-func TestD03Meta(t *testing.T) {
+// TestDamagedMetaFileIsNoticed: each bit of META, its loss, and its exchange for another file are noticed before
+// anything is deleted.
+//
+// Catalogue: D-03.
+func TestDamagedMetaFileIsNoticed(t *testing.T) {
 	suite.Need(t, suite.Full)
 	dir := tenAppends(t)
 	name := filepath.Join(dir, "META")

@@ -309,9 +309,11 @@ func (m *member) gone(t *testing.T) {
 	}
 }
 
-// TestR07Removed: a removed follower or leader notices it and stops, and no node starts on its folder. The others
+// TestRemovedNodeStops: a removed follower or leader notices it and stops, and no node starts on its folder. The others
 // continue in the same term, or in the next one if the leader was removed.
-func TestR07Removed(t *testing.T) {
+//
+// Catalogue: R-07.
+func TestRemovedNodeStops(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for _, who := range []string{"follower", "leader"} {
 		t.Run(who, func(t *testing.T) {
@@ -347,9 +349,11 @@ func TestR07Removed(t *testing.T) {
 	}
 }
 
-// TestR07RemovedWhileDown: a node that was away when it was removed, and comes back with its old disk, is refused,
-// learns why, and disturbs nobody, not even when it asks for votes.
-func TestR07RemovedWhileDown(t *testing.T) {
+// TestNodeRemovedWhileDownIsRefused: a node that was away when it was removed, and comes back with its old disk, is
+// refused, learns why, and disturbs nobody, not even when it asks for votes.
+//
+// Catalogue: R-07.
+func TestNodeRemovedWhileDownIsRefused(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
@@ -383,9 +387,11 @@ func TestR07RemovedWhileDown(t *testing.T) {
 	})
 }
 
-// TestR07RemovedUnheard: a node has its tombstone but never gets the new configuration. It learns of its removal when
-// the others refuse it.
-func TestR07RemovedUnheard(t *testing.T) {
+// TestNodeLearnsItsRemovalFromRefusals: a node has its tombstone but never gets the new configuration. It learns of its
+// removal when the others refuse it.
+//
+// Catalogue: R-07.
+func TestNodeLearnsItsRemovalFromRefusals(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()

@@ -29,10 +29,12 @@ type memberChurn struct {
 	did     map[string]int
 }
 
-// TestR04Members: nodes are added, removed and lose their vote while others die and links break, also in the middle of
-// a change, and clients publish through any of them. Every acknowledged record is on every member, once, in order; all
-// agree who the members are.
-func TestR04Members(t *testing.T) {
+// TestMembershipChangesSurviveFaults: nodes are added, removed and lose their vote while others die and links break,
+// also in the middle of a change, and clients publish through any of them. Every acknowledged record is on every
+// member, once, in order; all agree who the members are.
+//
+// Catalogue: R-04.
+func TestMembershipChangesSurviveFaults(t *testing.T) {
 	suite.Need(t, suite.Full, "R-04")
 	for seed := range suite.Pick(0, 2, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

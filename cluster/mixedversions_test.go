@@ -52,10 +52,12 @@ func (m *member) highestVersion(t *testing.T) (highest uint8) {
 	return highest
 }
 
-// TestU04MixedCluster: before an upgrade is finalized, no command of the new version reaches a log, through whatever
-// node it comes; everything else continues. It is not finalized while a member is old or silent. TestU01RollingUpgrade
-// goes on from there, with a program that has a new version.
-func TestU04MixedCluster(t *testing.T) {
+// TestMixedClusterLogsNoNewCommand: before an upgrade is finalized, no command of the new version reaches a log,
+// through whatever node it comes; everything else continues. It is not finalized while a member is old or silent.
+// TestRollingUpgradeLosesNothing goes on from there, with a program that has a new version.
+//
+// Catalogue: U-04.
+func TestMixedClusterLogsNoNewCommand(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		upgraded := func(p *cluster.PeerOptions) { p.SetVersionMax(format.Latest + 1) }

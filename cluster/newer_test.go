@@ -25,9 +25,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestU02NewerFormats: a folder in which one thing is of a newer format is refused with a text that says so, and
+// TestNewerFormatsAreRefused: a folder in which one thing is of a newer format is refused with a text that says so, and
 // nothing in it is changed.
-func TestU02NewerFormats(t *testing.T) {
+//
+// Catalogue: U-02.
+func TestNewerFormatsAreRefused(t *testing.T) {
 	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct {

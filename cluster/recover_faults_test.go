@@ -115,9 +115,12 @@ func runRecover(t *testing.T, dir, armed string) (met, killed bool) {
 var faultsOfRecovery = []string{"raft.append@1", "raft.compact@1", "seal.rename@1", "raft.set@1", "segment.rotate@1",
 	"seal.syncdir@1"}
 
-// TestB04RecoverFaults: injects each fault at each step of a recovery. The folder then belongs to the old cluster, or
-// no node starts on it. Another recovery completes it, with the cluster that was decided and all records.
-func TestB04RecoverFaults(t *testing.T) {
+// TestRecoverySurvivesAFaultAtAnyStep: injects each fault at each step of a recovery. The folder then belongs to the
+// old cluster, or no node starts on it. Another recovery completes it, with the cluster that was decided and all
+// records.
+//
+// Catalogue: B-04.
+func TestRecoverySurvivesAFaultAtAnyStep(t *testing.T) {
 	suite.StartsNode(t)
 	suite.Need(t, suite.Full)
 	from := survivorDir(t)

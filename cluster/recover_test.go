@@ -42,10 +42,12 @@ func recoverFolder(t testing.TB, dir string) recovery.SurvivorReport {
 	return s.Report
 }
 
-// TestB04Recover: one of three nodes survives, and it has missed acknowledged records. Its records are reported before
-// the recovery and are all there afterwards. If the two lost nodes return as the old cluster, they cannot connect to
-// it, even after restarts. New nodes join it under new IDs.
-func TestB04Recover(t *testing.T) {
+// TestRecoveryKeepsTheSurvivorsRecords: one of three nodes survives, and it has missed acknowledged records. Its
+// records are reported before the recovery and are all there afterwards. If the two lost nodes return as the old
+// cluster, they cannot connect to it, even after restarts. New nodes join it under new IDs.
+//
+// Catalogue: B-04.
+func TestRecoveryKeepsTheSurvivorsRecords(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()

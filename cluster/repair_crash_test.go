@@ -27,7 +27,7 @@ func TestRepairChild(t *testing.T) {
 	logtest.Expect(t)
 	dir := os.Getenv(repairEnv)
 	if dir == "" {
-		t.Skip("it is run by TestC03RepairFaults")
+		t.Skip("it is run by TestRepairSurvivesAFaultAtAnyStep")
 	}
 
 	synctest.Test(t, func(t *testing.T) {
@@ -51,9 +51,9 @@ func TestRepairChild(t *testing.T) {
 	})
 }
 
-// TestC03RepairFaults (C-03) injects each fault into a real process at each persistent step of a repair. The next start
-// continues the repair, and the node gets exactly the data of the other node.
-func TestC03RepairFaults(t *testing.T) {
+// TestRepairSurvivesAFaultAtAnyStep (C-03) injects each fault into a real process at each persistent step of a repair.
+// The next start continues the repair, and the node gets exactly the data of the other node.
+func TestRepairSurvivesAFaultAtAnyStep(t *testing.T) {
 	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	for _, point := range repairPoints {

@@ -194,11 +194,11 @@ func (m *minority) checkRecovers(t *testing.T, node *member, what string) outcom
 	return harmless
 }
 
-// TestD03MinorityRepaired (D-03, D-04) damages each kind of file of a stopped follower: it flips a bit, zeroes a page,
-// or truncates, deletes or swaps the file. The node refuses to start and gives advice, or returns only correct bytes
-// and CORRUPT until it is repaired. Damage to one sealed segment never prevents the start. A swap between the two
+// TestStoppedFollowerIsRepaired (D-03, D-04) damages each kind of file of a stopped follower: it flips a bit, zeroes a
+// page, or truncates, deletes or swaps the file. The node refuses to start and gives advice, or returns only correct
+// bytes and CORRUPT until it is repaired. Damage to one sealed segment never prevents the start. A swap between the two
 // newest destroys both checkpoints from which the raft log can continue.
-func TestD03MinorityRepaired(t *testing.T) {
+func TestStoppedFollowerIsRepaired(t *testing.T) {
 	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	r, seen := seeded(t), tally{}
@@ -291,9 +291,11 @@ func (m *minority) damageFile(t *testing.T, name string, same []string, way stri
 	return fmt.Sprintf("%s: %s at %d of %d %s", relative(name), way, at, size, relative(other))
 }
 
-// TestD05MinorityRepaired flips bits under the open files of a running follower: what is read is right or CORRUPT, and
-// then repaired.
-func TestD05MinorityRepaired(t *testing.T) {
+// TestRunningFollowerIsRepaired flips bits under the open files of a running follower: what is read is right or
+// CORRUPT, and then repaired.
+//
+// Catalogue: D-05.
+func TestRunningFollowerIsRepaired(t *testing.T) {
 	suite.Need(t, suite.Full)
 	logtest.Expect(t)
 	r, seen := seeded(t), tally{}

@@ -103,10 +103,10 @@ func segmentSums(t *testing.T, log *storage.Log) (s string) {
 	return s
 }
 
-// TestRule1TailCut: a leader that was cut off has entries that were never committed, some in the file that also holds
-// older ones. As a follower it truncates them; it opens again, and every older entry can be read (raft-wal v0.4.0 could
-// not).
-func TestRule1TailCut(t *testing.T) {
+// TestTruncationKeepsOlderEntries: a leader that was cut off has entries that were never committed, some in the file
+// that also holds older ones. As a follower it truncates them; it opens again, and every older entry can be read
+// (raft-wal v0.4.0 could not).
+func TestTruncationKeepsOlderEntries(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
@@ -157,9 +157,9 @@ func bounds(t *testing.T, s cluster.RaftStore) (first, last uint64) {
 	return first, last
 }
 
-// TestRule2NoSnapshotOfRafts: raft never takes a snapshot, is never asked to restore one, and what could make it drop
-// the log (Snapshot, Restore, RecoverCluster) ends before anything is gone.
-func TestRule2NoSnapshotOfRafts(t *testing.T) {
+// TestRaftTakesNoSnapshotItself: raft never takes a snapshot, is never asked to restore one, and what could make it
+// drop the log (Snapshot, Restore, RecoverCluster) ends before anything is gone.
+func TestRaftTakesNoSnapshotItself(t *testing.T) {
 	conf := cluster.RaftConfig("n1")
 	if conf.SnapshotThreshold != 1<<62 || conf.SnapshotInterval < time.Hour || conf.NoSnapshotRestoreOnStart ||
 		conf.RestoreCommittedLogs {
@@ -257,9 +257,9 @@ func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 	}
 }
 
-// TestRule3Membership: the snapshot names the last members at or before X and their entry, not those after it; a start
-// finds both.
-func TestRule3Membership(t *testing.T) {
+// TestSnapshotHasTheMembersOfItsPoint: the snapshot names the last members at or before X and their entry, not those
+// after it; a start finds both.
+func TestSnapshotHasTheMembersOfItsPoint(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inReplicaSet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
@@ -343,9 +343,10 @@ func checkSnapshotOnDisk(t *testing.T, dir string, h storage.Head, configured ui
 	checkMembersAt(t, &member{id: raft.ServerID(filepath.Base(dir)), Log: log}, h, configured)
 }
 
-// TestRule4Window: a follower that was away, but not for longer than the window, gets what it missed as entries, after
-// the leader sealed a segment and trimmed its log. Entry X itself is there. All replicas sealed the same.
-func TestRule4Window(t *testing.T) {
+// TestShortAbsenceNeedsNoInstall: a follower that was away, but not for longer than the window, gets what it missed as
+// entries, after the leader sealed a segment and trimmed its log. Entry X itself is there. All replicas sealed the
+// same.
+func TestShortAbsenceNeedsNoInstall(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
@@ -386,10 +387,11 @@ func TestRule4Window(t *testing.T) {
 	})
 }
 
-// TestRule4BehindWindow: a follower was away for longer than the window, and nobody can give it the segments. The
-// install is refused before anything is touched, tried again at a bounded rate, by a new leader as well; the others
-// continue, and the follower keeps what it has, over a restart too. Once the links work, the install succeeds.
-func TestRule4BehindWindow(t *testing.T) {
+// TestImpossibleInstallIsRetriedWithoutHarm: a follower was away for longer than the window, and nobody can give it the
+// segments. The install is refused before anything is touched, tried again at a bounded rate, by a new leader as well;
+// the others continue, and the follower keeps what it has, over a restart too. Once the links work, the install
+// succeeds.
+func TestImpossibleInstallIsRetriedWithoutHarm(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
@@ -469,9 +471,9 @@ func (s *replicaSet) refusedInstalls(within time.Duration) {
 	}
 }
 
-// TestRule5StaleTail: a leader that was cut off wrote beyond X of the others and was never heard. With the window below
-// X it recovers by truncating its tail; without it this is an endless loop of installs.
-func TestRule5StaleTail(t *testing.T) {
+// TestStaleTailIsCutWithoutAnInstall: a leader that was cut off wrote beyond X of the others and was never heard. With
+// the window below X it recovers by truncating its tail; without it this is an endless loop of installs.
+func TestStaleTailIsCutWithoutAnInstall(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
@@ -506,9 +508,9 @@ func TestRule5StaleTail(t *testing.T) {
 	})
 }
 
-// TestRule6LateInstall: an install that comes late, below the commit index of a follower, and one ahead of it are
+// TestLateInstallIsRefused: an install that comes late, below the commit index of a follower, and one ahead of it are
 // refused before anything is written.
-func TestRule6LateInstall(t *testing.T) {
+func TestLateInstallIsRefused(t *testing.T) {
 	suite.Need(t, suite.Check)
 	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
@@ -557,9 +559,9 @@ func listFiles(t *testing.T, dir string) string {
 	return strings.Join(list, "\n")
 }
 
-// TestRule8Start is the table of what a start refuses beside TestLogDoesNotFit: an entry X of another term, and damage
-// in what must be replayed.
-func TestRule8Start(t *testing.T) {
+// TestStartRefusesALogOfAnotherHistory is the table of what a start refuses beside TestLogDoesNotFit: an entry X of
+// another term, and damage in what must be replayed.
+func TestStartRefusesALogOfAnotherHistory(t *testing.T) {
 	suite.Need(t, suite.Full)
 	t.Run("entry X has another term", func(t *testing.T) {
 		dir, _, h := sealedNode(t)
@@ -591,9 +593,9 @@ func TestRule8Start(t *testing.T) {
 	})
 }
 
-// TestRule9EntryX: if the log begins after X, the store still returns entry X, with its term and nothing to apply.
-// Earlier and later entries are unknown.
-func TestRule9EntryX(t *testing.T) {
+// TestSealedEntryIsKnownAfterATrim: if the log begins after X, the store still returns entry X, with its term and
+// nothing to apply. Earlier and later entries are unknown.
+func TestSealedEntryIsKnownAfterATrim(t *testing.T) {
 	dir, _, h := sealedNode(t)
 	editLog(t, dir, func(w *wal.WAL) error { return w.DeleteRange(1, h.Point.Index) })
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})

@@ -240,10 +240,12 @@ func TestTicketKeysBadKey(t *testing.T) {
 	})
 }
 
-// TestA11TicketKeys looks for the ticket keys in everything that three nodes write: raft logs, segments, all else in
-// their folders, logs, and a backup. Only the encryption keys decrypt them. What is restored from the backup is another
-// cluster, without ticket keys.
-func TestA11TicketKeys(t *testing.T) {
+// TestTicketKeysAreNeverWritten looks for the ticket keys in everything that three nodes write: raft logs, segments,
+// all else in their folders, logs, and a backup. Only the encryption keys decrypt them. What is restored from the
+// backup is another cluster, without ticket keys.
+//
+// Catalogue: A-11.
+func TestTicketKeysAreNeverWritten(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		var out logBuffer

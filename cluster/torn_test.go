@@ -97,10 +97,12 @@ func (l *tornLog) tear(t *testing.T, written, mark []byte) {
 	}
 }
 
-// TestD06TornAppend truncates the last append at each byte, and removes a sector from its middle. Earlier entries stay
-// and the whole append is dropped. A new append is kept, even if it is shorter than the torn one. If the torn append
-// had been acknowledged, the log is refused.
-func TestD06TornAppend(t *testing.T) {
+// TestTornAppendIsDroppedWhole truncates the last append at each byte, and removes a sector from its middle. Earlier
+// entries stay and the whole append is dropped. A new append is kept, even if it is shorter than the torn one. If the
+// torn append had been acknowledged, the log is refused.
+//
+// Catalogue: D-06.
+func TestTornAppendIsDroppedWhole(t *testing.T) {
 	suite.Need(t, suite.Check)
 	l := newTornLog(t)
 	step := suite.Pick(41, 17, 1)

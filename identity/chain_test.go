@@ -39,8 +39,10 @@ func key(t *testing.T, make func() (crypto.Signer, error)) crypto.Signer {
 	return k
 }
 
-// TestT01T02Chains presents certificates whose chain, usage or key is wrong: each ends in TLS.
-func TestT01T02Chains(t *testing.T) {
+// TestWrongChainsEndInTLS presents certificates whose chain, usage or key is wrong: each ends in TLS.
+//
+// Catalogue: T-01, T-02.
+func TestWrongChainsEndInTLS(t *testing.T) {
 	pki, other := identitytest.New(t), identitytest.New(t)
 	source := pki.Source("n1")
 	parent, parentKey := pki.Signer()
@@ -123,8 +125,10 @@ func TestT01T02Chains(t *testing.T) {
 	}
 }
 
-// TestT04ALPN offers none, another listener's, and the right one.
-func TestT04ALPN(t *testing.T) {
+// TestWrongALPNIsRefused offers none, another listener's, and the right one.
+//
+// Catalogue: T-04.
+func TestWrongALPNIsRefused(t *testing.T) {
 	pki := identitytest.New(t)
 	source := pki.Source("n1")
 	cert := pki.Client("orders").TLS()
@@ -146,9 +150,11 @@ func TestT04ALPN(t *testing.T) {
 	}
 }
 
-// TestT08T09Identities presents SANs of every sort, byte for byte. TLS completes; the broker gets the reason for a
-// refusal.
-func TestT08T09Identities(t *testing.T) {
+// TestMalformedIdentitiesAreRefused presents SANs of every sort, byte for byte. TLS completes; the broker gets the
+// reason for a refusal.
+//
+// Catalogue: T-08, T-09.
+func TestMalformedIdentitiesAreRefused(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil) // without name constraints, by which x509 would refuse some of them
 	source := sourceBelow(t, root, nil)
 	long := "spiffe://test.example/" + strings.Repeat("a", 2048-len("spiffe://test.example/"))
@@ -252,8 +258,10 @@ func TestParseIDRefusesBytes(t *testing.T) {
 	}
 }
 
-// TestT11OnlyTheSANCounts gives a client the subject, DNS and mail names of an admin.
-func TestT11OnlyTheSANCounts(t *testing.T) {
+// TestOnlyTheSANCounts gives a client the subject, DNS and mail names of an admin.
+//
+// Catalogue: T-11.
+func TestOnlyTheSANCounts(t *testing.T) {
 	pki := identitytest.New(t)
 	source := pki.Source("n1")
 	parent, parentKey := pki.Signer()

@@ -130,8 +130,10 @@ func presentTo(source *identity.Source, cert *tls.Certificate) (identity.Peer, e
 	return source.Peer(m.server)
 }
 
-// TestT10Chains presents chains that lead to the root by unintended paths.
-func TestT10Chains(t *testing.T) {
+// TestUnintendedChainsAreRefused presents chains that lead to the root by unintended paths.
+//
+// Catalogue: T-10.
+func TestUnintendedChainsAreRefused(t *testing.T) {
 	root, stranger := authorityOf(t, "root", nil, nil, nil), authorityOf(t, "stranger", nil, nil, nil)
 	impostor := authorityOf(t, "root", nil, nil, nil) // another key under the same name
 	good := authorityOf(t, "issuing", root, nil, nil)
@@ -207,9 +209,11 @@ func TestT10Chains(t *testing.T) {
 	}
 }
 
-// TestT10ConstructedNames: a CA that may only issue for another trust domain hides an identity of this one in an
-// encoding that x509 skips when it checks name constraints.
-func TestT10ConstructedNames(t *testing.T) {
+// TestEncodingEscapesNoNameConstraint: a CA that may only issue for another trust domain hides an identity of this one
+// in an encoding that x509 skips when it checks name constraints.
+//
+// Catalogue: T-10.
+func TestEncodingEscapesNoNameConstraint(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	elsewhere := authorityOf(t, "elsewhere", root, nil, func(c *x509.Certificate) {
 		c.PermittedURIDomains = []string{"other.example"}
@@ -230,9 +234,11 @@ func TestT10ConstructedNames(t *testing.T) {
 	}
 }
 
-// TestT06RevokedIssuer revokes an intermediate, by key, by serial and by a list of the root: all below it is refused,
-// also what was verified before, and what is below another is not.
-func TestT06RevokedIssuer(t *testing.T) {
+// TestRevokedIssuerRevokesAllBelow revokes an intermediate, by key, by serial and by a list of the root: all below it
+// is refused, also what was verified before, and what is below another is not.
+//
+// Catalogue: T-06.
+func TestRevokedIssuerRevokesAllBelow(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	bad, good := authorityOf(t, "bad", root, nil, nil), authorityOf(t, "good", root, nil, nil)
 	badLeaf, goodLeaf := bad.leaf(identitytest.Odd{}, bad), good.leaf(identitytest.Odd{}, good)
@@ -343,8 +349,10 @@ func (f fakeSigner) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
 	return make([]byte, f.public.(*rsa.PublicKey).Size()), nil
 }
 
-// TestT12Bombs presents them: each is refused. BenchmarkT12Bombs says what each costs.
-func TestT12Bombs(t *testing.T) {
+// TestCertificateBombsAreRefused presents them: each is refused. BenchmarkCertificateBombs says what each costs.
+//
+// Catalogue: T-12.
+func TestCertificateBombsAreRefused(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	source := sourceBelow(t, root, nil)
 	for name, cert := range bombs(t, root) {
@@ -361,8 +369,11 @@ func TestT12Bombs(t *testing.T) {
 	}
 }
 
-// BenchmarkT12Bombs is a whole handshake of both ends with each of them, beside a good certificate. The limit is 50 ms.
-func BenchmarkT12Bombs(b *testing.B) {
+// BenchmarkCertificateBombs is a whole handshake of both ends with each of them, beside a good certificate. The limit
+// is 50 ms.
+//
+// Catalogue: T-12.
+func BenchmarkCertificateBombs(b *testing.B) {
 	root := authorityOf(b, "root", nil, nil, nil)
 	source := sourceBelow(b, root, nil)
 	certs := bombs(b, root)

@@ -76,9 +76,11 @@ func reasonOf(err error) identity.Reason {
 	return ""
 }
 
-// TestT07Resumption saves a session, changes one thing, and comes back: what raises the generation of the tickets sends
-// the client through a full handshake, and there every rule holds again.
-func TestT07Resumption(t *testing.T) {
+// TestResumedSessionMeetsCurrentRules saves a session, changes one thing, and comes back: what raises the generation of
+// the tickets sends the client through a full handshake, and there every rule holds again.
+//
+// Catalogue: T-07.
+func TestResumedSessionMeetsCurrentRules(t *testing.T) {
 	pki, other := identitytest.New(t), identitytest.New(t)
 	files := pki.Save("n1", pki.Broker("n1"))
 	cert := pki.Client("orders").TLS()
@@ -198,8 +200,10 @@ func TestT07Resumption(t *testing.T) {
 	})
 }
 
-// TestT07ExpiredTicket lets the certificate expire while its ticket is still valid.
-func TestT07ExpiredTicket(t *testing.T) {
+// TestTicketEndsWithItsCertificate lets the certificate expire while its ticket is still valid.
+//
+// Catalogue: T-07.
+func TestTicketEndsWithItsCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pki := identitytest.New(t)
 		source := pki.Source("n1")

@@ -9,10 +9,12 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
 
-// TestT07RulesAreInVerifyConnection: the rules of a listener are in VerifyConnection, which a resumed handshake calls,
+// TestRulesAreInVerifyConnection: the rules of a listener are in VerifyConnection, which a resumed handshake calls,
 // and not in VerifyPeerCertificate, which it skips. The state of a connection that was resumed is accepted by its own
 // source and refused by one with other roots.
-func TestT07RulesAreInVerifyConnection(t *testing.T) {
+//
+// Catalogue: T-07.
+func TestRulesAreInVerifyConnection(t *testing.T) {
 	pki, other := identitytest.New(t), identitytest.New(t)
 	source, stranger := pki.Source("n1"), other.Source("n1")
 	client := clientSource(t, pki.ClientFiles("orders"))
@@ -47,8 +49,10 @@ func TestT07RulesAreInVerifyConnection(t *testing.T) {
 	}
 }
 
-// TestT14ClientWithBothUsages: a client's certificate is not a node's, even if its CA gave it the usages of one.
-func TestT14ClientWithBothUsages(t *testing.T) {
+// TestClientWithBothUsagesIsNoNode: a client's certificate is not a node's, even if its CA gave it the usages of one.
+//
+// Catalogue: T-14.
+func TestClientWithBothUsagesIsNoNode(t *testing.T) {
 	pki := identitytest.New(t)
 	source := pki.Source("n1")
 	parent, parentKey := pki.Signer()

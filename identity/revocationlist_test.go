@@ -51,8 +51,10 @@ func rewrite(t *testing.T, file string, text []byte) {
 	}
 }
 
-// TestT06RevokedRoot revokes an issuing CA that is a trusted root as well.
-func TestT06RevokedRoot(t *testing.T) {
+// TestTrustedRootCanBeRevoked revokes an issuing CA that is a trusted root as well.
+//
+// Catalogue: T-06.
+func TestTrustedRootCanBeRevoked(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	issuing := authorityOf(t, "issuing", root, nil, nil)
 	cert := issuing.leaf(identitytest.Odd{}, issuing)
@@ -72,9 +74,11 @@ func TestT06RevokedRoot(t *testing.T) {
 	}
 }
 
-// TestT06RenewedIssuer gives an issuer a new certificate and revokes the old one: the same leaf is good with the new
-// one.
-func TestT06RenewedIssuer(t *testing.T) {
+// TestRenewedIssuerKeepsItsLeaves gives an issuer a new certificate and revokes the old one: the same leaf is good with
+// the new one.
+//
+// Catalogue: T-06.
+func TestRenewedIssuerKeepsItsLeaves(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	before := authorityOf(t, "issuing", root, nil, nil)
 	after := authorityOf(t, "issuing", root, before.key, nil)

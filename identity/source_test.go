@@ -88,8 +88,10 @@ func TestClientIsIdentified(t *testing.T) {
 	}
 }
 
-// TestT14T15Roles crosses roles and listeners.
-func TestT14T15Roles(t *testing.T) {
+// TestEachListenerChecksTheRole crosses roles and listeners.
+//
+// Catalogue: T-14, T-15.
+func TestEachListenerChecksTheRole(t *testing.T) {
 	pki := identitytest.New(t)
 	source := pki.Source("n1")
 	client, broker := pki.ClientConfig(pki.Client("orders")), pki.ClientConfig(pki.Broker("n2"))
@@ -129,8 +131,10 @@ func TestT14T15Roles(t *testing.T) {
 	}
 }
 
-// TestT18ClientRefusesWrongServers offers servers that a client must not trust.
-func TestT18ClientRefusesWrongServers(t *testing.T) {
+// TestClientRefusesWrongServers offers servers that a client must not trust.
+//
+// Catalogue: T-18.
+func TestClientRefusesWrongServers(t *testing.T) {
 	pki, stranger := identitytest.New(t), identitytest.New(t)
 	client := clientSource(t, pki.ClientFiles("orders"))
 	for name, c := range map[string]struct {

@@ -22,9 +22,11 @@ func revokedBy(version uint64, who string) identity.Revocations {
 	return list
 }
 
-// TestT07ResumptionAcrossNodes saves a session on one node and connects to another: with the same secret, files, rules
-// and revocation list it resumes there, but not if any of them differs.
-func TestT07ResumptionAcrossNodes(t *testing.T) {
+// TestSessionResumesWithTheSameSecret saves a session on one node and connects to another: with the same secret, files,
+// rules and revocation list it resumes there, but not if any of them differs.
+//
+// Catalogue: T-07.
+func TestSessionResumesWithTheSameSecret(t *testing.T) {
 	pki, other := identitytest.New(t), identitytest.New(t)
 	old, now := identity.NewTicketSecret(), identity.NewTicketSecret()
 	for name, c := range map[string]struct {
@@ -179,8 +181,10 @@ func TestSealKey(t *testing.T) {
 	}
 }
 
-// TestA11TicketSecretHidden: neither a format nor a log shows a secret.
-func TestA11TicketSecretHidden(t *testing.T) {
+// TestTicketSecretIsNeverPrinted: neither a format nor a log shows a secret.
+//
+// Catalogue: A-11.
+func TestTicketSecretIsNeverPrinted(t *testing.T) {
 	secret := identity.NewTicketSecret()
 	var out bytes.Buffer
 	for _, verb := range []string{"%v", "%+v", "%#v", "%x", "%X", "%s", "%q", "%d", "%b"} {

@@ -237,9 +237,11 @@ func reencode(t testing.TB, stream []byte, edit func(n int, c snapshot.Chunk) []
 	}
 }
 
-// TestB02LyingStreams: files whose checksums are right but whose contents are not: chunks of a segment that are
-// missing, repeated, swapped or changed.
-func TestB02LyingStreams(t *testing.T) {
+// TestWrongContentWithRightChecksumsIsRefused: files whose checksums are right but whose contents are not: chunks of a
+// segment that are missing, repeated, swapped or changed.
+//
+// Catalogue: B-02.
+func TestWrongContentWithRightChecksumsIsRefused(t *testing.T) {
 	_, stream := exportedLog(t)
 	same := func(_ int, c snapshot.Chunk) []snapshot.Chunk { return []snapshot.Chunk{c} }
 	if got := reencode(t, stream, same); !bytes.Equal(got, stream) {

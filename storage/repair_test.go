@@ -468,9 +468,11 @@ func TestRepairHeld(t *testing.T) {
 	r.right("1-2.1 3-3 4-4 5-5 6-6")
 }
 
-// TestC03RepairSteps: an error or a crash at each persistent step of a repair. The next start has everything that was
-// not damaged or missing, and the next repair works normally.
-func TestC03RepairSteps(t *testing.T) {
+// TestRepairSurvivesACrashAtAnyStep: an error or a crash at each persistent step of a repair. The next start has
+// everything that was not damaged or missing, and the next repair works normally.
+//
+// Catalogue: C-03.
+func TestRepairSurvivesACrashAtAnyStep(t *testing.T) {
 	suite.Need(t, suite.Full)
 	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "manifest.write",
 		"manifest.rename", "manifest.syncdir", "segment.move", "segment.unseal", "segment.delete"}

@@ -286,9 +286,11 @@ func TestScrubAskedInACheck(t *testing.T) {
 	})
 }
 
-// TestD05FlipUnderReaders flips bits in files that are open and mapped: reads of what is damaged are CORRUPT,
+// TestReadersNeverGetFlippedBits flips bits in files that are open and mapped: reads of what is damaged are CORRUPT,
 // everything else stays right, and the segment is known to be damaged at once.
-func TestD05FlipUnderReaders(t *testing.T) {
+//
+// Catalogue: D-05.
+func TestReadersNeverGetFlippedBits(t *testing.T) {
 	dir := t.TempDir()
 	want := sealedDir(t, dir)
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
@@ -323,9 +325,11 @@ func TestD05FlipUnderReaders(t *testing.T) {
 	}
 }
 
-// TestD05IndexUnderReaders damages the index of a table that is open. An assertion in Badger then fails, which would
-// end the process: here a read is CORRUPT instead.
-func TestD05IndexUnderReaders(t *testing.T) {
+// TestDamagedIndexDoesNotEndTheProcess damages the index of a table that is open. An assertion in Badger then fails,
+// which would end the process: here a read is CORRUPT instead.
+//
+// Catalogue: D-05.
+func TestDamagedIndexDoesNotEndTheProcess(t *testing.T) {
 	dir := t.TempDir()
 	want := sealedDir(t, dir)
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})

@@ -85,9 +85,11 @@ func started(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 	}
 }
 
-// TestD07TableWithoutBlocks: another process takes the last block just before the last table of a segment is written.
-// No signal ends the process; the segment is sealed once there is space again.
-func TestD07TableWithoutBlocks(t *testing.T) {
+// TestFullDiskAtASealDoesNotKillTheProcess: another process takes the last block just before the last table of a
+// segment is written. No signal ends the process; the segment is sealed once there is space again.
+//
+// Catalogue: D-07.
+func TestFullDiskAtASealDoesNotKillTheProcess(t *testing.T) {
 	suite.Need(t, suite.Check)
 	disk := smallDisk(t, "300m")
 	synctest.Test(t, func(t *testing.T) {

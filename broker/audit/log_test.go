@@ -49,8 +49,10 @@ func parse(t *testing.T, text string) (lines []map[string]any) {
 	return lines
 }
 
-// TestP10Lines: text from a peer is one escaped line of limited length, whatever it contains.
-func TestP10Lines(t *testing.T) {
+// TestPeerTextStaysOneEscapedLine: text from a peer is one escaped line of limited length, whatever it contains.
+//
+// Catalogue: P-10.
+func TestPeerTextStaysOneEscapedLine(t *testing.T) {
 	hostile := "a\nb\x1b[31m\u202eevil\x00" + strings.Repeat("x", 1<<20)
 	got := run(t, audit.Options{}, func(l *audit.Log) {
 		l.Logger().Info("denied", "identity", hostile, "resource", hostile, "empty", "", "error",

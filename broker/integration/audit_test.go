@@ -47,9 +47,11 @@ func startAudited(t *testing.T, policy string) (*brokertest.Node, func() []audit
 	}
 }
 
-// TestA12EachDecisionOnce compares the audit log with what was sent: each administrative request that went through,
-// each denial, each connection and its end has one line, with who, what and the rule; nothing else has any.
-func TestA12EachDecisionOnce(t *testing.T) {
+// TestAuditLogHasEachDecisionOnce compares the audit log with what was sent: each administrative request that went
+// through, each denial, each connection and its end has one line, with who, what and the rule; nothing else has any.
+//
+// Catalogue: A-12.
+func TestAuditLogHasEachDecisionOnce(t *testing.T) {
 	suite.Need(t, suite.Check)
 	document := brokertest.PolicyFor("admin", "import", "mine")
 	n, end := startAudited(t, document)

@@ -9,9 +9,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
-// TestA06LostAdmin applies a policy just as another change takes admin away from the caller, before the broker has put
-// that change in force: the right is decided by the version that is replaced.
-func TestA06LostAdmin(t *testing.T) {
+// TestFormerAdminCannotApplyAPolicy applies a policy just as another change takes admin away from the caller, before
+// the broker has put that change in force: the right is decided by the version that is replaced.
+//
+// Catalogue: A-06.
+func TestFormerAdminCannotApplyAPolicy(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	mallory := n.Dial(t, "mallory") // brokertest.Policy makes everybody an admin
 	syncing := brokertest.Field[sync.Mutex](n.Broker.Authority(), "syncing")

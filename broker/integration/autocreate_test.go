@@ -19,9 +19,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestO05CreationsOfIdentity: while the disk is slow, an identity cannot fill the memory with new topics, nor with the
-// refused names beside them, not even by connecting again.
-func TestO05CreationsOfIdentity(t *testing.T) {
+// TestPendingTopicCreationsAreLimited: while the disk is slow, an identity cannot fill the memory with new topics, nor
+// with the refused names beside them, not even by connecting again.
+//
+// Catalogue: O-05.
+func TestPendingTopicCreationsAreLimited(t *testing.T) {
 	suite.Need(t, suite.Check)
 	var valid []string
 	for i := range protocol.FramePartitionsMax {

@@ -8,9 +8,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
-// TestA04DenyOnEveryPath: a wildcard subscription whose grant overlaps a deny delivers nothing of the denied topic: no
-// stored records (from the start, by time, from the tail or by cursor), no new records, and no topic created later.
-func TestA04DenyOnEveryPath(t *testing.T) {
+// TestDenyHoldsOnEveryReadPath: a wildcard subscription whose grant overlaps a deny delivers nothing of the denied
+// topic: no stored records (from the start, by time, from the tail or by cursor), no new records, and no topic created
+// later.
+//
+// Catalogue: A-04.
+func TestDenyHoldsOnEveryReadPath(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{
 		Policy: brokertest.PolicyFor("c", "subscribe",
 			`">"`) + "    deny:\n      - {verbs: [subscribe], topics: [a.secret, later.secret]}\n"})

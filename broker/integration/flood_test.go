@@ -15,9 +15,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestO03UnreadAnswers floods the broker with requests and reads no answer: the broker stops reading at the outbox
-// limit, holds no more than that, and continues when the answers are read. A small request may have a large answer.
-func TestO03UnreadAnswers(t *testing.T) {
+// TestUnreadAnswersStopAtTheOutboxLimit floods the broker with requests and reads no answer: the broker stops reading
+// at the outbox limit, holds no more than that, and continues when the answers are read. A small request may have a
+// large answer.
+//
+// Catalogue: O-03.
+func TestUnreadAnswersStopAtTheOutboxLimit(t *testing.T) {
 	suite.Need(t, suite.Full)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("reader", "subscribe", `">"`)})
 	admin := n.Dial(t, "admin")

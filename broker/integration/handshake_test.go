@@ -22,9 +22,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestO01Handshakes stalls as many handshakes as may be under way: one more is rejected at once, clients that are
-// connected and other ports go on, and the slots are free again after the deadline.
-func TestO01Handshakes(t *testing.T) {
+// TestOpenHandshakesAreLimited stalls as many handshakes as may be under way: one more is rejected at once, clients
+// that are connected and other ports go on, and the slots are free again after the deadline.
+//
+// Catalogue: O-01.
+func TestOpenHandshakesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 4 })
 		good := n.Dial(t, "good")
@@ -69,9 +71,11 @@ type deaf struct{ net.Conn }
 
 func (deaf) Read([]byte) (int, error) { return 0, io.EOF }
 
-// TestO01SilentMakeRoom fills every slot with silent connections. A client that connects then is served, and
+// TestSilentConnectionsMakeRoom fills every slot with silent connections. A client that connects then is served, and
 // the longest-silent connection is evicted.
-func TestO01SilentMakeRoom(t *testing.T) {
+//
+// Catalogue: O-01.
+func TestSilentConnectionsMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 4 })
 		var silent []net.Conn
@@ -98,9 +102,11 @@ func TestO01SilentMakeRoom(t *testing.T) {
 	})
 }
 
-// TestO02Turns holds up handshakes for longer than a client may take for one: they wait, and then go on, because it was
-// not the client that was slow.
-func TestO02Turns(t *testing.T) {
+// TestWaitForASlotDoesNotEndAHandshake holds up handshakes for longer than a client may take for one: they wait, and
+// then go on, because it was not the client that was slow.
+//
+// Catalogue: O-02.
+func TestWaitForASlotDoesNotEndAHandshake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		good, conf := n.Dial(t, "good"), n.PKI.ClientConfig(n.PKI.Client("waits"), identity.ALPNClient)
@@ -140,8 +146,10 @@ func dialSilent(t *testing.T, network *memnet.Network) net.Conn {
 	return c
 }
 
-// TestO01HandshakesPerSecond exceeds the handshake rate: the excess is rejected and counted.
-func TestO01HandshakesPerSecond(t *testing.T) {
+// TestHandshakeRateIsLimited exceeds the handshake rate: the excess is rejected and counted.
+//
+// Catalogue: O-01.
+func TestHandshakeRateIsLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.HandshakesPerSecond = 1 })
 	conf := n.PKI.ClientConfig(n.PKI.Client("c"), identity.ALPNClient)
 	for range 1000 {
@@ -158,9 +166,11 @@ func TestO01HandshakesPerSecond(t *testing.T) {
 	}
 }
 
-// TestO03StoppedReaderIsCut stops reading until the broker disconnects the client and reports it in the log and a
+// TestStoppedReaderIsDisconnected stops reading until the broker disconnects the client and reports it in the log and a
 // metric.
-func TestO03StoppedReaderIsCut(t *testing.T) {
+//
+// Catalogue: O-03.
+func TestStoppedReaderIsDisconnected(t *testing.T) {
 	suite.Need(t, suite.Full, "O-03") // it waits for the broker's own 30 s
 	t.Parallel()
 	cut := make(chan string, 1)
@@ -188,8 +198,10 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// TestT13HelloMustCome gives the broker a handshake and then nothing, or half a frame.
-func TestT13HelloMustCome(t *testing.T) {
+// TestConnectionWithoutHelloEnds gives the broker a handshake and then nothing, or half a frame.
+//
+// Catalogue: T-13.
+func TestConnectionWithoutHelloEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		for name, bytes := range map[string]string{"nothing": "", "half a frame": "\x00\x00\x00\x20\x95"} {

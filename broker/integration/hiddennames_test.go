@@ -18,11 +18,13 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestA10SameAnswers: a client with every right on its own names and none on others sends each kind of the table with a
-// foreign name in each field that can have one. Whether that name exists or not, the answer is the same, at the leader
-// and at another node. Two worlds of equal names, "here" and "gone", differ in the foreign topics and groups alone. New
-// kinds and fields are covered automatically.
-func TestA10SameAnswers(t *testing.T) {
+// TestAnswersRevealNoForeignNames: a client with every right on its own names and none on others sends each kind of the
+// table with a foreign name in each field that can have one. Whether that name exists or not, the answer is the same,
+// at the leader and at another node. Two worlds of equal names, "here" and "gone", differ in the foreign topics and
+// groups alone. New kinds and fields are covered automatically.
+//
+// Catalogue: A-10.
+func TestAnswersRevealNoForeignNames(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // the nodes tell the leader what they know

@@ -38,9 +38,11 @@ func (l *logBuffer) String() string {
 
 func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewJSONHandler(l, nil)) }
 
-// TestT03NotTLS speaks everything but TLS 1.3 with a certificate: each is refused within the
+// TestOnlyMutualTLS13IsAccepted speaks everything but TLS 1.3 with a certificate: each is refused within the
 // handshake's deadline, and gets no byte of the application.
-func TestT03NotTLS(t *testing.T) {
+//
+// Catalogue: T-03.
+func TestOnlyMutualTLS13IsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
 		for name, hello := range map[string]string{
@@ -84,9 +86,11 @@ func TestT03NotTLS(t *testing.T) {
 	})
 }
 
-// TestP08IllegalFrames sends what no client may send after HELLO: the connection ends with a
+// TestIllegalFramesEndTheConnection sends what no client may send after HELLO: the connection ends with a
 // code, and the broker serves others.
-func TestP08IllegalFrames(t *testing.T) {
+//
+// Catalogue: P-08.
+func TestIllegalFramesEndTheConnection(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	raw := func(body ...byte) []byte {
 		return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
@@ -136,8 +140,10 @@ func TestP08IllegalFrames(t *testing.T) {
 	}
 }
 
-// TestU03Versions negotiates.
-func TestU03Versions(t *testing.T) {
+// TestProtocolVersionIsNegotiated negotiates.
+//
+// Catalogue: U-03.
+func TestProtocolVersionIsNegotiated(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	for _, c := range []struct {
 		versions []uint64
@@ -163,8 +169,10 @@ func TestU03Versions(t *testing.T) {
 	}
 }
 
-// TestP10LoggedFieldsAreEscaped puts control characters where the broker logs what a client says.
-func TestP10LoggedFieldsAreEscaped(t *testing.T) {
+// TestLoggedFieldsAreEscaped puts control characters where the broker logs what a client says.
+//
+// Catalogue: P-10.
+func TestLoggedFieldsAreEscaped(t *testing.T) {
 	var log logBuffer
 	n := brokertest.Start(t, brokertest.Options{Logger: log.logger(),
 		Policy: brokertest.PolicyFor("nobody", "publish", "x")})

@@ -60,7 +60,8 @@ func counted(t *testing.T, n *brokertest.Node, name, label string) float64 {
 	return 0
 }
 
-func TestO05ConnectionsPerIdentity(t *testing.T) {
+// Catalogue: O-05.
+func TestConnectionsPerIdentityAreLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.ConnectionsPerIdentity = 3 })
 	cert := n.PKI.Client("many")
 	var open []*brokertest.Raw
@@ -88,8 +89,10 @@ func TestO05ConnectionsPerIdentity(t *testing.T) {
 	}
 }
 
-// TestO05ConnectsPerSecond opens and closes connections faster than one identity may; others are not affected.
-func TestO05ConnectsPerSecond(t *testing.T) {
+// TestConnectRateIsLimited opens and closes connections faster than one identity may; others are not affected.
+//
+// Catalogue: O-05.
+func TestConnectRateIsLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.ConnectsPerSecond = 2 })
 	cert := n.PKI.Client("hasty")
 	for t.Context().Err() == nil {
@@ -135,7 +138,8 @@ func TestAccountsAreForgotten(t *testing.T) {
 	}
 }
 
-func TestO05Connections(t *testing.T) {
+// Catalogue: O-05.
+func TestConnectionsAreLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.Connections = 2 })
 	for range 2 + 16 { // all are admins, who have a reserve
 		n.Dial(t, "a")
@@ -145,7 +149,8 @@ func TestO05Connections(t *testing.T) {
 	reached(t, n, r.Receive(), protocol.CodeLimit, "connections", "limits.connections", "2")
 }
 
-func TestO05Subscriptions(t *testing.T) {
+// Catalogue: O-05.
+func TestSubscriptionsAreLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.Subscriptions, l.PartitionsPerSubscription = 2, 3 })
 	r := n.Dial(t, "c")
 	for i, partitions := range []uint32{3, 1} {
@@ -172,7 +177,8 @@ func TestO05Subscriptions(t *testing.T) {
 	}
 }
 
-func TestO05Topics(t *testing.T) {
+// Catalogue: O-05.
+func TestTopicsAreLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.Topics, l.Partitions = 2, 5 })
 	r := n.Dial(t, "c")
 	r.Request(&protocol.TopicCreate{Name: "a"})
@@ -185,8 +191,10 @@ func TestO05Topics(t *testing.T) {
 	reached(t, n, r.Publish("d", 0, "x"), protocol.CodeLimit, "topics", "2 topics")
 }
 
-// TestO05InFlight sends one byte more than an identity may have in flight.
-func TestO05InFlight(t *testing.T) {
+// TestBytesInFlightAreLimited sends one byte more than an identity may have in flight.
+//
+// Catalogue: O-05.
+func TestBytesInFlightAreLimited(t *testing.T) {
 	n := limited(t, func(l *session.Limits) {
 		l.BatchBytes = 1000
 		l.RecordBytes = 1000
@@ -203,8 +211,10 @@ func TestO05InFlight(t *testing.T) {
 		"limits.in_flight_bytes", "1000")
 }
 
-// TestP09RecordLimits publishes records at and just beyond each limit.
-func TestP09RecordLimits(t *testing.T) {
+// TestRecordLimitsAreExact publishes records at and just beyond each limit.
+//
+// Catalogue: P-09.
+func TestRecordLimitsAreExact(t *testing.T) {
 	n := limited(t, func(l *session.Limits) {
 		l.RecordBytes, l.BatchBytes = 4000, 8000
 	})
@@ -274,8 +284,10 @@ func TestP09RecordLimits(t *testing.T) {
 	}
 }
 
-// TestO05BatchRecords publishes as many records in one batch as the format has numbers for, and one more.
-func TestO05BatchRecords(t *testing.T) {
+// TestRecordsPerBatchAreLimited publishes as many records in one batch as the format has numbers for, and one more.
+//
+// Catalogue: O-05.
+func TestRecordsPerBatchAreLimited(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	r := n.Dial(t, "c")
 	empty := batch.AppendRecord(nil, &batch.Record{})
@@ -289,8 +301,10 @@ func TestO05BatchRecords(t *testing.T) {
 	}
 }
 
-// TestO05Patterns subscribes to as many patterns as one subscription may have, and to one more.
-func TestO05Patterns(t *testing.T) {
+// TestPatternsPerSubscriptionAreLimited subscribes to as many patterns as one subscription may have, and to one more.
+//
+// Catalogue: O-05.
+func TestPatternsPerSubscriptionAreLimited(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	r := n.Dial(t, "c")
 	patterns := func(n int) (list []string) {
@@ -311,9 +325,11 @@ func TestO05Patterns(t *testing.T) {
 	}
 }
 
-// TestO05Window sends many times the window at once: the broker reads no faster than it answers, so that the identity's
-// share, which is two windows, is never used up.
-func TestO05Window(t *testing.T) {
+// TestFullWindowStopsReading sends many times the window at once: the broker reads no faster than it answers, so that
+// the identity's share, which is two windows, is never used up.
+//
+// Catalogue: O-05.
+func TestFullWindowStopsReading(t *testing.T) {
 	suite.Need(t, suite.Check)
 	const window, size, publishes = 64 << 10, 30 << 10, 400
 	n := limited(t, func(l *session.Limits) {
@@ -353,9 +369,11 @@ func TestO05Window(t *testing.T) {
 	}
 }
 
-// TestO05Requests keeps as many requests waiting as a connection may have under way: the broker reads the next frame
-// only when one of them is answered.
-func TestO05Requests(t *testing.T) {
+// TestRequestsPerConnectionAreLimited keeps as many requests waiting as a connection may have under way: the broker
+// reads the next frame only when one of them is answered.
+//
+// Catalogue: O-05.
+func TestRequestsPerConnectionAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		for name, c := range map[string]struct {

@@ -15,9 +15,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestO06Topics fills a node to one topic below its default limit: all are listed, page by page, once each and in
-// order; one more can be made, altered, written to and deleted; and a restart from the checkpoint has them all.
-func TestO06Topics(t *testing.T) {
+// TestDefaultTopicLimitCanBeReached fills a node to one topic below its default limit: all are listed, page by page,
+// once each and in order; one more can be made, altered, written to and deleted; and a restart from the checkpoint has
+// them all.
+//
+// Catalogue: O-06.
+func TestDefaultTopicLimitCanBeReached(t *testing.T) {
 	suite.Need(t, suite.Check)
 	n := suite.Pick(3_000, 5_000, 99_999)
 	dir := t.TempDir()

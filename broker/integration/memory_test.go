@@ -23,9 +23,11 @@ func grownBy(f func()) int64 {
 	return int64(heap()) - int64(before)
 }
 
-// TestO03ManySubscriptions has clients with 256 subscriptions each that read nothing when one large record comes: the
-// broker prepares a delivery or two for each, not 256.
-func TestO03ManySubscriptions(t *testing.T) {
+// TestUnreadSubscriptionsHoldLittleMemory has clients with 256 subscriptions each that read nothing when one large
+// record comes: the broker prepares a delivery or two for each, not 256.
+//
+// Catalogue: O-03.
+func TestUnreadSubscriptionsHoldLittleMemory(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
@@ -64,9 +66,11 @@ func TestO03ManySubscriptions(t *testing.T) {
 	})
 }
 
-// TestP01BytesThatDoNotArrive announces a large frame on each of 200 connections and sends one byte of it: memory is
+// TestAnnouncedBytesTakeNoMemory announces a large frame on each of 200 connections and sends one byte of it: memory is
 // taken for what has arrived, not for what was announced.
-func TestP01BytesThatDoNotArrive(t *testing.T) {
+//
+// Catalogue: P-01.
+func TestAnnouncedBytesTakeNoMemory(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
@@ -92,9 +96,11 @@ func TestP01BytesThatDoNotArrive(t *testing.T) {
 	})
 }
 
-// TestO03MemberThatReadsNothing leases to a member of a group 100 MB of records that it does not read: the broker loads
-// them only as it sends them.
-func TestO03MemberThatReadsNothing(t *testing.T) {
+// TestUnreadLeasesHoldLittleMemory leases to a member of a group 100 MB of records that it does not read: the broker
+// loads them only as it sends them.
+//
+// Catalogue: O-03.
+func TestUnreadLeasesHoldLittleMemory(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
@@ -128,9 +134,11 @@ func TestO03MemberThatReadsNothing(t *testing.T) {
 	})
 }
 
-// TestO05UnsentOfIdentity has 60 connections of one identity that read nothing: together they hold no more than the
-// identity may, and another identity is served.
-func TestO05UnsentOfIdentity(t *testing.T) {
+// TestUnsentBytesPerIdentityAreLimited has 60 connections of one identity that read nothing: together they hold no more
+// than the identity may, and another identity is served.
+//
+// Catalogue: O-05.
+func TestUnsentBytesPerIdentityAreLimited(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(l *session.Limits) { l.InFlightBytes = 8 << 20 })
@@ -169,9 +177,11 @@ func TestO05UnsentOfIdentity(t *testing.T) {
 	})
 }
 
-// TestO05FramesOfIdentity begins a large frame on each of 60 connections and holds the last byte back: together they
-// hold no more than the identity may, and each is served once it goes on.
-func TestO05FramesOfIdentity(t *testing.T) {
+// TestPartialFramesPerIdentityAreLimited begins a large frame on each of 60 connections and holds the last byte back:
+// together they hold no more than the identity may, and each is served once it goes on.
+//
+// Catalogue: O-05.
+func TestPartialFramesPerIdentityAreLimited(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(l *session.Limits) { l.InFlightBytes = 8 << 20 })

@@ -32,9 +32,11 @@ func leaseRuns(t *testing.T, r *brokertest.Raw) []protocol.Run {
 	}
 }
 
-// TestA06GroupOnALaggingNode: a member's settlements do not count after it lost its right or its certificate, even if
-// only the leader knows that and the member's node does not.
-func TestA06GroupOnALaggingNode(t *testing.T) {
+// TestLostRightStopsAcksOnALaggingNode: a member's settlements do not count after it lost its right or its certificate,
+// even if only the leader knows that and the member's node does not.
+//
+// Catalogue: A-06.
+func TestLostRightStopsAcksOnALaggingNode(t *testing.T) {
 	suite.Need(t, suite.Check)
 	for name, take := range map[string]func(cert string) protocol.Message{
 		"right": func(string) protocol.Message {

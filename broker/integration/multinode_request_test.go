@@ -195,9 +195,11 @@ func TestSeveralRequestsAtOnce(t *testing.T) {
 	})
 }
 
-// TestA06RequestOnALaggingNode: a lagging node passes on a request from a client that has lost its right. The
-// responder's node has the new policy, so the responder gets nothing.
-func TestA06RequestOnALaggingNode(t *testing.T) {
+// TestLostRightStopsRequestsOnALaggingNode: a lagging node passes on a request from a client that has lost its right.
+// The responder's node has the new policy, so the responder gets nothing.
+//
+// Catalogue: A-06.
+func TestLostRightStopsRequestsOnALaggingNode(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
@@ -230,9 +232,11 @@ func TestA06RequestOnALaggingNode(t *testing.T) {
 	})
 }
 
-// TestT06RevokedResponder: a responder whose certificate is revoked through any node is cut off at once; its requester,
-// on another node, learns that the outcome is unknown, and it gets no more requests.
-func TestT06RevokedResponder(t *testing.T) {
+// TestRevokedResponderIsCutOff: a responder whose certificate is revoked through any node is cut off at once; its
+// requester, on another node, learns that the outcome is unknown, and it gets no more requests.
+//
+// Catalogue: T-06.
+func TestRevokedResponderIsCutOff(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)

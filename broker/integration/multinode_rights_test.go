@@ -71,10 +71,12 @@ func leaderFirst(s *brokertest.Cluster) (ids []string) {
 	return ids
 }
 
-// TestT06RevokedOnEachNode: a revocation through one node ends the identity's connections on every node, idle,
+// TestRevocationHoldsOnEachNode: a revocation through one node ends the identity's connections on every node, idle,
 // publishing and consuming; what is published after it reaches none of them, also on a node that lags and learns of
 // both at once. Nobody comes back.
-func TestT06RevokedOnEachNode(t *testing.T) {
+//
+// Catalogue: T-06.
+func TestRevocationHoldsOnEachNode(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for through := range 3 {
 		t.Run(fmt.Sprint("through ", through), func(t *testing.T) {
@@ -177,9 +179,12 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 // healTime is how long a node that was cut off may take to catch up: raft waits longer before each attempt.
 const healTime = 10 * time.Second
 
-// TestA06EachNode: a right that was granted through one node holds on every other one for a request that names the
-// change, and one that was removed holds nowhere: a request is checked against the change or a later one, or refused.
-func TestA06EachNode(t *testing.T) {
+// TestPolicyChangeHoldsOnEachNode: a right that was granted through one node holds on every other one for a request
+// that names the change, and one that was removed holds nowhere: a request is checked against the change or a later
+// one, or refused.
+//
+// Catalogue: A-06.
+func TestPolicyChangeHoldsOnEachNode(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
@@ -299,9 +304,11 @@ func policyOf(t *testing.T, d *protocol.Deliver) uint64 {
 	return b.PolicyVersion
 }
 
-// TestA06PublishOnALaggingNode: a publish names no index. A node that does not know yet that the right was removed
-// still refuses it, because the leader knows: with the node's old policy it would be in the log.
-func TestA06PublishOnALaggingNode(t *testing.T) {
+// TestLostRightStopsPublishesOnALaggingNode: a publish names no index. A node that does not know yet that the right was
+// removed still refuses it, because the leader knows: with the node's old policy it would be in the log.
+//
+// Catalogue: A-06.
+func TestLostRightStopsPublishesOnALaggingNode(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)

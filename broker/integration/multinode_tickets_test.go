@@ -11,10 +11,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestT07AcrossCluster: a session that was saved on one node resumes on every other, also when the one that gave it is
-// gone. After a revocation of somebody else each node wants a full handshake, once; a revoked client is refused by
-// each, with a ticket and without.
-func TestT07AcrossCluster(t *testing.T) {
+// TestSessionResumesOnEveryNode: a session that was saved on one node resumes on every other, also when the one that
+// gave it is gone. After a revocation of somebody else each node wants a full handshake, once; a revoked client is
+// refused by each, with a ticket and without.
+//
+// Catalogue: T-07.
+func TestSessionResumesOnEveryNode(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(5 * time.Second) // the leader learns the keys to encrypt to, and makes a key

@@ -79,9 +79,12 @@ func roundTrips(r *brokertest.Raw, many int) time.Duration {
 	return took[len(took)*99/100]
 }
 
-// TestO01HalfOpen keeps 5,000 connections half open, and new ones coming: connected clients are served as before, and
-// when the half-open ones are gone others get in. BenchmarkO01HalfOpen measures the cost to connected clients.
-func TestO01HalfOpen(t *testing.T) {
+// TestHalfOpenConnectionsHarmNobody keeps 5,000 connections half open, and new ones coming: connected clients are
+// served as before, and when the half-open ones are gone others get in. BenchmarkHalfOpenConnections measures the cost
+// to connected clients.
+//
+// Catalogue: O-01.
+func TestHalfOpenConnectionsHarmNobody(t *testing.T) {
 	suite.Need(t, suite.Full, "O-01")
 	n := brokertest.Start(t, brokertest.Options{})
 	r := n.Dial(t, "good")
@@ -109,9 +112,11 @@ func TestO01HalfOpen(t *testing.T) {
 	t.Error("nobody gets in after it")
 }
 
-// BenchmarkO01HalfOpen compares the 99th percentile of a connected client's requests with and without half-open
+// BenchmarkHalfOpenConnections compares the 99th percentile of a connected client's requests with and without half-open
 // connections. The limit is a factor of two.
-func BenchmarkO01HalfOpen(b *testing.B) {
+//
+// Catalogue: O-01.
+func BenchmarkHalfOpenConnections(b *testing.B) {
 	n := brokertest.Start(b, brokertest.Options{})
 	r := n.Dial(b, "good")
 	for b.Loop() {
@@ -124,9 +129,12 @@ func BenchmarkO01HalfOpen(b *testing.B) {
 	}
 }
 
-// TestO03SlowLine sends a subscriber more than it reads. After 30 s without progress it is disconnected, which is
-// logged, and it misses nothing when it reconnects. A subscriber that reads slowly but steadily stays connected.
-func TestO03SlowLine(t *testing.T) {
+// TestSubscriberWithoutProgressIsDisconnected sends a subscriber more than it reads. After 30 s without progress it is
+// disconnected, which is logged, and it misses nothing when it reconnects. A subscriber that reads slowly but steadily
+// stays connected.
+//
+// Catalogue: O-03.
+func TestSubscriberWithoutProgressIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
 		publisher := dialRaw(t, n, network, "publisher")
@@ -190,9 +198,11 @@ func TestO03SlowLine(t *testing.T) {
 	})
 }
 
-// TestU03LaterClient speaks as a client of a later revision would: more fields at the end of frames, features and
+// TestNewerClientIsServed speaks as a client of a later revision would: more fields at the end of frames, features and
 // versions that this broker does not know. It is served.
-func TestU03LaterClient(t *testing.T) {
+//
+// Catalogue: U-03.
+func TestNewerClientIsServed(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	longer := func(m protocol.Message, id uint64) []byte {
 		frame := protocol.AppendFrame(nil, m, id)
@@ -231,9 +241,11 @@ func TestU03LaterClient(t *testing.T) {
 	}
 }
 
-// TestT17BrokerRotation renews the broker's own certificate under load, with a bad file in between: nothing is dropped,
-// the bad one changes nothing and is counted, and the next connection sees the new one.
-func TestT17BrokerRotation(t *testing.T) {
+// TestBrokerRenewalDropsNothing renews the broker's own certificate under load, with a bad file in between: nothing is
+// dropped, the bad one changes nothing and is counted, and the next connection sees the new one.
+//
+// Catalogue: T-17.
+func TestBrokerRenewalDropsNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "T-17")
 	n := brokertest.Start(t, brokertest.Options{})
 	c := dial(t, n, "orders")

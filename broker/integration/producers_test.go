@@ -26,10 +26,12 @@ func storedOffset(m protocol.Message) (offset int64, duplicate bool) {
 	return -1, false
 }
 
-// TestA09ForgedProducer: whoever uses the producer id of another identity has a producer of its own, and is refused
-// permanently if it continues the other's sequence. The same identity is fenced with an old epoch, and gets the old
-// answer with an old sequence. The victim notices nothing.
-func TestA09ForgedProducer(t *testing.T) {
+// TestProducerIDCannotBeStolen: whoever uses the producer id of another identity has a producer of its own, and is
+// refused permanently if it continues the other's sequence. The same identity is fenced with an old epoch, and gets the
+// old answer with an old sequence. The victim notices nothing.
+//
+// Catalogue: A-09.
+func TestProducerIDCannotBeStolen(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	victim := n.Dial(t, "orders")
 	other := n.Dial(t, "mallory")
@@ -74,9 +76,11 @@ func TestA09ForgedProducer(t *testing.T) {
 	}
 }
 
-// TestG02WindowOutlives: a producer's batches are remembered, as far back as promised, under another leader and after a
-// restart from a sealed segment; older ones are refused and never stored again.
-func TestG02WindowOutlives(t *testing.T) {
+// TestDeduplicationSurvivesFailoverAndRestart: a producer's batches are remembered, as far back as promised, under
+// another leader and after a restart from a sealed segment; older ones are refused and never stored again.
+//
+// Catalogue: G-02.
+func TestDeduplicationSurvivesFailoverAndRestart(t *testing.T) {
 	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
@@ -130,8 +134,10 @@ func TestG02WindowOutlives(t *testing.T) {
 	})
 }
 
-// TestO05Atomic: an atomic publish has room for as much as a batch, and for 128 partitions.
-func TestO05Atomic(t *testing.T) {
+// TestAtomicPublishIsLimited: an atomic publish has room for as much as a batch, and for 128 partitions.
+//
+// Catalogue: O-05.
+func TestAtomicPublishIsLimited(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	c := n.Dial(t, "orders")
 	big := batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 4<<20)})

@@ -169,9 +169,11 @@ func TestRequestRules(t *testing.T) {
 	})
 }
 
-// TestA09ForgedAnswers: an answer counts from the connection that was given the request, once, and from nobody else:
-// not another connection of the same identity, not another responder, not with an old number.
-func TestA09ForgedAnswers(t *testing.T) {
+// TestRepliesCannotBeForged: an answer counts from the connection that was given the request, once, and from nobody
+// else: not another connection of the same identity, not another responder, not with an old number.
+//
+// Catalogue: A-09.
+func TestRepliesCannotBeForged(t *testing.T) {
 	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		cert := s.PKI.Client("prices")
@@ -295,9 +297,11 @@ bindings:
     deny: [{verbs: [%s], topics: [%s]}]
 `
 
-// TestA05Responder: a responder that loses its right is ended at once, with its open requests. Requests on a denied
-// topic within its pattern go to nobody. A requester that loses its right gets no answer.
-func TestA05Responder(t *testing.T) {
+// TestResponderEndsWithItsRight: a responder that loses its right is ended at once, with its open requests. Requests on
+// a denied topic within its pattern go to nobody. A requester that loses its right gets no answer.
+//
+// Catalogue: A-05.
+func TestResponderEndsWithItsRight(t *testing.T) {
 	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		shop, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
@@ -359,9 +363,11 @@ func TestA05Responder(t *testing.T) {
 	})
 }
 
-// TestA05AnswerMeetsPolicy: an answer that comes while its responder's right ends is checked against the policy in
-// force when it is passed on.
-func TestA05AnswerMeetsPolicy(t *testing.T) {
+// TestReplyMeetsTheCurrentPolicy: an answer that comes while its responder's right ends is checked against the policy
+// in force when it is passed on.
+//
+// Catalogue: A-05.
+func TestReplyMeetsTheCurrentPolicy(t *testing.T) {
 	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: fmt.Sprintf(denyPolicy, "nobody", "consume", "secret")})
 	shop, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
@@ -386,8 +392,11 @@ func TestA05AnswerMeetsPolicy(t *testing.T) {
 	}
 }
 
-// TestO05Asked opens as many unanswered requests as a connection, and an identity, may have, and one more.
-func TestO05Asked(t *testing.T) {
+// TestUnansweredRequestsAreLimited opens as many unanswered requests as a connection, and an identity, may have, and
+// one more.
+//
+// Catalogue: O-05.
+func TestUnansweredRequestsAreLimited(t *testing.T) {
 	suite.Need(t, suite.Check)
 	const most, mostOfIdentity, step = 1_024, 16_384, 128
 	n := brokertest.Start(t, brokertest.Options{})

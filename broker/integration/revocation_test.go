@@ -17,9 +17,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestT05T06Revoked revokes by identity, key and serial: live connections of every sort end, get no delivery
-// any more, and nobody comes back.
-func TestT05T06Revoked(t *testing.T) {
+// TestRevocationEndsEveryConnection revokes by identity, key and serial: live connections of every sort end, get no
+// delivery any more, and nobody comes back.
+//
+// Catalogue: T-05, T-06.
+func TestRevocationEndsEveryConnection(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	admin := n.Dial(t, "admin")
 	sequence := uint64(0)
@@ -113,8 +115,10 @@ func TestT05T06Revoked(t *testing.T) {
 	}
 }
 
-// TestA05ShrinkWhileSubscribed takes rights away from live subscribers and publishers.
-func TestA05ShrinkWhileSubscribed(t *testing.T) {
+// TestLostRightsApplyToLiveClients takes rights away from live subscribers and publishers.
+//
+// Catalogue: A-05.
+func TestLostRightsApplyToLiveClients(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("c", "publish, subscribe", `">"`)})
 	admin := n.Dial(t, "admin")
 	for _, name := range []string{"a.open", "a.secret", "b"} {
@@ -168,9 +172,11 @@ func TestA05ShrinkWhileSubscribed(t *testing.T) {
 	}
 }
 
-// TestT05RevokedAtOnce revokes many identities from several connections at once: each answer means that the entry is in
-// force, whoever was served first.
-func TestT05RevokedAtOnce(t *testing.T) {
+// TestConcurrentRevocationsAllHold revokes many identities from several connections at once: each answer means that the
+// entry is in force, whoever was served first.
+//
+// Catalogue: T-05.
+func TestConcurrentRevocationsAllHold(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	const admins = 4
 	var conns [admins]*brokertest.Raw
@@ -203,9 +209,11 @@ func TestT05RevokedAtOnce(t *testing.T) {
 	}
 }
 
-// TestT06Within revokes, in a bubble, a client that is idle, one that publishes as fast as it can, and two that were
-// sent more than they read: all are closed within a second, even those that cannot be sent anything more.
-func TestT06Within(t *testing.T) {
+// TestRevocationCutsOffInTime revokes, in a bubble, a client that is idle, one that publishes as fast as it can, and
+// two that were sent more than they read: all are closed within a second, even those that cannot be sent anything more.
+//
+// Catalogue: T-06.
+func TestRevocationCutsOffInTime(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})

@@ -28,9 +28,11 @@ func sessionBytes(topicName string, producer byte) (stream []byte, ends []int) {
 	return stream, ends
 }
 
-// TestP07Pieces sends one session whole, in single bytes, and cut at every byte: complete frames take effect, and
-// incomplete ones have none.
-func TestP07Pieces(t *testing.T) {
+// TestOnlyCompleteFramesTakeEffect sends one session whole, in single bytes, and cut at every byte: complete frames
+// take effect, and incomplete ones have none.
+//
+// Catalogue: P-07.
+func TestOnlyCompleteFramesTakeEffect(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {}) // half a frame may wait for 5 s, a disk may be slower
@@ -83,9 +85,11 @@ func TestP07Pieces(t *testing.T) {
 	})
 }
 
-// TestA10DeniedIsDenied asks, without the right, for existing and missing names: code and text are the same but for the
-// name, and so is the time it takes.
-func TestA10DeniedIsDenied(t *testing.T) {
+// TestDenialHidesWhetherANameExists asks, without the right, for existing and missing names: code and text are the same
+// but for the name, and so is the time it takes.
+//
+// Catalogue: A-10.
+func TestDenialHidesWhetherANameExists(t *testing.T) {
 	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("nobody", "publish", "elsewhere")})
 	if m := n.Dial(t, "admin").Request(&protocol.TopicCreate{Name: "present"}); brokertest.Code(m) != 0 {
@@ -140,8 +144,10 @@ func denials(t *testing.T, r *brokertest.Raw, k protocol.Kind, samples int) (rat
 	return ratio
 }
 
-// TestT16Expiry keeps a connection whose certificate expires: it is warned, and closed then.
-func TestT16Expiry(t *testing.T) {
+// TestConnectionEndsWithItsCertificate keeps a connection whose certificate expires: it is warned, and closed then.
+//
+// Catalogue: T-16.
+func TestConnectionEndsWithItsCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		cert := n.PKI.Must(ca.Request{Name: "short", TTL: 3 * time.Second})

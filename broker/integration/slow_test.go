@@ -52,9 +52,12 @@ func heap() uint64 {
 	return m.HeapInuse + m.StackInuse
 }
 
-// TestO03SlowReaders stops ten readers, with all the credit they want, on a topic that grows by 128 MiB: what they cost
-// stays within outbox and socket, others read everything meanwhile, and the slow ones miss nothing when they resume.
-func TestO03SlowReaders(t *testing.T) {
+// TestSlowReadersHoldLittleMemory stops ten readers, with all the credit they want, on a topic that grows by 128 MiB:
+// what they cost stays within outbox and socket, others read everything meanwhile, and the slow ones miss nothing when
+// they resume.
+//
+// Catalogue: O-03.
+func TestSlowReadersHoldLittleMemory(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) { // fake time: a slow disk cannot use up the 30 s write timeout
 		n, _ := inBubble(t, func(*session.Limits) {})

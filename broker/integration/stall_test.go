@@ -55,9 +55,11 @@ func (s *short) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestT13StallAtEachByte begins handshakes that stop at each byte of what the client sends, HELLO included: each ends
-// when its time is over, in silence or with an alert, and never before.
-func TestT13StallAtEachByte(t *testing.T) {
+// TestHandshakeStalledAtAnyByteEnds begins handshakes that stop at each byte of what the client sends, HELLO included:
+// each ends when its time is over, in silence or with an alert, and never before.
+//
+// Catalogue: T-13.
+func TestHandshakeStalledAtAnyByteEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(l *session.Limits) {
 			l.HandshakesAtOnce, l.HandshakesPerSecond = 10_000,
@@ -120,9 +122,11 @@ func TestT13StallAtEachByte(t *testing.T) {
 	})
 }
 
-// TestT13SlowDrip sends half a length, half a frame, and a frame a byte a second: each is cut 5 s after its first byte,
-// with the reason, while a client that is silent between frames for an hour is not.
-func TestT13SlowDrip(t *testing.T) {
+// TestDrippingFrameIsCutOff sends half a length, half a frame, and a frame a byte a second: each is cut 5 s after its
+// first byte, with the reason, while a client that is silent between frames for an hour is not.
+//
+// Catalogue: T-13.
+func TestDrippingFrameIsCutOff(t *testing.T) {
 	suite.Need(t, suite.Full)
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
@@ -284,9 +288,11 @@ func (r *rawTLS) ended() error {
 	return err
 }
 
-// TestT13KeyUpdates checks that a client may update its keys, even after a long silence. A flood of updates or a second
-// handshake ends the connection.
-func TestT13KeyUpdates(t *testing.T) {
+// TestKeyUpdatesAreAllowedButLimited checks that a client may update its keys, even after a long silence. A flood of
+// updates or a second handshake ends the connection.
+//
+// Catalogue: T-13.
+func TestKeyUpdatesAreAllowedButLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
 		ping := protocol.AppendFrame(nil, &protocol.Ping{Payload: 7}, 1)

@@ -115,9 +115,11 @@ var free = map[protocol.Kind]protocol.Kind{
 	protocol.KindFence: protocol.KindError, // no signature
 }
 
-// TestA01EveryKindNeedsItsRight sends each kind of the table without any right, with every right but
+// TestEveryKindNeedsItsRight sends each kind of the table without any right, with every right but
 // the one it needs, and with just that one.
-func TestA01EveryKindNeedsItsRight(t *testing.T) {
+//
+// Catalogue: A-01.
+func TestEveryKindNeedsItsRight(t *testing.T) {
 	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("nobody", "publish", "elsewhere")})
 	admin := n.Dial(t, "admin")

@@ -32,9 +32,11 @@ bindings:
     allow: [{verbs: [publish, subscribe, manage], topics: ["a.*"]}]
 `
 
-// TestP08RandomWalk sends frames of all kinds, right and wrong, before and after HELLO, and compares what comes back
-// and what is left behind with a model: an illegal frame is an error and never has a partial effect.
-func TestP08RandomWalk(t *testing.T) {
+// TestRandomFramesMatchTheModel sends frames of all kinds, right and wrong, before and after HELLO, and compares what
+// comes back and what is left behind with a model: an illegal frame is an error and never has a partial effect.
+//
+// Catalogue: P-08.
+func TestRandomFramesMatchTheModel(t *testing.T) {
 	suite.Need(t, suite.Check)
 	seed := suite.Seed(t)
 	w := &walker{t: t, n: brokertest.Start(t, brokertest.Options{Policy: walkerPolicy}),

@@ -23,10 +23,12 @@ type storm struct {
 	done    context.Context // every record is settled
 }
 
-// TestG01Storm: members join, leave, crash and come back too late, on changing nodes, while records are published and
-// other nodes lead or are killed. Every record is acknowledged in the end, none is skipped, and settling a superseded
-// delivery never counts.
-func TestG01Storm(t *testing.T) {
+// TestGroupLosesNothingWhileMembersChurn: members join, leave, crash and come back too late, on changing nodes, while
+// records are published and other nodes lead or are killed. Every record is acknowledged in the end, none is skipped,
+// and settling a superseded delivery never counts.
+//
+// Catalogue: G-01.
+func TestGroupLosesNothingWhileMembersChurn(t *testing.T) {
 	suite.Need(t, suite.Check)
 	for seed := range uint64(suite.Pick(1, 2, 50)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -10,10 +10,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestR03Group transfers leadership repeatedly while members on every node work on what is published. Nobody fails and
-// no lease expires, so every record is delivered once, and every acknowledgement counts, even those in flight when the
-// coordinator moves.
-func TestR03Group(t *testing.T) {
+// TestGroupSurvivesLeadershipTransfers transfers leadership repeatedly while members on every node work on what is
+// published. Nobody fails and no lease expires, so every record is delivered once, and every acknowledgement counts,
+// even those in flight when the coordinator moves.
+//
+// Catalogue: R-03.
+func TestGroupSurvivesLeadershipTransfers(t *testing.T) {
 	suite.Need(t, suite.Full)
 	transfers := suite.Pick(2, 4, 100)
 	withCluster(t, func(t *testing.T, s *testCluster) {

@@ -502,7 +502,7 @@ func TestNodeStarts(t *testing.T) {
 
 // T-17 against a whole node: certificate and key are renewed under load; every record
 // is acknowledged, and the node sees the new certificate from the next connection on.
-func TestT17NodeRotation(t *testing.T) {
+func TestNodeSeesARenewedClientCertificate(t *testing.T) {
 	suite.Need(t, suite.Full, "T-17")
 	n := brokertest.Start(t, brokertest.Options{})
 	opts := nodeOptions(n, "orders")

@@ -11,9 +11,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestO08SmallBesideLarge: while others publish records of nearly 1 MiB and never rest, one that publishes 1 KiB at a
-// time gets every answer, and so do they.
-func TestO08SmallBesideLarge(t *testing.T) {
+// TestLargeRecordsDoNotStarveSmallOnes: while others publish records of nearly 1 MiB and never rest, one that publishes
+// 1 KiB at a time gets every answer, and so do they.
+//
+// Catalogue: O-08.
+func TestLargeRecordsDoNotStarveSmallOnes(t *testing.T) {
 	suite.Need(t, suite.Full, "O-08")
 	const small = 10
 	n := brokertest.Start(t, brokertest.Options{})
@@ -50,9 +52,11 @@ func TestO08SmallBesideLarge(t *testing.T) {
 	flood.Wait()
 }
 
-// TestO08HotKey: a subscriber of a topic in which one key has nearly all records gets those of the others between them,
-// not behind them.
-func TestO08HotKey(t *testing.T) {
+// TestHotKeyDoesNotStarveOthers: a subscriber of a topic in which one key has nearly all records gets those of the
+// others between them, not behind them.
+//
+// Catalogue: O-08.
+func TestHotKeyDoesNotStarveOthers(t *testing.T) {
 	suite.Need(t, suite.Full, "O-08")
 	const hot, cold = 20_000, 30
 	n := brokertest.Start(t, brokertest.Options{})

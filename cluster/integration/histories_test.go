@@ -35,10 +35,12 @@ const (
 // distances are the round trips between the nodes, by seed. Their number and that of scenarios have no common divisor.
 var distances = []time.Duration{roundTrip, 0, 2 * time.Millisecond, 0, 50 * time.Millisecond}
 
-// TestR01Histories: clients on all nodes publish and read while the network is cut, nodes stop and start, and
-// leadership moves. Their answers are linearizable, nothing that was acknowledged is lost, and after each fault the
+// TestHistoriesAreLinearizable: clients on all nodes publish and read while the network is cut, nodes stop and start,
+// and leadership moves. Their answers are linearizable, nothing that was acknowledged is lost, and after each fault the
 // cluster serves again in time.
-func TestR01Histories(t *testing.T) {
+//
+// Catalogue: R-01.
+func TestHistoriesAreLinearizable(t *testing.T) {
 	from, to := 0, suite.Pick(2, len(scenarios), 25*len(scenarios))
 	if *historySeed >= 0 {
 		from, to = *historySeed, *historySeed+1
@@ -50,9 +52,11 @@ func TestR01Histories(t *testing.T) {
 	}
 }
 
-// TestR03TransferUnderLoad transfers leadership repeatedly under load. With clients that wait every record is
+// TestTransferUnderLoadLosesNothing transfers leadership repeatedly under load. With clients that wait every record is
 // acknowledged, once, even if an attempt was unknown.
-func TestR03TransferUnderLoad(t *testing.T) {
+//
+// Catalogue: R-03.
+func TestTransferUnderLoadLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "R-03")
 	each := suite.Pick(0, 20, 50)
 	for seed := range suite.Pick(0, 1, 10) {

@@ -199,8 +199,9 @@ func hello(change func(*protocol.PeerHello)) []byte {
 	return protocol.AppendFrame(nil, h, 1)
 }
 
-// TestT15Refused: rows T-14 and T-15 on the peer port: role and name of a node, before anything of raft's is read.
-func TestT15Refused(t *testing.T) {
+// TestPeerPortRefusesWrongRolesAndNames: rows T-14 and T-15 on the peer port: role and name of a node, before anything
+// of raft's is read.
+func TestPeerPortRefusesWrongRolesAndNames(t *testing.T) {
 	good := hello(func(*protocol.PeerHello) {})
 	tests := []struct {
 		name string
@@ -265,8 +266,10 @@ func TestT15Refused(t *testing.T) {
 	}
 }
 
-// TestT15WrongServer: the node that dials checks, too.
-func TestT15WrongServer(t *testing.T) {
+// TestDialingNodeRefusesAWrongServer: the node that dials checks, too.
+//
+// Catalogue: T-15.
+func TestDialingNodeRefusesAWrongServer(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1 := w.start("n1", nil)
 		w.start("n2", nil)

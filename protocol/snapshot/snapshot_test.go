@@ -111,9 +111,11 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestB02EveryDamage: the reader refuses every flipped bit, every truncation, trailing bytes, swapped, repeated or
-// missing chunks, another kind of file and a newer version.
-func TestB02EveryDamage(t *testing.T) {
+// TestReaderRefusesEveryDamage: the reader refuses every flipped bit, every truncation, trailing bytes, swapped,
+// repeated or missing chunks, another kind of file and a newer version.
+//
+// Catalogue: B-02.
+func TestReaderRefusesEveryDamage(t *testing.T) {
 	suite.Need(t, suite.Check)
 	good := sample()
 	bad := func(what string, b []byte, want error) {

@@ -64,9 +64,11 @@ func (n *threeNodes) dialOnly(name string, node int) *client.Client {
 	return n.dial(name, func(o *client.Options) { o.Servers = []string{n.client(node)} })
 }
 
-// TestC01KillNineOfThree kills the leader of three nodes repeatedly while a client publishes. Another node takes over,
-// the client finds it, and every acknowledged record exists once and in order.
-func TestC01KillNineOfThree(t *testing.T) {
+// TestKilledLeaderLosesNothing kills the leader of three nodes repeatedly while a client publishes. Another node takes
+// over, the client finds it, and every acknowledged record exists once and in order.
+//
+// Catalogue: C-01.
+func TestKilledLeaderLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "C-01")
 	t.Parallel()
 	kills := suite.Pick(0, 2, 50)
@@ -90,10 +92,12 @@ func TestC01KillNineOfThree(t *testing.T) {
 	t.Logf("%d records acknowledged over %d kills", published, kills)
 }
 
-// TestR02StoppedLeader pauses the leader for longer than an election takes. Another node takes over. After it resumes,
-// the old leader acknowledges nothing, its client moves to the new one, and a linearizable read that waited in its
-// socket shows the records of the new leader.
-func TestR02StoppedLeader(t *testing.T) {
+// TestFrozenLeaderAcknowledgesNothingStale pauses the leader for longer than an election takes. Another node takes
+// over. After it resumes, the old leader acknowledges nothing, its client moves to the new one, and a linearizable read
+// that waited in its socket shows the records of the new leader.
+//
+// Catalogue: R-02.
+func TestFrozenLeaderAcknowledgesNothingStale(t *testing.T) {
 	suite.Need(t, suite.Full, "R-02")
 	t.Parallel()
 	s := newThreeNodes(t)
@@ -186,9 +190,11 @@ func (l *load) end() {
 	<-l.done
 }
 
-// TestR03PlannedStop stops the leader with SIGTERM repeatedly while clients of all three nodes publish. No publish
-// fails, and no record is lost, duplicated or reordered.
-func TestR03PlannedStop(t *testing.T) {
+// TestPlannedStopFailsNoPublish stops the leader with SIGTERM repeatedly while clients of all three nodes publish. No
+// publish fails, and no record is lost, duplicated or reordered.
+//
+// Catalogue: R-03.
+func TestPlannedStopFailsNoPublish(t *testing.T) {
 	suite.Need(t, suite.Full, "R-03")
 	stops := suite.Pick(0, 1, 40)
 	s := newThreeNodes(t)
@@ -244,8 +250,11 @@ func TestR03PlannedStop(t *testing.T) {
 	}
 }
 
-// TestC04BeginningCutShort kills the node that creates the cluster at each step. After a restart it completes the step.
-func TestC04BeginningCutShort(t *testing.T) {
+// TestInterruptedBootstrapIsCompleted kills the node that creates the cluster at each step. After a restart it
+// completes the step.
+//
+// Catalogue: C-04.
+func TestInterruptedBootstrapIsCompleted(t *testing.T) {
 	suite.Need(t, suite.Full, "C-04")
 	t.Parallel()
 	for _, at := range []string{"node.write=crash-before", "node.rename=crash-after", "raft.set=crash-before",

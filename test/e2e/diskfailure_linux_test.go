@@ -210,8 +210,10 @@ func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j
 	}
 }
 
-// TestD01DiskFails makes each kind of system call fail with EIO in the real program.
-func TestD01DiskFails(t *testing.T) {
+// TestFailingDiskLosesNothing makes each kind of system call fail with EIO in the real program.
+//
+// Catalogue: D-01.
+func TestFailingDiskLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "D-01")
 	t.Parallel()
 	type failure struct {
@@ -250,9 +252,11 @@ func TestD01DiskFails(t *testing.T) {
 	t.Logf("%d failures, not reached: %v", len(failures), missed)
 }
 
-// TestD01Unreadable: if the disk cannot return the raft log, the broker does not start and ends with the right exit
-// code. The attempt loses nothing.
-func TestD01Unreadable(t *testing.T) {
+// TestUnreadableRaftLogStopsTheStart: if the disk cannot return the raft log, the broker does not start and ends with
+// the right exit code. The attempt loses nothing.
+//
+// Catalogue: D-01.
+func TestUnreadableRaftLogStopsTheStart(t *testing.T) {
 	suite.Need(t, suite.Full, "D-01")
 	s := newBrokerProcess(t)
 	s.start()
@@ -274,9 +278,11 @@ func TestD01Unreadable(t *testing.T) {
 	j.check(t)
 }
 
-// TestD01Stall makes the disk hang for longer than 5 s. Publishes are refused and resume by themselves when the disk
-// answers. With the default settings the broker ends itself after 10 s.
-func TestD01Stall(t *testing.T) {
+// TestPublishesResumeAfterADiskStall makes the disk hang for longer than 5 s. Publishes are refused and resume by
+// themselves when the disk answers. With the default settings the broker ends itself after 10 s.
+//
+// Catalogue: D-01.
+func TestPublishesResumeAfterADiskStall(t *testing.T) {
 	suite.Need(t, suite.Full, "D-01")
 	t.Parallel()
 	strace := needStrace(t, "D-01")

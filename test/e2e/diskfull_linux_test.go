@@ -213,10 +213,12 @@ func (d *fullDisk) check(topic string) {
 	}
 }
 
-// TestD07DiskFull fills a small disk with records or other files, gradually or at once. Publishes are refused with
-// numbers before the disk is full; reading, trimming and deleting still work, and the broker survives. When space
-// returns, it continues without a restart. It also starts after a crash on a disk without a free byte.
-func TestD07DiskFull(t *testing.T) {
+// TestPublishesStopBeforeTheDiskIsFull fills a small disk with records or other files, gradually or at once. Publishes
+// are refused with numbers before the disk is full; reading, trimming and deleting still work, and the broker survives.
+// When space returns, it continues without a restart. It also starts after a crash on a disk without a free byte.
+//
+// Catalogue: D-07.
+func TestPublishesStopBeforeTheDiskIsFull(t *testing.T) {
 	suite.Need(t, suite.Full, "D-07")
 	for _, c := range []struct {
 		kind string
@@ -330,9 +332,11 @@ func (d *fullDisk) crash() {
 	d.untilTaken("keep")
 }
 
-// TestD07TooSmall: a broker does not start on a disk that could not take a record, and names the setting to change.
-// With that setting it takes records.
-func TestD07TooSmall(t *testing.T) {
+// TestTooSmallDiskStopsTheStart: a broker does not start on a disk that could not take a record, and names the setting
+// to change. With that setting it takes records.
+//
+// Catalogue: D-07.
+func TestTooSmallDiskStopsTheStart(t *testing.T) {
 	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 64<<20)
@@ -363,8 +367,10 @@ func TestD07TooSmall(t *testing.T) {
 	}
 }
 
-// TestD07FullBefore: a disk that is full before the first start leads to a clear message.
-func TestD07FullBefore(t *testing.T) {
+// TestFullDiskAtTheFirstStartIsExplained: a disk that is full before the first start leads to a clear message.
+//
+// Catalogue: D-07.
+func TestFullDiskAtTheFirstStartIsExplained(t *testing.T) {
 	suite.Need(t, suite.Full, "D-07")
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 192<<20)

@@ -81,9 +81,11 @@ func (m *members) printed(seen *history.GroupRecorder) {
 	}
 }
 
-// TestG01KillNine kills the leader and members, and pauses one for longer than the ack wait, while records are
-// published. Every record is handled by some member, and the ack floor only rises.
-func TestG01KillNine(t *testing.T) {
+// TestGroupHandlesEveryRecordThroughKills kills the leader and members, and pauses one for longer than the ack wait,
+// while records are published. Every record is handled by some member, and the ack floor only rises.
+//
+// Catalogue: G-01.
+func TestGroupHandlesEveryRecordThroughKills(t *testing.T) {
 	suite.Need(t, suite.Full, "G-01")
 	m := &members{threeNodes: newThreeNodes(t)}
 	m.Start(threeNames...)

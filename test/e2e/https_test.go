@@ -64,9 +64,11 @@ const observerPolicy = `bindings:
       - {verbs: [observe]}
 `
 
-// TestT14T15HTTPS requests each page as an observer, as a client without the right, as the node itself and as another
-// node.
-func TestT14T15HTTPS(t *testing.T) {
+// TestHTTPSChecksRolesAndRights requests each page as an observer, as a client without the right, as the node itself
+// and as another node.
+//
+// Catalogue: T-14, T-15.
+func TestHTTPSChecksRolesAndRights(t *testing.T) {
 	suite.Need(t, suite.Check)
 	s := newBrokerProcess(t)
 	s.write("policy.yaml", []byte(observerPolicy))

@@ -95,9 +95,12 @@ func (p *brokerProcess) tryDial(name string) (*client.Client, error) {
 	return processtest.TryDial(p.t, p.options(name, 0))
 }
 
-// TestC01KillNine kills the broker at random moments while a client publishes. The test keeps the acknowledgements
-// outside the data folder: record i must be at offset i, exactly once, in order, with its bytes and its publisher.
-func TestC01KillNine(t *testing.T) {
+// TestKilledBrokerLosesNothing kills the broker at random moments while a client publishes. The test keeps the
+// acknowledgements outside the data folder: record i must be at offset i, exactly once, in order, with its bytes and
+// its publisher.
+//
+// Catalogue: C-01.
+func TestKilledBrokerLosesNothing(t *testing.T) {
 	kills := suite.Pick(2, 10, 1000)
 	random := rand.New(rand.NewPCG(suite.Seed(t), 0))
 	s := newBrokerProcess(t)

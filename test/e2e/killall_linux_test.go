@@ -18,9 +18,11 @@ func (n *threeNodes) verifyEach(j *journal, published int64, nodes ...int) {
 	}
 }
 
-// TestC01KillAllOfThree kills and restarts all nodes at once, repeatedly and under load. Every acknowledged record is
-// on each of them, once and in order.
-func TestC01KillAllOfThree(t *testing.T) {
+// TestKilledClusterLosesNothing kills and restarts all nodes at once, repeatedly and under load. Every acknowledged
+// record is on each of them, once and in order.
+//
+// Catalogue: C-01.
+func TestKilledClusterLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "C-01")
 	t.Parallel()
 	s := newThreeNodes(t)
@@ -43,9 +45,11 @@ func TestC01KillAllOfThree(t *testing.T) {
 	t.Logf("%d records acknowledged over %d kills of all nodes", published, kills)
 }
 
-// TestR04MembersAndKills adds and removes nodes under load while others are killed: the new node, the leader, or an
-// uninvolved one. In the end all acknowledged records are on each member.
-func TestR04MembersAndKills(t *testing.T) {
+// TestMembershipChangesSurviveKills adds and removes nodes under load while others are killed: the new node, the
+// leader, or an uninvolved one. In the end all acknowledged records are on each member.
+//
+// Catalogue: R-04.
+func TestMembershipChangesSurviveKills(t *testing.T) {
 	suite.Need(t, suite.Full, "R-04")
 	t.Parallel()
 	s := newThreeNodes(t)

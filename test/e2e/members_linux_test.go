@@ -88,9 +88,11 @@ func role(c *client.ClusterInfo, node string) string {
 	return ""
 }
 
-// TestR04Processes lets a fourth node join, kills the leader and removes a node, while a client publishes.
+// TestJoinAndRemovalLoseNothing lets a fourth node join, kills the leader and removes a node, while a client publishes.
 // No acknowledged record is lost, duplicated or reordered.
-func TestR04Processes(t *testing.T) {
+//
+// Catalogue: R-04.
+func TestJoinAndRemovalLoseNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "R-04")
 	t.Parallel()
 	s := newThreeNodes(t)

@@ -18,9 +18,11 @@ const (
 	loadReaders    = 16       // which never read
 )
 
-// TestO07Memory: a broker with 512 MiB survives constant publishing, subscribers that never read, and readers of old
-// records.
-func TestO07Memory(t *testing.T) {
+// TestBrokerStaysWithinItsMemory: a broker with 512 MiB survives constant publishing, subscribers that never read, and
+// readers of old records.
+//
+// Catalogue: O-07.
+func TestBrokerStaysWithinItsMemory(t *testing.T) {
 	suite.Need(t, suite.Full, "O-07")
 	t.Parallel()
 	most := loadMemory

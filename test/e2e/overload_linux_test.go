@@ -36,11 +36,13 @@ const (
 // overloadInFlight is the limit of bytes in flight for one identity at a node. One connection fills it.
 func overloadInFlight() int { return suite.Pick(0, 1<<20, 3<<20) }
 
-// TestO04Overload: on each of three nodes, publishers constantly send three times what their identity may have in
-// flight. They take turns. Then two nodes are paused, and waiting publishes are refused as overloaded and never appear.
-// Acknowledged records exist once and in order, and the brokers' memory stays within its limit. In the nightly suite,
-// over ten minutes, throughput stays at 80 % of that without overload or more.
-func TestO04Overload(t *testing.T) {
+// TestOverloadedPublishersTakeTurns: on each of three nodes, publishers constantly send three times what their identity
+// may have in flight. They take turns. Then two nodes are paused, and waiting publishes are refused as overloaded and
+// never appear. Acknowledged records exist once and in order, and the brokers' memory stays within its limit. In the
+// nightly suite, over ten minutes, throughput stays at 80 % of that without overload or more.
+//
+// Catalogue: O-04.
+func TestOverloadedPublishersTakeTurns(t *testing.T) {
 	suite.Need(t, suite.Full, "O-04")
 	t.Parallel()
 	s := newThreeNodes(t)

@@ -19,9 +19,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestT03EveryPort sends each port everything but TLS 1.3 with a valid certificate. The connection ends within the
-// handshake's deadline, the only answer is a TLS alert, and the log has the reason on one escaped line.
-func TestT03EveryPort(t *testing.T) {
+// TestEveryPortAcceptsOnlyMutualTLS13 sends each port everything but TLS 1.3 with a valid certificate. The connection
+// ends within the handshake's deadline, the only answer is a TLS alert, and the log has the reason on one escaped line.
+//
+// Catalogue: T-03.
+func TestEveryPortAcceptsOnlyMutualTLS13(t *testing.T) {
 	suite.Need(t, suite.Full)
 	t.Parallel() // it waits for the broker's deadlines
 	s := newProcesses(t, processtest.Options{HTTPS: true, Kafka: true})

@@ -133,8 +133,10 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment, afterEa
 	t.Logf("%d cuts, %v each", len(moments), (took / time.Duration(len(moments))).Round(time.Millisecond))
 }
 
-// TestC02PowerCut cuts the power of a node with records, at random moments and at each failpoint (C-04).
-func TestC02PowerCut(t *testing.T) {
+// TestPowerCutLosesNothing cuts the power of a node with records, at random moments and at each failpoint (C-04).
+//
+// Catalogue: C-02.
+func TestPowerCutLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "C-02, C-04")
 	cuts := suite.Pick(0, 1+len(cutPoints), 300)
 	h, random := newHarness(t, programUnderCut)
@@ -156,8 +158,10 @@ func TestPowerCutEncrypted(t *testing.T) {
 	cutAt(t, h, moments[:suite.Pick(0, 3, len(moments))], rotate)
 }
 
-// TestC04FirstStartCut cuts the power during the first start of a node.
-func TestC04FirstStartCut(t *testing.T) {
+// TestFirstStartSurvivesAPowerCut cuts the power during the first start of a node.
+//
+// Catalogue: C-04.
+func TestFirstStartSurvivesAPowerCut(t *testing.T) {
 	suite.Need(t, suite.Full, "C-04")
 	h, random := newHarness(t, programUnderCut)
 	var moments []powercut.Moment
@@ -189,9 +193,11 @@ func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cl
 	return c
 }
 
-// TestC03PowerCutOfThree repeatedly cuts the power of three nodes within 50 ms. Afterwards every record that a majority
-// acknowledged is on each node, and the nodes continue.
-func TestC03PowerCutOfThree(t *testing.T) {
+// TestPowerCutOfThreeLosesNothing repeatedly cuts the power of three nodes within 50 ms. Afterwards every record that a
+// majority acknowledged is on each node, and the nodes continue.
+//
+// Catalogue: C-03.
+func TestPowerCutOfThreeLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "C-03")
 	for _, delay := range []time.Duration{0, 10 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
@@ -227,17 +233,21 @@ func lostSomething(t *testing.T, cut *powercut.Cut, err error) {
 	t.Logf("%v: %v", cut, err)
 }
 
-// TestC03Control shows that the test notices records that were on no disk.
-func TestC03Control(t *testing.T) {
+// TestPowerCutOfThreeWithoutFsyncLosesRecords shows that the test notices records that were on no disk.
+//
+// Catalogue: C-03.
+func TestPowerCutOfThreeWithoutFsyncLosesRecords(t *testing.T) {
 	suite.Need(t, suite.Full, "C-03")
 	c := newCluster(t, 0, noFsync(t, "C-03")...)
 	cut, err := c.Cut(t.Context())
 	lostSomething(t, cut, err)
 }
 
-// TestC02Control shows that the test notices missing records: without a working fsync, acknowledged records must be
-// lost.
-func TestC02Control(t *testing.T) {
+// TestPowerCutWithoutFsyncLosesRecords shows that the test notices missing records: without a working fsync,
+// acknowledged records must be lost.
+//
+// Catalogue: C-02.
+func TestPowerCutWithoutFsyncLosesRecords(t *testing.T) {
 	suite.Need(t, suite.Full, "C-02")
 	h, _ := newHarness(t, programUnderCut, noFsync(t, "C-02")...)
 	cut, err := h.Cut(t.Context(), powercut.Moment{Point: "raft.append", Action: failpoint.StopBefore, Hit: 20})

@@ -21,11 +21,13 @@ const (
 	stormMemory     = 256 << 20 // of a broker
 )
 
-// TestO02ReconnectStorm connects thousands of clients to the leader and kills it. All reconnect to the other two nodes
-// at once, resume their TLS sessions and miss no record, although only a few handshakes may be in progress. Memory
-// stays within its limit, and clients of the other nodes keep publishing. In the nightly suite all are back within 30
-// s.
-func TestO02ReconnectStorm(t *testing.T) {
+// TestReconnectStormIsServed connects thousands of clients to the leader and kills it. All reconnect to the other two
+// nodes at once, resume their TLS sessions and miss no record, although only a few handshakes may be in progress.
+// Memory stays within its limit, and clients of the other nodes keep publishing. In the nightly suite all are back
+// within 30 s.
+//
+// Catalogue: O-02.
+func TestReconnectStormIsServed(t *testing.T) {
 	suite.Need(t, suite.Full, "O-02")
 	count := suite.Pick(0, 200, 2000)
 	s := newThreeNodes(t)

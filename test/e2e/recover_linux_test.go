@@ -116,11 +116,13 @@ func (s *sender) finish(t *testing.T, number int64, since time.Time) (told map[i
 	return told, before
 }
 
-// TestB04Processes loses the majority of three nodes permanently under load, and recovers the third. The
-// survivor's records are intact, include everything that all three had acknowledged, and end where the command said.
-// Clients that live through it are told about every loss. The cluster then grows with new nodes, survives the loss of
-// one, and refuses an old node that starts again.
-func TestB04Processes(t *testing.T) {
+// TestSurvivorRecoversFromALostMajority loses the majority of three nodes permanently under load, and recovers the
+// third. The survivor's records are intact, include everything that all three had acknowledged, and end where the
+// command said. Clients that live through it are told about every loss. The cluster then grows with new nodes, survives
+// the loss of one, and refuses an old node that starts again.
+//
+// Catalogue: B-04.
+func TestSurvivorRecoversFromALostMajority(t *testing.T) {
 	suite.Need(t, suite.Full, "B-04")
 	for round := range suite.Pick(0, 1, 5) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) { loseTheMajority(t, suite.Pick(0, 1_500, 20_000)) })

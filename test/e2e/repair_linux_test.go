@@ -21,9 +21,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestD03DamagedNodeOfThree stops one of three nodes, damages its sealed segments and starts it again. It repairs them
-// from the other nodes and logs that, `storage status` shows them as sealed, and it returns every record.
-func TestD03DamagedNodeOfThree(t *testing.T) {
+// TestDamagedNodeRepairsItself stops one of three nodes, damages its sealed segments and starts it again. It repairs
+// them from the other nodes and logs that, `storage status` shows them as sealed, and it returns every record.
+//
+// Catalogue: D-03.
+func TestDamagedNodeRepairsItself(t *testing.T) {
 	suite.Need(t, suite.Full, "D-03")
 	logtest.Expect(t)
 	s := newThreeNodes(t)

@@ -33,9 +33,11 @@ bindings:
       - {verbs: [publish, subscribe, manage], topics: ["open"]}
 `
 
-// TestA11Secrets makes a broker log as much as possible, and searches for keys and records wherever others could read
-// them.
-func TestA11Secrets(t *testing.T) {
+// TestBrokerLeaksNoSecrets makes a broker log as much as possible, and searches for keys and records wherever others
+// could read them.
+//
+// Catalogue: A-11.
+func TestBrokerLeaksNoSecrets(t *testing.T) {
 	suite.Need(t, suite.Full, "A-11")
 	s := newBrokerProcess(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}

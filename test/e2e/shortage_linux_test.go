@@ -40,9 +40,11 @@ func (p *brokerProcess) publishUntilEnd(j *ackJournal) {
 	p.t.Logf("%d records acknowledged, then: %v", len(j.acked), j.last)
 }
 
-// TestD08Descriptors: a broker that cannot open more files continues or ends itself. No record is lost or reported as
-// damaged.
-func TestD08Descriptors(t *testing.T) {
+// TestLackOfDescriptorsLosesNothing: a broker that cannot open more files continues or ends itself. No record is lost
+// or reported as damaged.
+//
+// Catalogue: D-08.
+func TestLackOfDescriptorsLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "D-08")
 	s := newBrokerProcess(t)
 	s.start()
@@ -71,9 +73,11 @@ func TestD08Descriptors(t *testing.T) {
 	}
 }
 
-// TestD08ReadOnly: the file system of the data folder becomes read-only, as ext4 does after an error. The broker ends
-// itself. Once the folder is writable again, all acknowledged records are there.
-func TestD08ReadOnly(t *testing.T) {
+// TestReadOnlyDiskLosesNothing: the file system of the data folder becomes read-only, as ext4 does after an error. The
+// broker ends itself. Once the folder is writable again, all acknowledged records are there.
+//
+// Catalogue: D-08.
+func TestReadOnlyDiskLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "D-08")
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skipf("D-08: %v", err)
@@ -153,8 +157,10 @@ func startInCgroup(t *testing.T, most int) *brokerProcess {
 	return s
 }
 
-// TestD08Memory: a broker that reaches its memory limit may be killed, but loses nothing.
-func TestD08Memory(t *testing.T) {
+// TestLackOfMemoryLosesNothing: a broker that reaches its memory limit may be killed, but loses nothing.
+//
+// Catalogue: D-08.
+func TestLackOfMemoryLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "D-08")
 	s := startInCgroup(t, memoryMost)
 	j := &ackJournal{c: s.dial("orders")}

@@ -130,10 +130,13 @@ func TestSaveFaults(t *testing.T) {
 // besideBackup is about how many records are published during a backup.
 const besideBackup = 20_000
 
-// TestB01Programs saves backups of a broker while a client publishes, kills the broker, restores the last backup and
-// starts another broker on it. The records of the journal are there from the first one on, with their bytes and
-// publisher, as many as the file says, and at least those acknowledged before the backup. Publishing continues.
-func TestB01Programs(t *testing.T) {
+// TestBackupOfARunningBrokerRestores saves backups of a broker while a client publishes, kills the broker, restores the
+// last backup and starts another broker on it. The records of the journal are there from the first one on, with their
+// bytes and publisher, as many as the file says, and at least those acknowledged before the backup. Publishing
+// continues.
+//
+// Catalogue: B-01.
+func TestBackupOfARunningBrokerRestores(t *testing.T) {
 	suite.Need(t, suite.Full)
 	s := newBrokerProcess(t)
 	s.start()

@@ -16,9 +16,11 @@ var soakTime = flag.Duration("soak.time", 3*time.Minute, "how long S-02 lasts")
 // length of the test.
 const soakRound = 20 * time.Second
 
-// TestS02Soak: high load on three nodes from clients of each, without faults. Every record is acknowledged and read
-// back from its offset, once, in order and unchanged. -soak.time sets another duration.
-func TestS02Soak(t *testing.T) {
+// TestLongLoadLosesNothing: high load on three nodes from clients of each, without faults. Every record is acknowledged
+// and read back from its offset, once, in order and unchanged. -soak.time sets another duration.
+//
+// Catalogue: S-02.
+func TestLongLoadLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Nightly, "S-02")
 	s := newThreeNodes(t)
 	s.Start(threeNames...)

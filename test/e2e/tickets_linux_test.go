@@ -100,10 +100,12 @@ func (n *threeNodes) share(conf *tls.Config) {
 	}
 }
 
-// TestT07ThreeProcesses: after kill -9 of its node, a client resumes its TLS session on another node, and also after
-// all three were killed and restarted. Then the test searches the data folders, the logs and a backup for the ticket
-// keys, which it decrypts from the backup with a node's key.
-func TestT07ThreeProcesses(t *testing.T) {
+// TestSessionResumesAfterKills: after kill -9 of its node, a client resumes its TLS session on another node, and also
+// after all three were killed and restarted. Then the test searches the data folders, the logs and a backup for the
+// ticket keys, which it decrypts from the backup with a node's key.
+//
+// Catalogue: T-07.
+func TestSessionResumesAfterKills(t *testing.T) {
 	suite.Need(t, suite.Full, "T-07")
 	t.Parallel()
 	s := newThreeNodes(t)

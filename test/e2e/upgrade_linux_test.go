@@ -27,10 +27,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestU01RollingUpgrade follows docs/operations/operations.md while clients of the old version publish and read: to the
-// new program, back, to the new one again, and then the upgrade is finalized. The new program is this source with the
-// tag nextformats. Segments are rotated at every step.
-func TestU01RollingUpgrade(t *testing.T) {
+// TestRollingUpgradeLosesNothing follows docs/operations/operations.md while clients of the old version publish and
+// read: to the new program, back, to the new one again, and then the upgrade is finalized. The new program is this
+// source with the tag nextformats. Segments are rotated at every step.
+//
+// Catalogue: U-01.
+func TestRollingUpgradeLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "U-01")
 	t.Parallel()
 	u := newUpgrade(t, newCommandLine(t).program, build(t, "../../cmd/waxwing", "-tags=nextformats"), nil)

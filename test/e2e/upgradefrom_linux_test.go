@@ -25,10 +25,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestU01UpgradeFromRelease moves three nodes and a standby from the previous release to this source, one of them back
-// and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time. Then the
-// records of the old program move to the bucket.
-func TestU01UpgradeFromRelease(t *testing.T) {
+// TestUpgradeFromReleaseLosesNothing moves three nodes and a standby from the previous release to this source, one of
+// them back and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time.
+// Then the records of the old program move to the bucket.
+//
+// Catalogue: U-01.
+func TestUpgradeFromReleaseLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "U-01")
 	t.Parallel()
 	bucket := t.TempDir()

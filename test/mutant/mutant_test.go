@@ -26,8 +26,10 @@ func load(t *testing.T) []mutant.Mutant {
 	return list
 }
 
-// TestS03PatchesApply: every planted fault still fits the code, and names a test that exists and runs in its suite.
-func TestS03PatchesApply(t *testing.T) {
+// TestMutantPatchesApply: every planted fault still fits the code, and names a test that exists and runs in its suite.
+//
+// Catalogue: S-03.
+func TestMutantPatchesApply(t *testing.T) {
 	suite.Need(t, suite.Check)
 	if _, err := os.Stat(filepath.Join(root, ".git")); err != nil {
 		t.Skipf("S-03: this is not a working copy of git: %v", err)
@@ -72,8 +74,11 @@ func testSource(t *testing.T, dir, test string) string {
 	return ""
 }
 
-// TestS03Mutants plants each fault and demands that its test fails. `make mutants` runs it and shows the table.
-func TestS03Mutants(t *testing.T) {
+// TestMutantsTurnTheirTestsRed plants each fault and demands that its test fails. `make mutants` runs it and shows the
+// table.
+//
+// Catalogue: S-03.
+func TestMutantsTurnTheirTestsRed(t *testing.T) {
 	suite.Need(t, suite.Nightly, "S-03")
 	list := load(t)
 	runner := mutant.Runner{Root: root, Dir: t.TempDir()}

@@ -110,9 +110,11 @@ func (s *testServer) liveAs(cert tls.Certificate) (int, error) {
 	return answer.StatusCode, err
 }
 
-// TestT13StalledCallers fills all handshake slots. A health check is answered at once nevertheless, and the deadline
-// ends the stalled ones.
-func TestT13StalledCallers(t *testing.T) {
+// TestStalledCallersDelayNoHealthCheck fills all handshake slots. A health check is answered at once nevertheless, and
+// the deadline ends the stalled ones.
+//
+// Catalogue: T-13.
+func TestStalledCallersDelayNoHealthCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestServer(t)
 		if code, err := s.live("ops"); code != 200 || err != nil {

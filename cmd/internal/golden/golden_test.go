@@ -52,8 +52,11 @@ var files = []struct {
 	{"contexts.json", checkContexts, []format.Format{format.Configuration}},
 }
 
-// TestU02Golden: the sets of all cluster versions are complete and unchanged, and mean what they meant.
-func TestU02Golden(t *testing.T) {
+// TestGoldenSetsKeepTheirMeaning: the sets of all cluster versions are complete and unchanged, and mean what they
+// meant.
+//
+// Catalogue: U-02.
+func TestGoldenSetsKeepTheirMeaning(t *testing.T) {
 	suite.Need(t, suite.Check)
 	latest := golden.Set(t, format.Latest)
 	if *update {

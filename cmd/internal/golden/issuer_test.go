@@ -18,9 +18,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestU02IssuerFile spells out the issuer file of 0.1.0, as it is during a change of the root after a theft. It holds
-// a private key, so no set has it. Add to this test for a new format, and change nothing.
-func TestU02IssuerFile(t *testing.T) {
+// TestReleasedIssuerFileIsStillRead spells out the issuer file of 0.1.0, as it is during a change of the root after a
+// theft. It holds a private key, so no set has it. Add to this test for a new format, and change nothing.
+//
+// Catalogue: U-02.
+func TestReleasedIssuerFileIsStillRead(t *testing.T) {
 	suite.Need(t, suite.Check)
 	newCA := func() (*x509.Certificate, *ecdsa.PrivateKey) {
 		cert, key := must(ca.NewWith(ca.Options{TrustDomain: "test.example", URIConstraint: true})).Signer()

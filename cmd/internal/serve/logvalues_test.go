@@ -7,8 +7,11 @@ import (
 	"testing"
 )
 
-// TestP10LogValues logs hostile text in every kind of value. No line of either format may contain an unprintable byte.
-func TestP10LogValues(t *testing.T) {
+// TestLogLinesArePrintable logs hostile text in every kind of value. No line of either format may contain an
+// unprintable byte.
+//
+// Catalogue: P-10.
+func TestLogLinesArePrintable(t *testing.T) {
 	type name string
 	evil := "a\r\nb\tc\x00\x07\x1b[31m\x7f\u0085\u009b2J\u200b\u202e\u2066\ufeff\xff"
 	for format, lines := range map[string]int{"json": 1, "text": 1} {

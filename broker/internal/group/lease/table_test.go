@@ -101,9 +101,12 @@ func (f *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uin
 	delete(f.taken, r)
 }
 
-// TestG01Leases: whatever members do, no record is held by two at once, none is handed out that is settled, a delivery
-// that was followed by another never counts, and in the end every record was handed out and is settled.
-func TestG01Leases(t *testing.T) {
+// TestNoRecordIsLeasedTwiceAtOnce: whatever members do, no record is held by two at once, none is handed out that is
+// settled, a delivery that was followed by another never counts, and in the end every record was handed out and is
+// settled.
+//
+// Catalogue: G-01.
+func TestNoRecordIsLeasedTwiceAtOnce(t *testing.T) {
 	suite.Need(t, suite.Check)
 	checkLeases(t, rules{})
 }
