@@ -34,6 +34,9 @@
 //
 // The direct subpackages are also used outside cluster:
 //
+//	state        is the replicated state machine
+//	archive      defines the objects of the archive, and reads them
+//	tier         reads a partition from the disk or the bucket
 //	leader       says which node leads, and announces changes
 //	peer         opens authenticated links between nodes
 //	datadir      locks and checks the data folder
