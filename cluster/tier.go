@@ -147,8 +147,8 @@ func (r *Replica) RemoveClusterObjects(ctx context.Context, auth AuthVersion, cl
 	return r.offloader.RemoveCluster(ctx, cluster, withArchive)
 }
 
-// Resumption returns the command with which an administrator lets the cluster delete in its bucket again.
-func (r *Replica) Resumption(ctx context.Context, by string) (*state.ResumeDeletions, error) {
+// ResumeCommand returns the command with which an administrator lets the cluster delete in its bucket again.
+func (r *Replica) ResumeCommand(ctx context.Context, by string) (*state.ResumeDeletions, error) {
 	if r.offloader == nil {
 		return nil, errNoBucket
 	}

@@ -140,8 +140,6 @@ func TestIllegalFramesEndTheConnection(t *testing.T) {
 	}
 }
 
-// TestProtocolVersionIsNegotiated negotiates.
-//
 // Catalogue: U-03.
 func TestProtocolVersionIsNegotiated(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})

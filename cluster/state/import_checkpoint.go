@@ -88,7 +88,7 @@ func (im *importMachine) readStagedPositions(_ *restorer, c *codec.Cursor) error
 	imp := view.ImportByID(chunk.Import)
 	inOrder := btree.Append(&im.positions, chunk.key(), chunk)
 	if imp == nil || imp.Done || !inOrder || !chunk.follows(view) {
-		return checkpointError("piece %d of positions has no import %d, or is out of order", chunk.Number, chunk.Import)
+		return checkpointError("chunk %d of positions has no import %d, or is out of order", chunk.Number, chunk.Import)
 	}
 
 	return nil

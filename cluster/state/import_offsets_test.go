@@ -184,7 +184,7 @@ func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
 		{name: "a review that was due", removed: []topic.Name{"q"}, before: func(l busyQueue) {
 			l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "late", Spec: groupSpec("q")}))
 		}},
-		{name: "a cursor of several pieces", removed: []topic.Name{"q"}, before: func(l busyQueue) {
+		{name: "a cursor of several chunks", removed: []topic.Name{"q"}, before: func(l busyQueue) {
 			l.want(state.StatusOK, publish(1, "p", 2, 0, 0, 1_000))
 
 			var items []state.Settlement

@@ -305,8 +305,8 @@ func (im *importMachine) onStagePositions(c *StagePositions, _ *Effects) Result 
 	case repeated && bytes.Equal(old.Chunk, c.Chunk):
 		return Result{}
 	case repeated || !c.follows(&im.m.next):
-		return Result{Status: StatusConflict, Text: fmt.Sprintf("piece %d of the positions in %s does not fit the "+
-			"pieces that were sent before; abort the import, and begin again", c.Number, imp.Name)}
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("chunk %d of the positions in %s does not fit the "+
+			"chunks that were sent before; abort the import, and begin again", c.Number, imp.Name)}
 	}
 
 	if r, ok := im.m.checkGroupBytes(c.By, c.bytes()); !ok {

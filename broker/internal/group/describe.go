@@ -37,7 +37,7 @@ func (r *remoteMembers) describe(id uint64, name topic.Name) {
 	})
 }
 
-// answerLater answers a slow question without holding up the link's reader. If too many wait already, it sends the
+// answerLater answers a slow request without holding up the link's reader. If too many wait already, it sends the
 // refusal at once.
 func (r *remoteMembers) answerLater(id uint64, refusal protocol.Message, find func() protocol.Message) {
 	select {

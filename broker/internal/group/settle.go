@@ -265,7 +265,7 @@ func nackDelays(spec *state.GroupSpec) []time.Duration {
 	return spec.Backoff
 }
 
-// backoff returns the delay after a delivery attempt: the group's setting, give or take a tenth, up to the maximum.
+// backoff returns the delay after a delivery attempt: the group's setting, with a jitter of 10%, up to the maximum.
 func backoff(delays []time.Duration, attempt uint64) uint64 {
 	if len(delays) == 0 || attempt == 0 {
 		return 0

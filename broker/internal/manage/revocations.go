@@ -53,11 +53,11 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 
 	before := c.Node.Replica.View()
 	voters := c.Node.Replica.Voters()
-	question := &protocol.PeerSeen{Entry: entry.Entry(), Descendants: m.Descendants, Since: m.Since}
+	request := &protocol.PeerSeen{Entry: entry.Entry(), Descendants: m.Descendants, Since: m.Since}
 
 	// Each call of next adds the reply of another node to answer. It returns false when none is left.
-	answer, next := c.Node.Seen(c.Context(), question)
-	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
+	answer, next := c.Node.Seen(c.Context(), request)
+	answer.CutsCaller = c.Node.Authority.CutsOff(request, &c.Peer)
 
 	// Collect answers only until the revocation is known to be safe, so that a node that hangs does not delay it.
 	for answer.CutsCaller || !leavesMajority(voters, answer) {

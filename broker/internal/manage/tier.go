@@ -95,7 +95,7 @@ func ResumeDeletions(c *session.Caller, auth cluster.AuthVersion, _ *protocol.Ar
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
 
-	cmd, err := c.Node.Replica.Resumption(c.Context(), string(c.Peer.Principal))
+	cmd, err := c.Node.Replica.ResumeCommand(c.Context(), string(c.Peer.Principal))
 	if err != nil {
 		return nil, bucketRefusal("nothing has changed", err)
 	}

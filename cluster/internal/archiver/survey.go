@@ -31,7 +31,7 @@ const triesMax = 16
 func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	var base archive.Base
 	var end logEnd
-	var inDoubt bool
+	var maybeForeign bool
 	err := a.read(ctx, func(ctx context.Context) (err error) {
 		base, err = a.newestBase(ctx)
 		if err == nil && base.Index > 0 {
@@ -39,7 +39,7 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 		}
 		if err == nil && base.Index > 0 {
 			// The base is in doubt if a copy of this cluster, with the same ID, may have written it.
-			inDoubt, err = a.mayBeForeign(ctx, base)
+			maybeForeign, err = a.mayBeForeign(ctx, base)
 		}
 		return err
 	})
@@ -71,14 +71,14 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	if !usable {
 		p.skipTo(view)
 	} else if err := a.continueLog(ctx, &p, view, end); errors.Is(err, errOtherEntries) {
-		inDoubt = true
+		maybeForeign = true
 		p.skipTo(view)
 	} else if err != nil {
 		return err
 	}
 
 	// The segments of another cluster have the same IDs, but other records, so the next base must not share them.
-	lost = lost || inDoubt
+	lost = lost || maybeForeign
 
 	err = a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, new(p), view) })
 	if errors.Is(err, errSignerRevoked) {

@@ -4,13 +4,9 @@
 //
 //   - Disks drop records only through a command. The leader proposes it after it has uploaded the object, has read it
 //     back, and a majority of the voters has found it.
-//
-//   - Nothing is uploaded or deleted in a bucket without the marker.
-//
+//   - Nothing is uploaded or deleted in a bucket without the tier's marker.
 //   - Nothing is deleted after another cluster has taken over, while package cloneguard forbids it, or in a partition
-//
 //     with an open loss.
-//
 //   - A sweep deletes an object only if neither a committed GC snapshot nor the current state leads to it, and the
 //     archive has no base from before that snapshot. Otherwise only an administrator deletes, through RemoveCluster.
 package offloader

@@ -29,7 +29,7 @@
 //	go run ./test/harness/powercut/cmd/powercut -binary bin/waxwing.test -env WAXWING_TEST_PROGRAM=1 \
 //		-cuts 40 -point raft.append@60 -point fsm.apply@60 -first-start node.rename
 //
-// The same runs as a test: `WAXWING_SUITE=full go test -run 'TestC0[234]' ./test/e2e`.
+// The same runs as a test: `WAXWING_SUITE=full go test -run 'PowerCut|InterruptedBootstrap' ./test/e2e`.
 //
 // # What it does not do
 //
