@@ -33,6 +33,8 @@ func TestArchitectureSeesFaults(t *testing.T) {
 		"stranger": {"attic/x.go", `package attic`, "has no layer"},
 		"to a stranger": {"broker/x.go", `package broker; import _ "github.com/waxwing-mq/waxwing/attic"`,
 			"has no layer"},
+		"in the owner's folder": {"cluster/state/x.go", `package state; import _ "github.com/hashicorp/raft"`,
+			"which only cluster"},
 		"owner": {"broker/x.go", `package broker; import _ "github.com/dgraph-io/badger/v4"`,
 			"only storage may"},
 		"owner below": {"broker/x.go", `package broker; import _ "github.com/hashicorp/raft-wal/verifier"`,

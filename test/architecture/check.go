@@ -103,7 +103,7 @@ func checkImport(file string, here component, path string, test bool) []string {
 
 	for _, o := range owners {
 		if within(path, o.imports) || strings.HasPrefix(path, o.imports+"/v") {
-			if !allowed(here.path, o.by) {
+			if !owns(here, o.by) {
 				return []string{fmt.Sprintf("%s: imports %s, which only %s may", file, path,
 					strings.Join(o.by, ", "))}
 			}
@@ -161,7 +161,7 @@ func checkSelectors(file string, here component, src *ast.File, test bool) []str
 		}
 
 		for _, s := range selectors {
-			if !test && s.name == name && !allowed(here.path, s.components) {
+			if !test && s.name == name && !owns(here, s.components) {
 				problems = append(problems, fmt.Sprintf("%s: uses %s, which only %v may", file, name, s.components))
 			}
 		}

@@ -101,12 +101,12 @@ var owners = []owner{
 	{imports: "go.yaml.in/yaml", by: []string{"cmd", "identity/policy"}},
 	{imports: "github.com/HdrHistogram/hdrhistogram-go", by: []string{"bench"}},
 	{imports: "github.com/prometheus/client_golang/prometheus/promhttp", by: []string{"broker/internal/web"}},
-	{imports: "github.com/hashicorp/raft", by: []string{"cluster"}},
+	{imports: "github.com/hashicorp/raft", by: []string{"cluster", "cluster/datadir", "cluster/recovery"}},
 	{imports: "github.com/hashicorp/raft-wal", by: []string{"cluster"}},
 	{imports: "github.com/RoaringBitmap/roaring", by: []string{"cluster/state"}},
 	{imports: "filippo.io/age", by: []string{"cluster/archive"}},
 	{imports: "github.com/dgraph-io/badger", by: []string{"storage"}},
-	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity"}},
+	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity", "identity/workload"}},
 	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", by: []string{"identity/workload"}},
 	{imports: "google.golang.org/grpc", by: []string{"identity/workload"}},
 	{imports: "github.com/vmihailenco/msgpack", by: []string{"internal/codec"}},
@@ -119,7 +119,7 @@ var owners = []owner{
 	{imports: "github.com/KimMachineGun/automemlimit", by: []string{"cmd"}},
 	{imports: "github.com/anishathalye/porcupine", by: []string{"test/harness/history"}},
 	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "identity/renew",
-		"cmd/internal/tlstrace", "bench/tlsbench", "cmd/uiproxy", "storage/bucket"}},
+		"broker/node", "bench/tlsbench", "cmd/uiproxy", "storage/bucket"}},
 }
 
 // selectors are calls and literals with an owner: "package.Name".
@@ -201,4 +201,12 @@ func mayImport(from, to component) bool {
 // allowed reports whether component is named in components, itself or by a parent.
 func allowed(path string, components []string) bool {
 	return slices.ContainsFunc(components, func(root string) bool { return within(path, root) })
+}
+
+// owns reports whether a component is one of the owners, or internal to one. Lying in an owner's folder is not enough:
+// cluster/state must not know raft.
+func owns(c component, owners []string) bool {
+	return slices.ContainsFunc(owners, func(owner string) bool {
+		return c.path == owner || within(c.path, owner+"/internal")
+	})
 }
