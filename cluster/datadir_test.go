@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,12 +11,15 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 func TestLockRefuses(t *testing.T) {
+	next := fmt.Sprintf(`{"version":%d,"node":"n1","disk":"D"}`, format.DataFolder.Newest()+1)
 	for name, c := range map[string]struct{ meta, want string }{
+		"next format":  {next, "newer waxwing"},
 		"newer format": {`{"version":200,"node":"n1"}`, "newer waxwing"},
 		"other node":   {`{"version":1,"node":"n2","disk":"D"}`, `belongs to node "n2"`},
 		"no disk":      {`{"version":1,"node":"n1"}`, "names no disk"},
