@@ -156,6 +156,9 @@ func (p *PeerOptions) SetLog(f func(raft.LogStore) raft.LogStore) { p.logs = f }
 // SetIntercept lets f delay and lose the requests of this node, and their answers.
 func (p *PeerOptions) SetIntercept(f transport.Intercept) { p.intercept = f }
 
+// SetNoExtender leaves the timeout of elections to raft alone.
+func (p *PeerOptions) SetNoExtender(off bool) { p.noExtender = off }
+
 // Transport is the replica's transport.
 func (r *Replica) Transport() *transport.Transport { return r.network.transport }
 

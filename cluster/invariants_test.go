@@ -64,6 +64,10 @@ type watchedCluster struct {
 	*testCluster
 	began time.Time
 
+	// noExtender starts nodes without leadership.ElectionExtender. That wakes raft's main loop soon after a leader is
+	// known, which hides races with that loop in virtual time, but does not prevent them.
+	noExtender bool
+
 	mu        sync.Mutex
 	delay     func(message) error         // Guarded by mu. It may wait, or lose the message.
 	slowDisk  map[string]time.Duration    // Guarded by mu. For each write.
@@ -98,6 +102,7 @@ func newWatchedCluster(t *testing.T, ids ...string) *watchedCluster {
 // start starts a node, and watches it.
 func (w *watchedCluster) start(id string, change ...func(*cluster.PeerOptions)) *member {
 	m := w.testCluster.start(id, append(change, func(p *cluster.PeerOptions) {
+		p.SetNoExtender(w.noExtender)
 		p.SetLog(func(log raft.LogStore) raft.LogStore { return watchedLog{log, w, id} })
 		p.SetIntercept(func(to raft.ServerID, request, answer any) error {
 			return w.onMessage(messageOf(id, string(to), request, answer))

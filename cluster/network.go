@@ -79,6 +79,7 @@ type PeerOptions struct {
 	versionMax format.ClusterVersion             // for tests: what this node says in place of format.Latest
 	logs       func(raft.LogStore) raft.LogStore // for tests: wraps the raft log
 	intercept  transport.Intercept               // for tests: delays and loses raft's messages
+	noExtender bool                              // for tests: no election waits for a slow vote
 }
 
 // Bounds of PeerOptions.Election. A leader sends a heartbeat every tenth to fifth of the election timeout, and steps
@@ -325,8 +326,12 @@ func (r *Replica) runNetwork(ctx context.Context) {
 
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, r.reconciler.Run, r.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
-		n.extender.Run, n.silence.Run, n.commits.Run, n.divergence.Run, r.clocks.Run} {
+		n.silence.Run, n.commits.Run, n.divergence.Run, r.clocks.Run} {
 		n.work.Go(func() { loop(ctx) })
+	}
+
+	if !r.options.Peers.noExtender {
+		n.work.Go(func() { n.extender.Run(ctx) })
 	}
 
 	// Each of these two loops needs its own channel, because only one reader gets a signal.

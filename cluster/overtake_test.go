@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -51,11 +52,15 @@ func TestMessagesOvertake(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &overtakeRun{watchedCluster: newWatchedCluster(t, slices.Clip(fiveVoters[:5-seed%2*2])...),
 					random: rand.New(rand.NewPCG(seed, 0))}
+				r.noExtender = seed%3 != 0
 				r.play()
 			})
 		})
 	}
 }
+
+// shortestSilence is how long a leader must be silent before a follower can campaign.
+var shortestSilence = leadership.TimeoutsOf(cluster.ElectionDefault).Early
 
 // overtakeRun is the run of one seed.
 type overtakeRun struct {
@@ -213,7 +218,7 @@ func (r *overtakeRun) round() {
 
 	for _, to := range order[:3] {
 		r.campaign(to)
-		time.Sleep(cluster.ElectionDefault/2 + r.upTo(cluster.ElectionDefault/4))
+		time.Sleep(shortestSilence + r.upTo(cluster.ElectionDefault/8))
 	}
 	time.Sleep(r.upTo(2 * time.Second))
 }
@@ -243,7 +248,7 @@ func (r *overtakeRun) campaign(id string) {
 		return
 	}
 	if m := r.nodes[id]; m != nil {
-		m.hurry()
+		m.hurry(r.t)
 	}
 }
 
@@ -260,13 +265,16 @@ func (m *member) transferTo(id string) {
 	m.Replica.Raft().LeadershipTransferToServer(s.ID, s.Address)
 }
 
-// hurry makes a follower check at once, with half of the timeout, whether the leader is silent.
-func (m *member) hurry() {
+// hurry makes a follower check at once, with the shortest timeout that raft allows, whether the leader is silent.
+func (m *member) hurry(t *testing.T) {
 	r := m.Replica.Raft()
 	usual := r.ReloadableConfig()
 	short := usual
-	short.HeartbeatTimeout = cluster.ElectionDefault / 2
-	_ = r.ReloadConfig(short)
+	short.HeartbeatTimeout = shortestSilence
+	if err := r.ReloadConfig(short); err != nil {
+		t.Error(err)
+	}
+
 	synctest.Wait()
 	_ = r.ReloadConfig(usual)
 }
@@ -283,6 +291,7 @@ func TestLateVoteElectsNobody(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatchedCluster(t, threeIDs...)
+		w.noExtender = true
 		old := w.begin()
 		a, b := w.others(old)
 		term, release := old.Replica.Raft().CurrentTerm()+1, make(chan struct{})
