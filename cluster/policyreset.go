@@ -9,8 +9,8 @@ import (
 )
 
 // resetPolicy is a startup step. It proposes the policy that `waxwing policy reset` has left in the data folder, like
-// any other change. While no leader answers, done is false and the step is repeated. A standby leaves the file for a
-// later start. A policy that is refused is logged and dropped, and does not stop the node.
+// any other change. While no leader answers, done is false and the step is repeated. A policy that is refused is logged
+// and dropped, and does not stop the node.
 func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	// During a recovery nothing may be proposed: RecoveryPending recognises an unfinished one by its being the last
 	// command. The file stays, and the next ordinary start applies it.
@@ -21,16 +21,19 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 
 	document, _, err := r.options.Log.Keys().OpenFile(reset.Document)
 	if err != nil {
-		return false, fmt.Errorf("the file of waxwing policy reset: %w", err)
+		return false, fmt.Errorf("the file of waxwing policy reset: %w; delete policy-reset.json in the data folder "+
+			"to give it up", err)
 	}
 
 	// Catch up first, so that the checks below see the current members and policy.
 	if index, err := r.ReadIndex(ctx); err != nil || r.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
+
+	// The voters are alive. If a standby kept the file, a failover would apply it, at any later time.
 	if r.View().IsStandby(r.options.NodeID) {
-		r.options.Logger.Error("waxwing policy reset waits for a failover: this node is a standby; run it on a voter")
-		return true, nil
+		r.options.Logger.Error("the policy of waxwing policy reset is dropped: this node is a standby; run it on a voter")
+		return true, r.dir.RemovePolicyReset()
 	}
 
 	// The state machine refuses a document that does not compile, so that error needs no handling here.

@@ -66,7 +66,7 @@ type Replica struct {
 	noRoom    atomic.Pointer[refusal] // the last time that admit refused entries
 	unchecked uncheckedBytes
 
-	revocationReset atomic.Pointer[state.RevokeSince] // left by `waxwing revoke reset`; nil once it is applied
+	revocationReset atomic.Pointer[revocationReset] // left by `waxwing revoke reset`; nil once it is applied
 
 	changes    leadership.Lock // held while this node, as leader, changes members or transfers leadership
 	transferer *leadership.Transferer

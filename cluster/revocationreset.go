@@ -2,17 +2,54 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
+
+const (
+	resetAuthor     = "waxwing revoke reset" // No principal has this form.
+	votersResetWait = 30 * time.Second       // Voters propose their reset as soon as they have a leader.
+)
+
+// revocationReset is a pending `waxwing revoke reset`.
+type revocationReset struct{ command state.RevokeSince }
+
+// spares reports whether an entry stays, although it lies in the span of the reset. Shutting out a second thief must
+// not let the first one in. A reset that names nobody spares nothing, so that it can undo an earlier one.
+func (r *revocationReset) spares(e state.Revocation) bool {
+	return r.command.Undoes(e) && e.By == resetAuthor && r.command.Entry.Kind != 0
+}
+
+func (r *revocationReset) undoes(e state.Revocation) bool { return r.command.Undoes(e) && !r.spares(e) }
+
+// commands divides the span of the reset at the entries that it spares. The first command also revokes the thief.
+func (r *revocationReset) commands(view *state.View) []*state.RevokeSince {
+	var spared []int64
+	for e := range view.RevocationList().All() {
+		if r.spares(e) {
+			spared = append(spared, e.AtMs)
+		}
+	}
+	slices.Sort(spared)
+
+	commands := []*state.RevokeSince{new(r.command)}
+	for i, atMs := range slices.Compact(spared) {
+		commands[i].UndoMs = atMs - 1
+		rest := &state.RevokeSince{Revoke: state.Revoke{By: resetAuthor}, SinceMs: atMs + 1, UndoMs: r.command.UndoMs}
+		commands = append(commands, rest)
+	}
+	return commands
+}
 
 // Revocations returns the revocations of view that this node enforces: all except those that a pending `waxwing revoke
 // reset` undoes. The reset must take effect before it is committed, because those revocations may keep the nodes from
 // connecting, and so from forming a quorum.
 func (r *Replica) Revocations(view *state.View) state.RevocationList {
 	if reset := r.revocationReset.Load(); reset != nil {
-		return view.RevocationList().Without(reset.Undoes)
+		return view.RevocationList().Without(reset.undoes)
 	}
 	return view.RevocationList()
 }
@@ -23,8 +60,9 @@ func (r *Replica) loadRevocationReset() error {
 	if reset != nil {
 		entry, _ := state.RevocationOf(&reset.Revoke)             // zero if it names nothing
 		entry.AtMs = max(time.Now().UnixMilli(), reset.UntilMs+1) // after the undone period, so that a repeat keeps it
-		r.revocationReset.Store(&state.RevokeSince{Revoke: state.Revoke{Entry: entry, By: "waxwing revoke reset"},
-			SinceMs: reset.SinceMs, UndoMs: reset.UntilMs})
+		command := state.RevokeSince{Revoke: state.Revoke{Entry: entry, By: resetAuthor},
+			SinceMs: reset.SinceMs, UndoMs: reset.UntilMs}
+		r.revocationReset.Store(&revocationReset{command})
 	}
 	return err
 }
@@ -45,35 +83,62 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 		return false, nil
 	}
 
-	// A standby may not propose this. It keeps the file and starts anyway, and Revocations goes on filtering.
 	if r.View().IsStandby(r.options.NodeID) {
-		r.options.Logger.Error("waxwing revoke reset waits for a failover: this node is a standby; run it on a voter")
-		return true, nil
+		done = r.awaitResetByVoters(ctx, reset)
+	} else {
+		done = r.proposeReset(ctx, reset)
 	}
-
-	auth, _ := r.fsm.authVersion()
-	before := r.View().Revocations() // kept to log what the reset has undone
-	result, index, err := r.SubmitAndWait(ctx, auth, state.Encode(reset))
-	switch {
-	case err != nil || r.WaitApplied(ctx, index) != nil:
-		r.options.Logger.Warn("the revocations were not reset yet; retrying", "error", err)
+	if !done {
 		return false, nil
-	case !result.Status.Done():
-		r.options.Logger.Error("waxwing revoke reset is dropped", "reason", result.Text)
-		before = nil
 	}
 
 	// The replicated state decides from now on, so Revocations stops filtering.
 	r.revocationReset.Store(nil)
-	for _, e := range before {
-		if reset.Undoes(e) {
-			r.options.Logger.Warn("a revocation was taken back by waxwing revoke reset", "value", e.Value, "issuer", e.Issuer,
-				"reason", e.Reason, "by", e.By)
-		}
-	}
-
 	if err := r.dir.RemoveRevocationReset(); err != nil {
 		r.options.Logger.Warn("the file of waxwing revoke reset stays; delete it", "error", err)
 	}
 	return true, nil
+}
+
+// proposeReset returns false if it must be repeated.
+func (r *Replica) proposeReset(ctx context.Context, reset *revocationReset) (done bool) {
+	for _, command := range reset.commands(r.View()) {
+		auth, _ := r.fsm.authVersion()
+		before := r.View().Revocations()
+
+		result, index, err := r.SubmitAndWait(ctx, auth, state.Encode(command))
+		if err != nil || r.WaitApplied(ctx, index) != nil {
+			r.options.Logger.Warn("the revocations were not reset yet; retrying", "error", err)
+			return false
+		}
+		if !result.Status.Done() {
+			r.options.Logger.Error("waxwing revoke reset is dropped", "reason", result.Text)
+			return true
+		}
+
+		for _, e := range before {
+			if command.Undoes(e) {
+				r.options.Logger.Warn("a revocation was taken back by waxwing revoke reset", "value", e.Value,
+					"issuer", e.Issuer, "reason", e.Reason, "by", e.By)
+			}
+		}
+	}
+	return true
+}
+
+// awaitResetByVoters is what a standby does instead, because it may propose nothing. It needs its own reset to accept
+// the voters until they have committed theirs. It must not keep it longer: a failover would apply it, at any later
+// time.
+func (r *Replica) awaitResetByVoters(ctx context.Context, reset *revocationReset) (done bool) {
+	end := time.Now().Add(votersResetWait)
+	for slices.ContainsFunc(r.View().Revocations(), reset.undoes) {
+		if time.Now().After(end) {
+			r.options.Logger.Error("waxwing revoke reset is dropped: this node is a standby; run it on the voters, too")
+			break
+		}
+		if !tick.Pause(ctx, time.Second) {
+			return false
+		}
+	}
+	return true
 }

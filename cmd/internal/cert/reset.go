@@ -28,10 +28,10 @@ func newRevokeReset(a *cli.App) *cobra.Command {
 		Short: "Take back recent revocations on stopped nodes, after they have locked out admins or nodes",
 		Long: `Take back all revocations that were added since a time. Stop all nodes, run this on each of them as root
 or as the owner of the data folder, and start them. It needs no certificate and no right. A node logs the
-entries that it takes back.
+entries that it takes back. Your own are among them, also those of 'waxwing pki retire': add them again.
 
 If a thief has added them, also name the stolen identity, key or certificate. It is revoked in the same
-step, with all that it has authorised since that time.`,
+step, with all that it has authorised since that time. The entries of earlier resets then stay.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			if dir == "" || id == "" || since == "" {
@@ -71,6 +71,7 @@ step, with all that it has authorised since that time.`,
 			}
 			if err == nil {
 				a.Infof("do the same on the other nodes; then start all of them")
+				a.Warnf("this also takes back your own revocations and retired CAs since then; add them again after the start")
 			}
 			if err == nil && f.value() != "" {
 				a.Warnf("a stopped node cannot check %s; after the start, confirm it with 'waxwing revoke add'", f.value())

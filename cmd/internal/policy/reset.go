@@ -24,7 +24,7 @@ func newPolicyReset(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID -f FILE",
 		Short: "Replace the policy of a stopped node, for example after you have locked yourself out",
-		Long: `Leave a policy in the data folder of a stopped node. When the node starts, this policy replaces that
+		Long: `Leave a policy in the data folder of a stopped voter. When it starts, this policy replaces that
 of the whole cluster; the other nodes may keep running. This needs no certificate and no right: run it
 as root or as the folder's owner. The new policy names "waxwing policy reset" as its author.`,
 		Args: cli.Args(cobra.NoArgs),
@@ -66,7 +66,7 @@ as root or as the folder's owner. The new policy names "waxwing policy reset" as
 				return err
 			}
 
-			a.Infof("start node %s: it then replaces the policy", id)
+			a.Infof("start node %s: it then replaces the policy, unless it is a standby", id)
 			return nil
 		},
 	}
