@@ -47,6 +47,7 @@ const (
 type queueTest struct {
 	*testing.T
 	cluster *brokertest.Cluster
+	version *format.ClusterVersion // the highest that nodes know from their next start on
 }
 
 func withQueue(t *testing.T, version format.ClusterVersion, test func(q queueTest)) {
@@ -58,8 +59,19 @@ func withQueue(t *testing.T, version format.ClusterVersion, test func(q queueTes
 		if got := cluster.AwaitLeader().Replica.View().ClusterVersion(); got != version {
 			t.Fatalf("the cluster has version %d, want %d", got, version)
 		}
-		test(queueTest{t, cluster})
+		test(queueTest{t, cluster, &version})
 	})
+}
+
+func (q queueTest) finalizeUpgrade() {
+	*q.version = 2
+	for _, id := range q.cluster.IDs {
+		q.cluster.Stop(id)
+		q.cluster.Start(id)
+	}
+
+	time.Sleep(10 * time.Second)
+	q.must(nil, q.as("admin").Cluster().FinalizeUpgrade(q.Context(), 2))
 }
 
 func (q queueTest) as(name string) *client.Client { return dial(q, q.cluster.Followers()[0], name) }

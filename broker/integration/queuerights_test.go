@@ -203,3 +203,33 @@ func TestHiddenJobWaitsVisibly(t *testing.T) {
 		}
 	})
 }
+
+// The worker's next commit would make the queue delete what the subscriber has skipped.
+func TestSubscriberCannotMoveWorkersFromBeforeTheAttachment(t *testing.T) {
+	suite.Need(t, suite.Check)
+	usePlainTopic := func(q queueTest) {
+		q.must(q.as("admin").Topics().Create(q.Context(), "secret", client.TopicSpec{}))
+		q.publish(4)
+		q.commit("worker", "g.workers", 1, committed)
+		q.commit("subscriber", "g.workers", 1, committed)
+		q.commit("subscriber", "g.readers", 1, committed)
+		q.must(q.as("admin").Topics().Alter(q.Context(), "secret", client.TopicSpec{Queue: true}))
+	}
+
+	wantOnlyOwnGroupMoved := func(q queueTest) {
+		time.Sleep(25 * time.Second)
+		q.commit("subscriber", "g.workers", 4, commitDenied)
+		q.commit("subscriber", "g.readers", 4, committed)
+	}
+
+	withQueue(t, 2, func(q queueTest) {
+		usePlainTopic(q)
+		wantOnlyOwnGroupMoved(q)
+	})
+
+	withQueue(t, 1, func(q queueTest) {
+		usePlainTopic(q)
+		q.finalizeUpgrade()
+		wantOnlyOwnGroupMoved(q)
+	})
+}

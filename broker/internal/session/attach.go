@@ -84,7 +84,7 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 	right := EmptyingQueue
 	_, isNative := view.Group(groupName)
 	attachment := view.Attachment(name, groupName)
-	if view.HasAttachments() && !isNative && (attachment == nil || attachment.Subscribers) {
+	if view.HasAttachments() && !isNative && (attachment == nil || c.admitsSubscribers(view, attachment)) {
 		right = HoldingQueue
 	}
 
@@ -100,6 +100,19 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 
 	decision.Reason = "this could make " + queue + " delete jobs, so it needs consume or manage on that queue"
 	return c.Denied(right.Verb, queue, decision)
+}
+
+// admitsSubscribers reports whether identities with only the right subscribe may commit in an attached Kafka group.
+func (c *Caller) admitsSubscribers(view *state.View, attachment *state.Attachment) bool {
+	if !attachment.Subscribers || attachment.By != "" {
+		return attachment.Subscribers
+	}
+
+	// The upgrade has attached this group without knowing anybody's rights. It may belong to workers that have not
+	// returned yet, unless a mere subscriber has created it.
+	creator, _ := view.GroupCreator(attachment.Group)
+	holds, consumes := rightOnQueue(c.Node.Authority.Policy().For(creator), attachment.Queue, true)
+	return holds && !consumes
 }
 
 // attach attaches the consumer's group to the queues on which its identity has the right, so that they keep their

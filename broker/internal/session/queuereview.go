@@ -127,12 +127,12 @@ func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list 
 		}
 
 		_, isKafka := view.KafkaGroup(name)
-		reviewed := state.ReviewedGroup{Group: name}
+		reviewed := state.ReviewedGroup{Group: name, Subscribers: isKafka}
 		for _, user := range view.GroupUsers(name) {
 			attaches, consumes := rightOnQueue(p.For(user), queue, isKafka)
 			if attaches && !view.IdentityRevoked(user) {
 				reviewed.By = user
-				reviewed.Subscribers = reviewed.Subscribers || !consumes
+				reviewed.Subscribers = reviewed.Subscribers && !consumes
 				reviewed.Lasting = reviewed.Lasting || isKafka && consumes
 			}
 		}
