@@ -417,3 +417,22 @@ func minority(d *commandLine, nodes map[string]*os.Process, dead string) {
 		}
 	}
 }
+
+func TestDevLeavesTheUsersOwnThingsAlone(t *testing.T) {
+	suite.Need(t, suite.Full)
+	d := newCommandLine(t)
+	d.must("pki", "init", "pki", "--trust-domain", "example.org")
+	d.must("cert", "issue", "alice", "--pki", "pki", "-o", "own")
+
+	out, _ := d.run("dev", "--dir", ".", "--listen", "127.0.0.1:0")
+	if _, err := os.Stat(d.path("pki/dev.key")); err == nil || !strings.Contains(out, "--dir") {
+		t.Errorf("dev has used a real CA: %s", out)
+	}
+
+	d.must("context", "add", "dev", "-s", "dev.example.org:7420", "--cert", "own/alice.crt", "--key", "own/alice.key",
+		"--ca", "pki/roots.crt")
+	d.dev("--dir", "kept")
+	if _, server := d.contexts(); server != "dev.example.org:7420" {
+		t.Errorf("the user's context now leads to %s", server)
+	}
+}

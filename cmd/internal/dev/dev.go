@@ -134,7 +134,13 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 		return err
 	}
 
-	files, err := Prepare(o.dir, NodeNames(o.nodes))
+	if !o.noContext && hasOwnContext(a) {
+		a.Warnf("your own context %q stays as it is, so commands need flags to reach this broker", devContext)
+		o.noContext = true
+	}
+
+	host, _, _ := net.SplitHostPort(o.listen) // It was checked above.
+	files, err := Prepare(o.dir, NodeNames(o.nodes), host)
 	if err == nil {
 		err = files.prepareArchive(o.dir, o.archive)
 	}
@@ -157,6 +163,18 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 		return cli.UsageError("%s belongs to a cluster; start it with --nodes", o.dir)
 	}
 	return serveDev(ctx, a, o, files)
+}
+
+// hasOwnContext reports whether the user has given the name of dev's context to another cluster.
+func hasOwnContext(a *cli.App) bool {
+	contexts, err := a.LoadContexts()
+	if err != nil {
+		return false // Saving the context will report it.
+	}
+
+	entry, exists := contexts.Named[devContext]
+	isRemote := slices.ContainsFunc(entry.Servers, func(server string) bool { return checkLoopback(server) != nil })
+	return exists && (isRemote || filepath.Base(entry.Cert) != clientName+".crt")
 }
 
 // folder returns the absolute path of dir. If dir is empty, it creates the default folder, with a .gitignore: that
@@ -332,6 +350,9 @@ func Prepare(dir string, names []string, hosts ...string) (*Files, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if authority.TrustDomain != TrustDomain {
+		return nil, cli.UsageError("%s has the CA of %s; choose another folder with --dir", pki, authority.TrustDomain)
 	}
 
 	f := &Files{Roots: filepath.Join(pki, ca.RootsFile), Policy: filepath.Join(dir, "policy.yaml"),
