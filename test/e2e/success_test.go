@@ -339,7 +339,7 @@ func TestNothingIsIgnoredSilently(t *testing.T) {
 		{"dlq purge g -n -1", "", cmdtest.ExitUsage, "negative"},
 		{"dlq purge g --offset -1", "", cmdtest.ExitUsage, "selects no record"},
 		{"dlq purge g -n 0", "", cmdtest.ExitUsage, "selects no record"},
-		{"dlq purge g --topic=", "", cmdtest.ExitUsage, "selects no record"},
+		{"dlq purge g --topic=", "", cmdtest.ExitUsage, "--topic is empty"},
 		{"dlq replay g --partition -1", "", cmdtest.ExitUsage, "selects no record"},
 		{"dlq ls g --offset -1 -n 0", "", cmdtest.ExitOK, ""},
 		{"pub t x --expect-offset -1", "", cmdtest.ExitUsage, "negative"},

@@ -60,7 +60,7 @@ func (f *deadFilter) addFlags(c *cobra.Command) {
 		// These values mean "no filter". A script may pass them when its search has found nothing, and it does not mean to
 		// change every record.
 		for _, unset := range []struct{ flag, value string }{
-			{"topic", ""}, {"partition", "-1"}, {"offset", "-1"}, {"count", "0"},
+			{"partition", "-1"}, {"offset", "-1"}, {"count", "0"},
 		} {
 			flag := p.Lookup(unset.flag)
 			if flag.Changed && flag.Value.String() == unset.value {

@@ -63,6 +63,9 @@ Exit codes:
 			if err := identity.CheckGODEBUG(a.Env("GODEBUG")); err != nil {
 				return cli.UsageError("%w", err)
 			}
+			if err := checkEmptyFlags(c); err != nil {
+				return err
+			}
 			if err := a.CheckFlags(); err != nil {
 				return err
 			}
@@ -112,6 +115,26 @@ Exit codes:
 	addAliases(root)
 	addCompletions(a, root)
 	return root
+}
+
+// narrowingFlags are those without which a command does more, or does it elsewhere or at another time.
+var narrowingFlags = []string{"all-but", "as", "at", "cluster", "context", "delay", "exec", "for", "from", "group", "id",
+	"identity", "match", "recipient", "server", "since", "to", "topic"}
+
+// checkEmptyFlags keeps an unset variable of the shell from counting as an omitted flag.
+func checkEmptyFlags(c *cobra.Command) error {
+	for _, name := range narrowingFlags {
+		flag := c.Flags().Lookup(name)
+		if flag == nil || !flag.Changed || !strings.HasPrefix(flag.Value.Type(), "string") {
+			continue
+		}
+
+		// A list prints itself in brackets.
+		if value := flag.Value.String(); value == "" || value == "[]" {
+			return cli.UsageError("--%s is empty; give it a value, or omit the flag", name)
+		}
+	}
+	return nil
 }
 
 // aliases are the command names that users know from the tools of NATS (nats) and Redpanda (rpk). The key is the name
