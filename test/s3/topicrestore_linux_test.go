@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +12,38 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
+
+// TestTopicReturnsFromTheStore removes a tiered topic and restores it. The bucket then has the only copy of its
+// records, the older ones in the tier and the newer ones in the archive.
+func TestTopicReturnsFromTheStore(t *testing.T) {
+	const tiered, all = 500, 1000
+
+	store := startStore(t)
+	s := startSite(t, processtest.Build(t), 3, urlOf(store.newBucket(t, "locked"), store.endpoint),
+		map[string]string{"storage.retention_interval": "1s"})
+	c := s.dial(0)
+
+	s.createTopic(c, oldTopic, client.TopicSpec{Tiered: true, LocalAge: time.Second})
+	s.fill(c, 0, tiered)
+	s.awaitTiered(c, oldTopic, 0)
+
+	_, err := c.Topics().Alter(t.Context(), oldTopic, client.TopicSpec{LocalAge: time.Hour})
+	must(t, err)
+	s.fill(c, tiered, all)
+
+	must(t, c.Topics().Delete(t.Context(), oldTopic))
+	s.awaitArchived()
+	s.restoreTopic(oldTopic)
+
+	info, err := c.Topics().Get(t.Context(), oldTopic)
+	must(t, err)
+	if info.Records != all {
+		t.Fatalf("the restored topic has %d records, want %d", info.Records, all)
+	}
+
+	_, err = readNative(t.Context(), c, 0, all, new(atomic.Int64))
+	must(t, err)
+}
 
 // BenchmarkTopicRestore publishes -restore-bytes to three new nodes, removes the topic, and restores it. The figures
 // are medians. The archive is a folder, so that no S3 server competes for the processors. The benchmark needs ten times
