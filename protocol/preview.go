@@ -36,6 +36,9 @@ type TopicLoss struct {
 	// Lines say how many records go, which groups have not finished them, and whether the archive could bring them
 	// back. They are for people, and their words may change.
 	Lines []string `json:"lines"`
+
+	// Restored says that a restore has made the topic, and may have given it other settings than it had before.
+	Restored bool `json:"restored,omitzero"`
 }
 
 func (*TopicLoss) Kind() Kind { return KindTopicLoss }

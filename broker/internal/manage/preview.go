@@ -56,7 +56,7 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 		action = setting.Shortening(&t.Spec, &next)
 	}
 
-	loss := &protocol.TopicLoss{Incarnation: uint64(t.Incarnation)}
+	loss := &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Restored: view.Import(t.Name) != nil}
 	if action == "" {
 		return loss, nil
 	}

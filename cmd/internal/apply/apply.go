@@ -31,7 +31,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 
 A setting that is omitted gets its default, but a protected topic stays protected. All files and changes
 are checked before the first change is made. No topic or group is deleted without --prune. If rights
-change, or a topic would delete records sooner, the command says so, and asks at a terminal.`,
+change, or a topic would delete records sooner, the command says so, and asks at a terminal.
+If that topic comes from 'topic restore', a script needs -y.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			switch err := checkMatch(match); {
 			case len(files) == 0:
@@ -103,6 +104,10 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 	prunes := slices.ContainsFunc(changes, func(c *change) bool { return c.Action == "delete" })
 	deletesRecords := slices.ContainsFunc(changes, func(c *change) bool { return c.preview != nil })
 
+	// A restore may raise the limits of a topic. A script that applies an unchanged file would lower them again, and
+	// delete the restored records although nobody has decided that.
+	undoesRestore := slices.ContainsFunc(changes, func(c *change) bool { return c.restored })
+
 	switch {
 	case len(changes) == 0:
 		a.Infof("the cluster matches the files")
@@ -111,7 +116,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		// As with diff, exit code 1 tells a script that there is a difference.
 		a.Infof("%s needed; none was made (--dry-run)", count)
 		return &cli.ExitError{Code: cli.ExitFailure}
-	case prunes, deletesRecords && a.CanAsk():
+	case prunes, undoesRestore, deletesRecords && a.CanAsk():
 		if a.Flags.Output == "json" { // The JSON comes too late for the decision.
 			a.ShowStakes(strings.TrimSpace(describe(changes)))
 		}

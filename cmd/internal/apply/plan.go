@@ -32,6 +32,8 @@ type change struct {
 	group      client.GroupInfo // for a change of a group: the group after do has run
 
 	preview func(context.Context) (client.TopicLoss, error) // nil unless the change deletes records of a topic
+
+	restored bool // the preview has found that the topic comes from a restore
 }
 
 func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.Kind + " " + c.Name) }
@@ -380,6 +382,11 @@ func (p *plan) previewDeletions(ctx context.Context) error {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 		c.Details = append(c.Details, loss.Lines...)
+
+		c.restored = loss.Restored
+		if c.restored && c.Action == "alter" {
+			c.Details = append(c.Details, "This topic was restored. To keep its records, put its settings into the file.")
+		}
 	}
 
 	return nil
