@@ -39,6 +39,7 @@ auto_create:
 const (
 	committed        = "[]"
 	commitOutOfRange = "[1]"
+	commitElsewhere  = "[16]"
 	commitNoMember   = "[25]"
 	commitDenied     = "[29]"
 )
@@ -118,7 +119,21 @@ func (q queueTest) work(group string, count int) {
 
 func (q queueTest) commit(by, group string, offset int64, want string) {
 	q.Helper()
-	q.commitOn(kafkatest.Dial(q, q.cluster.Leader(), by), group, offset, want)
+	conn := kafkatest.Dial(q, q.cluster.Leader(), by)
+	q.askOffset(conn, group)
+	q.commitOn(conn, group, offset, want)
+}
+
+func (q queueTest) askOffset(conn *kafkatest.Client, group string) {
+	kafkatest.Do[kmsg.Response](conn, &kmsg.OffsetFetchRequest{Version: 2, Group: group,
+		Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "secret", Partitions: []int32{0}}}})
+}
+
+// fetchFrom reads the queue on a connection of its own, as Kafka's clients do.
+func (q queueTest) fetchFrom(by string, offset int64) {
+	partitions := []kmsg.FetchRequestTopicPartition{{FetchOffset: offset, PartitionMaxBytes: 1 << 20}}
+	kafkatest.Do[kmsg.Response](kafkatest.Dial(q, q.cluster.Leader(), by), &kmsg.FetchRequest{Version: 4,
+		MaxBytes: 1 << 20, Topics: []kmsg.FetchRequestTopic{{Topic: "secret", Partitions: partitions}}})
 }
 
 func (q queueTest) commitOn(conn *kafkatest.Client, group string, offset int64, want string) {
@@ -325,6 +340,7 @@ func TestPositionInARemovedQueueDeletesNoNewJobs(t *testing.T) {
 	withQueue(t, 2, func(q queueTest) {
 		conn := kafkatest.Dial(q, q.cluster.Leader(), "worker")
 		q.publish(3)
+		q.askOffset(conn, "g.assigned")
 		q.commitOn(conn, "g.assigned", 3, committed)
 
 		q.must(nil, q.as("admin").Topics().Delete(q.Context(), "secret"))
@@ -333,8 +349,40 @@ func TestPositionInARemovedQueueDeletesNoNewJobs(t *testing.T) {
 		q.commitOn(conn, "g.assigned", 5, commitNoMember)
 		q.keeps(5)
 
-		kafkatest.Do[kmsg.Response](conn, &kmsg.OffsetFetchRequest{Version: 2, Group: "g.assigned",
-			Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "secret", Partitions: []int32{0}}}})
+		q.askOffset(conn, "g.assigned")
 		q.commitOn(conn, "g.assigned", 5, committed)
 	})
+}
+
+func TestPositionInARemovedQueueIsRefusedOnANewConnection(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for _, version := range []format.ClusterVersion{1, 2} {
+		withQueue(t, version, func(q queueTest) {
+			reconnect := func() *kafkatest.Client { return kafkatest.Dial(q, q.cluster.Leader(), "worker") }
+			q.publish(3)
+			q.fetchFrom("worker", 0)
+			q.commitOn(reconnect(), "g.assigned", 3, committed)
+
+			q.must(nil, q.as("admin").Topics().Delete(q.Context(), "secret"))
+			q.publish(5)
+			q.fetchFrom("worker", 3)
+			q.fetchFrom("subscriber", 0)
+
+			// Neither a refusal nor another identity's fetch makes the position valid.
+			conn := reconnect()
+			q.commitOn(conn, "g.assigned", 6, commitOutOfRange)
+			q.commitOn(conn, "g.assigned", 5, commitNoMember)
+			q.commitOn(conn, "g.assigned", 5, commitNoMember)
+			q.commitOn(kafkatest.Dial(q, q.cluster.Followers()[0], "worker"), "g.assigned", 5, commitElsewhere)
+			q.keeps(5)
+
+			// A tool that means to skip jobs begins at the first one.
+			q.commitOn(reconnect(), "g.reset", 0, committed)
+			q.commitOn(reconnect(), "g.reset", 2, committed)
+
+			q.fetchFrom("worker", 0)
+			q.commitOn(conn, "g.assigned", 5, committed)
+			q.keeps(3)
+		})
+	}
 }

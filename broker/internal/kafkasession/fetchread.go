@@ -77,6 +77,11 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 		return errOutOfRange
 	}
 
+	// The first commit of a consumer that is no member may depend on this; see KnownTopics.Check.
+	if p.inQueue && p.first == p.Low {
+		f.caller.Account.NoteReadFromStart(p.id)
+	}
+
 	f.Encoder.BeginPart(t.Spec.KafkaCompression)
 	p.From = f.Encoder.Len()
 

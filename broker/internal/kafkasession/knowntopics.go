@@ -1,11 +1,18 @@
 package kafkasession
 
 import (
+	"errors"
 	"hash/maphash"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
+
+// ErrForeignPosition is the refusal of KnownTopics.Check.
+var ErrForeignPosition = errors.New("the position may be from a removed topic of this name, and would delete unread " +
+	"jobs; restart the consumer, or to skip jobs, first reset the group to the earliest offset")
 
 // knownPartitionsMax limits what KnownTopics remembers for one connection.
 const knownPartitionsMax = 512
@@ -31,12 +38,48 @@ func (k *KnownTopics) Note(g *Group, id topic.PartitionID) {
 	}
 }
 
-// MeansRemovedTopic reports whether a partition is in a queue, and the connection's position is from an earlier topic.
-func (k *KnownTopics) MeansRemovedTopic(g *Group, id topic.PartitionID) bool {
+// Check refuses an offset from outside the group with ErrForeignPosition, if it is for a queue and may be a position in
+// an earlier topic of that name.
+func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset) error {
 	key, t := k.lookup(g, id)
 	createdMs, known := k.createdMs[key]
 
-	return known && t != nil && t.Spec.Queue && t.CreatedMs != createdMs
+	switch {
+	case t == nil || !t.Spec.Queue:
+		return nil
+	case known && t.CreatedMs != createdMs:
+		return ErrForeignPosition
+	case known || !g.beginsPastUnreadJobs(id, offset):
+		return nil
+	case !g.caller.Node.Replica.IsLeader(): // Clients fetch from the leader, so no other node can judge this.
+		return kafkagroup.ErrNotCoordinator
+	}
+
+	// A new leader may not have applied the group's first commit yet.
+	if fail := g.catchUp(); fail != nil {
+		return fail
+	}
+	if g.beginsPastUnreadJobs(id, offset) {
+		return ErrForeignPosition
+	}
+
+	return nil
+}
+
+// beginsPastUnreadJobs reports whether an offset would be the group's first in a partition, and would delete jobs that
+// the caller's identity is not known to have fetched. Removing a topic removes its offsets, so this recognises an old
+// position on any connection.
+func (g *Group) beginsPastUnreadJobs(id topic.PartitionID, offset topic.Offset) bool {
+	stored, _ := g.Stored()
+	if _, committed := stored.Offset(id); committed {
+		return false
+	}
+
+	c := g.caller
+	p, exists := c.Node.Replica.View().Partition(id)
+	deletes := exists && offset > p.Low && session.EmptyingQueue.Decide(c.Subject(), p.Topic).Allow
+
+	return deletes && !c.Account.HasReadFromStart(id)
 }
 
 // lookup returns the key of a partition, and its topic or nil.

@@ -46,6 +46,8 @@ type Account struct {
 	Surveys        Budget // running measurements of all groups, for the web page; it counts them, too
 	requests       Budget // open requests of a front end that reads several at once
 	streams        Budget // open streams, and their positions
+
+	readFromStart usedTopics // partitions of queues; see NoteReadFromStart
 }
 
 // Accounts are the accounts of all identities that are connected to a node.

@@ -9,7 +9,7 @@ import (
 )
 
 // usedTopics remembers which topics a connection has read and written, so that the audit log gets only one line for
-// each. It is a sparse bit set.
+// each. It is a sparse bit set. An Account has one, too; see NoteReadFromStart.
 type usedTopics struct {
 	mu    sync.Mutex
 	words map[usedWord]uint64 // Guarded by mu. One bit for each id.
@@ -29,10 +29,23 @@ const (
 // usedWordsMax is enough for all topics and partitions unless their ids are far apart. Beyond it, lines are repeated.
 const usedWordsMax = 4096
 
+func bitOf(use usedWord, id uint64) (word usedWord, bit uint64) {
+	return usedWord(id/64)*uses + use, 1 << (id % 64)
+}
+
+// has reports whether a use is remembered.
+func (u *usedTopics) has(use usedWord, id uint64) bool {
+	word, bit := bitOf(use, id)
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	return u.words[word]&bit != 0
+}
+
 // first notes a use, and reports whether it is new.
 func (u *usedTopics) first(use usedWord, id uint64) bool {
-	word := usedWord(id/64)*uses + use
-	bit := uint64(1) << (id % 64)
+	word, bit := bitOf(use, id)
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -64,4 +77,14 @@ func (c *Caller) auditWrite(t *state.Topic) {
 	if c.used.first(topicWritten, uint64(t.Incarnation)) {
 		c.Audit(audit.Write, "resource", string(t.Name))
 	}
+}
+
+// NoteReadFromStart records that a Kafka client of the identity has fetched a partition from its first record on.
+func (a *Account) NoteReadFromStart(id topic.PartitionID) {
+	a.readFromStart.first(partitionRead, uint64(id))
+}
+
+// HasReadFromStart reports whether this node remembers a NoteReadFromStart.
+func (a *Account) HasReadFromStart(id topic.PartitionID) bool {
+	return a.readFromStart.has(partitionRead, uint64(id))
 }

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,9 +22,6 @@ var (
 
 	errRemovedTopic = api.Errorf(api.UnknownTopicOrPartition,
 		"the offset may be from a removed topic of this name; commit once the new partition is assigned")
-
-	errReplacedQueue = api.Errorf(api.UnknownMemberID,
-		"the position is from a removed topic of this name, and would delete unread jobs; restart the consumer")
 
 	// Earlier versions cannot tell a member that its epoch is stale.
 	errCommitVersion = api.Errorf(api.UnsupportedVersion,
@@ -144,7 +142,6 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 	a *kmsg.OffsetCommitResponse) (offsets []state.CommittedOffset) {
 	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), state.DelayMsMax))
 	meansRemoved := g.MeansRemovedTopic(q.MemberID)
-	known := api.ConnState[kafkasession.KnownTopics](r)
 
 	for i, t := range q.Topics {
 		ids, fail := g.CommitPartitions(t.Topic)
@@ -158,17 +155,12 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 				answer.ErrorCode = explain(r, errNoPartition)
 			case meansRemoved(ids[p.Partition]):
 				answer.ErrorCode = explain(r, errRemovedTopic)
-			case q.Generation < 0 && known.MeansRemovedTopic(g, ids[p.Partition]):
-				answer.ErrorCode = explain(r, errReplacedQueue)
-				r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" was refused", errReplacedQueue.Error())
 			case len(text(p.Metadata)) > state.KafkaMetadataBytesMax:
 				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
 				id := ids[p.Partition]
-				known.Note(g, id)
-
 				offset := clampOffset(r, q.Group, id, &p)
-				if refusal := g.CheckOffset(id, offset); refusal != nil {
+				if refusal := checkPosition(r, g, q, id, offset); refusal != nil {
 					answer.ErrorCode = explain(r, refusal)
 					continue
 				}
@@ -179,6 +171,29 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 	}
 
 	return offsets
+}
+
+// checkPosition refuses an offset with which a queue may delete unread jobs.
+func checkPosition(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitRequest, id topic.PartitionID,
+	offset topic.Offset) error {
+	if fail := g.CheckOffset(id, offset); fail != nil {
+		return fail
+	}
+
+	known := api.ConnState[kafkasession.KnownTopics](r)
+	if q.Generation < 0 {
+		err := known.Check(g, id, offset)
+		if errors.Is(err, kafkasession.ErrForeignPosition) {
+			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" was refused", err.Error())
+			return api.Errorf(api.UnknownMemberID, "%v", err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	known.Note(g, id)
+	return nil
 }
 
 // clampOffset returns the offset to commit. If the consumer has read records that a recovery or restore has lost, that
