@@ -325,6 +325,8 @@ func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 
 		q.denied(stranger.Topics().Purge(ctx, "g.letters"))
 		q.denied(nil, stranger.Topics().Delete(ctx, "g.letters"))
+		q.denied(stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second}))
+		q.must(worker.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Hour}))
 
 		q.must(q.as("admin").Topics().Alter(ctx, "secret", client.TopicSpec{Protected: true}))
 		_, err = stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second})

@@ -25,7 +25,7 @@ func UnprotectTopic(c *session.Caller, auth cluster.AuthVersion,
 }
 
 // checkShortening refuses to shorten the dead-letter topic of a protected queue that the caller may not see. The
-// refusal of the state machine would name that queue.
+// refusal of the state machine would name that queue. Otherwise a shorter retention needs the rights of a purge.
 func checkShortening(c *session.Caller, name topic.Name, action string) *apierror.Error {
 	for _, queue := range c.Node.Replica.View().ProtectedSources(name) {
 		if !session.MayUse(c.Subject(), queue.Name) {
@@ -34,7 +34,7 @@ func checkShortening(c *session.Caller, name topic.Name, action string) *apierro
 		}
 	}
 
-	return nil
+	return mayDeleteDeadLetters(c, name)
 }
 
 // checkDeadJobs fails as the change of a preview would, if the topic keeps the dead jobs of a queue.

@@ -132,7 +132,7 @@ func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *ap
 	})
 }
 
-// mayDeleteDeadLetters checks the caller's rights before a topic is purged or deleted. If it is a
+// mayDeleteDeadLetters checks the caller's rights before a topic is purged, shortened or deleted. If it is a
 // dead-letter topic, queues keep the originals of its dead letters, and would delete them too.
 func mayDeleteDeadLetters(c *session.Caller, name topic.Name) *apierror.Error {
 	view := c.Node.Replica.View()
