@@ -111,6 +111,32 @@ func TestGroupRemembersItsLastUsers(t *testing.T) {
 	l.restart(state.Limits{})
 }
 
+func TestManyChoicesMakeNoPatternTheCreators(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	l.want(state.StatusOK, finalize)
+	queue := l.apply(createQueue)[0].Topic
+	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "a", Spec: groupSpec("t"), By: "admin"}))
+	l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "a", Spec: state.GroupSpec{Topics: []string{"q"}},
+		By: "tenant"}))
+
+	var changes [][]byte
+	for i := range state.GroupUsersMax {
+		changes = append(changes, state.Encode(&state.AlterGroup{Name: "a", Spec: state.GroupSpec{DeadLetter: "dead"},
+			By: fmt.Sprint("tenant", i)}))
+	}
+	for _, r := range l.apply(changes...) {
+		if r.Status != state.StatusOK {
+			t.Fatalf("got %s %q, want a change", r.Status, r.Text)
+		}
+	}
+	l.restart(state.Limits{})
+
+	choosers, anyUser := l.m.View().Choosers("a", queue)
+	if anyUser || !slices.Equal(choosers, []string{"tenant"}) {
+		t.Errorf("the pattern has the rights of %v, and of all users: %t; want only the tenant's", choosers, anyUser)
+	}
+}
+
 func TestAKafkaGroupWithoutOffsetsKeepsItsTopicsThroughARecovery(t *testing.T) {
 	l := numbered(t, 1)
 	l.want(state.StatusOK, finalize)

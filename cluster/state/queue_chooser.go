@@ -110,9 +110,30 @@ func (v *View) historyAfter(g *Group, c *AlterGroup, next *GroupSpec) *groupHist
 		isCreators := c.By == g.CreatedBy && notLiteral == nil
 
 		if hasChoosers || isNew && !isCreators {
-			h.choices = withNewest(h.choices, patternChoice{pattern, c.By})
+			h.choices = append(h.choices, patternChoice{pattern, c.By})
 		}
 	}
 
+	h.choices = trimChoices(h.choices)
 	return &h
+}
+
+// trimChoices drops the oldest choices beyond GroupUsersMax. It keeps the last choice of each pattern, because a
+// pattern without one counts as the creator's. A group has far fewer patterns than that limit.
+func trimChoices(choices []patternChoice) (kept []patternChoice) {
+	excess := len(choices) - GroupUsersMax
+	if excess <= 0 {
+		return choices
+	}
+
+	for i, choice := range choices {
+		samePattern := func(other patternChoice) bool { return other.pattern == choice.pattern }
+		if excess > 0 && slices.ContainsFunc(choices[i+1:], samePattern) {
+			excess--
+			continue
+		}
+		kept = append(kept, choice)
+	}
+
+	return kept
 }
