@@ -69,8 +69,8 @@ func (w *window) check(b *PublishBatch) (refusal *BatchResult) {
 	}
 
 	return &BatchResult{Status: StatusSequence, Text: fmt.Sprintf(
-		"sequence %d with %d records is neither the next (%d) nor a repeat of one of the last %d batches",
-		b.Sequence, b.Info.Count, w.next, WindowBatches)}
+		"sequence %d with %d records is neither the next (%d) nor a repeat of a remembered batch",
+		b.Sequence, b.Info.Count, w.next)}
 }
 
 // forgetAcked forgets the batches that cannot be repeated after b: those of an older epoch, and those below b.Acked.
