@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/recordjson"
@@ -98,11 +100,34 @@ func (f *deadFilter) apply(all iter.Seq2[*client.DeadRecord, error]) iter.Seq2[*
 	}
 }
 
-// noteHidden says so if the last iteration has left records out for lack of rights.
-func (f *deadFilter) noteHidden(a *cli.App) {
-	if f.hidden != nil {
-		a.Warnf("note: %v", f.hidden)
+// checkComplete returns an error if the filter may select records that the caller may not see.
+func (f *deadFilter) checkComplete(ctx context.Context, c *client.Client, group string) error {
+	if f.hidden == nil {
+		return nil
 	}
+
+	incomplete := &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("%w; those are left out; you need consume on the "+
+		"group's dead-letter topic, and on all its topics or the one in --topic", f.hidden)}
+	if f.topic == "" {
+		return incomplete
+	}
+
+	info, err := c.Groups().Get(ctx, group)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range []string{f.topic, cmp.Or(info.DeadLetter, f.topic)} {
+		decision, err := c.Policy().Explain(ctx, "", policy.Consume.String(), name)
+		if err != nil {
+			return err
+		}
+		if !decision.Allow {
+			return incomplete
+		}
+	}
+
+	return nil
 }
 
 func newDeadList(a *cli.App) *cobra.Command {
@@ -119,15 +144,15 @@ func newDeadList(a *cli.App) *cobra.Command {
 				rows = append(rows, r.DeadRecord)
 			}
 
+			incomplete := f.checkComplete(ctx, c, args[0])
 			switch {
-			case f.hidden != nil:
+			case incomplete != nil:
 				a.Infof("the list is incomplete; dead records that you may see: %d", len(rows))
 			case f.cut:
 				a.Infof("the first %d dead records", len(rows))
 			default:
 				a.Infof("%d dead records", len(rows))
 			}
-			f.noteHidden(a)
 
 			t := &cli.Table{
 				Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
@@ -138,7 +163,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 				t.Add(r.Topic, r.Partition, r.Offset, r.Attempts, cli.FormatTime(r.Died), r.Reason, r.Publisher,
 					cli.OrDash(r.DeadLetterTopic))
 			}
-			return a.Print(rows, t)
+			return cmp.Or(a.Print(rows, t), incomplete)
 		})}
 
 	f.addFlags(c)
@@ -164,8 +189,7 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 				}
 			}
 
-			f.noteHidden(a)
-			return nil
+			return f.checkComplete(ctx, c, args[0])
 		})}
 
 	f.addFlags(c)

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -97,39 +95,9 @@ func (s *deadSelection) runWith(act func(context.Context) error) func(*cobra.Com
 			}
 		}
 
-		incomplete := s.checkComplete(ctx)
+		incomplete := s.filter.checkComplete(ctx, c, s.group)
 		return errors.Join(act(ctx), incomplete)
 	})
-}
-
-// checkComplete returns an error if the filter may select records that the caller may not see.
-func (s *deadSelection) checkComplete(ctx context.Context) error {
-	if s.filter.hidden == nil {
-		return nil
-	}
-
-	incomplete := &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("%w; those stay dead; you need consume on the "+
-		"group's dead-letter topic, and on all its topics or the one in --topic", s.filter.hidden)}
-	if s.filter.topic == "" {
-		return incomplete
-	}
-
-	info, err := s.client.Groups().Get(ctx, s.group)
-	if err != nil {
-		return err
-	}
-
-	for _, name := range []string{s.filter.topic, cmp.Or(info.DeadLetter, s.filter.topic)} {
-		decision, err := s.client.Policy().Explain(ctx, "", policy.Consume.String(), name)
-		if err != nil {
-			return err
-		}
-		if !decision.Allow {
-			return incomplete
-		}
-	}
-
-	return nil
 }
 
 // eachChunk passes those of the records that are still dead to visit, and returns the sum of its results.
