@@ -17,7 +17,7 @@ import (
 
 // usage has the help text of each setting of a topic.
 var usage = map[string]string{
-	"partitions":    "`number` of partitions (default 1); it can be increased, never reduced",
+	"partitions":    "`number` of partitions (default 1, also for 0); it can be increased, never reduced",
 	"max_age":       "delete records older than this `age`, such as 90m, 168h or 7d",
 	"max_bytes":     "delete the oldest records beyond this `size` per partition, such as 512MiB or 10GiB",
 	"max_records":   "delete the oldest records beyond this `number` per partition",
