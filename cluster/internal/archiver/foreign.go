@@ -24,17 +24,21 @@ import (
 
 // beginWriter commits a random writer ID for the objects of this term, if the cluster version has such IDs.
 func (a *Archiver) beginWriter(ctx context.Context) error {
-	cmd := state.Encode(&state.BeginWriter{ID: 1 + rand.N[state.WriterID](math.MaxUint32)})
-	if a.View().NeedsUpgrade(cmd) {
+	if !a.hasWriterIDs() {
 		return nil
 	}
 
+	cmd := state.Encode(&state.BeginWriter{ID: 1 + rand.N[state.WriterID](math.MaxUint32)})
 	_, index, err := a.Propose(ctx, cmd)
 	if err != nil {
 		return err
 	}
 
 	return a.WaitApplied(ctx, index)
+}
+
+func (a *Archiver) hasWriterIDs() bool {
+	return !a.View().NeedsUpgrade(state.Encode(&state.BeginWriter{}))
 }
 
 // origin says where an object is from.
