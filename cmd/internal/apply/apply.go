@@ -102,7 +102,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 
 	count := cli.Plural(len(changes), "change")
 	prunes := slices.ContainsFunc(changes, func(c *change) bool { return c.Action == "delete" })
-	deletesRecords := slices.ContainsFunc(changes, func(c *change) bool { return c.preview != nil })
+	deletesRecords := slices.ContainsFunc(changes, func(c *change) bool { return c.preview != nil || c.costsJobs })
 
 	// A restore may raise the limits of a topic. A script that applies an unchanged file would lower them again, and
 	// delete the restored records although nobody has decided that.

@@ -33,7 +33,10 @@ type change struct {
 
 	preview func(context.Context) (client.TopicLoss, error) // nil unless the change deletes records of a topic
 
-	restored bool // the preview has found that the topic comes from a restore
+	stakes func(context.Context) ([]string, error) // nil unless a group may leave topics
+
+	costsJobs bool // stakes has found jobs that a queue may then delete
+	restored  bool // the preview has found that the topic comes from a restore
 }
 
 func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.Kind + " " + c.Name) }
@@ -215,6 +218,10 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 		return err
 	}
 
+	if exists && len(diff.spec.Topics) > 0 {
+		c.stakes = p.jobsAtStake(name, want.spec.Topics)
+	}
+
 	// A new dead-letter topic, or a new list of topics, sends other records there than before. Only then is the
 	// dead-letter topic checked, here and in checkRights.
 	if diff.spec.DeadLetter != "" || len(diff.spec.Topics) > 0 {
@@ -307,7 +314,7 @@ func (p *plan) prune(pattern string) {
 		switch {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
-			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name,
+			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name, stakes: p.jobsAtStake(name, nil),
 				do: func(ctx context.Context) error { return p.deleteGroup(ctx, &g) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
@@ -358,9 +365,23 @@ func (p *plan) deleteGroup(ctx context.Context, g *client.GroupInfo) error {
 	return p.client.Groups().Delete(ctx, g.Name)
 }
 
+func (p *plan) jobsAtStake(group string, topics []string) func(context.Context) ([]string, error) {
+	return func(ctx context.Context) ([]string, error) { return cli.JobsAtStake(ctx, p.client, group, topics) }
+}
+
 // previewDeletions adds to each change that deletes records what would be lost.
 func (p *plan) previewDeletions(ctx context.Context) error {
 	for _, c := range p.changes {
+		if c.stakes != nil {
+			lines, err := c.stakes(ctx)
+			if err != nil {
+				return fmt.Errorf("nothing was changed: %w", err)
+			}
+
+			c.Details = append(c.Details, lines...)
+			c.costsJobs = len(lines) > 0
+		}
+
 		if c.preview == nil {
 			continue
 		}

@@ -17,12 +17,16 @@ func newGroupAlter(a *cli.App) *cobra.Command {
 
 --topic replaces the whole list of topics, so name each one that the group should consume. The group
 keeps its positions, also in topics that it leaves. It starts at the first record of a topic that is
-new to it.`,
+new to it. A queue that it leaves keeps no jobs for it; the command says so, and asks at a terminal.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
 			if len(s.Given) == 0 {
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				if err := confirmTopics(ctx, a, c, args[0], s.Spec.Topics); err != nil {
+					return err
+				}
+
 				info, err := c.Groups().Alter(ctx, args[0], s.Spec, s.Given...)
 				if err != nil {
 					return err
@@ -33,4 +37,25 @@ new to it.`,
 		}}
 	s.AddFlags(c, setting.Group, usage, true)
 	return c
+}
+
+// confirmTopics asks at a terminal before a new list of topics costs jobs.
+func confirmTopics(ctx context.Context, a *cli.App, c *client.Client, group string, topics []string) error {
+	if len(topics) == 0 {
+		return nil
+	}
+
+	shown, err := showJobsAtStake(ctx, a, c, group, topics)
+	if err != nil || !shown || !a.CanAsk() {
+		return err
+	}
+	return a.Confirm("Replace the topics of group " + group + "?")
+}
+
+func showJobsAtStake(ctx context.Context, a *cli.App, c *client.Client, group string, topics []string) (bool, error) {
+	lines, err := cli.JobsAtStake(ctx, c, group, topics)
+	for _, line := range lines {
+		a.ShowStakes(cli.Printable(line))
+	}
+	return len(lines) > 0, err
 }

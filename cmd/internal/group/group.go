@@ -122,12 +122,17 @@ func newGroupShow(a *cli.App) *cobra.Command {
 
 func newGroupRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm GROUP", Short: "Delete a group and its positions",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
-			question := "Remove group " + args[0] + " and all its positions?"
-			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				return c.Groups().Delete(ctx, args[0])
-			})
-		}}
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			if _, err := showJobsAtStake(ctx, a, c, args[0], nil); err != nil {
+				return err
+			}
+			if err := a.Confirm("Remove group " + args[0] + " and all its positions?"); err != nil {
+				return err
+			}
+
+			return c.Groups().Delete(ctx, args[0])
+		})}
 }
 
 func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {

@@ -118,8 +118,8 @@ Exit codes:
 }
 
 // narrowingFlags are those without which a command does more, or does it elsewhere or at another time.
-var narrowingFlags = []string{"all-but", "as", "at", "cluster", "context", "delay", "exec", "for", "from", "group", "id",
-	"identity", "match", "recipient", "server", "since", "to", "topic"}
+var narrowingFlags = []string{"all-but", "as", "at", "cluster", "context", "delay", "exec", "for", "from", "group",
+	"id", "identity", "match", "recipient", "server", "since", "to", "topic"}
 
 // checkEmptyFlags keeps an unset variable of the shell from counting as an omitted flag.
 func checkEmptyFlags(c *cobra.Command) error {
