@@ -119,9 +119,7 @@ func (q queueTest) work(group string, count int) {
 
 func (q queueTest) commit(by, group string, offset int64, want string) {
 	q.Helper()
-	conn := kafkatest.Dial(q, q.cluster.Leader(), by)
-	q.askOffset(conn, group)
-	q.commitOn(conn, group, offset, want)
+	q.commitOn(kafkatest.Dial(q, q.cluster.Leader(), by), group, offset, want)
 }
 
 func (q queueTest) askOffset(conn *kafkatest.Client, group string) {
@@ -367,6 +365,15 @@ func TestPositionInARemovedQueueIsRefusedOnANewConnection(t *testing.T) {
 
 			q.must(nil, q.as("admin").Topics().Delete(q.Context(), "secret"))
 			q.publish(5)
+
+			// Java may commit its old position before it fetches again.
+			early := kafkatest.Do[kmsg.Response](reconnect(), &kmsg.OffsetCommitRequest{Version: 6, Group: "g.assigned",
+				Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+					{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 3, LeaderEpoch: 0}}}}})
+			if got := fmt.Sprint(kafkaCodes(early)); got != commitNoMember {
+				q.Errorf("a commit with an epoch gets the codes %s", got)
+			}
+
 			q.fetchFrom("worker", 3)
 			q.fetchFrom("subscriber", 0)
 
@@ -378,7 +385,8 @@ func TestPositionInARemovedQueueIsRefusedOnANewConnection(t *testing.T) {
 			q.commitOn(kafkatest.Dial(q, q.cluster.Followers()[0], "worker"), "g.assigned", 5, commitElsewhere)
 			q.keeps(5)
 
-			// A tool that means to skip jobs begins at the first one.
+			// A tool may skip jobs. With the identity of such a consumer, it must begin at the first one.
+			q.commit("admin", "g.tool", 2, committed)
 			q.commitOn(reconnect(), "g.reset", 0, committed)
 			q.commitOn(reconnect(), "g.reset", 2, committed)
 

@@ -132,7 +132,6 @@ func (s *site) removeAndRestore(largeRecords int) {
 	s.createGroup("billing")
 	member := s.join("billing")
 	unsettled := s.consumeSome(member, records)
-	s.commitKafkaOffset("reports", 0) // A queue refuses a first commit that skips unread jobs.
 	s.commitKafkaOffset("reports", 12)
 
 	subscription, err := s.admin.Subscribe(s.t.Context(), client.SubscribeOptions{Topics: []string{orders}})

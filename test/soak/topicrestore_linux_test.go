@@ -153,16 +153,7 @@ func (r *removedTopic) consumeUpTo(end int64) map[int64]bool {
 }
 
 func (r *removedTopic) commit(ctx context.Context) error {
-	// A queue refuses a first commit that skips unread jobs.
-	if err := r.commitOffset(ctx, 0); err != nil {
-		return err
-	}
-
-	return r.commitOffset(ctx, settledEnd)
-}
-
-func (r *removedTopic) commitOffset(ctx context.Context, offset int64) error {
-	partitions := []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}}
+	partitions := []kmsg.OffsetCommitRequestTopicPartition{{Offset: settledEnd, LeaderEpoch: -1}}
 	request := &kmsg.OffsetCommitRequest{Group: r.kafkaGroup, Generation: -1,
 		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: r.name, Partitions: partitions}}}
 

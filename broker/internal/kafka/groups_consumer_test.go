@@ -418,9 +418,7 @@ func TestQueueKeepsItsRecordsForConsumers(t *testing.T) {
 			// Another group finishes the record, and the consumer's session ends without a commit.
 			_, err := ops.Publish(t.Context(), "jobs", client.Record{})
 			want(t, err, nil)
-			other := connect(t, c.Nodes["n1"], "ops", "other")
-			want(t, other.commit("jobs", 0, ""), 0)
-			want(t, other.commit("jobs", 1, ""), 0)
+			want(t, connect(t, c.Nodes["n1"], "ops", "other").commit("jobs", 1, ""), 0)
 			time.Sleep(90 * time.Second)
 
 			info, err := ops.Topics().Get(t.Context(), "jobs")

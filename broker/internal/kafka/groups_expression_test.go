@@ -56,9 +56,7 @@ func TestStoredExpressionCountsOnlyWithinTheRightsOfItsMember(t *testing.T) {
 				t.Errorf("%s: the preview is %q; want the group in it: %v", name, preview.Lines, test.counts)
 			}
 
-			other := connect(t, c.Nodes["n1"], "ops", "other")
-			want(t, other.commit("jobs", 0, ""), 0)
-			want(t, other.commit("jobs", 1, ""), 0)
+			want(t, connect(t, c.Nodes["n1"], "ops", "other").commit("jobs", 1, ""), 0)
 			time.Sleep(90 * time.Second)
 
 			info, err := ops.Topics().Get(t.Context(), "jobs")

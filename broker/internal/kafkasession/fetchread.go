@@ -72,14 +72,14 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 		p.first = max(p.Offset, p.Low)
 	}
 
+	// The first commit of a consumer that is no member may depend on this; see KnownTopics.Check.
+	if p.inQueue {
+		f.caller.Account.NoteFetch(p.id, p.first == p.Low)
+	}
+
 	p.next = p.first
 	if p.first < p.Low || p.first > p.End {
 		return errOutOfRange
-	}
-
-	// The first commit of a consumer that is no member may depend on this; see KnownTopics.Check.
-	if p.inQueue && p.first == p.Low {
-		f.caller.Account.NoteReadFromStart(p.id)
 	}
 
 	f.Encoder.BeginPart(t.Spec.KafkaCompression)

@@ -39,8 +39,8 @@ func (k *KnownTopics) Note(g *Group, id topic.PartitionID) {
 }
 
 // Check refuses an offset from outside the group with ErrForeignPosition, if it is for a queue and may be a position in
-// an earlier topic of that name.
-func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset) error {
+// an earlier topic of that name. hasEpoch says that the commit names the leader epoch of a record.
+func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset, hasEpoch bool) error {
 	key, t := k.lookup(g, id)
 	createdMs, known := k.createdMs[key]
 
@@ -53,6 +53,11 @@ func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset)
 		return nil
 	case !g.caller.Node.Replica.IsLeader(): // Clients fetch from the leader, so no other node can judge this.
 		return kafkagroup.ErrNotCoordinator
+	}
+
+	// A tool that sets offsets has read no record, and means the topic as it is now.
+	if fetched, _ := g.caller.Account.HasFetched(id); !fetched && !hasEpoch {
+		return nil
 	}
 
 	// A new leader may not have applied the group's first commit yet.
@@ -79,7 +84,8 @@ func (g *Group) beginsPastUnreadJobs(id topic.PartitionID, offset topic.Offset) 
 	p, exists := c.Node.Replica.View().Partition(id)
 	deletes := exists && offset > p.Low && session.EmptyingQueue.Decide(c.Subject(), p.Topic).Allow
 
-	return deletes && !c.Account.HasReadFromStart(id)
+	_, fromStart := c.Account.HasFetched(id)
+	return deletes && !fromStart
 }
 
 // lookup returns the key of a partition, and its topic or nil.

@@ -47,7 +47,7 @@ type Account struct {
 	requests       Budget // open requests of a front end that reads several at once
 	streams        Budget // open streams, and their positions
 
-	readFromStart usedTopics // partitions of queues; see NoteReadFromStart
+	fetched, fetchedFromStart usedTopics // partitions of queues; see NoteFetch
 }
 
 // Accounts are the accounts of all identities that are connected to a node.

@@ -9,7 +9,7 @@ import (
 )
 
 // usedTopics remembers which topics a connection has read and written, so that the audit log gets only one line for
-// each. It is a sparse bit set. An Account has one, too; see NoteReadFromStart.
+// each. It is a sparse bit set. An Account has such sets, too; see NoteFetch.
 type usedTopics struct {
 	mu    sync.Mutex
 	words map[usedWord]uint64 // Guarded by mu. One bit for each id.
@@ -79,12 +79,15 @@ func (c *Caller) auditWrite(t *state.Topic) {
 	}
 }
 
-// NoteReadFromStart records that a Kafka client of the identity has fetched a partition from its first record on.
-func (a *Account) NoteReadFromStart(id topic.PartitionID) {
-	a.readFromStart.first(partitionRead, uint64(id))
+// NoteFetch records that a Kafka client of the identity has fetched a partition, and whether from its first record on.
+func (a *Account) NoteFetch(id topic.PartitionID, fromStart bool) {
+	a.fetched.first(partitionRead, uint64(id))
+	if fromStart {
+		a.fetchedFromStart.first(partitionRead, uint64(id))
+	}
 }
 
-// HasReadFromStart reports whether this node remembers a NoteReadFromStart.
-func (a *Account) HasReadFromStart(id topic.PartitionID) bool {
-	return a.readFromStart.has(partitionRead, uint64(id))
+// HasFetched returns what this node remembers of NoteFetch.
+func (a *Account) HasFetched(id topic.PartitionID) (anywhere, fromStart bool) {
+	return a.fetched.has(partitionRead, uint64(id)), a.fetchedFromStart.has(partitionRead, uint64(id))
 }

@@ -160,7 +160,7 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 			default:
 				id := ids[p.Partition]
 				offset := clampOffset(r, q.Group, id, &p)
-				if refusal := checkPosition(r, g, q, id, offset); refusal != nil {
+				if refusal := checkPosition(r, g, q, id, offset, p.LeaderEpoch); refusal != nil {
 					answer.ErrorCode = explain(r, refusal)
 					continue
 				}
@@ -175,14 +175,14 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 
 // checkPosition refuses an offset with which a queue may delete unread jobs.
 func checkPosition(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitRequest, id topic.PartitionID,
-	offset topic.Offset) error {
+	offset topic.Offset, leaderEpoch int32) error {
 	if fail := g.CheckOffset(id, offset); fail != nil {
 		return fail
 	}
 
 	known := api.ConnState[kafkasession.KnownTopics](r)
 	if q.Generation < 0 {
-		err := known.Check(g, id, offset)
+		err := known.Check(g, id, offset, leaderEpoch >= 0)
 		if errors.Is(err, kafkasession.ErrForeignPosition) {
 			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" was refused", err.Error())
 			return api.Errorf(api.UnknownMemberID, "%v", err)
