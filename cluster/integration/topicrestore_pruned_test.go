@@ -103,3 +103,21 @@ func TestPrunedGroupThatWasCreatedAgainGetsItsPosition(t *testing.T) {
 		s.work("open")
 	})
 }
+
+func TestPrunedGroupReturnsOnlyIfTheRemoverOfTheTopicPrunedIt(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.publish("a")
+		s.createGroup("workers", "jobs")
+		s.createGroup("foreign", ">")
+
+		s.remove()
+		s.Check(s.Client.Groups().Prune(t.Context(), "workers"))
+		s.Check(s.Native("tenant").Groups().Prune(t.Context(), "foreign"))
+
+		result := s.wantRestored(topicrestore.Options{}, "a")
+		wantWarnings(t, result, "group foreign: it was removed")
+		if !slices.Equal(result.Groups, []string{"workers"}) {
+			t.Errorf("got the groups %q, want only workers", result.Groups)
+		}
+	})
+}

@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// PruneGroup is a DeleteGroup that the archive shows under another name. The restore of a topic that was removed before
-// it brings the group back (docs/internals/recovery.md).
+// PruneGroup is a DeleteGroup that the archive shows under another name. The restore of a topic that the same identity
+// has removed before it brings the group back (docs/internals/recovery.md).
 type PruneGroup struct{ DeleteGroup }
 
 func (im *importMachine) onPruneGroup(c *PruneGroup, e *Effects) Result {

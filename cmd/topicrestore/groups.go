@@ -20,11 +20,12 @@ const (
 	recentRemovalsShown = 20
 )
 
-// prunedGroups returns the groups whose first removal after that of the topic was a prune.
+// prunedGroups returns the groups whose first removal after that of the topic was a prune, by the identity that
+// removed the topic. Any tenant can make a group match the topic, and the importer would become its creator.
 func (r *restore) prunedGroups() (names []topic.Name) {
 	removed := map[string]bool{}
 	for _, c := range r.laterGroupRemovals {
-		if c.Action == state.ActionPruneGroup && !removed[c.Target] {
+		if c.Action == state.ActionPruneGroup && c.By == r.result.RemovedBy && !removed[c.Target] {
 			names = append(names, topic.Name(c.Target))
 		}
 		removed[c.Target] = true
