@@ -65,6 +65,11 @@ func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
 		return nil, errPositions
 	}
 
+	var revivals *revivalCheck
+	if len(p.revived) > 0 {
+		revivals = v.newRevivalCheck(v.ImportByID(imported).By, p.groups, may)
+	}
+
 	p.Queue = p.head.queue
 	for _, former := range p.groups {
 		loss, placed := lossOf(former, p.nativeGroup(v, former.name), name)
@@ -74,6 +79,12 @@ func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
 				loss += ", or a right on one of its other queues"
 			}
 			p.Terms.Denied = append(p.Terms.Denied, former.name)
+		}
+
+		if g := p.revived[former.name]; g != nil && placed {
+			if obstacle := revivals.admit(g); obstacle != "" {
+				loss, placed = obstacle, false
+			}
 		}
 
 		if placed {

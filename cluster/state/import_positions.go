@@ -115,7 +115,7 @@ func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
 		g, isNative := v.Group(former.name)
 		if isNative && UsesTopic(&g.Spec, t.Name) && slices.Contains(pruned, g.Name) {
 			former.pruned = v.exportPruned(g)
-			whole[g.ID] = true
+			whole[g.ID] = former.pruned != nil
 		}
 
 		w.add(former.item)

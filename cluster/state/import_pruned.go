@@ -1,7 +1,7 @@
 package state
 
 import (
-	"math"
+	"maps"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -18,6 +18,9 @@ func (im *importMachine) onPruneGroup(c *PruneGroup, e *Effects) Result {
 	return im.m.groups.onDeleteGroup(&c.DeleteGroup, e)
 }
 
+// prunedGroupBytesMax leaves room in a chunk for the items before a pruned group, and for its formerGroup.
+const prunedGroupBytesMax = PositionsChunkBytesMax - CheckpointChunkBytes - 64<<10
+
 // prunedGroup is what an import needs to create a group again, beside its formerGroup.
 type prunedGroup struct {
 	spec    GroupSpec
@@ -29,14 +32,15 @@ type prunedGroup struct {
 
 func (g *prunedGroup) fields(f *codec.Fields) {
 	f.Bool(&g.paused)
-	codec.UintMax(f, &g.resets, math.MaxInt64)
+	codec.Uint(f, &g.resets)
 	codec.List(f, &g.queues, PositionsMax, topicNameField)
 	patternChoices(f, &g.choices)
 	setting.Group.Fields(f, &g.spec, nil)
 }
 
 // exportPruned describes a group for an import. The importer will be its creator, so the patterns of the former creator
-// become the choices of the former users. Otherwise they would gain the rights of the importer.
+// become the choices of the former users. Otherwise they would gain the rights of the importer. It returns nil
+// if the description might not fit into a chunk.
 func (v *View) exportPruned(g *Group) *prunedGroup {
 	pruned := &prunedGroup{spec: g.Spec, paused: g.Paused, resets: g.Resets}
 
@@ -47,17 +51,34 @@ func (v *View) exportPruned(g *Group) *prunedGroup {
 
 	patterns := PatternsOf(&g.Spec)
 	for _, pattern := range patterns {
-		choosers := v.attachments.history(g.Name).choosersOf(pattern)
-		if len(choosers) == 0 {
-			choosers = v.GroupUsers(g.Name)
-		}
-
+		choosers := v.provenChoosers(g.Name, pattern)
 		for _, by := range choosers[:min(len(choosers), GroupUsersMax/len(patterns))] {
 			pruned.choices = append(pruned.choices, patternChoice{pattern, by})
 		}
 	}
 
+	if len(codec.AppendFields(nil, pruned.fields)) > prunedGroupBytesMax {
+		return nil
+	}
+
 	return pruned
+}
+
+// provenChoosers returns the users of a group who are responsible for one of its patterns. Any other chooser is only
+// the word of an earlier importer, who may have named the next importer to get its rights.
+func (v *View) provenChoosers(group topic.Name, pattern string) []string {
+	users := v.GroupUsers(group)
+	choosers := v.attachments.history(group).choosersOf(pattern)
+	if len(choosers) == 0 {
+		return users
+	}
+
+	proven := slices.DeleteFunc(users, func(user string) bool { return !slices.Contains(choosers, user) })
+	if len(proven) == 0 {
+		return []string{""} // This identity has no rights. Without any chooser, the pattern would be the importer's.
+	}
+
+	return proven
 }
 
 // RevivedGroups returns the pruned groups that the end of an import would create again, if the importer may. They also
@@ -69,17 +90,25 @@ func (v *View) RevivedGroups(imported topic.Incarnation) map[topic.Name]*Group {
 	}
 
 	revived, _ := v.revivedGroups(p.groups)
+	taken := v.groupNamesByID()
+	maps.DeleteFunc(revived, func(_ topic.Name, g *Group) bool { return taken[g.ID] != "" })
+
 	return revived
 }
 
-// revivedGroups returns the groups that an import would create again. They get their former IDs, by which their dead
-// letters and the positions in their other removed topics know them. ok is false if a checkpoint could not have one.
-func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Group, ok bool) {
-	taken := map[GroupID]bool{}
+func (v *View) groupNamesByID() map[GroupID]topic.Name {
+	names := map[GroupID]topic.Name{}
 	for g := range v.Groups("") {
-		taken[g.ID] = true
+		names[g.ID] = g.Name
 	}
 
+	return names
+}
+
+// revivedGroups returns the groups that an import asks to create again. They get their former IDs, by which their dead
+// letters and the positions in their other removed topics know them. ok is false if this cluster cannot have had them.
+func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Group, ok bool) {
+	taken := map[GroupID]bool{}
 	revived = map[topic.Name]*Group{}
 	for _, former := range groups {
 		if _, exists := v.GroupCreator(former.name); exists || former.pruned == nil {
@@ -88,11 +117,11 @@ func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Gro
 
 		g := &Group{Name: former.name, ID: former.id, CreatedMs: former.createdMs, Spec: former.pruned.spec,
 			Paused: former.pruned.paused}
-		g.Resets = former.pruned.resets + 1 // No delivery from before the removal can be settled.
+		g.Resets = former.pruned.resets + 1 // No delivery from before the removal can be settled. It may wrap around.
 
 		_, badName := topic.ParseName(string(g.Name))
 		badSpec := setting.Group.Complete(&g.Spec, format.First)
-		if badName != nil || badSpec != nil || taken[g.ID] || !validID(g.ID, v.nextGroup) {
+		if badName != nil || badSpec != nil || taken[g.ID] || g.ID == 0 || g.ID >= v.nextGroup {
 			return nil, false
 		}
 
@@ -103,14 +132,76 @@ func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Gro
 	return revived, true
 }
 
+// revivalCheck finds what keeps pruned groups from returning, apart from rights. Other identities can cause that, so it
+// must cost only the group, and not the whole import.
+type revivalCheck struct {
+	view      *View
+	importer  string
+	mayManage func(group topic.Name) bool
+	names     map[GroupID]topic.Name // of the existing groups
+	counts    *shares                // the groups of each identity, with those that the import creates
+	groupsMax int
+}
+
+func (v *View) newRevivalCheck(importer string, groups []*formerGroup, mayManage func(topic.Name) bool) *revivalCheck {
+	c := &revivalCheck{view: v, importer: importer, mayManage: mayManage, names: v.groupNamesByID(), counts: newShares()}
+
+	// A view has no limits, but only tests give a machine others than the defaults.
+	c.groupsMax = scaledLimit(Limits{}.withDefaults().Groups, v.LeastMemory())
+
+	for g := range v.Groups("") {
+		c.counts.add(g.CreatedBy, 1)
+	}
+	for g := range v.KafkaGroups("") {
+		c.counts.add(g.CreatedBy, 1)
+	}
+
+	// The import also creates the Kafka groups that are missing.
+	for _, former := range groups {
+		if _, exists := v.GroupCreator(former.name); !exists && former.id == 0 && mayManage(former.name) {
+			c.counts.add(importer, 1)
+		}
+	}
+
+	return c
+}
+
+// admit returns why a group cannot return. If it can, admit counts it and returns "".
+func (c *revivalCheck) admit(g *Group) (loss string) {
+	other, isTaken := c.names[g.ID]
+	deadLetters, hasDeadLetters := c.view.Topic(g.Spec.DeadLetterTopic())
+	_, _, hasRoom := c.counts.allows(c.importer, 1, c.groupsMax, identityLimit(c.groupsMax))
+
+	switch {
+	case isTaken && c.mayManage(other):
+		return "group " + string(other) + " has its ID, and must be removed first"
+	case isTaken:
+		return "another group has its ID"
+	case hasDeadLetters && deadLetters.Spec.Compact:
+		return "its dead-letter topic is compacted"
+	case !hasRoom:
+		return "you have reached your limit of groups"
+	}
+
+	c.counts.add(c.importer, 1)
+	return ""
+}
+
 // prepareRevival makes the history of a pruned group, and its attachments to the queues that still exist.
 func (rs offsetRestorer) prepareRevival(p *preparedOffsets, g *Group, pruned *prunedGroup) {
 	g.CreatedBy = p.by
 	g.DeadLetterBy = p.by
 
+	chosenByImporter := map[string]bool{}
+	for _, choice := range pruned.choices {
+		if choice.by == p.by {
+			chosenByImporter[choice.pattern] = true
+		}
+	}
+
 	history := &groupHistory{group: g.Name}
 	for _, choice := range pruned.choices {
-		if !slices.Contains(pruned.choices, patternChoice{choice.pattern, p.by}) {
+		if !chosenByImporter[choice.pattern] {
 			history.choices = append(history.choices, choice)
 		}
 	}

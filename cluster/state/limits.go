@@ -116,6 +116,11 @@ const (
 	serialDigitsMax   = 64 // hexadecimal digits; X.509 allows 20 bytes
 )
 
+// scaledLimit returns the part of a limit that a node with this memory can hold.
+func scaledLimit(limit int, memory uint64) int {
+	return max(1, int(uint64(limit)*memory/MemoryBytesFull))
+}
+
 // fitLimits scales the limits for the next entry to the memory of the smallest node. They can be derived from the
 // state, so checkpoints do not store them.
 func (m *Machine) fitLimits() {
@@ -125,7 +130,7 @@ func (m *Machine) fitLimits() {
 		for _, limit := range []*int{&l.Topics, &l.Partitions, &l.Producers, &l.Windows, &l.Batches, &l.IdempotentBatches,
 			&l.Groups, &l.Scheduled, &l.PrincipalScheduled, &l.GroupBytes, &l.PrincipalGroupBytes, &l.Transactions,
 			&l.TransactionBytes} {
-			*limit = max(1, int(uint64(*limit)*least/MemoryBytesFull))
+			*limit = scaledLimit(*limit, least)
 		}
 	}
 
