@@ -28,6 +28,10 @@ type Group struct {
 	Spec         GroupSpec // read-only
 	Paused       bool      // Nothing is delivered while this is set.
 	Resets       uint64    // counts the resets; a delivery from before a reset cannot be settled
+
+	// RestoredBy has the other identities that have brought the group back since DeadLetterBy made its choice. That name
+	// is only their word, so dead letters need their rights, too. It is read-only.
+	RestoredBy []string
 }
 
 // Position is an offset in a partition.

@@ -182,6 +182,7 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
 	if c.Spec.DeadLetter != "" || newTopics {
 		g.DeadLetterBy = c.By
+		g.RestoredBy = nil
 	}
 
 	// A group's cursors in its dead-letter topic track which dead letters were replayed or purged. Cursors that were made
@@ -201,7 +202,9 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 	if newTopics {
 		gm.changeTopics(old, &g, starts)
 	}
-	if g.DeadLetterBy != old.DeadLetterBy || !setting.Group.Same(&g.Spec, &old.Spec) {
+
+	newChooser := g.DeadLetterBy != old.DeadLetterBy || len(g.RestoredBy) != len(old.RestoredBy)
+	if newChooser || !setting.Group.Same(&g.Spec, &old.Spec) {
 		gm.setGroup(&g, e)
 	}
 	return r

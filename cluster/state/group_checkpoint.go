@@ -60,6 +60,12 @@ func (g *Group) item(f *codec.Fields) {
 	f.Bool(&g.Paused)
 	codec.Uint(f, &g.Resets)
 	setting.Group.Fields(f, &g.Spec, nil)
+
+	// A group that was never restored has the item of cluster version 1.
+	if len(g.RestoredBy) > 0 || f.Reading() && !f.Missing() {
+		codec.List(f, &g.RestoredBy, restoredByMax, principalField)
+		f.Require(len(g.RestoredBy) > 0, codec.ErrCount)
+	}
 }
 
 func (c *Cursor) item(key *cursorKey) itemFields {

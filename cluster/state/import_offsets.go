@@ -76,7 +76,7 @@ func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
 		if !may(former.name) {
 			loss, placed = "you lack the right manage on it", false
 			if p.revived[former.name] != nil {
-				loss += ", or a right on one of its other queues"
+				loss += ", or a right on its dead-letter topic or on one of its other queues"
 			}
 			p.Terms.Denied = append(p.Terms.Denied, former.name)
 		}

@@ -21,6 +21,9 @@ func (im *importMachine) onPruneGroup(c *PruneGroup, e *Effects) Result {
 // prunedGroupBytesMax leaves room in a chunk for the items before a pruned group, and for its formerGroup.
 const prunedGroupBytesMax = PositionsChunkBytesMax - CheckpointChunkBytes - 64<<10
 
+// restoredByMax limits Group.RestoredBy.
+const restoredByMax = 4
+
 // prunedGroup is what an import needs to create a group again, beside its formerGroup.
 type prunedGroup struct {
 	spec    GroupSpec
@@ -28,6 +31,9 @@ type prunedGroup struct {
 	resets  uint64
 	queues  []topic.Name // all that it was attached to
 	choices []patternChoice
+
+	deadLetterBy string
+	restoredBy   []string
 }
 
 func (g *prunedGroup) fields(f *codec.Fields) {
@@ -36,13 +42,16 @@ func (g *prunedGroup) fields(f *codec.Fields) {
 	codec.List(f, &g.queues, PositionsMax, topicNameField)
 	patternChoices(f, &g.choices)
 	setting.Group.Fields(f, &g.spec, nil)
+	principalField(f, &g.deadLetterBy)
+	codec.List(f, &g.restoredBy, restoredByMax, principalField)
 }
 
 // exportPruned describes a group for an import. The importer will be its creator, so the patterns of the former creator
 // become the choices of the former users. Otherwise they would gain the rights of the importer. It returns nil
 // if the description might not fit into a chunk.
 func (v *View) exportPruned(g *Group) *prunedGroup {
-	pruned := &prunedGroup{spec: g.Spec, paused: g.Paused, resets: g.Resets}
+	pruned := &prunedGroup{spec: g.Spec, paused: g.Paused, resets: g.Resets, deadLetterBy: g.DeadLetterBy,
+		restoredBy: g.RestoredBy}
 
 	queues := v.CountingQueues(g.Name)
 	for _, queue := range queues[:min(len(queues), PositionsMax)] {
@@ -82,7 +91,8 @@ func (v *View) provenChoosers(group topic.Name, pattern string) []string {
 }
 
 // RevivedGroups returns the pruned groups that the end of an import would create again, if the importer may. They also
-// return to their other queues, so the proposer must check its right on these. Invalid positions have no such groups.
+// return to their other queues, so the proposer must check its right on these, and on their dead-letter topics. Invalid
+// positions have no such groups.
 func (v *View) RevivedGroups(imported topic.Incarnation) map[topic.Name]*Group {
 	p := new(RestoredOffsets)
 	if err := p.readGroups(v.stagedPositions(imported)); err != nil {
@@ -116,7 +126,7 @@ func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Gro
 		}
 
 		g := &Group{Name: former.name, ID: former.id, CreatedMs: former.createdMs, Spec: former.pruned.spec,
-			Paused: former.pruned.paused}
+			Paused: former.pruned.paused, DeadLetterBy: former.pruned.deadLetterBy, RestoredBy: former.pruned.restoredBy}
 		g.Resets = former.pruned.resets + 1 // No delivery from before the removal can be settled. It may wrap around.
 
 		_, badName := topic.ParseName(string(g.Name))
@@ -179,6 +189,8 @@ func (c *revivalCheck) admit(g *Group) (loss string) {
 		return "another group has its ID"
 	case hasDeadLetters && deadLetters.Spec.Compact:
 		return "its dead-letter topic is compacted"
+	case len(restorersWith(g, c.importer)) > restoredByMax:
+		return "too many identities have restored it; one of them must do it again"
 	case !hasRoom:
 		return "you have reached your limit of groups"
 	}
@@ -187,10 +199,19 @@ func (c *revivalCheck) admit(g *Group) (loss string) {
 	return ""
 }
 
+// restorersWith returns Group.RestoredBy as it is after an importer has brought the group back.
+func restorersWith(g *Group, importer string) []string {
+	if g.Spec.DeadLetter == "" || g.DeadLetterBy == importer || slices.Contains(g.RestoredBy, importer) {
+		return g.RestoredBy
+	}
+
+	return slices.Concat(g.RestoredBy, []string{importer})
+}
+
 // prepareRevival makes the history of a pruned group, and its attachments to the queues that still exist.
 func (rs offsetRestorer) prepareRevival(p *preparedOffsets, g *Group, pruned *prunedGroup) {
 	g.CreatedBy = p.by
-	g.DeadLetterBy = p.by
+	g.RestoredBy = restorersWith(g, p.by)
 
 	chosenByImporter := map[string]bool{}
 	for _, choice := range pruned.choices {

@@ -67,17 +67,23 @@ func (c *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error)
 	w := &deadLetterWriter{options: c.options, view: view, group: g,
 		records: RecordReader{Log: c.options.Store, View: view, By: g.CreatedBy}}
 
-	// The identity that chose the topic must still have the rights for that choice. The topic may have become a queue.
-	subject := c.options.Authority.Policy().For(g.DeadLetterBy)
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
-	if !ok || t.Spec.Compact || view.IdentityRevoked(g.DeadLetterBy) {
+	if !ok || t.Spec.Compact {
 		return w, nil
 	}
 
-	may := func(verb policy.Verb) bool { return subject.Decide(verb, t.Name).Allow }
-	if may(policy.Publish) && (!t.Spec.Queue || may(policy.Consume) || may(policy.Manage)) {
-		w.target = t
+	// The identities that chose the topic must still have the rights for that choice. The topic may have become a queue.
+	for _, chooser := range append([]string{g.DeadLetterBy}, g.RestoredBy...) {
+		subject := c.options.Authority.Policy().For(chooser)
+		may := func(verb policy.Verb) bool { return subject.Decide(verb, t.Name).Allow }
+
+		hasRights := may(policy.Publish) && (!t.Spec.Queue || may(policy.Consume) || may(policy.Manage))
+		if !hasRights || view.IdentityRevoked(chooser) {
+			return w, nil
+		}
 	}
+
+	w.target = t
 	return w, nil
 }
 

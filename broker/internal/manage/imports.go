@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -140,10 +141,9 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffs
 
 	subject := c.Subject()
 	revived := view.RevivedGroups(imp.ID)
-	mayNotEmpty := func(queue *state.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
 
 	manages := func(group topic.Name) bool {
-		if g := revived[group]; g != nil && slices.ContainsFunc(view.QueuesOf(&g.Spec), mayNotEmpty) {
+		if g := revived[group]; g != nil && !mayRevive(subject, view, g) {
 			return false
 		}
 		return session.ManagingGroup.Decide(subject, group).Allow
@@ -158,6 +158,17 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffs
 	plan.SetOthers(session.MatchingGroups(c.Node.Authority.Policy(), view, imp.Name))
 
 	return plan, nil
+}
+
+// mayRevive reports whether a subject may give a pruned group its dead-letter topic, and attach it to all its queues. A
+// missing dead-letter topic is not created, because that would take the name from its own restore.
+func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
+	if name := g.Spec.DeadLetterTopic(); name != "" && !session.Publishing.Decide(subject, name).Allow {
+		return false
+	}
+
+	mayNotEmpty := func(queue *state.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
+	return !slices.ContainsFunc(view.QueuesOf(&g.Spec), mayNotEmpty)
 }
 
 // EndImport makes the topic of an import visible.
