@@ -34,6 +34,11 @@ func startForRunbook(t *testing.T, hosts int, edits ...string) *machines {
 		t.Cleanup(func() { logtest.Writer(t, nil).Write(host.file("/run/log")) })
 	}
 
+	// The pages must work where the data folder is a volume, so every second host has one.
+	for i := 0; i < hosts; i += 2 {
+		m.hosts[i].sh("cd /var/lib; mkdir waxwing; mount -t tmpfs -o mode=755 tmpfs waxwing; mkdir waxwing/lost+found")
+	}
+
 	m.startCluster(edits...)
 	m.allowAll()
 	m.admin.sh("rm -r cluster/hosts; waxwing topic create orders")
