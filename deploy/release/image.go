@@ -3,9 +3,11 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -39,8 +41,13 @@ func (r *release) writeImage(binaries []binary) error {
 		return err
 	}
 
+	repository, err := imageRepository()
+	if err != nil {
+		return err
+	}
+
 	// containerd reads the image's name from its own annotation; the other one is the OCI standard.
-	name := "localhost/waxwing:" + r.version
+	name := repository + ":" + r.version
 	names := map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
 	if err := dir.AppendIndex(mutate.AppendManifests(empty.Index, images...), layout.WithAnnotations(names)); err != nil {
 		return err
@@ -51,6 +58,21 @@ func (r *release) writeImage(binaries []binary) error {
 		return err
 	}
 	return create(r.path("image.oci.tar"), func(w io.Writer) error { return r.writeTar(w, "", files) })
+}
+
+// imageRepository returns the name of the image, without a tag. It comes from the chart, so that the two cannot differ.
+func imageRepository() (string, error) {
+	const name = "deploy/helm/waxwing/values.yaml"
+	values, err := os.ReadFile(name)
+	if err != nil {
+		return "", err
+	}
+
+	m := regexp.MustCompile(`(?m)^  repository: (\S+)`).FindSubmatch(values)
+	if m == nil {
+		return "", fmt.Errorf("%s has no image.repository", name)
+	}
+	return string(m[1]), nil
 }
 
 // image builds the image of one platform. It has the same content as deploy/docker/release.Dockerfile produces.

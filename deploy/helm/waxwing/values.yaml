@@ -13,7 +13,8 @@ clusterDomain: cluster.local
 fullnameOverride: ""
 
 image:
-  repository: localhost/waxwing # where you have put the image of `make release`
+  # `make release` gives the image this name, and a release publishes it there.
+  repository: ghcr.io/waxwing-mq/waxwing
   tag: "" # default: the chart's appVersion
   pullPolicy: IfNotPresent
   pullSecrets: [] # names
