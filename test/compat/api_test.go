@@ -163,12 +163,19 @@ func checkout(t *testing.T, commit string) string {
 	return dir
 }
 
-// TestAPIOfThePreviousRelease compares with the last commit in testdata/formats/RELEASES, or else with HEAD.
-func TestAPIOfThePreviousRelease(t *testing.T) {
-	commit := run(t, root, nil, `awk '/^[0-9]/ && $4 != "-" { c = $4 } END { printf "%s", c ? c : "HEAD" }' \
-		testdata/formats/RELEASES`)
-	for _, b := range breaches(loadAPI(t, checkout(t, commit)), loadAPI(t, root)) {
-		t.Error(b)
+// TestAPIOfEveryRelease compares with each commit in testdata/formats/RELEASES.
+func TestAPIOfEveryRelease(t *testing.T) {
+	releases := run(t, root, nil, `awk '/^[0-9]/ && $4 != "-" { print $1, $4 }' testdata/formats/RELEASES`)
+	if releases == "" {
+		t.Fatal("no release has a commit")
+	}
+
+	now := loadAPI(t, root)
+	for line := range strings.Lines(releases) {
+		version, commit, _ := strings.Cut(strings.TrimSpace(line), " ")
+		for _, b := range breaches(loadAPI(t, checkout(t, commit)), now) {
+			t.Errorf("since %s: %s", version, b)
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestUpgradeFromReleaseLosesNothing moves three nodes and a standby from the previous release to this source, one of
+// TestUpgradeFromReleaseLosesNothing moves three nodes and a standby from each release to this source, one of
 // them back and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time.
 // Then the records of the old program move to the bucket.
 //
@@ -33,12 +33,26 @@ import (
 func TestUpgradeFromReleaseLosesNothing(t *testing.T) {
 	suite.Need(t, suite.Full, "U-01")
 	t.Parallel()
+
+	releases := golden.Releases(t)
+	if commit := os.Getenv(fromVariable); commit != "" {
+		releases = []golden.Release{{Version: commit, Commit: commit}}
+	}
+
+	for _, r := range releases {
+		if r.Commit != "" {
+			t.Run(r.Version, func(t *testing.T) { upgradeFrom(t, r.Commit) })
+		}
+	}
+}
+
+func upgradeFrom(t *testing.T, commit string) {
 	bucket := t.TempDir()
 	key, public, err := archive.GenerateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	u := newUpgrade(t, buildPreviousRelease(t), newCommandLine(t).program,
+	u := newUpgrade(t, buildRelease(t, commit), newCommandLine(t).program,
 		map[string]string{"archive.url": "file://" + bucket, "archive.recipients": public})
 	u.write("archive.key", key)
 	oldVersion := clusterVersionOf(t, u.old)
@@ -144,18 +158,12 @@ func (u *upgrade) outlastBucket(bucket string, since time.Time, position int) {
 	}
 }
 
-// fromVariable names the commit to upgrade from. The default is the last in testdata/formats/RELEASES, or else HEAD.
+// fromVariable names a commit to upgrade from, in place of those in testdata/formats/RELEASES.
 const fromVariable = "WAXWING_UPGRADE_FROM"
 
-// buildPreviousRelease builds the commit to upgrade from.
-func buildPreviousRelease(t *testing.T) (program string) {
-	commit := "HEAD"
+// buildRelease builds a commit to upgrade from.
+func buildRelease(t *testing.T, commit string) (program string) {
 	root := golden.Root(t)
-	for _, r := range golden.Releases(t) {
-		commit = cmp.Or(r.Commit, commit)
-	}
-
-	commit = cmp.Or(os.Getenv(fromVariable), commit)
 	hash, err := exec.CommandContext(t.Context(), "git", "-C", root, "rev-parse", "--verify", commit+"^{commit}").Output()
 	if err != nil {
 		end := t.Skipf
