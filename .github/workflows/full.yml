@@ -2,6 +2,7 @@ name: full
 on:
   push:
     branches: [main]
+  workflow_call: # by the workflow release
 permissions:
   contents: read
 jobs:
