@@ -219,7 +219,7 @@ test-peers: report ## every job with every broker that is here, for a moment
 
 test-release: ## builds the release twice, and installs the deb under systemd; needs root
 	$(GO) vet -C deploy/release .
-	$(GO) test -C deploy/release -count=1 -v -timeout 1h .
+	$(GO) test -C deploy/release -count=1 -v -timeout 2h .
 
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
 	WAXWING_SUITE=nightly $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .

@@ -2,6 +2,6 @@
 bindings:
   - identity: spiffe://example.org/client/admin
     allow:
-      - {verbs: [publish, subscribe, consume, manage, describe, import], topics: [">"], groups: [">"]}
+      - {verbs: [publish, subscribe, consume, manage, describe], topics: [">"], groups: [">"]}
       - {verbs: [observe, admin, backup]}
       - {verbs: [issue], identities: ["spiffe://example.org/client/*", "spiffe://example.org/broker/*"]}

@@ -53,11 +53,15 @@ func TestReleaseIsReproducible(t *testing.T) {
 		t.Errorf("want the same 17 files twice, got\n%s\nand\n%s", sums, again)
 	}
 
+	shell(t, second, "make version VERSION=v1.2.3; .ci/release install")
+
 	for _, c := range []struct{ program, script, want string }{
 		{"tar", "tar xOf *_linux_" + runtime.GOARCH + ".tar.gz --wildcards '*/waxwing' >w; chmod +x w; ./w version",
 			"v1.2.3"},
 		{"file", "tar xOf *_darwin_arm64.tar.gz --wildcards '*/waxwing' | file -", "Mach-O 64-bit arm64"},
 		{"tar", "tar xOf waxwing-1.2.3.tgz waxwing/Chart.yaml", "appVersion: 1.2.3"},
+		{"tar", "tar xOf waxwing-1.2.3.tgz waxwing/values.yaml", "repository: ghcr.io/waxwing-mq/waxwing\n"},
+		{"tar", "tar xOf *.oci.tar index.json", `"ghcr.io/waxwing-mq/waxwing:1.2.3"`},
 		{"jq", "jq -r '.components[].purl' *_linux_arm64.cdx.json", "pkg:golang/github.com/hashicorp/raft@v"},
 		{"jq", `jq -r '.components[] | .name + " " + .licenses[].license.id' *_linux_arm64.cdx.json`,
 			"github.com/hashicorp/raft MPL-2.0"},
@@ -84,32 +88,61 @@ func TestReleaseIsReproducible(t *testing.T) {
 }
 
 // TestDebUnderSystemd runs the commands of docs/operations/install.md in a new Debian, with an upgrade between them.
+// It begins once with the package and the page of the first release, and once with those of this source.
 func TestDebUnderSystemd(t *testing.T) {
 	need(t, "debootstrap", "systemd-nspawn", "apt-get")
 	if os.Geteuid() != 0 {
 		t.Skip("this needs root")
 	}
 
-	page, err := os.ReadFile("../../docs/operations/install.md")
+	debian := filepath.Join(t.TempDir(), "debian")
+	shell(t, ".", fmt.Sprintf(`. /etc/os-release
+		mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" | head -n 1)
+		debootstrap --variant=minbase --include=systemd,procps $VERSION_CODENAME %[1]s $mirror
+		go run . -platforms %[2]s -version v1.2.4 -out %[1]s/new`, debian, native))
+	page := blocksOf(t, "../../docs/operations/install.md")
+
+	t.Run("from 0.1.0", func(t *testing.T) {
+		source := t.TempDir()
+		shell(t, "../..", fmt.Sprintf(`commit=$(awk '$1 == "0.1.0" { print $4 }' testdata/formats/RELEASES)
+			git clone -q --no-checkout . %[1]s; cd %[1]s; git checkout -q $commit
+			go run -C deploy/release . -platforms %[2]s -version v0.1.0 -out %[3]s/old`, source, native, debian))
+
+		oldPage := blocksOf(t, filepath.Join(source, "docs/install.md"))
+		upgradeDeb(t, debian, "cd /old"+oldPage[0]+oldPage[1], page[2], page[3])
+	})
+
+	t.Run("from this source", func(t *testing.T) {
+		upgradeDeb(t, debian, "cd /new"+page[0]+page[1], page[2], page[3])
+	})
+}
+
+// blocksOf returns the commands of a page on installing: those that set up, publish, remove the package, and delete.
+func blocksOf(t *testing.T, file string) (blocks []string) {
+	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	var blocks []any
 	for _, m := range regexp.MustCompile("(?s)```\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		blocks = append(blocks, strings.ReplaceAll("\n"+m[1], "\n$ ", "\n"))
 	}
+	if len(blocks) != 4 {
+		t.Fatalf("%s has %d blocks of commands, want 4", file, len(blocks))
+	}
+	return blocks
+}
 
+// upgradeDeb boots a copy of a Debian, and installs the package in /new between the commands setUp and remove. dpkg has
+// its default options and no terminal, so a question makes it fail. The data folder is a mount point.
+func upgradeDeb(t *testing.T, debian, setUp, remove, deleteData string) {
 	root := filepath.Join(t.TempDir(), "debian")
-	shell(t, ".", fmt.Sprintf(`. /etc/os-release
-		mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" | head -n 1)
-		debootstrap --variant=minbase --include=systemd,procps $VERSION_CODENAME %[1]s $mirror
-		go run . -platforms %[2]s -version v1.2.3 -out %[1]s/old; go run . -platforms %[2]s -version v1.2.4 -out %[1]s/new`,
-		root, native))
+	shell(t, debian, "cp -a . "+root)
 
 	script := fmt.Sprintf(`#!/bin/bash
-		exec >/log 2>&1; set -ex -o pipefail; export HOME=/root; cd /old; echo 127.0.0.1 localhost >/etc/hosts
-		%s %s
+		exec </dev/null >/log 2>&1; set -ex -o pipefail; export HOME=/root; echo 127.0.0.1 localhost >/etc/hosts
+		mkdir /volume /var/lib/waxwing; mount --bind /volume /var/lib/waxwing
+		%s
 		test -s /usr/share/man/man1/waxwing-pub.1
 		(. /usr/share/bash-completion/completions/waxwing; complete -p waxwing)
 		useradd --system orders
@@ -120,18 +153,20 @@ func TestDebUnderSystemd(t *testing.T) {
 		runuser -u orders -- env WAXWING_CONFIG_DIR=/var/lib/waxwing-orders waxwing whoami
 		systemctl reload waxwing
 		echo '# mine' >>/etc/waxwing/waxwing.yaml
-		apt-get install -y /new/*.deb
+		sha256sum /etc/waxwing/*.yaml /etc/waxwing/tls/{roots.crt,issuer.pem,passphrase} >/sums
+		apt-get install -y --reinstall /new/*.deb
 		until waxwing healthcheck -c /etc/waxwing/waxwing.yaml --page /readyz; do sleep 1; done
 		test "$(waxwing sub greetings --from earliest -n 1 -o raw)" = hello
 		pid=$(systemctl show -P MainPID waxwing)
 		[[ $(/proc/$pid/exe version) = *v1.2.4* && $(ps -o user= $pid) = waxwing ]]
-		grep mine /etc/waxwing/waxwing.yaml
+		sha256sum -c /sums
 		%s
 		test ! -e /proc/$pid -a ! -e /usr/bin/waxwing -a ! -L /etc/systemd/system/multi-user.target.wants/waxwing.service
 		test -z "$(pgrep -u orders)" -a ! -L /etc/systemd/system/multi-user.target.wants/waxwing-cert-agent@orders.service
 		test -e /etc/waxwing/tls/node-1.key -a -n "$(ls /var/lib/waxwing)"
 		%s
-		echo all passed`, blocks...)
+		test ! -e /etc/waxwing -a -z "$(ls -A /volume)"
+		echo all passed`, setUp, remove, deleteData)
 
 	if err := os.WriteFile(filepath.Join(root, "test"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
@@ -147,7 +182,8 @@ func TestDebUnderSystemd(t *testing.T) {
 // TestNoticesCoverTheBinary compares them with what the linker has recorded.
 func TestNoticesCoverTheBinary(t *testing.T) {
 	text := shell(t, ".", "go run . notices")
-	linked := shell(t, "../..", fmt.Sprintf(`CGO_ENABLED=0 go build -trimpath -o %[1]s ./cmd/waxwing
+	linked := shell(t, "../..", fmt.Sprintf(`CGO_ENABLED=0 go build -trimpath -gcflags=all=-dwarf=false \
+		-o %[1]s ./cmd/waxwing
 		go version -m %[1]s | awk '$1 == "dep" { print $2, $3 }'`, filepath.Join(t.TempDir(), "waxwing")))
 	for module := range strings.Lines(linked) {
 		if !strings.Contains(text, "\n==== "+strings.TrimSpace(module)+" (") {
