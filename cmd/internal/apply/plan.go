@@ -59,7 +59,7 @@ type plan struct {
 // empty, nothing is deleted.
 //
 // The policy changes first, because it may grant the rights for the rest. Topics come before the groups that consume
-// them, and deletions come last.
+// them, and deletions come last. postponeQueues and prune make the exceptions that keep the jobs of a group.
 func newPlan(ctx context.Context, c *client.Client, m *manifest, prune string) (p *plan, err error) {
 	me, err := c.WhoAmI(ctx)
 	if err != nil {
@@ -86,6 +86,7 @@ func newPlan(ctx context.Context, c *client.Client, m *manifest, prune string) (
 	for _, name := range groups {
 		p.compareGroup(name, m.groups[name])
 	}
+	p.postponeQueues()
 
 	if prune != "" {
 		p.prune(prune)
@@ -234,6 +235,37 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	p.changes = append(p.changes, c)
 }
 
+// postponeQueues turns a topic into a queue only after existing groups have gained it. In between, the queue would
+// delete the jobs that its other groups have finished.
+func (p *plan) postponeQueues() {
+	var others, postponed []*change
+	for _, c := range p.changes {
+		isGained := func(other *change) bool {
+			old, want, ok := p.alteredGroup(other)
+			return ok && !old.Matches(topic.Name(c.Name)) && want.Matches(topic.Name(c.Name))
+		}
+
+		altersTopic := c.Action == "alter" && c.Kind == "topic"
+		becomesQueue := altersTopic && p.topics[c.Name].spec.Queue && !p.existing.topics[c.Name].Queue
+		if becomesQueue && slices.ContainsFunc(p.changes, isGained) {
+			postponed = append(postponed, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+
+	p.changes = append(others, postponed...)
+}
+
+// alteredGroup returns the settings before and after a change. ok is false unless the change alters a group.
+func (p *plan) alteredGroup(c *change) (old, want client.GroupSpec, ok bool) {
+	if c.Action != "alter" || c.Kind != "group" {
+		return old, want, false
+	}
+
+	return p.existing.groups[c.Name].GroupSpec, p.groups[c.Name].spec, true
+}
+
 // topicSpec returns the settings that a topic has after the changes, and whether it exists then.
 func (p *plan) topicSpec(name string) (client.TopicSpec, bool) {
 	if d := p.topics[name]; d != nil {
@@ -302,9 +334,9 @@ func displayValue(v setting.Value) string {
 // no file has a section for groups, and likewise for topics.
 //
 // A restore finds only what existed when its topic was deleted. So groups go last, and their dead-letter topics go
-// after the other topics.
+// after the other topics. Likewise, a group that stays leaves a topic only after its deletion.
 func (p *plan) prune(pattern string) {
-	var groups, deadLetterTopics []*change
+	var groups, topics, deadLetterTopics []*change
 	hasDeadLetters := map[string]bool{}
 
 	// A topic is not deleted while a remaining group uses it. usedBy maps each such topic to one of those groups.
@@ -338,20 +370,36 @@ func (p *plan) prune(pattern string) {
 		case usedBy[name] != "":
 			p.problem(cli.Origin{}, "--prune would delete topic %s, which group %s uses; declare it", name, usedBy[name])
 		default:
-			topics := p.client.Topics().IfIncarnation(t.Incarnation)
+			same := p.client.Topics().IfIncarnation(t.Incarnation)
 			c := &change{Action: "delete", Kind: "topic", Name: name,
-				preview: func(ctx context.Context) (client.TopicLoss, error) { return topics.PreviewDelete(ctx, name) },
-				do:      func(ctx context.Context) error { return topics.Delete(ctx, name) }}
+				preview: func(ctx context.Context) (client.TopicLoss, error) { return same.PreviewDelete(ctx, name) },
+				do:      func(ctx context.Context) error { return same.Delete(ctx, name) }}
 
 			if hasDeadLetters[name] {
 				deadLetterTopics = append(deadLetterTopics, c)
 			} else {
-				p.changes = append(p.changes, c)
+				topics = append(topics, c)
 			}
 		}
 	}
 
-	p.changes = slices.Concat(p.changes, deadLetterTopics, groups)
+	topics = append(topics, deadLetterTopics...)
+	at := p.firstToLeave(topics)
+	p.changes = slices.Concat(p.changes[:at], topics, p.changes[at:], groups)
+}
+
+// firstToLeave returns the index of the first change that takes a deleted topic from a group that consumes it. Without
+// such a change, it returns the number of changes.
+func (p *plan) firstToLeave(deletions []*change) int {
+	for i, c := range p.changes {
+		old, want, ok := p.alteredGroup(c)
+		isLeft := func(d *change) bool { return old.Matches(topic.Name(d.Name)) && !want.Matches(topic.Name(d.Name)) }
+		if ok && slices.ContainsFunc(deletions, isLeft) {
+			return i
+		}
+	}
+
+	return len(p.changes)
 }
 
 // deleteGroup deletes a group. Only one that goes together with one of its topics may return with a restore.
