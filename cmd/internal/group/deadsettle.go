@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,9 +47,13 @@ their topic. Their dead letters are kept, and 'dlq peek' prints them.`,
 func newDeadPurge(a *cli.App) *cobra.Command {
 	s := &deadSelection{a: a}
 	c := &cobra.Command{Use: "purge GROUP",
-		Short: "Remove records from the list of dead records, and delete their dead letters",
+		Short: "Remove records from the list of dead records",
 		Args:  cli.Args(cobra.ExactArgs(1)),
-		RunE:  s.runWith(s.purge)}
+		Long: `Remove records from the list of dead records. They cannot be replayed afterwards.
+
+Their dead letters are deleted only from the front of the dead-letter topic. Those behind any other
+record, such as a dead letter of another group, stay readable there, and the command says so.`,
+		RunE: s.runWith(s.purge)}
 
 	s.filter.addFlags(c)
 	return c
@@ -65,6 +70,8 @@ type deadSelection struct {
 	count    uint64
 	ends     map[uint64]int64 // by the ID of a partition, the offset after the last record that is listed there
 	lastDied time.Time
+
+	deadLetterTopic string // "" if all the records are parked
 }
 
 // placeOf returns where a record is listed: in the dead-letter topic, or else in its own.
@@ -89,6 +96,7 @@ func (s *deadSelection) runWith(act func(context.Context) error) func(*cobra.Com
 
 			partition, offset := placeOf(r)
 			s.ends[partition] = offset + 1
+			s.deadLetterTopic = cmp.Or(s.deadLetterTopic, r.DeadLetterTopic)
 			s.count++
 			if r.Died.After(s.lastDied) {
 				s.lastDied = r.Died
@@ -149,7 +157,28 @@ func (s *deadSelection) purge(ctx context.Context) error {
 	purged, err := s.eachChunk(ctx, func(chunk []*client.DeadRecord) (uint64, error) {
 		return s.client.Groups().Purge(ctx, s.group, chunk...)
 	})
+	if err == nil && s.deadLetterTopic != "" {
+		s.warnOfReadable(ctx)
+	}
+
 	return errors.Join(printCount(s.a, "purged", purged), err)
+}
+
+// warnOfReadable says if purged dead letters are still in their topic, which can delete records only from its front.
+func (s *deadSelection) warnOfReadable(ctx context.Context) {
+	info, err := s.client.Topics().Get(ctx, s.deadLetterTopic)
+	if err != nil {
+		s.a.Warnf("purged dead letters may stay readable: %v", err)
+		return
+	}
+
+	for _, p := range info.Offsets {
+		if p.Low < s.ends[p.ID] {
+			s.a.Warnf("purged dead letters stay readable in %s, because other records come before them; when no group "+
+				"needs any of its records, delete them all with: waxwing topic purge %[1]s", s.deadLetterTopic)
+			return
+		}
+	}
 }
 
 func (s *deadSelection) replay(ctx context.Context) error {

@@ -22,7 +22,7 @@ func deadLetterCalls() []api.Call {
 			Example: example}),
 		jsonBodyCall(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
 			Keeps: apierror.KeepsChange,
-			Path:  path + "/purge", Right: "manage", Summary: "Forget dead records, and delete their dead letters",
+			Path:  path + "/purge", Right: "manage", Summary: "Forget dead records; their dead letters may stay readable",
 			Example: example}),
 	}
 }
