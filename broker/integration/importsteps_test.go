@@ -190,7 +190,7 @@ func TestImportPlacesOnlyTheGroupsThatItMayManage(t *testing.T) {
 		s.check(s.admin.Topics().Delete(s.Context(), "jobs"))
 
 		s.begin("jobs", "jobs", 0)
-		for i, piece := range view.ExportPositions(jobs) {
+		for i, piece := range view.ExportPositions(jobs, nil) {
 			s.want(&protocol.ImportPositions{Name: "jobs", ID: s.id, Number: uint64(i), Piece: piece}, 0, "")
 		}
 

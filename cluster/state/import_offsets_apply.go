@@ -226,6 +226,16 @@ func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup
 		partitions = t.Partitions
 	}
 
+	// A dead-letter topic that was restored without the group has no cursor of it, and its dead letters name no group.
+	hasCursor := func(id topic.PartitionID) bool {
+		_, known := rs.m.groups.peekCursor(g, rs.m.parts[id])
+		isStaged := slices.ContainsFunc(p.head.otherEnds, func(end Position) bool { return end.Partition == id })
+		return known || isStaged // The cursors of a revived group are not stored yet.
+	}
+	if imp := view.Import(former.deadLetter); imp != nil && imp.Done && !slices.ContainsFunc(partitions, hasCursor) {
+		partitions = nil
+	}
+
 	exported := c.deadLetters
 	c.deadLetters = nil
 	for at, ref := range sparseFrom(exported, 0) {
@@ -296,14 +306,26 @@ func (rs offsetRestorer) place(p *preparedOffsets, t *Topic, e *Effects) {
 		}
 	}
 
-	// A review would attach further groups, so it stays due only if it was due at the removal.
-	if t.Spec.Queue && !p.head.unreviewed {
-		btree.Set(&m.next.attachments.reviews, t.Name, &queueReview{queue: t.Name})
+	// A review would also attach the groups that were detached on purpose, so it is cancelled if no other group needs it.
+	if t.Spec.Queue && !rs.needsReview(p) {
+		btree.Set(&m.next.attachments.reviews, t.Name, &queueReview{queue: t.Name, since: m.next.applied})
 	}
 
 	rs.startOthers(p.Others, t)
 	rs.inheritEpochs(p.head.partitions, t)
 	e.Change |= ChangedGroups
+}
+
+// needsReview reports whether a restored queue may match groups that no review has looked at.
+func (rs offsetRestorer) needsReview(p *preparedOffsets) bool {
+	// The state does not know which regular expressions match.
+	for group := range rs.m.next.KafkaRegexes() {
+		if !p.places(group) {
+			return true
+		}
+	}
+
+	return p.head.unreviewed || len(p.Others) > 0
 }
 
 // relinkDeadLetters makes the queues of a group keep the originals of the dead letters that have just returned.

@@ -114,7 +114,7 @@ type removal struct {
 func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	t := l.topic(name)
 	partition, _ := l.m.View().Partition(t.Partitions[0])
-	chunks := l.m.View().ExportPositions(t, pruned...)
+	chunks := l.m.View().ExportPositions(t, nil, pruned...)
 
 	l.want(state.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
 	for _, group := range pruned {
@@ -288,6 +288,27 @@ func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
 				t.Errorf("got ack floor %d, want %d", l.cursor("workers", "q").AckFloor, test.ackFloor)
 			}
 		})
+	}
+}
+
+func TestARestoredQueueIsReviewedForAGroupThatCouldNotKnowIt(t *testing.T) {
+	for _, groupComesFirst := range []bool{true, false} {
+		l := newBusyQueue(t, state.Limits{})
+		r := l.remove("q")
+		create := state.Encode(&state.CreateAttachedGroup{Rights: state.QueueRights{Seen: l.n},
+			CreateGroup: state.CreateGroup{Name: "new", Spec: groupSpec(">"), By: "p"}})
+
+		if groupComesFirst {
+			l.want(state.StatusOK, create)
+			r.restore()
+		} else {
+			r.restore()
+			l.want(state.StatusOK, create)
+		}
+
+		if !l.m.View().AwaitsReview("q") {
+			t.Errorf("no review is due; the group came first: %t", groupComesFirst)
+		}
 	}
 }
 

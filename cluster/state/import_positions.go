@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -94,8 +95,9 @@ func (o *CommittedOffset) formerItem(group *topic.Name) itemFields {
 // ExportPositions returns the positions and attachments of all groups in a topic, as the chunks for StagePositions.
 // Equal states give equal chunks. Leases, and offsets in open transactions, are left out.
 //
+// beforeRemoval has, for dead-letter topics that are gone already, the last state with that topic. It may lack any.
 // pruned names groups that were pruned later. Those that use the topic are exported whole, so that they can return.
-func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
+func (v *View) ExportPositions(t *Topic, beforeRemoval map[topic.Name]*View, pruned ...topic.Name) [][]byte {
 	chunks := [][]byte{nil} // The head is filled in last, because it counts the chunks.
 	w := chunkWriter{version: format.Checkpoint.Newest()}
 	w.begin(chunkPositions)
@@ -118,6 +120,10 @@ func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
 			whole[g.ID] = former.pruned != nil
 		}
 
+		if deadLetters, ok := cmp.Or(beforeRemoval[former.deadLetter], v).Topic(former.deadLetter); ok {
+			former.deadLetterCreatedMs = deadLetters.CreatedMs
+		}
+
 		w.add(former.item)
 		native[former.id] = g
 	}
@@ -127,7 +133,9 @@ func (v *View) ExportPositions(t *Topic, pruned ...topic.Name) [][]byte {
 	slices.SortFunc(keys, func(a, b cursorKey) int { return strings.Compare(a.treeKey(), b.treeKey()) })
 
 	for _, key := range keys {
-		v.exportedCursor(native[key.group], key.partition).writeItems(&w, key)
+		g := native[key.group]
+		withDeadLetters := cmp.Or(beforeRemoval[g.Spec.DeadLetterTopic()], v)
+		v.exportedCursor(g, key.partition, withDeadLetters).writeItems(&w, key)
 	}
 
 	for _, former := range groups {
@@ -219,16 +227,16 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 			former.createdMs = g.CreatedMs
 			former.deadLetter = g.Spec.DeadLetterTopic()
 		}
-		if deadLetters, ok := v.Topic(former.deadLetter); ok {
-			former.deadLetterCreatedMs = deadLetters.CreatedMs
-		}
 
 		if a := v.Attachment(t.Name, name); a != nil {
 			former.attached = true
 			former.attachment = *a
+		} else if t.Spec.Queue && isNative && !UsesTopic(&g.Spec, t.Name) {
+			// The group may have left only because the queue was about to be removed, and would then still need its jobs.
+			former.attached = true
 		} else if t.Spec.Queue && !v.HasAttachments() {
 			// The group gets the attachment that the upgrade would have given it.
-			former.attached = !isNative || UsesTopic(&g.Spec, t.Name)
+			former.attached = true
 			former.attachment.Subscribers = !isNative
 		}
 
@@ -239,19 +247,21 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 }
 
 // exportedCursor returns a cursor without its leases. The dead-letter topic may have other ids by the time of the
-// import, so references to it name a partition by its number plus 1, or by 0 if the topic is gone already.
-func (v *View) exportedCursor(g *Group, id topic.PartitionID) *Cursor {
+// import, so references to it name a partition by its number plus 1, or by 0 if the group has lost that topic.
+// The state withDeadLetters says which of them are settled.
+func (v *View) exportedCursor(g *Group, id topic.PartitionID, withDeadLetters *View) *Cursor {
 	stored, _ := v.Cursor(g.ID, id)
 	c := stored.copy()
 	c.holders = nil
 	c.deadLetters = nil
 
 	for at, ref := range sparseFrom(stored.deadLetters, 0) {
-		part, exists := v.Partition(ref.Partition)
+		part, exists := withDeadLetters.Partition(ref.Partition)
 		switch {
-		case !exists:
+		case exists && ref.Offset < part.Low: // The dead letter was purged, or has expired.
+		case !exists || part.Topic != g.Spec.DeadLetterTopic():
 			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{})
-		case v.canReplay(g, ref):
+		case withDeadLetters.canReplay(g, ref):
 			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{topic.PartitionID(part.Index + 1), ref.Offset})
 		}
 	}

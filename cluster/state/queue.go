@@ -383,6 +383,11 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 		for _, id := range t.Partitions {
 			c, _ := m.groups.peekCursor(g, m.parts[id])
 			dead += c.Dead
+
+			// The queue will keep the dead records that the cursor lists, as it does after the restore of a former queue.
+			if m.next.HasAttachments() {
+				dead -= min(c.Dead, uint64(c.ParkedCount()+c.deadLetters.len()))
+			}
 		}
 
 		for _, id := range deadLetterTopic.Partitions {

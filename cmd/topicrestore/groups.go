@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -32,6 +33,62 @@ func (r *restore) prunedGroups() (names []topic.Name) {
 	}
 
 	return names
+}
+
+// removedDeadLetterTopics returns the last state of each dead-letter topic that was removed before its queue. Only that
+// state says which jobs were still dead.
+func (r *restore) removedDeadLetterTopics(ctx context.Context) (map[topic.Name]*state.View, error) {
+	source := r.source
+	views := map[topic.Name]*state.View{}
+
+	for g := range source.View.Groups("") {
+		name := g.Spec.DeadLetterTopic()
+		_, existed := source.View.Topic(name)
+		_, searched := views[name]
+		if name == "" || existed || searched || !source.Topic.Spec.Queue || !g.Spec.Matches(source.Topic.Name) {
+			continue
+		}
+
+		view, err := r.lastStateWith(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		views[name] = view
+	}
+
+	return views, nil
+}
+
+// lastStateWith returns the last state before the source in which a topic existed, or nil if the archive has none.
+func (r *restore) lastStateWith(ctx context.Context, name topic.Name) (*state.View, error) {
+	catalog, err := r.Archive(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	archived, err := recovery.OpenTopicArchive(ctx, catalog, name, r.TrustRevoked)
+	if err != nil {
+		return nil, err
+	}
+
+	history, err := archived.History(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, removal := range slices.Backward(history.Removals) {
+		if removal.Index > r.source.Index || removal.Err != nil {
+			continue
+		}
+
+		before, err := archived.BeforeRemoval(ctx, removal)
+		if err != nil {
+			return nil, err
+		}
+		return before.View, nil
+	}
+
+	return nil, nil
 }
 
 // warnOfRemovedGroups names the groups that were removed shortly before the topic, the latest first. The state has

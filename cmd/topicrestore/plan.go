@@ -150,7 +150,8 @@ func (r *restore) warnOfGroups(plan *protocol.ImportPlanned) {
 	}
 
 	if r.spec.Queue && !plan.Queue {
-		r.warnf("%s will be no queue, so it keeps the records that groups acknowledge", r.name)
+		r.warnf("%s will be no queue, so it keeps the records that groups acknowledge; make it one only when all its "+
+			"groups consume it", r.name)
 	}
 	if r.isCopy() {
 		r.warnf("a copy has no positions of groups, and its readers need a right only on %s, not on %s", r.name, r.Topic)

@@ -1,0 +1,122 @@
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/topicrestore"
+)
+
+// finishAll lets the group fast acknowledge all jobs, and the queue delete what no group needs.
+func (s *site) finishAll() {
+	ctx := s.T.Context()
+	member := must(s.Client.OpenConsumer(ctx, "fast", client.ConsumeOptions{}))
+	defer member.Close()
+
+	for _, job := range must(member.Fetch(ctx, 10, 10*time.Second)) {
+		s.Check(job.AckSync(ctx))
+	}
+	time.Sleep(time.Minute) // This time is virtual.
+}
+
+// jobsPattern returns a pattern that a group can get while the topic jobs is gone. It empties the other matching topic.
+func (s *site) jobsPattern() string {
+	must(s.Client.Topics().Purge(s.T.Context(), "orders"))
+	return "*"
+}
+
+func (s *site) wantDead(count int) []*client.DeadRecord {
+	s.T.Helper()
+	dead := must(client.Collect(s.Client.Groups().DeadRecords(s.T.Context(), "workers")))
+	if len(dead) != count {
+		s.T.Fatalf("got %d dead records, want %d", len(dead), count)
+	}
+
+	return dead
+}
+
+func TestGroupThatHasLeftARestoredQueueLosesNoJob(t *testing.T) {
+	for name, test := range map[string]struct{ leavesFirst, returnsFirst bool }{
+		"it leaves before the removal":                     {leavesFirst: true},
+		"it leaves after the removal":                      {},
+		"it leaves before, and returns before the restore": {leavesFirst: true, returnsFirst: true},
+		"it leaves after, and returns before the restore":  {returnsFirst: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, func(t *testing.T, s *site) {
+				ctx := t.Context()
+				groups := s.Client.Groups()
+				spec := client.GroupSpec{Topics: []string{s.jobsPattern()}, DeadLetter: "jobs.dead"}
+				elsewhere := client.GroupSpec{Topics: []string{"orders"}}
+
+				s.create(client.TopicSpec{Queue: true})
+				s.createGroup("fast", "jobs")
+				must(groups.Create(ctx, "workers", spec, client.Start{}))
+				s.publish("bad")
+				s.work("bad")
+				s.publish("open")
+
+				if test.leavesFirst {
+					must(groups.Alter(ctx, "workers", elsewhere, "dead_letter"))
+				}
+				s.remove()
+				s.Check(s.Client.Topics().Delete(ctx, "jobs.dead"))
+				must(groups.Alter(ctx, "workers", elsewhere, "dead_letter"))
+
+				s.wantRestored(topicrestore.Options{Topic: "jobs.dead"}, "bad")
+				if test.returnsFirst {
+					must(groups.Alter(ctx, "workers", spec))
+				}
+				if result := s.wantRestored(topicrestore.Options{}, "bad", "open"); result.Queue != test.returnsFirst {
+					t.Errorf("the topic is a queue: %t, want %t", result.Queue, test.returnsFirst)
+				}
+				s.finishAll()
+
+				must(groups.Alter(ctx, "workers", spec))
+				must(s.Client.Topics().Alter(ctx, "jobs", client.TopicSpec{Queue: true}))
+				s.finishAll()
+
+				must(groups.Replay(ctx, "workers", s.wantDead(1)...))
+				s.work("bad", "open")
+			})
+		})
+	}
+}
+
+func TestRestoredQueueKeepsItsJobsForANewGroup(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.create(client.TopicSpec{Queue: true})
+		s.createGroup("fast", "jobs")
+		s.publish("open")
+		s.remove()
+
+		s.createGroup("workers", s.jobsPattern())
+		wantWarnings(t, s.wantRestored(topicrestore.Options{}, "open"), "start at the first record: workers")
+		s.finishAll()
+		s.work("open")
+	})
+}
+
+func TestDeadJobsReturnOnceIfTheirDeadLettersWereRemovedFirst(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		ctx := t.Context()
+		groups := s.Client.Groups()
+
+		s.create(client.TopicSpec{Queue: true})
+		spec := client.GroupSpec{Topics: []string{"jobs"}, DeadLetter: "jobs.dead"}
+		must(groups.Create(ctx, "workers", spec, client.Start{}))
+		s.publish("bad", "bad")
+		s.work("bad", "bad")
+		must(groups.Purge(ctx, "workers", s.wantDead(2)[1]))
+
+		s.Check(s.Client.Topics().Delete(ctx, "jobs.dead"))
+		s.remove()
+		s.wantRestored(topicrestore.Options{Topic: "jobs.dead"}, "bad", "bad")
+		s.wantRestored(topicrestore.Options{}, "bad", "bad")
+		s.work() // Meanwhile the queue deletes what no group needs.
+
+		must(groups.Replay(ctx, "workers", s.wantDead(1)...))
+		s.work("bad")
+	})
+}
