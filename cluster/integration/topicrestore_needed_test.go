@@ -120,3 +120,15 @@ func TestDeadJobsReturnOnceIfTheirDeadLettersWereRemovedFirst(t *testing.T) {
 		s.work("bad")
 	})
 }
+
+func TestPurgedCopyDoesNotCountAsRestored(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.publish("a")
+		s.remove()
+		s.wantRestored(topicrestore.Options{As: "copy"}, "a")
+		s.wantRestored(topicrestore.Options{As: "copy"}, "a")
+
+		must(s.Client.Topics().Purge(t.Context(), "copy"))
+		s.wantRefused(topicrestore.Options{As: "copy"}, "has deleted records since", dropped)
+	})
+}

@@ -149,6 +149,12 @@ func (r *restore) begin(ctx context.Context) (err error) {
 		return err
 	}
 
+	if r.begun.Done && r.isCopy() {
+		if err := r.checkEarlierCopy(ctx); err != nil {
+			return err
+		}
+	}
+
 	if !r.begun.Done {
 		if len(r.begun.Next) != len(s.Partitions) {
 			return fmt.Errorf("the broker reports %d partitions instead of %d", len(r.begun.Next), len(s.Partitions))
@@ -165,6 +171,24 @@ func (r *restore) begin(ctx context.Context) (err error) {
 	r.result.Partitions = len(s.Partitions)
 	r.result.ResumedAt = r.stored
 	r.result.AlreadyDone = r.begun.Done
+	return nil
+}
+
+// checkEarlierCopy fails if the copy that an earlier run has made lacks records by now. It asks the cluster, because
+// the source has only the history of the original.
+func (r *restore) checkEarlierCopy(ctx context.Context) error {
+	info, err := r.client.Topics().Get(ctx, r.name)
+	if err != nil {
+		return err
+	}
+
+	for i, p := range r.source.Partitions {
+		if i >= len(info.Offsets) || topic.Offset(info.Offsets[i].Low) > p.Low {
+			return fmt.Errorf("topic %s %w from an earlier run, but a purge or its retention has deleted records since; %w",
+				r.name, client.ErrExists, ErrNeedsNewName)
+		}
+	}
+
 	return nil
 }
 
