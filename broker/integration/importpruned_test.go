@@ -17,7 +17,7 @@ func (s *importScene) pruneAndRestore(text string) {
 	s.check(s.admin.Groups().Prune(s.Context(), "workers"))
 
 	s.begin("jobs", "jobs", 0)
-	for i, piece := range view.ExportPositions(jobs, "workers") {
+	for i, piece := range view.ExportPositions(jobs, nil, "workers") {
 		s.want(&protocol.ImportPositions{Name: "jobs", ID: s.id, Number: uint64(i), Piece: piece}, 0, "")
 	}
 

@@ -19,7 +19,7 @@ func (l busyQueue) forge(group topic.Name, change func(*state.Group)) [][]byte {
 	defer func() { *g = truth }()
 
 	change(g)
-	return l.m.View().ExportPositions(l.topic("q"), group)
+	return l.m.View().ExportPositions(l.topic("q"), nil, group)
 }
 
 // newIdleGroup returns a cluster with the topic q, on which p has created the group idle. That has no cursor.
