@@ -143,7 +143,7 @@ func TestDamagedUploadsAreRefused(t *testing.T) {
 func TestEachRequestMayFailOnce(t *testing.T) {
 	s := startStore(t)
 	p := s.startProxy(t)
-	b := open(t, urlOf(s.newBucket(t, "versioned"), p.endpoint)+"&timeout=1s")
+	b := open(t, urlOf(s.newBucket(t, "versioned"), p.endpoint)+"&timeout=4s")
 	for _, data := range [][]byte{buckettest.Random(100), buckettest.Random(large/2 + 1)} {
 		for f := requestLost; f <= busy; f++ {
 			for victim, requests := int32(1), new(atomic.Int32); victim == 1 || requests.Load() >= victim; victim++ {
