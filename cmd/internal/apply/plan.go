@@ -33,7 +33,7 @@ type change struct {
 
 	preview func(context.Context) (client.TopicLoss, error) // nil unless the change deletes records of a topic
 
-	stakes func(context.Context) ([]string, error) // nil unless a group may leave topics
+	stakes func(context.Context) ([]string, error) // nil unless an existing group changes
 
 	costsJobs bool // stakes has found jobs that a queue may then delete
 	restored  bool // the preview has found that the topic comes from a restore
@@ -219,8 +219,8 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 		return err
 	}
 
-	if exists && len(diff.spec.Topics) > 0 {
-		c.stakes = p.jobsAtStake(name, want.spec.Topics)
+	if exists {
+		c.stakes = p.jobsAtStake(name, func(next *client.GroupSpec) { *next = want.spec })
 	}
 
 	// A new dead-letter topic, or a new list of topics, sends other records there than before. Only then is the
@@ -413,8 +413,8 @@ func (p *plan) deleteGroup(ctx context.Context, g *client.GroupInfo) error {
 	return p.client.Groups().Delete(ctx, g.Name)
 }
 
-func (p *plan) jobsAtStake(group string, topics []string) func(context.Context) ([]string, error) {
-	return func(ctx context.Context) ([]string, error) { return cli.JobsAtStake(ctx, p.client, group, topics) }
+func (p *plan) jobsAtStake(group string, change func(*client.GroupSpec)) func(context.Context) ([]string, error) {
+	return func(ctx context.Context) ([]string, error) { return cli.JobsAtStake(ctx, p.client, group, change) }
 }
 
 // previewDeletions adds to each change that deletes records what would be lost.

@@ -20,36 +20,49 @@ func (a *App) WarnUnattached(g *client.GroupInfo) {
 	}
 }
 
-// JobsAtStake returns a sentence for each queue that may delete jobs if a group keeps only these topics. It passes over
-// what the caller may not see, because the change itself may still be allowed.
-func JobsAtStake(ctx context.Context, c *client.Client, group string, topics []string) (lines []string, err error) {
+// JobsAtStake returns a sentence for each loss that a change of a group's topics or dead-letter topic may cause. A nil
+// change stands for its removal. It passes over what the caller may not see, because the change may still be allowed.
+func JobsAtStake(ctx context.Context, c *client.Client, group string,
+	change func(*client.GroupSpec)) ([]string, error) {
 	info, err := c.Groups().Get(ctx, group)
 	if err != nil {
 		return nil, unlessInvisible(err)
 	}
 
-	next := client.GroupSpec{Topics: topics}
+	var next client.GroupSpec
+	if change != nil {
+		next = info.GroupSpec
+		change(&next)
+	}
+
+	leaves := info.DeadLetter != "" && info.DeadLetter != next.DeadLetter
 	unfinished := map[string]uint64{}
 	for _, p := range info.Positions {
-		if !next.Matches(topic.Name(p.Topic)) && !slices.Contains(info.Unattached, p.Topic) {
+		if next.Matches(topic.Name(p.Topic)) {
+			continue
+		}
+
+		leaves = true
+		if p.Pending > 0 && !slices.Contains(info.Unattached, p.Topic) {
 			unfinished[p.Topic] += p.Pending
 		}
 	}
 
-	hasDeadJobs := info.Lag != nil && info.Lag.Dead > 0
+	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(unfinished)) {
-		if unfinished[name] == 0 && !hasDeadJobs {
-			continue
-		}
-
 		t, err := c.Topics().Get(ctx, name)
 		if unlessInvisible(err) != nil {
 			return nil, err
 		}
 		if t.Queue {
-			const text = "The queue %s will keep nothing for group %s: it may delete %s, and any dead ones."
-			lines = append(lines, fmt.Sprintf(text, name, group, Plural(int(unfinished[name]), "unfinished job")))
+			lines = append(lines, fmt.Sprintf("The queue %s will keep nothing for group %s: it may delete %s.",
+				name, group, Plural(int(unfinished[name]), "unfinished job")))
 		}
+	}
+
+	if leaves && info.Lag != nil && info.Lag.Dead > 0 {
+		lines = append(lines, fmt.Sprintf("Group %s has %s. It cannot replay those of a topic that it leaves.",
+			group, Plural(int(info.Lag.Dead), "dead record")))
 	}
 	return lines, nil
 }

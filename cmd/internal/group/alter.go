@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -23,7 +24,7 @@ new to it. A queue that it leaves keeps no jobs for it; the command says so, and
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if err := confirmTopics(ctx, a, c, args[0], s.Spec.Topics); err != nil {
+				if err := confirmTopics(ctx, a, c, args[0], &s); err != nil {
 					return err
 				}
 
@@ -39,23 +40,33 @@ new to it. A queue that it leaves keeps no jobs for it; the command says so, and
 	return c
 }
 
-// confirmTopics asks at a terminal before a new list of topics costs jobs.
-func confirmTopics(ctx context.Context, a *cli.App, c *client.Client, group string, topics []string) error {
-	if len(topics) == 0 {
+// confirmTopics asks at a terminal before other topics, or another dead-letter topic, cost jobs.
+func confirmTopics(ctx context.Context, a *cli.App, c *client.Client, group string,
+	s *cli.Settings[client.GroupSpec]) error {
+	setsTopics := len(s.Spec.Topics) > 0
+	setsDeadLetter := slices.Contains(s.Given, "dead_letter")
+	if !setsTopics && !setsDeadLetter {
 		return nil
 	}
 
-	shown, err := showJobsAtStake(ctx, a, c, group, topics)
-	if err != nil || !shown || !a.CanAsk() {
+	lines, err := cli.JobsAtStake(ctx, c, group, func(next *client.GroupSpec) {
+		if setsTopics {
+			next.Topics = s.Spec.Topics
+		}
+		if setsDeadLetter {
+			next.DeadLetter = s.Spec.DeadLetter
+		}
+	})
+	showStakes(a, lines)
+	if len(lines) == 0 || !a.CanAsk() {
 		return err
 	}
-	return a.Confirm("Replace the topics of group " + group + "?")
+
+	return a.Confirm("Change group " + group + "?")
 }
 
-func showJobsAtStake(ctx context.Context, a *cli.App, c *client.Client, group string, topics []string) (bool, error) {
-	lines, err := cli.JobsAtStake(ctx, c, group, topics)
+func showStakes(a *cli.App, lines []string) {
 	for _, line := range lines {
 		a.ShowStakes(cli.Printable(line))
 	}
-	return len(lines) > 0, err
 }

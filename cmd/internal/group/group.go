@@ -124,9 +124,12 @@ func newGroupRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm GROUP", Short: "Delete a group and its positions",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			if _, err := showJobsAtStake(ctx, a, c, args[0], nil); err != nil {
+			lines, err := cli.JobsAtStake(ctx, c, args[0], nil)
+			if err != nil {
 				return err
 			}
+
+			showStakes(a, lines)
 			if err := a.Confirm("Remove group " + args[0] + " and all its positions?"); err != nil {
 				return err
 			}

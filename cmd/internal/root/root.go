@@ -117,9 +117,11 @@ Exit codes:
 	return root
 }
 
-// narrowingFlags are those without which a command does more, or does it elsewhere or at another time.
-var narrowingFlags = []string{"all-but", "as", "at", "cluster", "context", "delay", "exec", "for", "from", "group",
-	"id", "identity", "match", "recipient", "server", "since", "to", "topic"}
+// narrowingFlags are those without which a command does more, or acts elsewhere, at another time, or as
+// somebody else.
+var narrowingFlags = []string{"all-but", "as", "at", "ca", "cert", "cluster", "context", "delay", "exec", "file", "for",
+	"from", "group", "id", "identity", "key", "last-day", "match", "old", "recipient", "serial", "server", "since", "spki",
+	"to", "topic"}
 
 // checkEmptyFlags keeps an unset variable of the shell from counting as an omitted flag.
 func checkEmptyFlags(c *cobra.Command) error {
@@ -130,7 +132,7 @@ func checkEmptyFlags(c *cobra.Command) error {
 		}
 
 		// A list prints itself in brackets.
-		if value := flag.Value.String(); value == "" || value == "[]" {
+		if value := strings.TrimSpace(flag.Value.String()); value == "" || value == "[]" {
 			return cli.UsageError("--%s is empty; give it a value, or omit the flag", name)
 		}
 	}
