@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -173,8 +174,16 @@ func hasOwnContext(a *cli.App) bool {
 	}
 
 	entry, exists := contexts.Named[devContext]
-	isRemote := slices.ContainsFunc(entry.Servers, func(server string) bool { return checkLoopback(server) != nil })
-	return exists && (isRemote || filepath.Base(entry.Cert) != clientName+".crt")
+	if !exists {
+		return false
+	}
+
+	// The certificate of an earlier broker may be gone with its folder.
+	chain, err := identity.ReadCertificates(entry.Cert)
+	if err != nil {
+		return filepath.Base(entry.Cert) != clientName+".crt"
+	}
+	return !slices.ContainsFunc(chain[0].URIs, func(id *url.URL) bool { return id.Host == TrustDomain })
 }
 
 // folder returns the absolute path of dir. If dir is empty, it creates the default folder, with a .gitignore: that
