@@ -88,6 +88,7 @@ unset WAXWING_CONFIG_DIR WAXWING_SERVER $(sed 's/^export //; s/=.*//' /run/envir
 exec nsenter --net="$spaces/net" --mount="$spaces/mnt" --pid="$spaces/pid" sh -c "cd; . /run/environment; $*"`,
 
 	// A unit runs while its lock is held. Unlike systemd, this does not restart a unit that has failed.
+	"journalctl": "cat /run/log",
 	"systemctl": `for name; do :; done
 unit=/usr/lib/systemd/system/$(echo "$name" | sed 's/@.*/@/').service
 test -f "$unit"

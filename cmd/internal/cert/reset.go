@@ -31,7 +31,8 @@ or as the owner of the data folder, and start them. It needs no certificate and 
 entries that it takes back. Your own are among them, also those of 'waxwing pki retire': add them again.
 
 If a thief has added them, also name the stolen identity, key or certificate. It is revoked in the same
-step, with all that it has authorised since that time. The entries of earlier resets then stay.`,
+step, with all that it has authorised since that time. The entries of earlier resets then stay,
+unless 'waxwing revoke add --descendants' has made them your own.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			if dir == "" || id == "" || since == "" {
