@@ -189,6 +189,7 @@ func TestHiddenJobWaitsVisibly(t *testing.T) {
 		wantFetched("worker", 0, 1, 0)
 		wantFetched("worker", 1, 0, time.Second)
 		wantFetched("admin", 1, 2, 0)
+		wantFetched("admin", 0, 3, 0)
 
 		q.must(q.as("admin").Groups().Create(ctx, "g.native", client.GroupSpec{Topics: []string{"secret"}}, client.Start{}))
 		q.work("g.native", 2)

@@ -106,7 +106,7 @@ func (m *member) leave() int16 {
 func (m *member) commit(topic string, offset int64, metadata string) int16 {
 	q := &kmsg.OffsetCommitRequest{Group: m.group, Generation: m.generation, MemberID: m.id,
 		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: topic,
-			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: &metadata}}}}}
+			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1, Metadata: &metadata}}}}}
 	return do[*kmsg.OffsetCommitResponse](m, q).Topics[0].Partitions[0].ErrorCode
 }
 
