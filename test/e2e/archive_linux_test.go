@@ -71,7 +71,7 @@ func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 
 	w.step("waxwing archive verify " + source)
 	index := find(`(?m)^(\d+)\t.*delete a topic\torders`, w.step("waxwing archive ls "+source))
-	find(`(?s)delete a topic\torders.*prune a group\tpruned.*delete a group\tunrelated`,
+	find(`(?s)delete a topic\torders.*prune a group\tpruned.*prune a group\tunrelated`,
 		w.step("waxwing archive ls "+source))
 	w.step("waxwing archive keygen other.key && ! waxwing archive ls " + url + " --decrypt-key other.key")
 	restore := "waxwing archive restore " + source + " --data-dir restored --node-id n1 --before " + index

@@ -235,19 +235,14 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	p.changes = append(p.changes, c)
 }
 
-// postponeQueues turns a topic into a queue only after existing groups have gained it. In between, the queue would
+// postponeQueues turns a topic into a queue only after its groups have gained it. In between, the queue would
 // delete the jobs that its other groups have finished.
 func (p *plan) postponeQueues() {
 	var others, postponed []*change
 	for _, c := range p.changes {
-		isGained := func(other *change) bool {
-			old, want, ok := p.alteredGroup(other)
-			return ok && !old.Matches(topic.Name(c.Name)) && want.Matches(topic.Name(c.Name))
-		}
-
 		altersTopic := c.Action == "alter" && c.Kind == "topic"
 		becomesQueue := altersTopic && p.topics[c.Name].spec.Queue && !p.existing.topics[c.Name].Queue
-		if becomesQueue && slices.ContainsFunc(p.changes, isGained) {
+		if becomesQueue && len(p.groupsThatGain(c.Name)) > 0 {
 			postponed = append(postponed, c)
 		} else {
 			others = append(others, c)
@@ -255,6 +250,18 @@ func (p *plan) postponeQueues() {
 	}
 
 	p.changes = append(others, postponed...)
+}
+
+// groupsThatGain returns, by name, the new and the altered groups that will begin to consume a topic.
+func (p *plan) groupsThatGain(name string) (groups []string) {
+	for group, want := range matching(p.groups, ">") {
+		old := p.existing.groups[group]
+		if !old.Matches(topic.Name(name)) && want.spec.Matches(topic.Name(name)) {
+			groups = append(groups, group)
+		}
+	}
+
+	return groups
 }
 
 // alteredGroup returns the settings before and after a change. ok is false unless the change alters a group.
@@ -334,7 +341,8 @@ func displayValue(v setting.Value) string {
 // no file has a section for groups, and likewise for topics.
 //
 // A restore finds only what existed when its topic was deleted. So groups go last, and their dead-letter topics go
-// after the other topics. Likewise, a group that stays leaves a topic only after its deletion.
+// after the other topics. Likewise, a group that stays leaves a topic only after its deletion. Every group is
+// marked as pruned, because an earlier run may have deleted its topic and then failed.
 func (p *plan) prune(pattern string) {
 	var groups, topics, deadLetterTopics []*change
 	hasDeadLetters := map[string]bool{}
@@ -347,7 +355,7 @@ func (p *plan) prune(pattern string) {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
 			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name, stakes: p.jobsAtStake(name, nil),
-				do: func(ctx context.Context) error { return p.deleteGroup(ctx, &g) }})
+				do: func(ctx context.Context) error { return p.client.Groups().Prune(ctx, name) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -402,17 +410,6 @@ func (p *plan) firstToLeave(deletions []*change) int {
 	return len(p.changes)
 }
 
-// deleteGroup deletes a group. Only one that goes together with one of its topics may return with a restore.
-func (p *plan) deleteGroup(ctx context.Context, g *client.GroupInfo) error {
-	for _, c := range p.changes {
-		if c.Action == "delete" && c.Kind == "topic" && (g.Matches(topic.Name(c.Name)) || g.DeadLetter == c.Name) {
-			return p.client.Groups().Prune(ctx, g.Name)
-		}
-	}
-
-	return p.client.Groups().Delete(ctx, g.Name)
-}
-
 func (p *plan) jobsAtStake(group string, change func(*client.GroupSpec)) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) ([]string, error) { return cli.JobsAtStake(ctx, p.client, group, change) }
 }
@@ -451,6 +448,12 @@ func (p *plan) previewDeletions(ctx context.Context) error {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 		c.Details = append(c.Details, loss.Lines...)
+
+		// The broker knows only the groups that have the topic now.
+		if groups := p.groupsThatGain(c.Name); c.Action == "alter" && len(groups) > 0 {
+			c.Details = slices.DeleteFunc(c.Details, func(line string) bool { return line == "No group still needs them." })
+			c.Details = append(c.Details, "Groups that get this topic, and may need its records: "+strings.Join(groups, ", "))
+		}
 
 		c.restored = loss.Restored
 		if c.restored && c.Action == "alter" {
