@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -68,8 +69,10 @@ func TestGroupThatHasLeftARestoredQueueLosesNoJob(t *testing.T) {
 				if test.returnsFirst {
 					must(groups.Alter(ctx, "workers", spec))
 				}
-				if result := s.wantRestored(topicrestore.Options{}, "bad", "open"); result.Queue != test.returnsFirst {
-					t.Errorf("the topic is a queue: %t, want %t", result.Queue, test.returnsFirst)
+
+				wantQueue := test.returnsFirst && !test.leavesFirst
+				if result := s.wantRestored(topicrestore.Options{}, "bad", "open"); result.Queue != wantQueue {
+					t.Errorf("the topic is a queue: %t, want %t", result.Queue, wantQueue)
 				}
 				s.finishAll()
 
@@ -82,6 +85,36 @@ func TestGroupThatHasLeftARestoredQueueLosesNoJob(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestGroupWithoutARightDoesNotChangeARestoredQueue(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		ctx := t.Context()
+		groups := s.Native("tenant").Groups()
+		everywhere := client.GroupSpec{Topics: []string{s.jobsPattern()}}
+
+		s.create(client.TopicSpec{Queue: true})
+		s.createGroup("fast", "jobs")
+		s.publish("open")
+
+		tenant := must(s.Native("tenant").WhoAmI(ctx)).Principal
+		denial := "bindings:\n  - identity: " + tenant + "\n    deny: [{verbs: [consume, manage], topics: [jobs]}]\n"
+		document := string(s.AwaitLeader().Replica.View().Policy().Document)
+		s.AwaitLeader().SetPolicy(t, strings.Replace(document, "bindings:\n", denial, 1))
+
+		must(groups.Create(ctx, "foreign", everywhere, client.Latest()))
+		must(groups.Alter(ctx, "foreign", client.GroupSpec{Topics: []string{"orders"}}))
+		s.remove()
+		must(groups.Alter(ctx, "foreign", everywhere))
+
+		result := s.wantRestored(topicrestore.Options{}, "open")
+		wantWarnings(t, result, "group foreign had left")
+
+		attached := must(s.Client.Topics().Get(ctx, "jobs")).Attached
+		if !result.Queue || len(result.Groups) != 1 || len(attached) != 1 {
+			t.Errorf("got %+v with the attachments %v, want a queue with only the group fast", result, attached)
+		}
+	})
 }
 
 func TestRestoredQueueKeepsItsJobsForANewGroup(t *testing.T) {

@@ -329,6 +329,53 @@ func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
 	l.restart(state.Limits{})
 }
 
+func TestACursorAloneAttachesNoGroup(t *testing.T) {
+	for _, pattern := range []string{"q", "t.>"} {
+		l := newBusyQueue(t, state.Limits{})
+		move := func(to string) {
+			l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers", Spec: groupSpec(to)}))
+		}
+
+		move("t.>")
+		r := l.remove("q")
+		move(pattern)
+		r.restore()
+
+		if a := l.m.View().Attachment("q", "workers"); a != nil || !l.topic("q").Spec.Queue {
+			t.Errorf("%s: got the attachment %v and %+v, want none and a queue", pattern, a, l.topic("q").Spec)
+		}
+	}
+}
+
+func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
+	for _, parked := range []bool{false, true} {
+		t.Run(fmt.Sprint("parked=", parked), func(t *testing.T) {
+			l := newBusyQueue(t, state.Limits{})
+			makeQueue := state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}})
+
+			r := l.remove("q")
+			if parked {
+				deadLetters := l.remove("dead")
+				deadLetters.denied = "workers"
+				deadLetters.restore()
+			}
+			r.denied = "g" // So the topic returns as no queue.
+			r.restore()
+			l.want(state.StatusOK, makeQueue)
+
+			// Nothing lists a job that dies while the topic is no queue.
+			l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+			records, info := blob(1, "dead")
+			l.settle(state.Settlement{Op: state.SettleDead, Offset: 15, Count: 1,
+				DeadLetter: &state.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}})
+
+			if got := l.apply(makeQueue)[0]; !strings.Contains(got.Text, "would delete the originals") {
+				t.Errorf("got %+v, want a refusal", got)
+			}
+		})
+	}
+}
+
 func TestACopyIsNoQueueAndNeedsConsentForItsGroups(t *testing.T) {
 	l := newBusyQueue(t, state.Limits{})
 	r := l.remove("q")

@@ -231,12 +231,9 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 		if a := v.Attachment(t.Name, name); a != nil {
 			former.attached = true
 			former.attachment = *a
-		} else if t.Spec.Queue && isNative && !UsesTopic(&g.Spec, t.Name) {
-			// The group may have left only because the queue was about to be removed, and would then still need its jobs.
-			former.attached = true
 		} else if t.Spec.Queue && !v.HasAttachments() {
 			// The group gets the attachment that the upgrade would have given it.
-			former.attached = true
+			former.attached = !isNative || UsesTopic(&g.Spec, t.Name)
 			former.attachment.Subscribers = !isNative
 		}
 
@@ -244,6 +241,17 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 	}
 
 	return list
+}
+
+// GroupsThatLeft returns, by name, the native groups that have a cursor in a topic, but do not use it any more.
+func (v *View) GroupsThatLeft(t *Topic) (names []topic.Name) {
+	for _, former := range v.formerGroups(t, v.cursorKeys(t)) {
+		if g, isNative := v.Group(former.name); isNative && !UsesTopic(&g.Spec, t.Name) {
+			names = append(names, g.Name)
+		}
+	}
+
+	return names
 }
 
 // exportedCursor returns a cursor without its leases. The dead-letter topic may have other ids by the time of the

@@ -379,28 +379,65 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 			continue
 		}
 
-		var dead, replayable uint64
+		var letters uint64
+		hasCursor := false
+		for _, id := range deadLetterTopic.Partitions {
+			c, known := m.groups.peekCursor(g, m.parts[id])
+			letters += c.Pending(m.parts[id].next)
+			hasCursor = hasCursor || known
+		}
+
+		var dead, harmless uint64
 		for _, id := range t.Partitions {
 			c, _ := m.groups.peekCursor(g, m.parts[id])
 			dead += c.Dead
 
-			// The queue will keep the dead records that the cursor lists, as it does after the restore of a former queue.
-			if m.next.HasAttachments() {
-				dead -= min(c.Dead, uint64(c.ParkedCount()+c.deadLetters.len()))
+			// Without a cursor among the dead letters, no replay has used one of them. Otherwise the count of replays
+			// proves nothing, because a restore can list a dead job twice.
+			copied := uint64(c.deadLetters.len())
+			if !hasCursor {
+				copied = max(copied, c.Replays)
 			}
+			harmless += min(c.Dead, uint64(c.ParkedCount())+copied)
 		}
 
-		for _, id := range deadLetterTopic.Partitions {
-			c, _ := m.groups.peekCursor(g, m.parts[id])
-			replayable += c.Pending(m.parts[id].next)
+		// The queue will keep the dead records that its cursors list, as they do after the restore of a former queue.
+		if m.next.HasAttachments() {
+			dead -= harmless
+			letters -= min(letters, qm.trackedDeadLetters(g))
 		}
 
-		if dead > 0 && replayable > 0 {
+		if dead > 0 && letters > 0 {
 			return fmt.Errorf("as a queue, %s would delete the originals of the dead letters of group %s; "+
 				"replay them, or purge the topic %s first", t.Name, g.Name, deadLetterTopic.Name)
 		}
 	}
 	return nil
+}
+
+// trackedDeadLetters counts the dead letters that a group can replay, and whose originals its cursors list.
+func (qm *queueMachine) trackedDeadLetters(g *Group) (count uint64) {
+	m := qm.m
+	for id := range m.next.DeadPartitions(g.ID) {
+		source := m.parts[id]
+		if source == nil {
+			continue
+		}
+
+		c, _ := m.groups.peekCursor(g, source)
+		for _, ref := range sparseFrom(c.deadLetters, 0) {
+			part := m.parts[ref.Partition]
+			if part == nil || part.name != g.Spec.DeadLetterTopic() || ref.Offset >= part.next {
+				continue
+			}
+
+			if letters, _ := m.groups.peekCursor(g, part); !letters.Settled(ref.Offset) {
+				count++
+			}
+		}
+	}
+
+	return count
 }
 
 // keepOriginal notes where the dead letter of a queue's record is. The queue then keeps the record, because a replay

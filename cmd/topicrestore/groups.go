@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -30,6 +31,53 @@ func (r *restore) prunedGroups() (names []topic.Name) {
 			names = append(names, topic.Name(c.Target))
 		}
 		removed[c.Target] = true
+	}
+
+	return names
+}
+
+// exportedTopic returns the topic whose positions are staged. It is no queue if workers had left it, because people
+// take a queue from its groups just before they remove it. Their jobs would have no attachment to keep them.
+func (r *restore) exportedTopic() *state.Topic {
+	t := *r.source.Topic
+	t.Spec.Queue = t.Spec.Queue && !r.workersHadLeft()
+
+	return &t
+}
+
+// workersHadLeft reports whether a group had left the queue, although one of its users had the right to empty it. A
+// cursor alone proves nothing, since any tenant can get one with a wildcard.
+func (r *restore) workersHadLeft() bool {
+	view := r.source.View
+	queue := r.source.Topic
+	groups := view.GroupsThatLeft(queue)
+
+	rules, err := policy.Compile(view.Policy().Document, view.Policy().Version)
+	if err != nil {
+		return len(groups) > 0 // In doubt, the jobs are kept.
+	}
+
+	for _, group := range groups {
+		for _, user := range view.GroupUsers(group) {
+			subject := rules.For(user)
+			if subject.Decide(policy.Consume, queue.Name).Allow || subject.Decide(policy.Manage, queue.Name).Allow {
+				return true
+			}
+		}
+	}
+
+	return false
+}
+
+// resumingGroups returns the placed groups without those that had left the queue, and warns of these.
+func (r *restore) resumingGroups(placed []string) (names []string) {
+	left := r.source.View.GroupsThatLeft(r.source.Topic)
+	for _, name := range placed {
+		if _, hadLeft := slices.BinarySearch(left, topic.Name(name)); hadLeft && r.source.Topic.Spec.Queue {
+			r.warnf("group %s had left the queue before its removal, and is not attached again", name)
+		} else {
+			names = append(names, name)
+		}
 	}
 
 	return names

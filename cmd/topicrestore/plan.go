@@ -60,8 +60,8 @@ func otherGroups(plan *protocol.ImportPlanned) string {
 // confirm shows the operator what the restore will do.
 func (r *restore) confirm(ctx context.Context, plan *protocol.ImportPlanned) error {
 	r.result.Queue = plan.Queue
-	r.result.Groups = plan.Placed
 	r.result.Warnings = nil
+	r.result.Groups = r.resumingGroups(plan.Placed)
 	r.warnOfRecords()
 	r.warnOfRetention()
 	r.warnOfGroups(plan)

@@ -217,7 +217,7 @@ func (r *restore) complete(ctx context.Context) error {
 			return fmt.Errorf("look for removed dead-letter topics: %w", err)
 		}
 
-		for i, chunk := range r.source.View.ExportPositions(r.source.Topic, beforeRemoval, r.prunedGroups()...) {
+		for i, chunk := range r.source.View.ExportPositions(r.exportedTopic(), beforeRemoval, r.prunedGroups()...) {
 			request := &protocol.ImportPositions{Name: r.name, ID: r.begun.ID, Number: uint64(i), Piece: chunk}
 			if _, err := r.client.Import(ctx, r.name, request); err != nil {
 				return err
