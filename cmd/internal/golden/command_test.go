@@ -421,9 +421,32 @@ func (l *commandLog) checkedGeneration() {
 	l.do(state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: firstEntryMs}))
 }
 
+// prunedGroup prunes a group with its topic, and lets another identity restore both. In the second round, the staged
+// group names its earlier importer.
 func (l *commandLog) prunedGroup() {
-	l.do(state.Encode(&state.CreateGroup{Name: "pruned", Spec: state.GroupSpec{Topics: []string{"pruned"}}, By: someone}))
-	l.do(state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: "pruned", By: someone}}))
+	l.do(state.Encode(&state.CreateTopic{Name: "pruned", By: someone}))
+	l.do(state.Encode(&state.CreateGroup{Name: "pruned", By: someone,
+		Spec: state.GroupSpec{Topics: []string{"pruned"}, DeadLetter: "dead"}}))
+
+	for _, by := range []string{someone + "2", someone + "3"} {
+		source := l.machine.View()
+		t, _ := source.Topic("pruned")
+		l.do(state.Encode(&state.DeleteTopic{Name: t.Name, By: by}))
+		l.do(state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: "pruned", By: by}}))
+
+		id := l.do(state.Encode(&state.BeginImport{Name: t.Name, Spec: t.Spec, Ranges: []state.OffsetRange{{}},
+			CreatedMs: t.CreatedMs, Source: state.ImportSource{Topic: t.Name}, By: by})).Incarnation
+		for i, piece := range source.ExportPositions(t, nil, "pruned") {
+			l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: by}))
+		}
+
+		placement := must(l.machine.View().PlanRestoredOffsets(id, t.Name, func(topic.Name) bool { return true }))
+		l.do(state.Encode(&state.EndImport{ID: id, Spec: t.Spec, By: by, Terms: placement.Terms}))
+	}
+
+	if g, ok := l.machine.View().Group("pruned"); !ok || len(g.RestoredBy) != 2 {
+		l.t.Errorf("got the group %+v, want one that two identities have restored", g)
+	}
 }
 
 // imports removes the queue jobs, and restores it with its groups. It then begins a copy, and aborts that.
