@@ -119,6 +119,21 @@ type overview map[cell][]float64
 // cell names a rate. figure is "publish rate" or "read rate".
 type cell struct{ workload, system, figure string }
 
+// runUntilItCounts doubles a duration that ends before the first record. A rate of zero would give no ratio.
+func (w workload) runUntilItCounts(ctx context.Context, c *contender) (*bench.Row, error) {
+	isZeroRate := func(f bench.Figure) bool { return f.Unit == "messages/s" && f.Value <= 0 }
+
+	for duration := c.settings.duration; ; duration *= 2 {
+		row, err := w.run(ctx, c, duration)
+		if err != nil || !slices.ContainsFunc(row.Figures, isZeroRate) {
+			return row, err
+		}
+		if duration >= time.Minute {
+			return nil, fmt.Errorf("%s: %s has handled no record in %v", w.name, c.name, duration)
+		}
+	}
+}
+
 // measure adds one round of a workload.
 func (o overview) measure(ctx context.Context, w workload, all []*contender, log io.Writer) error {
 	for _, c := range all {
@@ -127,7 +142,7 @@ func (o overview) measure(ctx context.Context, w workload, all []*contender, log
 		}
 
 		settle(ctx, c.settings.duration)
-		row, err := w.run(ctx, c, c.settings.duration)
+		row, err := w.runUntilItCounts(ctx, c)
 		if err != nil {
 			return err
 		}
