@@ -11,9 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
@@ -21,6 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -386,5 +390,59 @@ func TestRenewalLimitsHostsWithoutTheSetting(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		wantText(t, client.Renew(t.Context(), forged("n3", "bank.example")), "does not certify bank.example")
 		wantError(t, client.Renew(t.Context(), forged("n3", "n3")), nil)
+	})
+}
+
+// A request that the stolen CA has allowed must not be signed by the new one, whenever a reload replaces it.
+func TestThiefGainsNothingFromAReloadDuringARequest(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		dir := filepath.Join(t.TempDir(), "pki")
+		stolen, err := ca.Init(dir, identitytest.TrustDomain)
+		wantError(t, err, nil)
+		next, err := ca.Rotate(dir, ca.Rotation{Stolen: time.Now()})
+		wantError(t, err, nil)
+		c.trust(stolen)
+
+		var readsBeforeReload atomic.Int64
+		synctest.Wait()
+		*brokertest.Field[func() *issuer.Config](c.started["n1"].Node, "issuer", "options", "Config") =
+			func() *issuer.Config {
+				if readsBeforeReload.Add(-1) >= 0 {
+					return &issuer.Config{CA: stolen}
+				}
+				return &issuer.Config{CA: next}
+			}
+
+		granted := 0
+		wantNotFromNext := func(o client.Options, err error) {
+			t.Helper()
+			if err != nil {
+				return
+			}
+
+			granted++
+			if leaf(t, o.CertFile).CheckSignatureFrom(next.Issuer()) == nil {
+				t.Error("the thief has a certificate of the new CA")
+			}
+		}
+
+		for reads := range int64(8) {
+			time.Sleep(time.Minute) // for the limit of requests
+			forged := c.offline(stolen, ca.Request{Name: "admin"})
+			token, err := c.tokenOf(forged, orders)
+			wantError(t, err, nil)
+
+			enrolled := c.service("n1")
+			readsBeforeReload.Store(reads)
+			wantNotFromNext(enrolled, client.Enroll(t.Context(), enrolled, token.Text))
+
+			readsBeforeReload.Store(reads)
+			wantNotFromNext(forged, client.Renew(t.Context(), forged))
+		}
+
+		if granted == 0 {
+			t.Error("even the stolen CA has granted nothing")
+		}
 	})
 }

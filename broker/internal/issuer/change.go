@@ -20,7 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Config is what can change while an issuer runs.
+// Config is what can change while an issuer runs. A request reads it once: what a stolen CA has allowed must not be
+// signed by the CA that replaces it a moment later.
 type Config struct {
 	CA    *ca.Authority
 	Hosts ca.Hosts // the setting issuer.hosts
@@ -33,13 +34,13 @@ func (c *Config) Allowed(own *x509.Certificate) ca.Hosts {
 }
 
 // checkHosts refuses DNS names and IP addresses that this node may not certify with issuingCA.
-func (i *Issuer) checkHosts(issuingCA *ca.Authority, hosts []string) *apierror.Error {
+func (i *Issuer) checkHosts(config *Config, issuingCA *ca.Authority, hosts []string) *apierror.Error {
 	// The CA comes first, because no setting helps against its limit.
 	if err := issuingCA.CheckHosts(hosts); err != nil {
 		return apierror.Invalid("%v", err)
 	}
 
-	allowed := i.options.Config().Allowed(i.options.Identity.Leaf())
+	allowed := config.Allowed(i.options.Identity.Leaf())
 	if host, found := allowed.Refused(hosts); found {
 		return apierror.Invalid("this node does not certify %s, only %s; add it to issuer.hosts", host,
 			strings.Join(allowed, " "))
@@ -49,8 +50,8 @@ func (i *Issuer) checkHosts(issuingCA *ca.Authority, hosts []string) *apierror.E
 
 // renewingCA returns the CA that signs the successor of presented[0]. A host that was added after this node got its
 // issuer file presents a certificate of the same CA with more names (docs/internals/identity.md).
-func (i *Issuer) renewingCA(presented []*x509.Certificate) *ca.Authority {
-	own := i.options.Config().CA
+func (i *Issuer) renewingCA(config *Config, presented []*x509.Certificate) *ca.Authority {
+	own := config.CA
 	if own.CheckHosts(ca.HostsOf(presented[0].DNSNames, presented[0].IPAddresses)) == nil {
 		return own
 	}
@@ -62,10 +63,10 @@ func (i *Issuer) renewingCA(presented []*x509.Certificate) *ca.Authority {
 //
 // A trusted chain alone does not entitle its holder to a certificate from this CA. The old certificate must come from
 // this CA or from a former one that is not stolen, or be recorded in the log, or be this node's own.
-func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *apierror.Error) {
-	config := i.options.Config()
+func (i *Issuer) successor(config *Config, who identity.ID,
+	presented []*x509.Certificate) (ca.Request, *apierror.Error) {
 	old := presented[0]
-	issuingCA := i.renewingCA(presented)
+	issuingCA := i.renewingCA(config, presented)
 	described := Describe(who.Principal, old)
 	view := i.options.Replica.View()
 
@@ -98,7 +99,7 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 
 	// While the CA is being replaced, a node that still has the old one must not move a certificate back to it.
 	isNewerCA := func(c *x509.Certificate) bool { return c.NotBefore.After(config.CA.Issuer().NotBefore) }
-	if i.changesIssuer(old) && slices.ContainsFunc(presented[1:], isNewerCA) {
+	if config.changesIssuer(old) && slices.ContainsFunc(presented[1:], isNewerCA) {
 		return request, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
 
@@ -121,12 +122,12 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.EqualFold(host, announced) })
 	}
 
-	return request, i.checkHosts(issuingCA, hosts)
+	return request, i.checkHosts(config, issuingCA, hosts)
 }
 
 // changesIssuer reports whether the renewal of a certificate would have another issuer.
-func (i *Issuer) changesIssuer(old *x509.Certificate) bool {
-	return !bytes.Equal(old.RawIssuer, i.options.Config().CA.Issuer().RawSubject)
+func (c *Config) changesIssuer(old *x509.Certificate) bool {
+	return !bytes.Equal(old.RawIssuer, c.CA.Issuer().RawSubject)
 }
 
 // KnownCAs returns the issuing CA and the former ones.
@@ -147,9 +148,8 @@ func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
 
 // mayBeForged reports whether a CA's key was stolen, and the token's creator has no certificate from the new CA. It is
 // not enough to refuse the stolen CA: with a root's key, a thief can make issuing CAs that nobody else knows.
-func (i *Issuer) mayBeForged(t *state.Token) bool {
-	issuingCA := i.options.Config().CA
-	return !issuingCA.Stolen().IsZero() && !slices.Contains(t.CreatorCAs, identity.SPKIHash(issuingCA.Issuer()))
+func (c *Config) mayBeForged(t *state.Token) bool {
+	return !c.CA.Stolen().IsZero() && !slices.Contains(t.CreatorCAs, identity.SPKIHash(c.CA.Issuer()))
 }
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and
@@ -173,12 +173,13 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 	}
 
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
-	_, fail := i.successor(id, presented)
+	config := i.options.Config()
+	_, fail := i.successor(config, id, presented)
 	if fail != nil && fail.Code() != protocol.CodeDenied {
 		return nil, fail
 	}
 
-	if err := i.CheckVersion(i.options.Config().CA); err != nil {
+	if err := i.CheckVersion(config.CA); err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
 
@@ -187,9 +188,9 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 	// A certificate from another CA should be renewed now. But a node is not urged to move to a new root, because its
 	// clients may not trust that root yet.
 	sameRoot := slices.ContainsFunc(source.RootsOf(presented), func(root *x509.Certificate) bool {
-		return slices.ContainsFunc(source.RootsOf(i.options.Config().CA.Chain()), root.Equal)
+		return slices.ContainsFunc(source.RootsOf(config.CA.Chain()), root.Equal)
 	})
-	answer.Renew = i.changesIssuer(presented[0]) && (id.Role != identity.RoleBroker || sameRoot)
+	answer.Renew = config.changesIssuer(presented[0]) && (id.Role != identity.RoleBroker || sameRoot)
 
 	// A holder whose clock is behind would renew too late.
 	if fail == nil && renew.IsUrgent(presented[0], time.Now()) && i.checkClock(ctx) == nil {

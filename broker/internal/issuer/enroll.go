@@ -41,21 +41,22 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if err := authority.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
 		return nil, apierror.New(protocol.CodeDenied, err.Error())
 	}
-	if i.mayBeForged(token) {
+
+	config := i.options.Config()
+	if config.mayBeForged(token) {
 		return nil, apierror.New(protocol.CodeDenied, "a key of the CA was stolen, so the token's creator may be forged; "+
 			"create a new token with a certificate of the new CA")
 	}
 
 	r := requestOf(token)
-	issuingCA := i.options.Config().CA
-	if fail := i.checkHosts(issuingCA, ca.HostsOf(r.DNS, r.IPs)); fail != nil {
+	if fail := i.checkHosts(config, config.CA, ca.HostsOf(r.DNS, r.IPs)); fail != nil {
 		return nil, fail
 	}
 	if fail := i.checkClock(ctx); fail != nil {
 		return nil, fail
 	}
 
-	signed, fail := i.sign(issuingCA, r, m.CSR)
+	signed, fail := i.sign(config, config.CA, r, m.CSR)
 	if fail != nil {
 		return nil, fail
 	}

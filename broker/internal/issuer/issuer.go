@@ -80,12 +80,12 @@ type issued struct {
 }
 
 // sign makes a certificate for the key in csr, and checks that this node would accept it.
-func (i *Issuer) sign(issuingCA *ca.Authority, r ca.Request, csr []byte) (*issued, *apierror.Error) {
+func (i *Issuer) sign(config *Config, issuingCA *ca.Authority, r ca.Request, csr []byte) (*issued, *apierror.Error) {
 	key, err := identity.RequestedKey(csr)
 	if err != nil {
 		return nil, apierror.Invalid("certificate signing request: %v", err)
 	}
-	if err := i.CheckVersion(i.options.Config().CA); err != nil {
+	if err := i.CheckVersion(config.CA); err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
 

@@ -105,15 +105,16 @@ func mayRenew(s *policy.Subject, conn policy.Connection) *apierror.Error {
 
 // signNext signs the successor of presented[0], unless the issuing CA expires too soon for it to last longer.
 func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []byte) (*issued, *apierror.Error) {
-	r, fail := i.successor(who, presented)
+	config := i.options.Config()
+	r, fail := i.successor(config, who, presented)
 	if fail != nil {
 		return nil, fail
 	}
 
-	end := i.options.Config().CA.Issuer().NotAfter
-	if !end.After(presented[0].NotAfter) && !i.changesIssuer(presented[0]) {
+	end := config.CA.Issuer().NotAfter
+	if !end.After(presented[0].NotAfter) && !config.changesIssuer(presented[0]) {
 		return nil, apierror.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
 			"as docs/operations/enrolment.md describes", end.UTC().Format(time.RFC3339))
 	}
-	return i.sign(i.renewingCA(presented), r, csr)
+	return i.sign(config, i.renewingCA(config, presented), r, csr)
 }
