@@ -88,6 +88,8 @@ func (r *overtakeRun) play() {
 	r.setDelay(nil)
 	r.transfers.Wait()
 	stop()
+	time.Sleep(6 * cluster.ElectionDefault) // Sender and receiver may each delay a message for half of this.
+
 	r.adopt("n4")
 	r.same()
 	for _, m := range r.nodes {
@@ -168,6 +170,20 @@ func (r *overtakeRun) slowClasses(nodes []string) map[messageClass]time.Duration
 	return slow
 }
 
+// congest delays the votes and entries that arrive at a node alike, and lets its elections wait for them. Independent
+// draws rarely give that order.
+func (r *overtakeRun) congest(node string) map[messageClass]time.Duration {
+	delay := 2*cluster.ElectionDefault + r.upTo(cluster.ElectionDefault)
+	r.nodes[node].awaitVotesFor(r.t, delay)
+
+	slow := map[messageClass]time.Duration{}
+	for _, kind := range []messageKind{entries, preVotes, votes} {
+		slow[messageClass{node, kind, true, false}] = delay
+		slow[messageClass{node, kind, true, true}] = delay
+	}
+	return slow
+}
+
 // round makes some messages of up to three nodes slow, and then causes trouble.
 func (r *overtakeRun) round() {
 	pick := func() string { return r.ids[r.random.IntN(len(r.ids))] }
@@ -182,6 +198,10 @@ func (r *overtakeRun) round() {
 
 	victim := order[0]
 	slow := r.slowClasses([]string{victim, "n4", pick()}[:1+r.random.IntN(3)])
+	if r.random.IntN(3) == 0 {
+		slow = r.congest(victim)
+	}
+
 	r.note("slow: %v", slow)
 	voters := len(r.ids) // a message can outlast the rounds
 	var mu sync.Mutex
@@ -279,6 +299,15 @@ func (m *member) hurry(t *testing.T) {
 	_ = r.ReloadConfig(usual)
 }
 
+// awaitVotesFor sets the timeout of the node's elections.
+func (m *member) awaitVotesFor(t *testing.T, timeout time.Duration) {
+	c := m.Replica.Raft().ReloadableConfig()
+	c.ElectionTimeout = timeout
+	if err := m.Replica.Raft().ReloadConfig(c); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // others returns the two nodes of three that do not lead.
 func (w *watchedCluster) others(leader *member) (a, b *member) {
 	ids := slices.DeleteFunc(slices.Clone(w.ids), func(id string) bool { return id == string(leader.id) })
@@ -295,11 +324,7 @@ func TestLateVoteElectsNobody(t *testing.T) {
 		old := w.begin()
 		a, b := w.others(old)
 		term, release := old.Replica.Raft().CurrentTerm()+1, make(chan struct{})
-		c := a.Replica.Raft().ReloadableConfig()
-		c.ElectionTimeout = time.Minute // it waits for its votes
-		if err := a.Replica.Raft().ReloadConfig(c); err != nil {
-			t.Fatal(err)
-		}
+		a.awaitVotesFor(t, time.Minute)
 
 		w.setDelay(func(m message) error {
 			if m.from == string(a.id) && m.kind == votes && m.answer != nil ||
