@@ -20,8 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Config is what can change while an issuer runs. A request reads it once: what a stolen CA has allowed must not be
-// signed by the CA that replaces it a moment later.
+// Config is what can change while an issuer runs. One value must both allow and sign a request: what a stolen CA has
+// allowed must not be signed by the CA that replaces it a moment later.
 type Config struct {
 	CA    *ca.Authority
 	Hosts ca.Hosts // the setting issuer.hosts
