@@ -177,8 +177,8 @@ func (r *restore) warnOfPlacedGroup(ctx context.Context, former *state.Group) {
 		return !hasOtherTopics
 	})
 	if isRevived && hasOtherTopics {
-		r.warnf("group %s also returns to its other topics as it was at the removal; the jobs that these have deleted "+
-			"since then do not return, and 'group show' counts them as lost", former.Name)
+		r.warnf("group %s also returns to its other topics as it was at the removal, so it may repeat jobs; those "+
+			"that were deleted since then do not return, and 'group show' counts them as lost", former.Name)
 	}
 
 	deadLetters := former.Spec.DeadLetter
