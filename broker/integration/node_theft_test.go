@@ -413,6 +413,7 @@ func TestThiefGainsNothingFromAReloadDuringARequest(t *testing.T) {
 				}
 				return &issuer.Config{CA: next}
 			}
+		c.issueFrom("n1", c.pki.Authority) // This wakes the node's own check, so that it sees the function without a race.
 
 		granted := 0
 		wantNotFromNext := func(o client.Options, err error) {
