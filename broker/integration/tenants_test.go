@@ -397,6 +397,7 @@ func TestOffsetCommitsDoNotFillTheLogOfChanges(t *testing.T) {
 
 // TestClusterLimitsAreDocumented generates a table of docs/reference/limits.md.
 func TestClusterLimitsAreDocumented(t *testing.T) {
+	suite.StartsNode(t)
 	var rows []string
 	for _, memory := range []int{256 << 20, 1 << 30, 8 << 30} {
 		o := brokertest.Options{Limits: session.DefaultLimits()}

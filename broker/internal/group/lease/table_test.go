@@ -137,7 +137,9 @@ func checkLeases(t *testing.T, rules rules) {
 	}
 
 	t.Logf("%d records were taken, %d replayed", taken, replayed)
-	if taken == 0 || replayed == 0 {
+
+	// With -short, rapid takes too few steps to be sure of that.
+	if !testing.Short() && (taken == 0 || replayed == 0) {
 		t.Error("the steps do not reach everything")
 	}
 }
