@@ -329,6 +329,8 @@ func TestScatteredClaimsShareTheMemory(t *testing.T) {
 		before := heap()
 		for i := range 20 {
 			r.Send(&protocol.Consume{Sub: uint64(i), Group: fmt.Sprint("g", i), Window: 1, Held: held[:500*(i+1)]})
+			synctest.Wait() // The first small claim must fit, so the large one may not overtake it.
+
 			r.Send(&protocol.Consume{Sub: uint64(100 + i), Group: "g0", Window: 1, Held: held, Member: [16]byte{1, byte(i)}})
 			synctest.Wait()
 		}
