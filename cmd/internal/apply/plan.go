@@ -355,7 +355,7 @@ func (p *plan) prune(pattern string) {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
 			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name, stakes: p.jobsAtStake(name, nil),
-				do: func(ctx context.Context) error { return p.client.Groups().Prune(ctx, name) }})
+				do: func(ctx context.Context) error { return p.pruneGroup(ctx, name) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -394,6 +394,15 @@ func (p *plan) prune(pattern string) {
 	topics = append(topics, deadLetterTopics...)
 	at := p.firstToLeave(topics)
 	p.changes = slices.Concat(p.changes[:at], topics, p.changes[at:], groups)
+}
+
+// pruneGroup deletes a group, and marks it as pruned if the broker can. Version 0.1.0 refuses that mark.
+func (p *plan) pruneGroup(ctx context.Context, name string) error {
+	err := p.client.Groups().Prune(ctx, name)
+	if isUnsupported(err) {
+		return p.client.Groups().Delete(ctx, name)
+	}
+	return err
 }
 
 // firstToLeave returns the index of the first change that takes a deleted topic from a group that consumes it. Without
