@@ -68,6 +68,8 @@ func upgradeFrom(t *testing.T, commit string) {
 		u.Await("n4")
 	}
 
+	u.pruneGroup()
+
 	u.restart(u.next, "n1")
 	if oldVersion == 1 {
 		u.expect(cmdtest.ExitFailure, "tiered", u.next, "topic", "alter", oldTopic, "--tiered", "--server", u.client(1))
@@ -105,6 +107,15 @@ func upgradeFrom(t *testing.T, commit string) {
 }
 
 const decrypt = "--decrypt-key=archive.key"
+
+// pruneGroup lets the new command line prune a group, as a deployment job does that was updated before the nodes.
+func (u *upgrade) pruneGroup() {
+	u.expect(cmdtest.ExitOK, "", u.old, "group", "create", oldTopic, "undeclared")
+	u.write("groups.yaml", []byte("groups: {}\n"))
+
+	u.expect(cmdtest.ExitOK, "delete group", u.next, "apply", "-f", "groups.yaml", "--prune", "--match=undeclared", "-y")
+	u.expect(cmdtest.ExitNotFound, "undeclared", u.old, "group", "show", "undeclared")
+}
 
 // tier makes topics tiered, and waits until most of the records that they have now are only in the bucket.
 func (u *upgrade) tier(topics ...string) {
