@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -151,6 +152,38 @@ func TestDeadJobsReturnOnceIfTheirDeadLettersWereRemovedFirst(t *testing.T) {
 
 		must(groups.Replay(ctx, "workers", s.wantDead(1)...))
 		s.work("bad")
+	})
+}
+
+func TestQueueReturnsAlthoughTheRemovalOfItsDeadLettersIsDamaged(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		ctx := t.Context()
+
+		s.create(client.TopicSpec{Queue: true})
+		spec := client.GroupSpec{Topics: []string{"jobs"}, DeadLetter: "jobs.dead"}
+		must(s.Client.Groups().Create(ctx, "workers", spec, client.Start{}))
+		s.publish("bad")
+		s.work("bad")
+		s.Check(s.Client.Topics().Delete(ctx, "jobs.dead"))
+		s.AwaitComplete()
+		older := s.Objects("log")
+
+		// A new key begins a new base, which needs none of the older objects.
+		oldKeys := s.Keys
+		s.NewKey()
+		s.Keys = append(s.Keys, oldKeys...)
+		s.Restart()
+		time.Sleep(3 * time.Second) // This time is virtual.
+		s.AwaitComplete()
+
+		s.publish("open")
+		s.remove()
+		for _, name := range older {
+			s.Check(os.Truncate(name, 100))
+		}
+
+		wantWarnings(t, s.wantRestored(topicrestore.Options{}, "bad", "open"), "could not read", "is gone, too")
+		s.work("open")
 	})
 }
 
