@@ -52,6 +52,9 @@ func TestMatrixOfMembers(t *testing.T) {
 		if l.name == "java" { // It starts too slowly for TestPipelinesProcessExactlyOnce, which has the other clients.
 			rows = append(rows, row{"pipeline", func(c *cell) { pipelineWithoutFaults(c, franz) }})
 		}
+		if l.column() == "java" {
+			rows = append(rows, row{"replaced-queue", assignedToReplacedQueue})
+		}
 		if l.column() == franz.column() {
 			rows = append(rows, row{"share-group", shareGroup})
 		}

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -57,4 +58,51 @@ func queueWithDefaults(c *cell) {
 	fill(0)
 	fill(1)
 	work("second", 2*jobs+1, jobs)
+}
+
+// assignedToReplacedQueue replaces the queue of a Java consumer that uses assign(). The consumer keeps its position, so
+// its commits would delete the first jobs of the new queue unread.
+func assignedToReplacedQueue(c *cell) {
+	const oldJobs, newJobs = 10, 30
+	observer := c.kafkaClient(nativeName)
+	job := driver.Job{Action: driver.Consume,
+		Java: map[string]string{"group.id": c.topic, "auto.commit.interval.ms": "300"}}
+
+	create := func(jobs int) {
+		_, err := c.native.Topics().Create(c.ctx, c.topic, client.TopicSpec{Queue: true})
+		c.must(err)
+
+		for i := range jobs {
+			c.publish(c.topic, 0, plain(i))
+		}
+	}
+	awaitCommit := func(p *process, offset int64) {
+		for next := time.Tick(driver.Interval); c.groupOffsets(observer, 1)[0] != offset; <-next {
+			c.wantRunning(p)
+		}
+	}
+
+	create(oldJobs)
+	stale := c.start("stale", job, driver.Record{})
+	awaitCommit(stale, oldJobs)
+
+	// A consumer that saw the new queue while it was still short would start again by itself.
+	c.must(stale.cmd.Process.Signal(syscall.SIGSTOP))
+	c.must(c.native.Topics().Delete(c.ctx, c.topic))
+	create(newJobs)
+	c.must(stale.cmd.Process.Signal(syscall.SIGCONT))
+
+	c.await(stale, "it read the last job", func() bool { return stale.hasRead(0, newJobs-1) })
+	stale.finish()
+
+	restarted := c.start("restarted", job, driver.Record{})
+	awaitCommit(restarted, newJobs)
+	restarted.finish()
+
+	reads := slices.Concat(stale.all(driver.Read)[oldJobs:], restarted.all(driver.Read))
+	for offset := range int64(newJobs) {
+		if !slices.ContainsFunc(reads, func(e driver.Event) bool { return e.Offset == offset }) {
+			c.Errorf("job %d of the new queue is committed, but nobody got it", offset)
+		}
+	}
 }
