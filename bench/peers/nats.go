@@ -243,10 +243,17 @@ func (c *natsConn) Subscribe(ctx context.Context, toEnd bool) (bench.Subscriptio
 	if err != nil {
 		return nil, err
 	}
+
 	r := &natsReader{left: math.MaxUint64}
 	if toEnd {
-		r.left = consumer.CachedInfo().NumPending
+		// The stream's leader counts the records. The consumer may be on a follower that lacks the last ones so far.
+		stream, err := c.js.Stream(ctx, streamName)
+		if err != nil {
+			return nil, err
+		}
+		r.left = stream.CachedInfo().State.Msgs
 	}
+
 	r.pull(consumer, c.pull)
 	return r, nil
 }
