@@ -46,8 +46,7 @@ var failedRequests = []string{"failed to appendEntries to", "failed to heartbeat
 	LinkFailed, "failed to pipeline appendEntries", "failed to start pipeline replication to"}
 
 // routineErrors are the messages that raft logs as errors whenever another node restarts, takes over or catches up.
-var routineErrors = []string{"failed to accept connection",
-	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
+var routineErrors = []string{"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
 	"failed to receive whole snapshot", "failed to create snapshot to install", "failed to open snapshot",
 	"peer has newer term, stopping replication"}
 

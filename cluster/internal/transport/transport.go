@@ -101,7 +101,8 @@ func New(o Options) *Transport {
 
 	// MaxRPCsInFlight is above depthMax, so that the queues of raft's own pipeline never fill and block the sender.
 	outbound := func(pool int, timeout time.Duration) *raft.NetworkTransport {
-		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t: t}, MaxPool: pool,
+		stream := streamLayer{t: t, closed: make(chan struct{})}
+		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: pool,
 			MaxRPCsInFlight: depthMax + 2, Timeout: timeout, Logger: o.Logger})
 	}
 
@@ -249,15 +250,23 @@ func (t *Transport) Close() (err error) {
 }
 
 // streamLayer lets raft open links.
-type streamLayer struct{ t *Transport }
+type streamLayer struct {
+	t      *Transport
+	closed chan struct{}
+}
 
-// Accept waits until the transport is closed, because Handle serves the inbound links.
+// Accept only waits, because Handle serves the inbound links. If it returned before Close, raft would log an error.
 func (s streamLayer) Accept() (net.Conn, error) {
-	<-s.t.ctx.Done()
+	<-s.closed
 	return nil, net.ErrClosed
 }
 
-func (s streamLayer) Close() error   { return nil }
+// Close ends Accept. raft calls it once.
+func (s streamLayer) Close() error {
+	close(s.closed)
+	return nil
+}
+
 func (s streamLayer) Addr() net.Addr { return address(s.t.options.Address) }
 
 func (s streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
