@@ -209,6 +209,10 @@ func (s *site) await(what string, attempt func(context.Context) error) {
 	}
 }
 
+// withSmallCaches starts the node whose memory is measured. At its default size the tier's cache fills for hours, which
+// looks like a leak. The garbage collector gets no limit, because that would hide growth of the resident memory.
+var withSmallCaches = []string{"env", "WAXWING_NODE_MEMORY_BYTES=536870912", "GOMEMLIMIT=off"}
+
 // spawn starts nodes. The run fails if one of them ends by itself.
 func (s *site) spawn(ids ...string) {
 	for _, id := range ids {
@@ -216,7 +220,12 @@ func (s *site) spawn(ids ...string) {
 		s.must(err)
 		s.logSinks[id] = &processtest.LogSink{Next: log}
 		s.Log = s.logSinks[id]
-		s.links.Spawn(id, s.hosts[id].Under()...)
+
+		under := s.hosts[id].Under()
+		if id == elder {
+			under = slices.Concat(under, withSmallCaches)
+		}
+		s.links.Spawn(id, under...)
 		p := s.Process(id)
 
 		go func() {
