@@ -312,6 +312,50 @@ func TestARestoredQueueIsReviewedForAGroupThatCouldNotKnowIt(t *testing.T) {
 	}
 }
 
+func TestAJobThatDiedBeforeTheUpgradeIsParkedOnlyWithoutItsDeadLetter(t *testing.T) {
+	for name, test := range map[string]struct {
+		denied []topic.Name // for each restore of the dead-letter topic, the group that it leaves out
+		parked int
+	}{
+		"with the group":          {denied: []topic.Name{""}},
+		"twice with the group":    {denied: []topic.Name{"", ""}},
+		"without the group":       {denied: []topic.Name{"workers"}, parked: 1},
+		"first without the group": {denied: []topic.Name{"workers", ""}, parked: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const queue, deadLetters = 1, 2
+			l := busyQueue{newLog(t, state.Limits{})}
+			l.want(state.StatusOK, createQueue)
+			l.create("dead", 1)
+			l.want(state.StatusOK, publish(queue, "p", 1, 0, 0, 1))
+			l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "workers",
+				Spec: state.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}))
+
+			records, info := blob(1, "dead")
+			death := state.Settlement{Op: state.SettleDead, Partition: queue, Count: 1, Attempt: 1,
+				DeadLetter: &state.DeadLetter{Target: deadLetters, Info: info, Records: records}}
+			l.want(state.StatusOK, state.Encode(&state.Settle{Group: "workers", ID: 1, Items: []state.Settlement{death}}))
+			l.want(state.StatusOK, finalize)
+
+			jobs := l.remove("q")
+			for _, denied := range test.denied {
+				letters := l.remove("dead")
+				letters.denied = denied
+				letters.restore()
+			}
+			jobs.restore()
+			l.restart(state.Limits{})
+
+			if got := l.cursor("workers", "q").ParkedCount(); got != test.parked {
+				t.Errorf("got %d parked jobs, want %d", got, test.parked)
+			}
+			if groups := l.m.View().Queue(l.topic("q")).Groups(); len(groups) != 1 || groups[0].Dead != 1 {
+				t.Errorf("the queue has the groups %+v, want one with one dead job", groups)
+			}
+		})
+	}
+}
+
 func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
 	l := newBusyQueue(t, state.Limits{})
 	deadLetters := l.remove("dead")

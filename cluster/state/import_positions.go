@@ -129,10 +129,10 @@ func (v *View) ExportPositions(t *Topic, beforeRemoval map[topic.Name]*View, pru
 	}
 
 	otherKeys, otherEnds := v.cursorsOutside(t, whole)
-	keys = append(keys, otherKeys...)
+	keys = slices.Concat(keys, otherKeys, v.deadLetterCursors(t, groups))
 	slices.SortFunc(keys, func(a, b cursorKey) int { return strings.Compare(a.treeKey(), b.treeKey()) })
 
-	for _, key := range keys {
+	for _, key := range slices.Compact(keys) {
 		g := native[key.group]
 		withDeadLetters := cmp.Or(beforeRemoval[g.Spec.DeadLetterTopic()], v)
 		v.exportedCursor(g, key.partition, withDeadLetters).writeItems(&w, key)
@@ -163,6 +163,23 @@ func (v *View) cursorKeys(t *Topic) (keys []cursorKey) {
 				break
 			}
 			keys = append(keys, key)
+		}
+	}
+
+	return keys
+}
+
+// deadLetterCursors returns the key of one cursor, stored or not, for each group that has t as its dead-letter topic.
+// It tells findDeadLetters that the topic has returned with the group. Cluster version 1 stores no cursor for a death.
+func (v *View) deadLetterCursors(t *Topic, groups []*formerGroup) (keys []cursorKey) {
+	// After an earlier restore, a missing cursor means that the dead letters have lost their group.
+	if imp := v.Import(t.Name); imp != nil && imp.Done {
+		return nil
+	}
+
+	for _, former := range groups {
+		if former.deadLetter == t.Name {
+			keys = append(keys, cursorKey{t.Partitions[0], former.id})
 		}
 	}
 
