@@ -70,7 +70,7 @@ external: {enabled: true, type: NodePort, host: "{pod}.mq.test"}`
 
 // checkValues lets the API server validate what needs other controllers to run, and Helm refuse mistakes.
 func (c *cluster) checkValues() {
-	const render = "helm template x dist/*.tgz "
+	const render = "helm template x dist/waxwing-0*.tgz "
 	c.run("cat >archive.yaml <<'END'\n" + block(c.t, "waxwing-keys") + "\nEND")
 	c.run(render + "-f archive.yaml --set-literal archive.url=s3://logs?endpoint=http://s3:9000 | grep 'port: 9000'")
 	for _, values := range []string{
@@ -131,7 +131,7 @@ func (c *cluster) checkOwnSecrets() {
 			waxwing cert issue $pod --pki own --role broker --dns own-waxwing.default.svc -o own; secret $pod $pod-tls
 		done
 		waxwing cert issue admin --pki own -o own; secret admin own-waxwing-client-admin
-		for verb in install upgrade; do helm $verb own dist/*.tgz --wait \
+		for verb in install upgrade; do helm $verb own dist/waxwing-0*.tgz --wait \
 			--set certificates.source=secrets,trustDomain=own.test,policy.auto_create[0].topics=$verb; done
 		waxwing pub upgrade hello -s $(kubectl get service own-waxwing -o jsonpath={.spec.clusterIP}):7420 \
 			--server-name own-waxwing.default.svc --cert own/admin.crt --key own/admin.key --ca own/roots.crt`)

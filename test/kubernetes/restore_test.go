@@ -31,7 +31,7 @@ func TestRestore(t *testing.T) {
 	c.run(at + "at 0 topic create orders; at 0 pub orders '" + record + "'")
 	old := c.clusterOf("waxwing-0", func(applied, restorable uint64) bool { return restorable >= applied })
 
-	const restore = " waxwing dist/*.tgz -f values.yaml --set restore.secret=waxwing-restore"
+	const restore = " waxwing dist/waxwing-0*.tgz -f values.yaml --set restore.secret=waxwing-restore"
 	if out, err := c.try("helm upgrade" + restore); err == nil || c.clusterOf("waxwing-0", nil) != old {
 		t.Fatalf("a restore over a running cluster: %v: %s", err, out)
 	}
@@ -105,7 +105,7 @@ func (c *cluster) clusterOf(pod string, done func(applied, restorable uint64) bo
 
 // checkAsDependency adds the chart to a release that exists, under an alias. Then it applies it without Helm, twice.
 func (c *cluster) checkAsDependency() {
-	c.run(`set -x; helm uninstall waxwing --wait; mkdir -p shop/charts; cp dist/*.tgz shop/charts
+	c.run(`set -x; helm uninstall waxwing --wait; mkdir -p shop/charts; cp dist/waxwing-0*.tgz shop/charts
 		echo '{apiVersion: v2, name: shop, version: 1.0.0,
 			dependencies: [{name: waxwing, version: 0.0.1, alias: mq, condition: mq.enabled}]}' >shop/Chart.yaml
 		echo 'mq: {enabled: true, commonLabels: {team: a}, podLabels: {tier: b}, commonAnnotations: {owner: c},

@@ -15,6 +15,7 @@ mv "$dir/bin/server" "$dir/bin/etcd"
 
 for release in 0.0.1 0.0.2; do
   go run -C ../../deploy/release . -platforms "linux/$(go env GOARCH)" -version $release -out "$dir/$release" >/dev/null
+  touch "$dir/$release/waxwing-mq-$release.tgz" # The page must not take the npm package for the chart.
 done
 tar xf "$dir"/0.0.2/*.tar.gz -C "$dir/bin" --strip-components 1 --wildcards '*/waxwing'
 
