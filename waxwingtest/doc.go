@@ -14,9 +14,9 @@
 // Most of a start is waiting for the disk: about 50 fsyncs. With TMPDIR in memory, for example TMPDIR=/dev/shm, tests
 // run faster. Each broker needs 120 MiB there.
 //
-// Other modules add the dependency with
+// Other modules add the dependency on a clone with
 //
-//	go get github.com/waxwing-mq/waxwing
+//	go mod edit -replace github.com/waxwing-mq/waxwing=PATH/TO/CLONE && go mod tidy
 //
 // and import github.com/waxwing-mq/waxwing/waxwingtest in their _test.go files only, so that no broker becomes part of
 // their program. Code under test that dials for itself gets client.Options from Broker.ClientOptions.

@@ -13,7 +13,7 @@ clusterDomain: cluster.local
 fullnameOverride: ""
 
 image:
-  # `make release` gives the image this name, and a release publishes it there.
+  # `make release` gives the image this name. Unless this version is published there, name your own copy.
   repository: ghcr.io/waxwing-mq/waxwing
   tag: "" # default: the chart's appVersion
   pullPolicy: IfNotPresent
