@@ -32,6 +32,7 @@ type pipeline struct {
 	readers  []*process      // one for each topic of the output
 	observer *kgo.Client
 	fed      atomic.Int64 // records handed to the client for each partition of the input
+	observed atomic.Int64 // the lowest offset of the group that observeLoop has seen last
 
 	stop       func() // ends feedLoop and observeLoop
 	progress   []history.Progress
@@ -101,9 +102,17 @@ func (p *pipeline) allInstances() []*process {
 	return p.instances
 }
 
+// backlogMax is the most inputs that wait in a partition. Each round waits for the backlog, so on a slow machine an
+// unlimited one would make every round longer than the one before.
+const backlogMax = 5 * driver.InputsMax
+
 // feedLoop writes the input. Only the offsets of its records matter.
 func (p *pipeline) feedLoop(ctx context.Context) {
 	for next := time.Tick(2 * pace); ctx.Err() == nil; <-next {
+		if p.fed.Load() >= p.observed.Load()+backlogMax {
+			continue
+		}
+
 		for partition := range int32(driver.Partitions) {
 			p.observer.Produce(ctx, &kgo.Record{Topic: p.topic, Partition: partition}, func(_ *kgo.Record, err error) {
 				if err != nil && ctx.Err() == nil {
@@ -125,7 +134,12 @@ func (p *pipeline) observeLoop(ctx context.Context) {
 			}
 		}
 
-		offsets, _ := p.fetchOffsets(ctx, p.observer, driver.Partitions)
+		offsets, err := p.fetchOffsets(ctx, p.observer, driver.Partitions)
+		if err != nil {
+			continue
+		}
+
+		p.observed.Store(slices.Min(offsets))
 		for partition, offset := range offsets {
 			p.progress = append(p.progress, history.Progress{After: after,
 				Place: history.Place{Partition: partitionName(p.topic, int32(partition)), Offset: max(offset, 0)}})
