@@ -58,7 +58,8 @@ func startKafka(t *testing.T) *broker {
 			// A heartbeat that changes the group computes the assignment, also as in Waxwing.
 			"group.consumer.assignment.interval.ms":  "0",
 			"group.consumer.assignor.offload.enable": "false",
-			// No session ends on a slow machine.
+			// No session ends on a slow machine. That includes the broker's own, with its controller.
+			"broker.session.timeout.ms":             "600000",
 			"group.consumer.session.timeout.ms":     "600000",
 			"group.consumer.max.session.timeout.ms": "600000",
 			// For speed. awaitCoordinator also needs all groups in one partition.
