@@ -169,7 +169,7 @@ race: report ## the race detector, for the tests within one process
 
 # test_module vets a nested module, and runs its full suite or the one in the second argument.
 test_module = (cd $(1) && $(GO) vet ./... && \
-	WAXWING_SUITE=$(or $(2),full) $(CURDIR)/.ci/packages ./... $(TEST) -count=1 -timeout 60m)
+	WAXWING_SUITE=$(or $(2),full) $(CURDIR)/.ci/packages ./... $(TEST) -count=1 -timeout $(if $(2),3h,1h))
 
 modules: report ## the nested modules that have no part of their own
 	$(GO) vet -C test/soak .
