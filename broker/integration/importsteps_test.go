@@ -267,6 +267,35 @@ func TestImportedDeadLetterIsListedOnlyWithManageOnItsGroup(t *testing.T) {
 	})
 }
 
+func TestGroupDoesNotResumeOverDeadLettersThatWereImportedWithoutIt(t *testing.T) {
+	withImporter(t, 0, func(s *importScene) {
+		s.createWorkers()
+		view := s.node.Replica.View()
+		dead, _ := view.Topic("dead")
+		group, _ := view.Group("workers")
+		letter := batch.Meta{Epoch: uint64(group.ID), Origin: &batch.Origin{Topic: "jobs", Publisher: "first"}}
+		s.check(s.admin.Topics().Delete(s.Context(), "dead"))
+
+		for _, test := range []struct{ firstRights, plan string }{
+			{"dead", "Placed:[] Losses:[{Group:workers Reason:some of its dead letters"},
+			{"dead, workers", "Placed:[workers] Losses:[]"},
+		} {
+			s.node.SetPolicy(s, importRights(importVerbs, test.firstRights))
+			s.begin("dead", "dead", 2)
+			for i, piece := range view.ExportPositions(dead, nil) {
+				s.want(&protocol.ImportPositions{Name: "dead", ID: s.id, Number: uint64(i), Piece: piece}, 0, "")
+			}
+			s.want(s.frame(0, "body", letter), 0, "")
+
+			s.node.SetPolicy(s, importRights(importVerbs, "dead, workers"))
+			s.want(s.frame(1, "body", letter), 0, "")
+
+			s.want(&protocol.ImportPlan{Name: "dead", ID: s.id}, 0, test.plan)
+			s.want(&protocol.ImportAbort{Name: "dead"}, 0, "")
+		}
+	})
+}
+
 func TestSubscribersAndPublishersOutliveARestore(t *testing.T) {
 	withImporter(t, 0, func(s *importScene) {
 		s.createWorkers()

@@ -218,6 +218,14 @@ func (im *importMachine) append(c *AppendImport, e *Effects) Result {
 			batches[0].BaseOffset)}
 	}
 
+	unlinked := slices.Concat(imp.unlinked, c.Unlinked)
+	slices.Sort(unlinked)
+	unlinked = slices.Compact(unlinked)
+	if len(unlinked) > unlinkedMax {
+		return Result{Status: StatusInvalid, Text: fmt.Sprintf("topic %s has dead letters of more than %d groups that "+
+			"cannot list them again; restore it under a new name, with --as", imp.Name, unlinkedMax)}
+	}
+
 	for i := range batches {
 		b := &batches[i]
 		b.Publisher = c.By
@@ -237,6 +245,7 @@ func (im *importMachine) append(c *AppendImport, e *Effects) Result {
 	}
 
 	changed := *imp
+	changed.unlinked = unlinked
 	changed.lastMs = slices.Clone(imp.lastMs)
 	changed.lastMs[part.index] = batches[len(batches)-1].TimeMs
 	im.noteProgress(&changed)
@@ -335,6 +344,16 @@ func (im *importMachine) reveal(imp *Import, t *Topic, e *Effects) {
 	done.ProgressMs = im.m.next.timeMs
 	done.Ranges = nil
 	done.lastMs = nil
+
+	// A finished import stays as long as its topic, so it keeps only the groups that need it.
+	done.unlinked = nil
+	for g := range im.m.next.Groups("") {
+		if g.Spec.DeadLetterTopic() == t.Name && imp.hasUnlinked(g.ID) {
+			done.unlinked = append(done.unlinked, g.ID)
+		}
+	}
+	slices.Sort(done.unlinked)
+
 	btree.Delete(&im.imports.unfinished, imp.Name)
 	btree.Set(&im.imports.done, imp.Name, &done)
 }

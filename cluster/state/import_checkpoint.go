@@ -18,6 +18,7 @@ func (imp *Import) item(f *codec.Fields) {
 	codec.Packed(f, &imp.Ranges, setting.PartitionsMax, (*OffsetRange).fields)
 	partitionTimes(f, &imp.lastMs)
 	f.Bool(&imp.Done)
+	codec.Packed(f, &imp.unlinked, unlinkedMax, groupIDField)
 }
 
 func (v *importView) writeImports(w *chunkWriter) {

@@ -73,6 +73,13 @@ func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
 	p.Queue = p.head.queue
 	for _, former := range p.groups {
 		loss, placed := lossOf(former, p.nativeGroup(v, former.name), name)
+
+		// The importer may have got its right on the group only midway.
+		if placed && former.deadLetter == name && v.ImportByID(imported).hasUnlinked(former.id) {
+			loss = "some of its dead letters were restored without it; to get them listed, use --abort and begin again"
+			placed = false
+		}
+
 		if !may(former.name) {
 			loss, placed = "you lack the right manage on it", false
 			if p.revived[former.name] != nil {

@@ -227,13 +227,16 @@ func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup
 	}
 
 	// A dead-letter topic that was restored without the group has no cursor of it, and its dead letters name no group.
+	// A later death makes a cursor, so the import is asked as well.
 	hasCursor := func(id topic.PartitionID) bool {
 		_, known := rs.m.groups.peekCursor(g, rs.m.parts[id])
 		isStaged := slices.ContainsFunc(p.head.otherEnds, func(end Position) bool { return end.Partition == id })
 		return known || isStaged // The cursors of a revived group are not stored yet.
 	}
-	if imp := view.Import(former.deadLetter); imp != nil && imp.Done && !slices.ContainsFunc(partitions, hasCursor) {
-		partitions = nil
+	if imp := view.Import(former.deadLetter); imp != nil && imp.Done {
+		if imp.hasUnlinked(g.ID) || !slices.ContainsFunc(partitions, hasCursor) {
+			partitions = nil
+		}
 	}
 
 	exported := c.deadLetters

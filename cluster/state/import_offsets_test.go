@@ -108,6 +108,7 @@ type removal struct {
 	chunks    [][]byte
 	as        topic.Name
 	denied    topic.Name
+	unlinked  []state.GroupID
 	id        topic.Incarnation // set by begin
 }
 
@@ -133,8 +134,8 @@ func (r *removal) begin() {
 
 	gap := batch.VoidMeta(uint32(r.partition.Next - r.partition.Low))
 	gap.BaseOffset = r.partition.Low
-	r.l.want(state.StatusOK,
-		state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &gap, nil), By: "admin"}))
+	r.l.want(state.StatusOK, state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &gap, nil),
+		By: "admin", Unlinked: r.unlinked}))
 
 	for number, chunk := range r.chunks {
 		r.l.want(state.StatusOK, r.stage(number, chunk))
@@ -351,6 +352,47 @@ func TestAJobThatDiedBeforeTheUpgradeIsParkedOnlyWithoutItsDeadLetter(t *testing
 			}
 			if groups := l.m.View().Queue(l.topic("q")).Groups(); len(groups) != 1 || groups[0].Dead != 1 {
 				t.Errorf("the queue has the groups %+v, want one with one dead job", groups)
+			}
+		})
+	}
+}
+
+func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
+	for name, meanwhile := range map[string]func(busyQueue){
+		"nothing else happens":    func(busyQueue) {},
+		"they are restored again": func(l busyQueue) { l.remove("dead").restore() },
+		"a job of another topic dies": func(l busyQueue) {
+			l.create("other", 1)
+			other := l.topic("other").Partitions[0]
+			l.want(state.StatusOK, publish(other, "p", 2, 0, 0, 1))
+			l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers",
+				Spec: state.GroupSpec{Topics: []string{"q", "other"}, DeadLetter: "dead"}}))
+
+			records, info := blob(1, "dead")
+			death := state.Settlement{Op: state.SettleDead, Partition: other, Count: 1, Attempt: 1,
+				DeadLetter: &state.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}}
+			l.want(state.StatusOK, state.Encode(&state.Settle{Group: "workers", ID: 1, Items: []state.Settlement{death}}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newBusyQueue(t, state.Limits{})
+			replayed := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 1}
+			l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{replayed}}))
+
+			jobs := l.remove("q")
+			letters := l.remove("dead")
+			letters.unlinked = []state.GroupID{1}
+			letters.begin()
+			l.restart(state.Limits{})
+			l.want(state.StatusOK, letters.end(letters.plan().Terms))
+
+			meanwhile(l)
+			l.restart(state.Limits{})
+			jobs.restore()
+
+			parked := slices.Sorted(maps.Keys(maps.Collect(l.cursor("workers", "q").Parked())))
+			if !slices.Equal(parked, []topic.Offset{1, 5}) {
+				t.Errorf("got the parked records %v, want 1 and 5", parked)
 			}
 		})
 	}

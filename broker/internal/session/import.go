@@ -134,6 +134,7 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 	convert := batch.Import{From: imp.Source.Topic, To: imp.Name, Partition: m.Partition, Limits: c.Node.batchLimits(t)}
 	managed := sync.OnceValue(func() map[state.GroupID]bool { return a.managedGroups(view, imp) })
 	stored := make([]byte, 0, a.size)
+	unlinked := map[state.GroupID]bool{}
 
 	for i := range a.batches {
 		b := &a.batches[i]
@@ -146,8 +147,13 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 		}
 
 		// The epoch of a dead letter is the ID of the group that lists it, and that can replay its origin.
-		if imp.Name == imp.Source.Topic && header.IsDeadLetterIn(imp.Name) && managed()[state.GroupID(b.Epoch)] {
-			header.Epoch = b.Epoch
+		if imp.Name == imp.Source.Topic && header.IsDeadLetterIn(imp.Name) {
+			group := state.GroupID(b.Epoch)
+			if isManaged, exists := managed()[group]; isManaged {
+				header.Epoch = b.Epoch
+			} else if exists {
+				unlinked[group] = true
+			}
 		}
 
 		stored = batch.Append(stored, &header, b.Records)
@@ -158,7 +164,8 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 	}
 
 	return state.Encode(&state.AppendImport{ID: imp.ID, Partition: m.Partition, Batches: stored,
-		By: string(c.Peer.Principal), SPKI: c.Peer.SPKI, PolicyVersion: auth.Policy}), nil
+		By: string(c.Peer.Principal), SPKI: c.Peer.SPKI, PolicyVersion: auth.Policy,
+		Unlinked: slices.Sorted(maps.Keys(unlinked))}), nil
 }
 
 // checkOrigin refuses an origin that no broker can have given a dead letter. Readers print its topic as it is, and
@@ -175,15 +182,13 @@ func checkOrigin(o *batch.Origin) error {
 	return nil
 }
 
-// managedGroups returns the groups that send their dead letters to an imported topic, and on which the caller has
-// manage.
+// managedGroups says for every group whether it sends its dead letters to an imported topic, and the caller has manage
+// on it.
 func (a *importAppend) managedGroups(view *state.View, imp *state.Import) map[state.GroupID]bool {
 	managed := map[state.GroupID]bool{}
 	groups := slices.AppendSeq(slices.Collect(view.Groups("")), maps.Values(view.RevivedGroups(imp.ID)))
 	for _, g := range groups {
-		if g.Spec.DeadLetterTopic() == imp.Name {
-			managed[g.ID] = ManagingGroup.Decide(a.caller.Subject(), g.Name).Allow
-		}
+		managed[g.ID] = g.Spec.DeadLetterTopic() == imp.Name && ManagingGroup.Decide(a.caller.Subject(), g.Name).Allow
 	}
 
 	return managed
