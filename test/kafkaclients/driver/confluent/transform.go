@@ -8,6 +8,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -106,6 +107,22 @@ func (t *transformer) write(outputs []driver.Output) (err error) {
 	return err
 }
 
+// sendOffsets gives up after a minute, with an error that ends the worker. If the group's coordinator has left the
+// metadata, librdkafka can wait for it for ever, and ignores the timeout (its issues 5511 and 5456).
+func (t *transformer) sendOffsets(offsets []kafka.TopicPartition) error {
+	done := make(chan error, 1)
+	go func() {
+		done <- repeat(func(ctx context.Context) error { return t.producer.SendOffsetsToTransaction(ctx, offsets, t.group) })
+	}()
+
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(time.Minute):
+		return errors.New("SendOffsetsToTransaction hangs")
+	}
+}
+
 // end also adds the offsets to a transaction that it is going to abort.
 func (t *transformer) end(inputs []driver.Place, commit bool) (bool, error) {
 	first := map[int32]kafka.TopicPartition{}
@@ -119,9 +136,7 @@ func (t *transformer) end(inputs []driver.Place, commit bool) (bool, error) {
 		next[in.Partition] = at
 	}
 
-	err := repeat(func(ctx context.Context) error {
-		return t.producer.SendOffsetsToTransaction(ctx, slices.Collect(maps.Values(next)), t.group)
-	})
+	err := t.sendOffsets(slices.Collect(maps.Values(next)))
 	if err == nil && commit {
 		if err = repeat(t.producer.CommitTransaction); err == nil {
 			return true, nil
