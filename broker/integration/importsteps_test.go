@@ -267,7 +267,7 @@ func TestImportedDeadLetterIsListedOnlyWithManageOnItsGroup(t *testing.T) {
 	})
 }
 
-func TestGroupDoesNotResumeOverDeadLettersThatWereImportedWithoutIt(t *testing.T) {
+func TestPlanNamesAGroupWhoseDeadLettersWereImportedWithoutIt(t *testing.T) {
 	withImporter(t, 0, func(s *importScene) {
 		s.createWorkers()
 		view := s.node.Replica.View()
@@ -277,7 +277,7 @@ func TestGroupDoesNotResumeOverDeadLettersThatWereImportedWithoutIt(t *testing.T
 		s.check(s.admin.Topics().Delete(s.Context(), "dead"))
 
 		for _, test := range []struct{ firstRights, plan string }{
-			{"dead", "Placed:[] Losses:[{Group:workers Reason:some of its dead letters"},
+			{"dead", "Placed:[workers] Losses:[{Group:workers Reason:some of its dead letters"},
 			{"dead, workers", "Placed:[workers] Losses:[]"},
 		} {
 			s.node.SetPolicy(s, importRights(importVerbs, test.firstRights))

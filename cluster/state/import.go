@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,9 +28,6 @@ const (
 
 	// ImportIdleMax is the log time without progress after which the leader drops an import.
 	ImportIdleMax = 24 * time.Hour
-
-	// unlinkedMax keeps an import within one chunk of a checkpoint.
-	unlinkedMax = 10_000
 
 	importPrefix = "$import."
 )
@@ -59,14 +55,9 @@ type Import struct {
 	Ranges     []OffsetRange // the offsets to import, by partition number; nil if Done
 	Done       bool
 
-	lastMs   []int64   // the append time of the last batch, by partition number; nil if Done
-	unlinked []GroupID // all of AppendImport.Unlinked, sorted; if Done, only the groups that then had this topic
-}
-
-// hasUnlinked reports whether some of the imported dead letters of a group no longer name it.
-func (imp *Import) hasUnlinked(group GroupID) bool {
-	_, found := slices.BinarySearch(imp.unlinked, group)
-	return found
+	lastMs      []int64 // the append time of the last batch, by partition number; nil if Done
+	hasAppended bool
+	linked      []GroupID // sorted; the groups for which every step has vouched (import_links.go)
 }
 
 // imports has the imports by name. The unfinished ones are apart, because they are few and are listed often.

@@ -218,14 +218,6 @@ func (im *importMachine) append(c *AppendImport, e *Effects) Result {
 			batches[0].BaseOffset)}
 	}
 
-	unlinked := slices.Concat(imp.unlinked, c.Unlinked)
-	slices.Sort(unlinked)
-	unlinked = slices.Compact(unlinked)
-	if len(unlinked) > unlinkedMax {
-		return Result{Status: StatusInvalid, Text: fmt.Sprintf("topic %s has dead letters of more than %d groups that "+
-			"cannot list them again; restore it under a new name, with --as", imp.Name, unlinkedMax)}
-	}
-
 	for i := range batches {
 		b := &batches[i]
 		b.Publisher = c.By
@@ -245,7 +237,8 @@ func (im *importMachine) append(c *AppendImport, e *Effects) Result {
 	}
 
 	changed := *imp
-	changed.unlinked = unlinked
+	changed.hasAppended = true
+	changed.linked = imp.linkedAfter(c.Linked)
 	changed.lastMs = slices.Clone(imp.lastMs)
 	changed.lastMs[part.index] = batches[len(batches)-1].TimeMs
 	im.noteProgress(&changed)
@@ -326,7 +319,7 @@ func (im *importMachine) end(c *EndImport, e *Effects) Result {
 	}
 	t.Spec.Queue = t.Spec.Queue && offsets.Queue
 
-	im.reveal(imp, &t, e)
+	im.reveal(imp, &t, offsets.linked, e)
 	offsetRestorer{m}.unstage(imp.ID)
 	offsetRestorer{m}.place(offsets, &t, e)
 
@@ -336,7 +329,7 @@ func (im *importMachine) end(c *EndImport, e *Effects) Result {
 }
 
 // reveal replaces the hidden topic by t, and marks the import as done. To watchers it looks like a new topic.
-func (im *importMachine) reveal(imp *Import, t *Topic, e *Effects) {
+func (im *importMachine) reveal(imp *Import, t *Topic, linked []GroupID, e *Effects) {
 	im.m.topics.reveal(hiddenName(imp.ID), t, e)
 
 	done := *imp
@@ -344,15 +337,7 @@ func (im *importMachine) reveal(imp *Import, t *Topic, e *Effects) {
 	done.ProgressMs = im.m.next.timeMs
 	done.Ranges = nil
 	done.lastMs = nil
-
-	// A finished import stays as long as its topic, so it keeps only the groups that need it.
-	done.unlinked = nil
-	for g := range im.m.next.Groups("") {
-		if g.Spec.DeadLetterTopic() == t.Name && imp.hasUnlinked(g.ID) {
-			done.unlinked = append(done.unlinked, g.ID)
-		}
-	}
-	slices.Sort(done.unlinked)
+	done.linked = imp.linkedAfter(linked)
 
 	btree.Delete(&im.imports.unfinished, imp.Name)
 	btree.Set(&im.imports.done, imp.Name, &done)

@@ -18,7 +18,8 @@ func (imp *Import) item(f *codec.Fields) {
 	codec.Packed(f, &imp.Ranges, setting.PartitionsMax, (*OffsetRange).fields)
 	partitionTimes(f, &imp.lastMs)
 	f.Bool(&imp.Done)
-	codec.Packed(f, &imp.unlinked, unlinkedMax, groupIDField)
+	f.Bool(&imp.hasAppended)
+	linkedGroupsField(f, &imp.linked)
 }
 
 func (v *importView) writeImports(w *chunkWriter) {

@@ -65,7 +65,7 @@ type AppendImport struct {
 	SPKI          [32]byte
 	PolicyVersion uint64
 
-	Unlinked []GroupID // the groups whose IDs the proposer has removed from dead letters in Batches
+	Linked []GroupID // groups whose dead letters in Batches have kept their epochs; at most LinkedGroupsMax
 }
 
 func (c *AppendImport) fields(f *codec.Fields) {
@@ -75,10 +75,8 @@ func (c *AppendImport) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 	f.Fixed(c.SPKI[:])
 	codec.Uint(f, &c.PolicyVersion)
-	codec.Packed(f, &c.Unlinked, formerGroupsMax, groupIDField)
+	linkedGroupsField(f, &c.Linked)
 }
-
-func groupIDField(id *GroupID, f *codec.Fields) { codec.Uint(f, id) }
 
 // EndImport gives the topic of an import its name and its settings, and sets Result.Topic. It gets StatusConflict while
 // a partition lacks records, or if the groups do not fit the Terms. A repeat gets StatusDuplicate.

@@ -21,6 +21,7 @@ type RestoredOffsets struct {
 	Terms  ImportTerms
 
 	revived map[topic.Name]*Group // those of the placed groups that were pruned, and are created again
+	linked  []GroupID             // those of the placed groups that list all their dead letters in the topic
 	head    positionsHead
 	groups  []*formerGroup  // includes those that are not placed
 	details positionsReader // what follows the groups
@@ -75,9 +76,9 @@ func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
 		loss, placed := lossOf(former, p.nativeGroup(v, former.name), name)
 
 		// The importer may have got its right on the group only midway.
-		if placed && former.deadLetter == name && v.ImportByID(imported).hasUnlinked(former.id) {
-			loss = "some of its dead letters were restored without it; to get them listed, use --abort and begin again"
-			placed = false
+		if placed && former.deadLetter == name && !v.ImportByID(imported).canLink(former.id) {
+			loss = "some of its dead letters may have been restored without it; " +
+				"if you have got your right on it only midway, use --abort and begin again"
 		}
 
 		if !may(former.name) {
@@ -102,6 +103,8 @@ func (v *View) PlanRestoredOffsets(imported topic.Incarnation, name topic.Name,
 		if loss != "" {
 			p.Losses = append(p.Losses, GroupLoss{former.name, loss})
 			p.Queue = p.Queue && !former.attached
+		} else if former.linked && former.deadLetter == name {
+			p.linked = append(p.linked, former.id)
 		}
 	}
 

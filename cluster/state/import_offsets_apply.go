@@ -208,48 +208,55 @@ func (rs offsetRestorer) readOffset(p *preparedOffsets) (bytes int, valid bool) 
 	return o.bytes(), true
 }
 
-// findDeadLetters resolves the references that View.exportedCursor has written. If the group has lost its dead-letter
-// topic, the originals are parked. Otherwise the queue would delete the last copy of those jobs.
+// findDeadLetters resolves the references that View.exportedCursor has written. If the group has lost a dead letter,
+// the original is parked. Otherwise the queue would delete the last copy of that job.
 func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup, c *Cursor) {
-	view := &rs.m.next
-	g := p.nativeGroup(view, former.name)
-
-	t, exists := view.Topic(g.Spec.DeadLetterTopic())
-	if g.Spec.DeadLetterTopic() == p.topic.Name {
-		t = p.topic
-		exists = true
-	}
-
-	// Dead letters name their group by its ID, so one that was created again does not list them.
-	var partitions []topic.PartitionID
-	if exists && g.ID == former.id && t.Name == former.deadLetter && t.CreatedMs == former.deadLetterCreatedMs {
-		partitions = t.Partitions
-	}
-
-	// A dead-letter topic that was restored without the group has no cursor of it, and its dead letters name no group.
-	// A later death makes a cursor, so the import is asked as well.
-	hasCursor := func(id topic.PartitionID) bool {
-		_, known := rs.m.groups.peekCursor(g, rs.m.parts[id])
-		isStaged := slices.ContainsFunc(p.head.otherEnds, func(end Position) bool { return end.Partition == id })
-		return known || isStaged // The cursors of a revived group are not stored yet.
-	}
-	if imp := view.Import(former.deadLetter); imp != nil && imp.Done {
-		if imp.hasUnlinked(g.ID) || !slices.ContainsFunc(partitions, hasCursor) {
-			partitions = nil
-		}
-	}
+	partitions := rs.deadLetterPartitions(p, former)
+	gone := ParkedRecord{AtMs: rs.m.next.timeMs, Reason: "its dead letter is gone"}
 
 	exported := c.deadLetters
 	c.deadLetters = nil
 	for at, ref := range sparseFrom(exported, 0) {
+		var part *partition
+		if ref.Partition > 0 && uint64(ref.Partition) <= uint64(len(partitions)) {
+			part = rs.m.parts[partitions[ref.Partition-1]]
+		}
+
+		// While the queue was removed, its dead letters could be purged without any right on it.
+		isStored := part != nil && part.low <= ref.Offset && ref.Offset < part.next
 		_, isParked := sparseGet(c.parked, at)
+
 		switch {
-		case ref.Partition > 0 && uint64(ref.Partition) <= uint64(len(partitions)):
-			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{partitions[ref.Partition-1], ref.Offset})
+		case isStored:
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
 		case c.Settled(at) && !isParked:
-			c.parked = sparseWith(c.parked, c.edit, at, ParkedRecord{AtMs: view.timeMs, Reason: "its dead letter is gone"})
+			c.parked = sparseWith(c.parked, c.edit, at, gone)
 		}
 	}
+}
+
+// deadLetterPartitions returns the partitions in which a group still lists its former dead letters, or nil.
+func (rs offsetRestorer) deadLetterPartitions(p *preparedOffsets, former *formerGroup) []topic.PartitionID {
+	view := &rs.m.next
+	g := p.nativeGroup(view, former.name)
+
+	// Dead letters name their group by its ID, so one that was created again does not list them.
+	if g.ID != former.id || g.Spec.DeadLetterTopic() != former.deadLetter {
+		return nil
+	}
+
+	t, exists := view.Topic(former.deadLetter)
+	isLinked := exists && view.isLinked(g, t.Name)
+	if former.deadLetter == p.topic.Name {
+		t = p.topic
+		isLinked = slices.Contains(p.linked, g.ID)
+	}
+
+	if !isLinked || t.CreatedMs != former.deadLetterCreatedMs {
+		return nil
+	}
+
+	return t.Partitions
 }
 
 // checkMemory checks the limits of the groups' creators, as they will be without the staged chunks. A single group may
@@ -331,19 +338,22 @@ func (rs offsetRestorer) needsReview(p *preparedOffsets) bool {
 	return p.head.unreviewed || len(p.Others) > 0
 }
 
-// relinkDeadLetters makes the queues of a group keep the originals of the dead letters that have just returned.
+// relinkDeadLetters makes the queues of a group keep the originals of the dead letters that have just returned. That
+// includes former queues, which may become queues again.
 func (rs offsetRestorer) relinkDeadLetters(p *preparedOffsets, g *Group) {
 	m := rs.m
-	for _, queue := range m.next.QueuesOf(&g.Spec) {
-		for _, id := range queue.Partitions {
-			old, _ := m.groups.peekCursor(g, m.parts[id])
+	for id := range m.next.DeadPartitions(g.ID) {
+		source := m.parts[id]
+		if source == nil {
+			continue
+		}
 
-			// Replacing a value moves no other, so the walk may go on even if the cursor is changed in place.
-			for at, ref := range sparseFrom(old.deadLetters, 0) {
-				if part := p.parts[ref.Partition]; part != nil {
-					c := m.groups.editCursor(g, m.parts[id])
-					c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
-				}
+		// Replacing a value moves no other, so the walk may go on even if the cursor is changed in place.
+		old, _ := m.groups.peekCursor(g, source)
+		for at, ref := range sparseFrom(old.deadLetters, 0) {
+			if part := p.parts[ref.Partition]; part != nil {
+				c := m.groups.editCursor(g, source)
+				c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
 			}
 		}
 	}

@@ -108,7 +108,7 @@ type removal struct {
 	chunks    [][]byte
 	as        topic.Name
 	denied    topic.Name
-	unlinked  []state.GroupID
+	linked    []state.GroupID
 	id        topic.Incarnation // set by begin
 }
 
@@ -117,13 +117,20 @@ func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	partition, _ := l.m.View().Partition(t.Partitions[0])
 	chunks := l.m.View().ExportPositions(t, nil, pruned...)
 
+	var linked []state.GroupID
+	for g := range l.m.View().Groups("") {
+		if g.Spec.DeadLetterTopic() == name {
+			linked = append(linked, g.ID)
+		}
+	}
+
 	l.want(state.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
 	for _, group := range pruned {
 		l.want(state.StatusOK, state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: group}}))
 	}
 	l.at += 1_000
 
-	return &removal{l: l, topic: t, partition: partition, chunks: chunks, as: name}
+	return &removal{l: l, topic: t, partition: partition, chunks: chunks, as: name, linked: linked}
 }
 
 // begin does all but the end. The records are one gap, since positions do not depend on them.
@@ -135,7 +142,7 @@ func (r *removal) begin() {
 	gap := batch.VoidMeta(uint32(r.partition.Next - r.partition.Low))
 	gap.BaseOffset = r.partition.Low
 	r.l.want(state.StatusOK, state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &gap, nil),
-		By: "admin", Unlinked: r.unlinked}))
+		By: "admin", Linked: r.linked}))
 
 	for number, chunk := range r.chunks {
 		r.l.want(state.StatusOK, r.stage(number, chunk))
@@ -357,45 +364,95 @@ func TestAJobThatDiedBeforeTheUpgradeIsParkedOnlyWithoutItsDeadLetter(t *testing
 	}
 }
 
-func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
-	for name, meanwhile := range map[string]func(busyQueue){
-		"nothing else happens":    func(busyQueue) {},
-		"they are restored again": func(l busyQueue) { l.remove("dead").restore() },
-		"a job of another topic dies": func(l busyQueue) {
-			l.create("other", 1)
-			other := l.topic("other").Partitions[0]
-			l.want(state.StatusOK, publish(other, "p", 2, 0, 0, 1))
-			l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers",
-				Spec: state.GroupSpec{Topics: []string{"q", "other"}, DeadLetter: "dead"}}))
+func (l busyQueue) wantParked(want ...topic.Offset) {
+	l.t.Helper()
 
-			records, info := blob(1, "dead")
-			death := state.Settlement{Op: state.SettleDead, Partition: other, Count: 1, Attempt: 1,
-				DeadLetter: &state.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}}
-			l.want(state.StatusOK, state.Encode(&state.Settle{Group: "workers", ID: 1, Items: []state.Settlement{death}}))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := newBusyQueue(t, state.Limits{})
-			replayed := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 1}
-			l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{replayed}}))
-
-			jobs := l.remove("q")
-			letters := l.remove("dead")
-			letters.unlinked = []state.GroupID{1}
-			letters.begin()
-			l.restart(state.Limits{})
-			l.want(state.StatusOK, letters.end(letters.plan().Terms))
-
-			meanwhile(l)
-			l.restart(state.Limits{})
-			jobs.restore()
-
-			parked := slices.Sorted(maps.Keys(maps.Collect(l.cursor("workers", "q").Parked())))
-			if !slices.Equal(parked, []topic.Offset{1, 5}) {
-				t.Errorf("got the parked records %v, want 1 and 5", parked)
-			}
-		})
+	parked := slices.Sorted(maps.Keys(maps.Collect(l.cursor("workers", "q").Parked())))
+	if !slices.Equal(parked, want) {
+		l.t.Errorf("got the parked records %v, want %v", parked, want)
 	}
+}
+
+// loseJobOfAnotherTopic makes the group workers write one more dead letter.
+func (l busyQueue) loseJobOfAnotherTopic() {
+	l.create("other", 1)
+	other := l.topic("other").Partitions[0]
+	l.want(state.StatusOK, publish(other, "p", 2, 0, 0, 1))
+	l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers",
+		Spec: state.GroupSpec{Topics: []string{"q", "other"}, DeadLetter: "dead"}}))
+
+	records, info := blob(1, "dead")
+	death := state.Settlement{Op: state.SettleDead, Partition: other, Count: 1, Attempt: 1,
+		DeadLetter: &state.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}}
+	l.want(state.StatusOK, state.Encode(&state.Settle{Group: "workers", ID: 1, Items: []state.Settlement{death}}))
+}
+
+func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
+	for name, spoil := range map[string]func(*removal){
+		"no right during the appends": func(r *removal) { r.linked = nil },
+		"no right at the end":         func(r *removal) { r.denied = "workers" },
+		"no positions":                func(r *removal) { r.chunks = nil },
+	} {
+		for laterRestores := range 3 {
+			t.Run(fmt.Sprint(name, ", later restores: ", laterRestores), func(t *testing.T) {
+				l := newBusyQueue(t, state.Limits{})
+				jobs := l.remove("q")
+				letters := l.remove("dead")
+				spoil(letters)
+				letters.begin()
+				l.restart(state.Limits{})
+
+				terms := letters.plan().Terms
+				terms.AllowOthers = true
+				l.want(state.StatusOK, letters.end(terms))
+
+				l.loseJobOfAnotherTopic()
+				for range laterRestores {
+					l.remove("dead").restore()
+				}
+
+				l.restart(state.Limits{})
+				jobs.restore()
+				l.wantParked(1, 5)
+			})
+		}
+	}
+}
+
+func TestOriginalsAreParkedIfTheirDeadLettersWerePurgedWithoutTheQueue(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	jobs := l.remove("q")
+
+	all := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
+	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{all}}))
+
+	jobs.restore()
+	l.wantParked(1, 5)
+}
+
+func TestNewerGroupsDoNotCostAGroupItsDeadLetters(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	var crowd [][]byte
+	for i := range state.LinkedGroupsMax {
+		crowd = append(crowd, state.Encode(&state.CreateGroup{Name: topic.Name(fmt.Sprint("crowd", i)),
+			Spec: state.GroupSpec{Topics: []string{"t"}, DeadLetter: "dead"}, By: fmt.Sprint("tenant", i)}))
+	}
+	l.apply(crowd...)
+
+	jobs := l.remove("q")
+	letters := l.remove("dead")
+	letters.linked = slices.Sorted(slices.Values(letters.linked))[:state.LinkedGroupsMax]
+	letters.begin()
+
+	plan := letters.plan()
+	if len(plan.Losses) != 1 {
+		t.Errorf("got the losses %v, want only the newest group", plan.Losses)
+	}
+	l.want(state.StatusOK, letters.end(plan.Terms))
+
+	l.restart(state.Limits{})
+	jobs.restore()
+	l.wantParked(1)
 }
 
 func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
@@ -404,10 +461,7 @@ func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
 	l.remove("q").restore()
 
 	checkDeadPartitions(t, l.m.View())
-	parked := slices.Sorted(maps.Keys(maps.Collect(l.cursor("workers", "q").Parked())))
-	if !slices.Equal(parked, []topic.Offset{1, 5}) {
-		t.Errorf("got the parked records %v, want 1 and 5", parked)
-	}
+	l.wantParked(1, 5)
 
 	// A node must still be able to start if such a record is then replayed through its dead letter.
 	deadLetters.restore()
@@ -459,6 +513,27 @@ func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
 				t.Errorf("got %+v, want a refusal", got)
 			}
 		})
+	}
+}
+
+func TestAFormerQueueKeepsItsDeadJobsOverARestoreOfTheirLetters(t *testing.T) {
+	for _, denied := range []topic.Name{"", "workers"} {
+		l := newBusyQueue(t, state.Limits{})
+		l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+
+		letters := l.remove("dead")
+		letters.denied = denied
+		letters.restore()
+
+		got := l.apply(state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}}))[0]
+		workers, _ := l.m.View().Group("workers")
+
+		switch {
+		case denied != "" && !strings.Contains(got.Text, "would delete the originals"):
+			t.Errorf("without the group: got %+v, want a refusal", got)
+		case denied == "" && (got.Status != state.StatusOK || !l.m.View().KeepsOriginals(l.topic("q"), workers)):
+			t.Errorf("with the group: got %+v, want a queue that keeps its dead job", got)
+		}
 	}
 }
 

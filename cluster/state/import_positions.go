@@ -57,6 +57,7 @@ type formerGroup struct {
 	// The creation time identifies the dead-letter topic even if it has been removed and restored, too.
 	deadLetter          topic.Name
 	deadLetterCreatedMs int64
+	linked              bool // as View.isLinked says of the removed topic
 
 	attached   bool
 	attachment Attachment // without its names and its identity
@@ -71,6 +72,7 @@ func (g *formerGroup) item(f *codec.Fields) {
 	codec.UintMax(f, &g.createdMs, timeMsMax)
 	codec.Str(f, &g.deadLetter, topic.MaxBytes)
 	codec.UintMax(f, &g.deadLetterCreatedMs, timeMsMax)
+	f.Bool(&g.linked)
 	f.Bool(&g.attached)
 	g.attachment.committerFields(f)
 	f.Bool(&g.lasting)
@@ -129,10 +131,10 @@ func (v *View) ExportPositions(t *Topic, beforeRemoval map[topic.Name]*View, pru
 	}
 
 	otherKeys, otherEnds := v.cursorsOutside(t, whole)
-	keys = slices.Concat(keys, otherKeys, v.deadLetterCursors(t, groups))
+	keys = append(keys, otherKeys...)
 	slices.SortFunc(keys, func(a, b cursorKey) int { return strings.Compare(a.treeKey(), b.treeKey()) })
 
-	for _, key := range slices.Compact(keys) {
+	for _, key := range keys {
 		g := native[key.group]
 		withDeadLetters := cmp.Or(beforeRemoval[g.Spec.DeadLetterTopic()], v)
 		v.exportedCursor(g, key.partition, withDeadLetters).writeItems(&w, key)
@@ -163,23 +165,6 @@ func (v *View) cursorKeys(t *Topic) (keys []cursorKey) {
 				break
 			}
 			keys = append(keys, key)
-		}
-	}
-
-	return keys
-}
-
-// deadLetterCursors returns the key of one cursor, stored or not, for each group that has t as its dead-letter topic.
-// It tells findDeadLetters that the topic has returned with the group. Cluster version 1 stores no cursor for a death.
-func (v *View) deadLetterCursors(t *Topic, groups []*formerGroup) (keys []cursorKey) {
-	// After an earlier restore, a missing cursor means that the dead letters have lost their group.
-	if imp := v.Import(t.Name); imp != nil && imp.Done {
-		return nil
-	}
-
-	for _, former := range groups {
-		if former.deadLetter == t.Name {
-			keys = append(keys, cursorKey{t.Partitions[0], former.id})
 		}
 	}
 
@@ -243,6 +228,7 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 			former.id = g.ID
 			former.createdMs = g.CreatedMs
 			former.deadLetter = g.Spec.DeadLetterTopic()
+			former.linked = v.isLinked(g, t.Name)
 		}
 
 		if a := v.Attachment(t.Name, name); a != nil {

@@ -392,9 +392,16 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 			c, _ := m.groups.peekCursor(g, m.parts[id])
 			dead += c.Dead
 
+			// A reference into a removed topic keeps no record, although a restore may have brought its letter back.
+			var copied uint64
+			for _, ref := range sparseFrom(c.deadLetters, 0) {
+				if m.parts[ref.Partition] != nil {
+					copied++
+				}
+			}
+
 			// Without a cursor among the dead letters, no replay has used one of them. Otherwise the count of replays
 			// proves nothing, because a restore can list a dead job twice.
-			copied := uint64(c.deadLetters.len())
 			if !hasCursor {
 				copied = max(copied, c.Replays)
 			}

@@ -131,14 +131,19 @@ func (s *site) checkRecords(want map[position]string) {
 	}
 }
 
-// spawnRestore starts the command, which connects only to these addresses.
+// spawnRestore starts the restore of orders, which connects only to these addresses.
 func (s *site) spawnRestore(addresses ...string) *launch.Process {
-	files := s.ClientFiles("admin")
+	return s.spawnRestoreOf(orders, strings.Join(addresses, ","))
+}
 
-	return s.SpawnWith("restore", launch.Options{Args: []string{"topic", "restore", orders, s.archive["archive.url"],
+func (s *site) spawnRestoreOf(name, servers string, flags ...string) *launch.Process {
+	files := s.ClientFiles("admin")
+	args := []string{"topic", "restore", name, s.archive["archive.url"],
 		"--decrypt-key", s.File("archive.key"), "--scratch", s.File("scratch"), "--yes",
-		"--server", strings.Join(addresses, ","), "--discovery", "off",
-		"--cert", files.Cert, "--key", files.Key, "--ca", files.CA}})
+		"--server", servers, "--discovery", "off",
+		"--cert", files.Cert, "--key", files.Key, "--ca", files.CA}
+
+	return s.SpawnWith("restore", launch.Options{Args: append(args, flags...)})
 }
 
 // imports returns the unfinished imports.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -132,9 +131,8 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 	}
 
 	convert := batch.Import{From: imp.Source.Topic, To: imp.Name, Partition: m.Partition, Limits: c.Node.batchLimits(t)}
-	managed := sync.OnceValue(func() map[state.GroupID]bool { return a.managedGroups(view, imp) })
+	managed := a.managedGroups(view, imp)
 	stored := make([]byte, 0, a.size)
-	unlinked := map[state.GroupID]bool{}
 
 	for i := range a.batches {
 		b := &a.batches[i]
@@ -147,13 +145,9 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 		}
 
 		// The epoch of a dead letter is the ID of the group that lists it, and that can replay its origin.
-		if imp.Name == imp.Source.Topic && header.IsDeadLetterIn(imp.Name) {
-			group := state.GroupID(b.Epoch)
-			if isManaged, exists := managed()[group]; isManaged {
-				header.Epoch = b.Epoch
-			} else if exists {
-				unlinked[group] = true
-			}
+		_, isManaged := slices.BinarySearch(managed, state.GroupID(b.Epoch))
+		if isManaged && header.IsDeadLetterIn(imp.Name) {
+			header.Epoch = b.Epoch
 		}
 
 		stored = batch.Append(stored, &header, b.Records)
@@ -165,7 +159,7 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 
 	return state.Encode(&state.AppendImport{ID: imp.ID, Partition: m.Partition, Batches: stored,
 		By: string(c.Peer.Principal), SPKI: c.Peer.SPKI, PolicyVersion: auth.Policy,
-		Unlinked: slices.Sorted(maps.Keys(unlinked))}), nil
+		Linked: managed[:min(len(managed), state.LinkedGroupsMax)]}), nil
 }
 
 // checkOrigin refuses an origin that no broker can have given a dead letter. Readers print its topic as it is, and
@@ -182,14 +176,20 @@ func checkOrigin(o *batch.Origin) error {
 	return nil
 }
 
-// managedGroups says for every group whether it sends its dead letters to an imported topic, and the caller has manage
-// on it.
-func (a *importAppend) managedGroups(view *state.View, imp *state.Import) map[state.GroupID]bool {
-	managed := map[state.GroupID]bool{}
+// managedGroups returns, in order, the groups that send their dead letters to an imported topic, and on which the
+// caller has manage. A copy has none.
+func (a *importAppend) managedGroups(view *state.View, imp *state.Import) (managed []state.GroupID) {
+	if imp.Name != imp.Source.Topic {
+		return nil
+	}
+
 	groups := slices.AppendSeq(slices.Collect(view.Groups("")), maps.Values(view.RevivedGroups(imp.ID)))
 	for _, g := range groups {
-		managed[g.ID] = g.Spec.DeadLetterTopic() == imp.Name && ManagingGroup.Decide(a.caller.Subject(), g.Name).Allow
+		if g.Spec.DeadLetterTopic() == imp.Name && ManagingGroup.Decide(a.caller.Subject(), g.Name).Allow {
+			managed = append(managed, g.ID)
+		}
 	}
+	slices.Sort(managed)
 
 	return managed
 }

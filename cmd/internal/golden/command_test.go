@@ -464,7 +464,7 @@ func (l *commandLog) imports() {
 	record := batch.AppendRecord(nil, &batch.Record{Body: []byte("body")})
 	stored := batch.Append(nil, &batch.Meta{BaseOffset: 3, Count: 1, TimeMs: firstEntryMs}, record)
 	l.do(state.Encode(&state.AppendImport{ID: id, Batches: stored, By: someone, SPKI: [32]byte{4}, PolicyVersion: 1,
-		Unlinked: []state.GroupID{999}}))
+		Linked: []state.GroupID{999}}))
 	for i, piece := range source.ExportPositions(queue, nil) {
 		l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: someone}))
 	}
