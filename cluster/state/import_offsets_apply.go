@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -222,8 +223,8 @@ func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup
 			part = rs.m.parts[partitions[ref.Partition-1]]
 		}
 
-		// While the queue was removed, its dead letters could be purged without any right on it.
-		isStored := part != nil && part.low <= ref.Offset && ref.Offset < part.next
+		// While the queue was removed, its dead letters could be purged or compacted without any right on it.
+		isStored := part != nil && max(part.low, part.cleaning.RemovedBelow) <= ref.Offset && ref.Offset < part.next
 		_, isParked := sparseGet(c.parked, at)
 
 		switch {
@@ -253,6 +254,11 @@ func (rs offsetRestorer) deadLetterPartitions(p *preparedOffsets, former *former
 	}
 
 	if !isLinked || t.CreatedMs != former.deadLetterCreatedMs {
+		return nil
+	}
+
+	// While the queue was removed, a shorter retention of its dead letters needed no right on it.
+	if setting.Shortening(&former.deadLetterSpec, &t.Spec) != "" {
 		return nil
 	}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -107,6 +108,7 @@ type removal struct {
 	partition state.Partition
 	chunks    [][]byte
 	as        topic.Name
+	isGap     bool // The records are all removed.
 	denied    topic.Name
 	linked    []state.GroupID
 	id        topic.Incarnation // set by begin
@@ -133,15 +135,21 @@ func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	return &removal{l: l, topic: t, partition: partition, chunks: chunks, as: name, linked: linked}
 }
 
-// begin does all but the end. The records are one gap, since positions do not depend on them.
+// begin does all but the end. The records are empty, since positions do not depend on their content.
 func (r *removal) begin() {
 	r.id = r.l.apply(state.Encode(&state.BeginImport{Name: r.as, Source: state.ImportSource{Topic: r.topic.Name},
 		Spec: r.topic.Spec, Ranges: []state.OffsetRange{{From: r.partition.Low, End: r.partition.Next}},
 		CreatedMs: r.topic.CreatedMs, By: "admin"}))[0].Incarnation
 
-	gap := batch.VoidMeta(uint32(r.partition.Next - r.partition.Low))
-	gap.BaseOffset = r.partition.Low
-	r.l.want(state.StatusOK, state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &gap, nil),
+	header := batch.Meta{Count: uint32(r.partition.Next - r.partition.Low)}
+	records := slices.Repeat(batch.AppendRecord(nil, &batch.Record{}), int(header.Count))
+	if r.isGap {
+		header = batch.VoidMeta(header.Count)
+		records = nil
+	}
+
+	header.BaseOffset = r.partition.Low
+	r.l.want(state.StatusOK, state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &header, records),
 		By: "admin", Linked: r.linked}))
 
 	for number, chunk := range r.chunks {
@@ -419,15 +427,34 @@ func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
 	}
 }
 
-func TestOriginalsAreParkedIfTheirDeadLettersWerePurgedWithoutTheQueue(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
-	jobs := l.remove("q")
+func TestOriginalsAreParkedIfTheirDeadLettersWereEndangeredWithoutTheQueue(t *testing.T) {
+	alter := func(spec state.Spec) func(busyQueue) {
+		return func(l busyQueue) { l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: spec})) }
+	}
 
-	all := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
-	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{all}}))
+	for name, meanwhile := range map[string]func(busyQueue){
+		"a purge": func(l busyQueue) {
+			all := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
+			l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{all}}))
+		},
+		"gaps, as compaction leaves them": func(l busyQueue) {
+			letters := l.remove("dead")
+			letters.isGap = true
+			letters.restore()
+		},
+		"compaction":    alter(state.Spec{Compact: true}),
+		"fewer records": alter(state.Spec{MaxRecords: 3}),
+		"a lower age":   alter(state.Spec{MaxAge: time.Minute}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newBusyQueue(t, state.Limits{})
+			jobs := l.remove("q")
+			meanwhile(l)
 
-	jobs.restore()
-	l.wantParked(1, 5)
+			jobs.restore()
+			l.wantParked(1, 5)
+		})
+	}
 }
 
 func TestNewerGroupsDoNotCostAGroupItsDeadLetters(t *testing.T) {

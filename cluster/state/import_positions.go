@@ -57,6 +57,7 @@ type formerGroup struct {
 	// The creation time identifies the dead-letter topic even if it has been removed and restored, too.
 	deadLetter          topic.Name
 	deadLetterCreatedMs int64
+	deadLetterSpec      Spec
 	linked              bool // as View.isLinked says of the removed topic
 
 	attached   bool
@@ -72,6 +73,7 @@ func (g *formerGroup) item(f *codec.Fields) {
 	codec.UintMax(f, &g.createdMs, timeMsMax)
 	codec.Str(f, &g.deadLetter, topic.MaxBytes)
 	codec.UintMax(f, &g.deadLetterCreatedMs, timeMsMax)
+	setting.Topic.Fields(f, &g.deadLetterSpec, nil)
 	f.Bool(&g.linked)
 	f.Bool(&g.attached)
 	g.attachment.committerFields(f)
@@ -124,6 +126,7 @@ func (v *View) ExportPositions(t *Topic, beforeRemoval map[topic.Name]*View, pru
 
 		if deadLetters, ok := cmp.Or(beforeRemoval[former.deadLetter], v).Topic(former.deadLetter); ok {
 			former.deadLetterCreatedMs = deadLetters.CreatedMs
+			former.deadLetterSpec = deadLetters.Spec
 		}
 
 		w.add(former.item)
