@@ -209,31 +209,17 @@ func (rs offsetRestorer) readOffset(p *preparedOffsets) (bytes int, valid bool) 
 	return o.bytes(), true
 }
 
-// findDeadLetters resolves the references that View.exportedCursor has written. If the group has lost a dead letter,
-// the original is parked. Otherwise the queue would delete the last copy of that job.
+// findDeadLetters resolves the references that View.exportedCursor has written.
 func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup, c *Cursor) {
 	partitions := rs.deadLetterPartitions(p, former)
-	gone := ParkedRecord{AtMs: rs.m.next.timeMs, Reason: "its dead letter is gone"}
 
-	exported := c.deadLetters
-	c.deadLetters = nil
-	for at, ref := range sparseFrom(exported, 0) {
-		var part *partition
-		if ref.Partition > 0 && uint64(ref.Partition) <= uint64(len(partitions)) {
-			part = rs.m.parts[partitions[ref.Partition-1]]
+	rs.m.queues.resolveDeadLetters(c, func(number topic.PartitionID) *partition {
+		if number == 0 || uint64(number) > uint64(len(partitions)) {
+			return nil
 		}
 
-		// While the queue was removed, its dead letters could be purged or compacted without any right on it.
-		isStored := part != nil && max(part.low, part.cleaning.RemovedBelow) <= ref.Offset && ref.Offset < part.next
-		_, isParked := sparseGet(c.parked, at)
-
-		switch {
-		case isStored:
-			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
-		case c.Settled(at) && !isParked:
-			c.parked = sparseWith(c.parked, c.edit, at, gone)
-		}
-	}
+		return rs.m.parts[partitions[number-1]]
+	})
 }
 
 // deadLetterPartitions returns the partitions in which a group still lists its former dead letters, or nil.

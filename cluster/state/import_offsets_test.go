@@ -381,6 +381,11 @@ func (l busyQueue) wantParked(want ...topic.Offset) {
 	}
 }
 
+func (l busyQueue) purgeDeadLetters() {
+	all := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
+	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{all}}))
+}
+
 // loseJobOfAnotherTopic makes the group workers write one more dead letter.
 func (l busyQueue) loseJobOfAnotherTopic() {
 	l.create("other", 1)
@@ -433,10 +438,7 @@ func TestOriginalsAreParkedIfTheirDeadLettersWereEndangeredWithoutTheQueue(t *te
 	}
 
 	for name, meanwhile := range map[string]func(busyQueue){
-		"a purge": func(l busyQueue) {
-			all := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
-			l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{all}}))
-		},
+		"a purge": busyQueue.purgeDeadLetters,
 		"gaps, as compaction leaves them": func(l busyQueue) {
 			letters := l.remove("dead")
 			letters.isGap = true
@@ -543,24 +545,34 @@ func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
 	}
 }
 
-func TestAFormerQueueKeepsItsDeadJobsOverARestoreOfTheirLetters(t *testing.T) {
-	for _, denied := range []topic.Name{"", "workers"} {
-		l := newBusyQueue(t, state.Limits{})
-		l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
+	for name, test := range map[string]struct {
+		meanwhile func(busyQueue)
+		isParked  bool
+	}{
+		"the letters were restored": {func(l busyQueue) { l.remove("dead").restore() }, false},
+		"they were removed":         {func(l busyQueue) { l.remove("dead") }, true},
+		"they were purged":          {busyQueue.purgeDeadLetters, true},
+		"they were restored without the group": {func(l busyQueue) {
+			letters := l.remove("dead")
+			letters.denied = "workers"
+			letters.restore()
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newBusyQueue(t, state.Limits{})
+			l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+			test.meanwhile(l)
+			l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}}))
+			l.restart(state.Limits{})
 
-		letters := l.remove("dead")
-		letters.denied = denied
-		letters.restore()
-
-		got := l.apply(state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}}))[0]
-		workers, _ := l.m.View().Group("workers")
-
-		switch {
-		case denied != "" && !strings.Contains(got.Text, "would delete the originals"):
-			t.Errorf("without the group: got %+v, want a refusal", got)
-		case denied == "" && (got.Status != state.StatusOK || !l.m.View().KeepsOriginals(l.topic("q"), workers)):
-			t.Errorf("with the group: got %+v, want a queue that keeps its dead job", got)
-		}
+			workers, _ := l.m.View().Group("workers")
+			if test.isParked {
+				l.wantParked(1, 5)
+			} else if !l.m.View().KeepsOriginals(l.topic("q"), workers) {
+				t.Error("the queue does not keep the original of the dead letter")
+			}
+		})
 	}
 }
 

@@ -392,16 +392,9 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 			c, _ := m.groups.peekCursor(g, m.parts[id])
 			dead += c.Dead
 
-			// A reference into a removed topic keeps no record, although a restore may have brought its letter back.
-			var copied uint64
-			for _, ref := range sparseFrom(c.deadLetters, 0) {
-				if m.parts[ref.Partition] != nil {
-					copied++
-				}
-			}
-
 			// Without a cursor among the dead letters, no replay has used one of them. Otherwise the count of replays
 			// proves nothing, because a restore can list a dead job twice.
+			copied := uint64(c.deadLetters.len())
 			if !hasCursor {
 				copied = max(copied, c.Replays)
 			}
@@ -420,6 +413,51 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 		}
 	}
 	return nil
+}
+
+// keepFormerDeadJobs is called when a topic becomes a queue. If it was one before, it keeps the dead jobs of that time.
+func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
+	m := qm.m
+	if !m.next.HasAttachments() { // Cluster version 1 must apply the entry as it always did.
+		return
+	}
+
+	byID := func(id topic.PartitionID) *partition { return m.parts[id] }
+	for g := range m.next.Groups("") {
+		if !g.Spec.Matches(t.Name) {
+			continue
+		}
+
+		for _, id := range t.Partitions {
+			if c, _ := m.groups.peekCursor(g, m.parts[id]); c.deadLetters.len() > 0 {
+				qm.resolveDeadLetters(m.groups.editCursor(g, m.parts[id]), byID)
+			}
+		}
+	}
+
+	m.groups.flushCursors()
+}
+
+// resolveDeadLetters parks the records of a cursor whose dead letters may be gone. While their topic was removed or was
+// no queue, deleting those letters needed no right on it, and the queue would now delete the last copy of each job.
+// find returns the partition that a reference means, or nil.
+func (qm *queueMachine) resolveDeadLetters(c *Cursor, find func(topic.PartitionID) *partition) {
+	gone := ParkedRecord{AtMs: qm.m.next.timeMs, Reason: "its dead letter is gone"}
+	before := c.deadLetters
+	c.deadLetters = nil
+
+	for at, ref := range sparseFrom(before, 0) {
+		part := find(ref.Partition)
+		isStored := part != nil && max(part.low, part.cleaning.RemovedBelow) <= ref.Offset && ref.Offset < part.next
+		_, isParked := sparseGet(c.parked, at)
+
+		switch {
+		case isStored:
+			c.deadLetters = sparseWith(c.deadLetters, c.edit, at, deadLetterRef{part.id, ref.Offset})
+		case c.Settled(at) && !isParked:
+			c.parked = sparseWith(c.parked, c.edit, at, gone)
+		}
+	}
 }
 
 // trackedDeadLetters counts the dead letters that a group can replay, and whose originals its cursors list.

@@ -101,7 +101,8 @@ func (tm *topicMachine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
 	t.Spec = spec
 	have := uint32(len(old.Partitions))
-	if err == nil && spec.Queue && !old.Spec.Queue {
+	becomesQueue := spec.Queue && !old.Spec.Queue
+	if err == nil && becomesQueue {
 		err = m.queues.checkNewQueue(old)
 	}
 
@@ -132,6 +133,10 @@ func (tm *topicMachine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		tm.addPartitions(&t)
 		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(added)))
 		tm.nextGeneration(partitionsAdded(&t, have))
+	}
+
+	if becomesQueue && !m.dryRun {
+		m.queues.keepFormerDeadJobs(old)
 	}
 
 	tm.setTopic(&t, e)
