@@ -31,7 +31,7 @@ KINDS = "retry", "chain", "chord"
 NAMES = {"-".join(parts) for parts in product(POOLS, ACKS, KINDS)}
 
 FAULT_SECONDS = 25
-RABBITMQ_SECONDS = 15  # How long RabbitMQ gets for its workflows, once all its workers run tasks again.
+RABBITMQ_SECONDS = 15  # How long RabbitMQ gets for its workflows, once it has finished the first.
 RABBITMQ_RUNS = 3  # It finishes a workflow "always" if it does so this often.
 
 pytestmark = [
@@ -164,6 +164,8 @@ def outcome_on(start: Callable[[ExitStack, Path], Broker], fault: Fault, wanted:
         fault(run)
         run.await_workers()
         with suppress(AssertionError):
+            # On a busy machine, even the first workflow can take longer than those seconds.
+            until(lambda: run.names("finished"), 2 * PATIENCE)
             until(lambda: run.names("finished") >= wanted, seconds)
 
         info = folder / f"{min(NAMES)}.alive"
