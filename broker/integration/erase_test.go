@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -57,6 +58,41 @@ func TestEraseWithin(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		if n.Replica.View().Segment() != before {
 			t.Errorf("an idle broker went from segment %d to %d", before, n.Replica.View().Segment())
+		}
+	})
+}
+
+// TestEraseEndsAlthoughRoundsAreLate has records that expire all the time, and rounds that take longer than they may.
+// So the next round is always due when one ends.
+func TestEraseEndsAlthoughRoundsAreLate(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Change: func(o *node.Options) {
+			o.Replica.EraseWithin = 10 * time.Millisecond
+		}})
+		c := n.Cluster.Native("admin")
+
+		publishFor := func(d time.Duration) {
+			const pause = 20 * time.Millisecond
+			for range d / pause {
+				_, err := c.Publish(t.Context(), "news", client.Record{Body: []byte("brief"), TTL: time.Millisecond})
+				clienttest.Check(t, err)
+				time.Sleep(pause)
+			}
+		}
+
+		publishFor(2 * time.Second)
+		index, err := c.Storage().Erase(t.Context())
+		clienttest.Check(t, err)
+		publishFor(8 * time.Second)
+
+		info, err := c.Cluster().Status(t.Context())
+		clienttest.Check(t, err)
+		if erased := info.Members[0].Erased; erased < index {
+			t.Errorf("the node has erased up to entry %d, want %d", erased, index)
+		}
+		if newest := n.Replica.View().Erasure().Index; newest != index {
+			t.Errorf("the round of entry %d has left slower nodes no time to complete that of entry %d", newest, index)
 		}
 	})
 }

@@ -19,6 +19,7 @@ import (
 const (
 	eraseEvery = 500 * time.Millisecond // interval for checking what must be erased
 	eraseRetry = 10 * time.Second       // after a round has failed
+	eraseRest  = 10 * time.Second       // after a round has ended, for the nodes to complete it
 
 	// eraseRotations is how many more segments are sealed after the one that a round ends. Only then may that segment be
 	// rewritten, and its entries be deleted from the raft log.
@@ -175,14 +176,29 @@ func (e *Eraser) beginForKeys(ctx context.Context) {
 // after half of the time that is allowed.
 func (e *Eraser) Lead(ctx context.Context) {
 	defer e.setProblem(nil)
+
+	var restUntil time.Time
+	hasFailed := false
+
 	for range tick.Every(ctx, eraseEvery) {
+		round := e.Retention.View().Erasure()
+		isOpen := round.Index > 0 && !round.Done
+
+		// A node completes only the newest round, so rounds that follow at once would keep it from completing any. A round
+		// that fails is still replaced, or it would hold back all later deletions.
+		mayBegin := (!isOpen || hasFailed) && !time.Now().Before(restUntil)
+
 		var err error
-		switch round := e.Retention.View().Erasure(); {
-		case e.Within > 0 && e.ageOf(round.DeletedMs) >= e.Within/2 &&
-			e.Retention.Clock.NowMs()-round.AtMs >= e.Within.Milliseconds()/2:
+		switch {
+		case mayBegin && e.isDue(&round):
 			err = e.begin(ctx)
-		case round.Index > 0 && !round.Done:
+			hasFailed = false
+		case isOpen:
 			err = e.erase(ctx, &round)
+			hasFailed = err != nil
+			if !hasFailed {
+				restUntil = time.Now().Add(eraseRest)
+			}
 		}
 
 		e.setProblem(err)
@@ -191,6 +207,12 @@ func (e *Eraser) Lead(ctx context.Context) {
 			tick.Pause(ctx, eraseRetry)
 		}
 	}
+}
+
+// isDue reports whether half of the allowed time has passed, both since a deletion and since the last round began.
+func (e *Eraser) isDue(last *state.Erasure) bool {
+	sinceRoundMs := e.Retention.Clock.NowMs() - last.AtMs
+	return e.Within > 0 && e.ageOf(last.DeletedMs) >= e.Within/2 && sinceRoundMs >= e.Within.Milliseconds()/2
 }
 
 func (e *Eraser) setProblem(err error) {
