@@ -221,6 +221,13 @@ func outlastTimeouts(l *load) {
 	}
 
 	l.awaitProgress()
+
+	// On a slow machine the writers have paused for so long that Python has forgotten the topic. Each of its records
+	// would then wait for a lookup in turn.
+	for _, w := range l.writers {
+		w.awaitAck()
+	}
+
 	l.signal(syscall.SIGSTOP, "n2", "n3")
 	l.awaitOpen()
 	for _, id := range l.cluster.IDs {

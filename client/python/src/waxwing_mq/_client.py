@@ -109,7 +109,7 @@ class Client(BaseClient):
         event_time: datetime | None = None,
         partition: int | None = None,
     ) -> Receipt:
-        """Queues a record. It waits only for a topic that is new to the client, and while the buffer is full.
+        """Queues a record. It waits only for a topic that is new or was idle for 30 s, and while the buffer is full.
 
         The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
         """
