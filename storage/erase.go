@@ -62,7 +62,7 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 
 	s := r.segments[id]
 	if s == nil {
-		return nil, next, fmt.Errorf("segment %s is not here until damaged segments are repaired", id)
+		return nil, next, fmt.Errorf("segment %s has yet to be fetched from another node, or repaired", id)
 	}
 
 	removals, all, err := l.findUnreadable(s, readable)
