@@ -213,7 +213,8 @@ func (rs offsetRestorer) readOffset(p *preparedOffsets) (bytes int, valid bool) 
 func (rs offsetRestorer) findDeadLetters(p *preparedOffsets, former *formerGroup, c *Cursor) {
 	partitions := rs.deadLetterPartitions(p, former)
 
-	rs.m.queues.resolveDeadLetters(c, func(number topic.PartitionID) *partition {
+	rs.m.queues.resolveDeadLetters(c, func(ref deadLetterRef) *partition {
+		number := ref.Partition
 		if number == 0 || uint64(number) > uint64(len(partitions)) {
 			return nil
 		}

@@ -546,6 +546,10 @@ func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
 }
 
 func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
+	limitDeadLetters := func(spec state.Spec) func(busyQueue) {
+		return func(l busyQueue) { l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: spec})) }
+	}
+
 	for name, test := range map[string]struct {
 		meanwhile func(busyQueue)
 		isParked  bool
@@ -553,10 +557,17 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 		"the letters were restored": {func(l busyQueue) { l.remove("dead").restore() }, false},
 		"they were removed":         {func(l busyQueue) { l.remove("dead") }, true},
 		"they were purged":          {busyQueue.purgeDeadLetters, true},
+		"their number was limited":  {limitDeadLetters(state.Spec{MaxRecords: 2}), true},
+		"their age was limited":     {limitDeadLetters(state.Spec{MaxAge: time.Hour}), true},
+		"their topic is a queue":    {limitDeadLetters(state.Spec{Queue: true}), true},
 		"they were restored without the group": {func(l busyQueue) {
 			letters := l.remove("dead")
 			letters.denied = "workers"
 			letters.restore()
+		}, true},
+		"the group has another dead-letter topic": {func(l busyQueue) {
+			l.create("other", 1)
+			l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers", Spec: state.GroupSpec{DeadLetter: "other"}}))
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -574,6 +585,16 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAFormerQueueDoesNotParkAJobThatIsKnownToBeDone(t *testing.T) {
+	l := newBusyQueue(t, state.Limits{})
+	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+	l.settle(state.Settlement{Op: state.SettleAck, Offset: 3, Count: 1}) // This dead job was replayed.
+
+	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: state.Spec{MaxAge: time.Hour}}))
+	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}}))
+	l.wantParked(1, 5)
 }
 
 func TestACopyIsNoQueueAndNeedsConsentForItsGroups(t *testing.T) {

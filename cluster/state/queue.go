@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -422,15 +423,15 @@ func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
 		return
 	}
 
-	byID := func(id topic.PartitionID) *partition { return m.parts[id] }
 	for g := range m.next.Groups("") {
 		if !g.Spec.Matches(t.Name) {
 			continue
 		}
 
+		find := func(ref deadLetterRef) *partition { return qm.findLastingDeadLetter(g, ref) }
 		for _, id := range t.Partitions {
 			if c, _ := m.groups.peekCursor(g, m.parts[id]); c.deadLetters.len() > 0 {
-				qm.resolveDeadLetters(m.groups.editCursor(g, m.parts[id]), byID)
+				qm.resolveDeadLetters(m.groups.editCursor(g, m.parts[id]), find)
 			}
 		}
 	}
@@ -438,16 +439,35 @@ func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
 	m.groups.flushCursors()
 }
 
+// findLastingDeadLetter returns the partition of a former queue's dead letter. It returns nil if the letter still
+// stands for a job and retention can delete it, because whoever set that retention needed no right on the former queue.
+func (qm *queueMachine) findLastingDeadLetter(g *Group, ref deadLetterRef) *partition {
+	m := qm.m
+	part := m.parts[ref.Partition]
+	t, exists := m.next.Topic(g.Spec.DeadLetterTopic())
+	if !exists || part == nil || part.incarnation != t.Incarnation {
+		return nil
+	}
+
+	keepsAll := setting.Shortening(&Spec{}, &t.Spec) == ""
+	letters, _ := m.groups.peekCursor(g, part)
+	if keepsAll || letters.Settled(ref.Offset) {
+		return part
+	}
+
+	return nil
+}
+
 // resolveDeadLetters parks the records of a cursor whose dead letters may be gone. While their topic was removed or was
 // no queue, deleting those letters needed no right on it, and the queue would now delete the last copy of each job.
 // find returns the partition that a reference means, or nil.
-func (qm *queueMachine) resolveDeadLetters(c *Cursor, find func(topic.PartitionID) *partition) {
-	gone := ParkedRecord{AtMs: qm.m.next.timeMs, Reason: "its dead letter is gone"}
+func (qm *queueMachine) resolveDeadLetters(c *Cursor, find func(deadLetterRef) *partition) {
+	gone := ParkedRecord{AtMs: qm.m.next.timeMs, Reason: "its dead letter may be deleted"}
 	before := c.deadLetters
 	c.deadLetters = nil
 
 	for at, ref := range sparseFrom(before, 0) {
-		part := find(ref.Partition)
+		part := find(ref)
 		isStored := part != nil && max(part.low, part.cleaning.RemovedBelow) <= ref.Offset && ref.Offset < part.next
 		_, isParked := sparseGet(c.parked, at)
 
