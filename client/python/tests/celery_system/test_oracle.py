@@ -164,8 +164,9 @@ def outcome_on(start: Callable[[ExitStack, Path], Broker], fault: Fault, wanted:
         fault(run)
         run.await_workers()
         with suppress(AssertionError):
-            # On a busy machine, even the first workflow can take longer than those seconds.
-            until(lambda: run.names("finished"), 2 * PATIENCE)
+            if start is rabbitmq:
+                # It gets few seconds, and on a busy machine even its first workflow can take longer.
+                until(lambda: run.names("finished"), 2 * PATIENCE)
             until(lambda: run.names("finished") >= wanted, seconds)
 
         info = folder / f"{min(NAMES)}.alive"
