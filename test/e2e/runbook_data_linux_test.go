@@ -158,7 +158,6 @@ func TestDeletedTopicPage(t *testing.T) {
 // cluster resume the deletions that a foreign object has stopped.
 func TestArchiveRunbook(t *testing.T) {
 	const page = "docs/runbooks/archive.md"
-	logtest.Expect(t, "/stray")
 	s := startForRunbook(t, 4)
 	s.setUpArchive(s.hosts[:3]...)
 	s.admin.sh(createTieredEvents)
@@ -181,6 +180,9 @@ func TestArchiveRunbook(t *testing.T) {
 	s.admin.sh(objects + " -exec touch -d '3 days ago' {} +")
 	s.find(`deleted [1-9]\d* objects`, s.follow(page, "Leftover folders", "CLUSTER", rehearsal)[0])
 	s.find(`^$`, s.admin.sh(objects))
+
+	// If the old leader finds the file first, the new one names the note that the old one has left in the bucket.
+	logtest.Expect(t, original+"/stray", original+"/doubt/")
 
 	// A new leader looks at the bucket at once.
 	s.admin.sh("touch " + bucketDir + "/" + original + "/stray")
