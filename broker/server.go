@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
+	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/broker/internal/reqreply"
 	"github.com/waxwing-mq/waxwing/broker/internal/schedule"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -43,6 +44,7 @@ type Options struct {
 	Audit           *slog.Logger // writes the audit log; see package audit
 	Registerer      prometheus.Registerer
 	Waiting         func() error // says what the node waits for before Begin
+	KafkaReads      readreplica.Settings
 }
 
 // Server serves clients. Make it with New, and give it listeners with Serve. Once the replica is ready, call Begin
@@ -128,6 +130,8 @@ func New(o Options) (*Server, error) {
 	s.calls = reqreply.NewRouter(n)
 	n.Seen = s.calls.Seen
 	n.Lost = s.calls.Lost
+	n.ReadReplicas = readreplica.NewTracker(readreplica.Options{Settings: o.KafkaReads, NodeID: o.NodeID,
+		Replica: o.Replica, Authority: n.Authority, Send: s.calls.ReportReadReplica, Unfit: n.WakeStreams})
 
 	// Admission needs a policy from the start, and Compiled reports only later ones.
 	n.EnforceRequirements(n.Authority.Policy())
@@ -147,6 +151,9 @@ func (s *Server) Begin() {
 
 // Authority returns the policy and the revocation list in force.
 func (s *Server) Authority() *authz.Authority { return s.node.Authority }
+
+// SetServingKafka says that this node's Kafka port has opened, or is about to close.
+func (s *Server) SetServingKafka(serving bool) { s.node.ReadReplicas.SetServing(serving) }
 
 // LimitedGroups names the consumer groups that a limit holds back, if this node leads.
 func (s *Server) LimitedGroups() string { return s.node.Groups.Limited() }
@@ -173,6 +180,7 @@ func (s *Server) Run(ctx context.Context) error {
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, abortTransactions) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.ReviewQueues) })
 	work.Go(func() { s.calls.Run(ctx) })
+	work.Go(func() { s.node.ReadReplicas.Run(ctx) })
 	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store, s.node.Groups) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
 

@@ -61,6 +61,7 @@ func addresses(servers []raft.Server) (list []protocol.NodeAddress) {
 type NodeInfo struct {
 	Software  string
 	PID       int
+	Zone      string
 	CertUntil time.Time // when its certificate expires
 
 	// As in protocol.NodeFigures.
@@ -119,6 +120,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		facts := r.options.NodeInfo()
 		f.Version = facts.Software
 		f.PID = facts.PID
+		f.Zone = facts.Zone
 		f.CertUntil = facts.CertUntil
 		f.CertSerial = facts.CertSerial
 		f.CertIssuer = facts.CertIssuer

@@ -167,6 +167,8 @@ type NodeFigures struct {
 
 	AppendUs int64 `json:"append_us,omitempty" doc:"Microseconds for a write of its raft log, at their recent worst."`
 	SlowDisk bool  `json:"slow_disk,omitempty" doc:"Such writes have taken 100 ms or more, for ten seconds."`
+
+	Zone string `json:"zone,omitempty" doc:"Its setting node.zone."`
 }
 
 // TierStatus says where the records of tiered topics are, as one node sees it.

@@ -96,6 +96,15 @@ type Flow struct {
 type PeerUsage struct {
 	Identities []Usage          `json:"identities"`
 	Compacted  []CompactedLimit `json:"compacted,omitempty"` // from the leader, while it has a backlog
+
+	// The report travels here because release 0.2.0 skips an unknown field, but logs each frame of an unknown kind.
+	ReadReplica *ReadReplica `json:"read_replica,omitempty"`
+}
+
+// ReadReplica is what a node reports about itself, so that the others know where to send Kafka's consumers.
+type ReadReplica struct {
+	Zone  string `json:"zone"`  // empty if it has none
+	Ready bool   `json:"ready"` // Consumers may be sent there.
 }
 
 // CompactedLimit is how fast each identity may publish to a topic whose compaction or tiering is behind.

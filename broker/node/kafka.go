@@ -18,6 +18,7 @@ func (n *Node) serveKafka(ctx, background context.Context) error {
 		return err
 	}
 
+	n.broker.SetServingKafka(true)
 	n.serveKafkaPort(background, n.listeners.kafka, "")
 	if n.listeners.secondKafka != nil {
 		n.serveKafkaPort(background, n.listeners.secondKafka, n.options.AdvertiseSecondKafka)

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
+	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
@@ -335,7 +336,7 @@ func (n *Node) peers() *cluster.PeerOptions {
 
 // info is what other nodes and clients may know of this process.
 func (n *Node) info() cluster.NodeInfo {
-	return n.withCA(cluster.NodeInfo{Software: n.options.Version, PID: os.Getpid(),
+	return n.withCA(cluster.NodeInfo{Zone: n.options.Zone, Software: n.options.Version, PID: os.Getpid(),
 		CertUntil: n.identity.Status().NotAfter})
 }
 
@@ -347,7 +348,8 @@ const statusAfter = 3 * time.Second
 func (n *Node) openBroker(background context.Context) (accept func(), err error) {
 	n.broker, err = broker.New(broker.Options{NodeID: n.options.ID, Version: n.options.Version,
 		AdvertiseClient: n.advertised, Issuer: n.issuer,
-		Replica: n.store.Replica, Identity: n.identity, Limits: n.options.Limits,
+		KafkaReads: readreplica.Settings{Zone: n.options.Zone, Spread: n.options.SpreadKafkaReads},
+		Replica:    n.store.Replica, Identity: n.identity, Limits: n.options.Limits,
 		Logger: n.log, Audit: n.audit.logger, Registerer: n.registry, Waiting: n.replicaError})
 	if err != nil {
 		return nil, err
@@ -424,6 +426,7 @@ func (n *Node) stop(ctx context.Context) error {
 
 	// Transfer leadership while clients are still served, so that their publishes go on to the next leader.
 	if n.broker != nil {
+		n.broker.SetServingKafka(false)
 		n.store.Replica.TransferLeadership(ctx)
 	}
 

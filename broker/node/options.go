@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"
@@ -21,12 +22,14 @@ type Options struct {
 	ID      string // last segment of the node's certificate
 	DataDir string // created if it is missing
 	Version string // the version of the program, as clients and other nodes see it
+	Zone    string // where the node runs; empty, or valid for CheckZone
 
 	Listen          Addresses
 	AdvertiseClient string // HOST:PORT by which clients reach the node. The default is a host that it listens on.
 	AdvertiseKafka  string // The same for Kafka clients. The default is the host for other clients.
 
 	AdvertiseSecondKafka string // The same for the clients of Listen.SecondKafka. It has no default.
+	SpreadKafkaReads     bool   // Kafka's consumers read from all healthy voters.
 
 	Identity identity.Options     // certificate files
 	Storage  storage.Options      // sizes and rates
@@ -101,3 +104,6 @@ func (e optionsError) Is(target error) bool { return target == ErrOptions }
 
 // listeners are the open ports of a node. A port that is not configured is nil.
 type listeners struct{ client, peer, https, kafka, secondKafka net.Listener }
+
+// CheckZone returns an error unless zone is the name of a zone, or empty.
+func CheckZone(zone string) error { return readreplica.CheckZone(zone) }

@@ -70,7 +70,7 @@ var layers = [][]string{
 	{"broker/internal/apierror", "broker/internal/quota", "broker/internal/readbudget"},
 	{"broker/internal/authz"},
 	{"broker/internal/group", "broker/internal/kafkagroup", "broker/internal/issuer"},
-	{"broker/internal/activity"},
+	{"broker/internal/activity", "broker/internal/readreplica"},
 	{"cluster/recovery", "broker/internal/session"},
 	{"broker/internal/kafkasession", "cmd/topicrestore"},
 	{"broker/internal/manage", "broker/internal/reqreply", "broker/internal/schedule"},

@@ -34,6 +34,7 @@ type Fetch struct {
 	MaxBytes int // The first record is returned even if it exceeds this or the limit of its part.
 	Wait     time.Duration
 	Encoder  FetchEncoder
+	Router   Router // nil = this node serves all parts
 
 	Uncommitted bool // Also return the records of open and aborted transactions.
 }
@@ -51,6 +52,7 @@ type FetchPart struct {
 // up with the leader.
 type Fetched struct {
 	Fail     *apierror.Error
+	Route    Route
 	Low, End topic.Offset // the first and the next offset of the partition
 	Stable   topic.Offset // see state.View.Stable
 	From, To int          // the range of this part's bytes in the output of the encoder
@@ -202,7 +204,7 @@ func (f *fetching) enough() bool {
 	}
 	return slices.ContainsFunc(f.Parts, func(p FetchPart) bool {
 		stoppedEarly := f.scanned > 0 && p.next < p.until && !p.blocked // More records exist than the attempt could return.
-		return p.Fail != nil || stoppedEarly
+		return p.Fail != nil || p.Route.leaves() || stoppedEarly
 	})
 }
 

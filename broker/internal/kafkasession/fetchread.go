@@ -26,6 +26,10 @@ func (f *fetching) attempt() (hadRoom bool) {
 	f.reader = f.caller.NewReader(policy.Subscribe)
 	f.reader.Uncommitted = f.Uncommitted
 
+	if f.Router != nil {
+		f.Router.Refresh()
+	}
+
 	// A request lists the partitions of a topic together, so one check of the right covers them.
 	var t *state.Topic
 	var fail *apierror.Error
@@ -64,6 +68,13 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	p.until = p.Stable
 	if f.Uncommitted {
 		p.until = p.End
+	}
+
+	if f.Router != nil {
+		p.Route = f.Router.Route(t, p)
+	}
+	if p.Route.leaves() {
+		return nil
 	}
 
 	// After "out of range", most clients go to the end, and a queue would delete all its jobs at their next commit.

@@ -16,6 +16,7 @@ import (
 // peerResponder is a link over which another node sends requests to the responders of this one.
 type peerResponder struct {
 	router *Router
+	node   string
 	link   *peer.Link
 
 	// Guarded by Router.mu. The patterns whose change waits for room on the link, and whether each was added.
@@ -27,7 +28,7 @@ const patternsPerFrame = 1_000
 
 // ServeNode serves the requests that another node sends over a link, until the link ends.
 func (rt *Router) ServeNode(c *peer.Conn) {
-	remote := &peerResponder{router: rt}
+	remote := &peerResponder{router: rt, node: c.Node()}
 	remote.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
 		OnMessage: remote.onMessage})
 
@@ -42,6 +43,7 @@ func (rt *Router) ServeNode(c *peer.Conn) {
 	// The other node is evidently up, so the link in the opposite direction need not wait for its next try.
 	rt.wakePeer(c.Node())
 	err := remote.link.Run(context.Background())
+	rt.node.ReadReplicas.OnLinkEnded(c.Node())
 
 	rt.mu.Lock()
 	delete(rt.peerLinks, remote)
@@ -113,6 +115,9 @@ func (r *peerResponder) onMessage(id uint64, m protocol.Message) error {
 		return nil
 	case *protocol.PeerUsage:
 		r.router.node.ChargeUsage(m)
+		if m.ReadReplica != nil {
+			r.router.node.ReadReplicas.OnReport(r.node, m.ReadReplica)
+		}
 		return nil
 	case *protocol.PeerCall:
 		return r.onCall(id, m)

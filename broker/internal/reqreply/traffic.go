@@ -45,6 +45,11 @@ func (rt *Router) usageLoop(ctx context.Context) {
 	}
 }
 
+// ReportReadReplica tells the other nodes whether they may send Kafka's consumers here. It does not block.
+func (rt *Router) ReportReadReplica(report *protocol.ReadReplica) {
+	rt.notifyAll(&protocol.PeerUsage{ReadReplica: report})
+}
+
 func (rt *Router) notifyAll(m *protocol.PeerUsage) {
 	for _, node := range rt.node.Replica.OtherNodes() {
 		if link := rt.linkTo(node.ID); link != nil {

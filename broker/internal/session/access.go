@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -199,6 +200,14 @@ func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
 			return
 		}
 	}
+}
+
+// ReadSettings returns how this node takes part in spreading Kafka's consumers.
+func (a *Access) ReadSettings() readreplica.Settings { return a.caller.Node.ReadReplicas.Settings() }
+
+// ReadStatus returns the zone of a node, and whether it is ready for Kafka's consumers.
+func (a *Access) ReadStatus(node string) readreplica.Status {
+	return a.caller.Node.ReadReplicas.Status(node)
 }
 
 // CallerOf returns the caller behind an Access, and the right that its request needs. It is meant for package

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
+	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -46,6 +47,9 @@ type Node struct {
 	Logger      *slog.Logger
 	LogLimiter  *LogLimiter
 	Audit       *slog.Logger // Writes the audit log; see package audit.
+
+	// ReadReplicas knows to which nodes Kafka's consumers may be sent.
+	ReadReplicas *readreplica.Tracker
 
 	// Seen asks all nodes whether they have seen the subject of a revocation, and whether it would cut them off. Each
 	// call of next adds the answer of one more node. Call it until it returns false.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -83,6 +84,10 @@ func (c *configChecker) names() {
 	domain := cmp.Or(c.config.TrustDomain, "example.org")
 	if err := identity.CheckTrustDomain(domain); err != nil {
 		c.problem("trust_domain", "%v", err)
+	}
+
+	if err := node.CheckZone(c.config.Zone); err != nil {
+		c.problem("node.zone", "%q: %v", c.config.Zone, err)
 	}
 
 	if node := c.config.NodeID; node != "" {
@@ -249,6 +254,7 @@ func (c *configChecker) identity() {
 	c.oneOf("tls.client_usage", c.config.ClientUsage, UsageRequired, UsageOptional)
 	c.oneOf("tls.key_mode", c.config.KeyMode, cli.KeyModePrivate, cli.KeyModeAny)
 
+	c.oneOf("kafka.spread_reads", c.config.SpreadReads, "true", "false")
 	c.oneOf("kafka.publisher_header", c.config.PublisherHeader, "true", "false")
 	if _, err := units.ParseDuration(c.config.RebalanceDelay); err != nil {
 		c.problem("kafka.initial_rebalance_delay", "%q: it must be a duration, such as 3s or 0s", c.config.RebalanceDelay)

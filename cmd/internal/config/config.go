@@ -19,12 +19,14 @@ import (
 type Config struct {
 	NodeID           string
 	DataDir          string
+	Zone             string
 	TrustDomain      string
 	ListenClient     string
 	ListenPeer       string
 	ListenHTTPS      string
 	ListenKafka      string
 	PublisherHeader  string
+	SpreadReads      string
 	RebalanceDelay   string
 	ConsumerSession  string
 	TransactionMax   string

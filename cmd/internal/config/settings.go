@@ -20,6 +20,8 @@ func (c *Config) nodeSettings() []setting {
 				"node has data."},
 		{key: "node.data_dir", text: &c.DataDir, required: true, example: "/var/lib/waxwing",
 			doc: "Folder for the raft log and the records. Only this node may use it."},
+		{key: "node.zone", text: &c.Zone, example: "eu-west-1a",
+			doc: "Availability zone or rack of this node. Kafka consumers with this client.rack read from a node there."},
 		{key: "node.memory_bytes", number: &c.Limits.MemoryBytes,
 			doc: "Memory that the node may use, at least 256 MiB. Caches, queues and limits are lowered to fit. The limit " +
 				"of the node's cgroup applies if it is lower, or if this is 0."},
@@ -44,6 +46,9 @@ func (c *Config) nodeSettings() []setting {
 		{key: "kafka.publisher_header", text: &c.PublisherHeader, defaultText: "false",
 			doc: "true: Kafka clients get each record with the header waxwing-publisher, the verified identity of its " +
 				"publisher. It must be the same on every node."},
+		{key: "kafka.spread_reads", text: &c.SpreadReads, defaultText: "false",
+			doc: "true: Kafka consumers read from all healthy voters, or from all in the zone of their client.rack. Set it " +
+				"on every node."},
 		{key: "kafka.initial_rebalance_delay", text: &c.RebalanceDelay, defaultText: "3s",
 			doc: "How long an empty Kafka group waits for more members after each one that joins, so that consumers " +
 				"which start together need one rebalance. 0s = it does not wait."},

@@ -21,7 +21,7 @@ import (
 // NodeOptions converts a checked configuration into the options of a node.
 func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(error)) node.Options {
 	o := node.Options{
-		ID: c.NodeID, DataDir: c.DataDir, Version: version,
+		ID: c.NodeID, DataDir: c.DataDir, Version: version, Zone: c.Zone,
 		Listen: node.Addresses{Client: c.ListenClient, Peer: c.ListenPeer, HTTPS: c.ListenHTTPS,
 			Kafka: c.ListenKafka, SecondKafka: c.ListenSecondKafka},
 		AdvertiseKafka:  c.AdvertiseKafka,
@@ -39,6 +39,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 
 	o.RenewedExternally = c.Renewal == config.RenewalExternal
 	o.AdvertiseSecondKafka = c.AdvertiseSecondKafka
+	o.SpreadKafkaReads = c.SpreadReads == "true"
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
 
 	// In the configuration, 0 means no delay. In the options, 0 means the default, and a negative value means no delay.

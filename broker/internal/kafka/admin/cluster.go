@@ -30,7 +30,8 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 	brokers := r.Brokers()
 	a.ClusterID, a.ControllerID = r.Caller().ClusterID(), r.LeaderOf(brokers).ID
 	for _, b := range brokers {
-		a.Brokers = append(a.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
+		a.Brokers = append(a.Brokers,
+			kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 	}
 }
 

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -54,11 +53,16 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 	}
 
 	a.ClusterID = new(r.Caller().ClusterID())
-	partition := describeBrokers(r, a)
+	partitions := NewPartitions(r)
+	a.ControllerID = partitions.all.Leader
+	for _, b := range partitions.brokers {
+		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+	}
+
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
 	for i, f := range list {
 		r.Explain(api.Code(f.err), f.err) // This keeps the reason for the log: the answer has only a code.
-		a.Topics[i] = f.describe(partition)
+		a.Topics[i] = f.describe(partitions)
 		if f.err == nil && q.IncludeTopicAuthorizedOperations {
 			a.Topics[i].AuthorizedOperations = api.TopicOperations(l.caller, string(f.topic.Name))
 		}
@@ -109,24 +113,7 @@ func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*s
 	return l.named(name)
 }
 
-// describeBrokers adds the brokers to an answer. It returns the template for all partitions: every node is a replica,
-// and those that are not lost are in sync.
-func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResponseTopicPartition {
-	brokers := r.Brokers()
-	a.ControllerID = r.LeaderOf(brokers).ID
-	p := kmsg.MetadataResponseTopicPartition{Leader: a.ControllerID, LeaderEpoch: r.LeaderEpoch()}
-	for _, b := range brokers {
-		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
-		p.ISR = append(p.ISR, b.ID)
-	}
-
-	p.Replicas = replicasOf(r.Caller(), p.Leader)
-	inSync := func(id int32) bool { return slices.Contains(p.ISR, id) }
-	p.OfflineReplicas = slices.DeleteFunc(slices.Clone(p.Replicas), inSync)
-	return p
-}
-
-func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResponseTopic {
+func (f found) describe(partitions *Partitions) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
 	if f.err != nil {
 		t.Topic = f.asked.Topic
@@ -140,39 +127,9 @@ func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResp
 
 	t.Topic, t.TopicID = new(string(f.topic.Name)), api.TopicID(f.topic.Incarnation)
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(f.topic.Partitions))
-
-	// The placement repeats, so later partitions share the lists of the first ones.
-	asked := placementOf(f.topic.Spec)
 	for i := range t.Partitions {
-		if period := max(len(asked.cycle), 1); i < period {
-			t.Partitions[i] = narrow(p, asked.replicas(i, p.Replicas))
-		} else {
-			t.Partitions[i] = t.Partitions[i-period]
-		}
-		t.Partitions[i].Partition = int32(i)
+		t.Partitions[i] = partitions.Describe(f.topic, i)
 	}
 
 	return t
-}
-
-// narrow describes a partition whose placement names only some of the nodes. The first replica in sync is named as its
-// leader, as tools expect. That works because any node can serve any partition.
-func narrow(all kmsg.MetadataResponseTopicPartition, replicas []int32) kmsg.MetadataResponseTopicPartition {
-	if slices.Equal(replicas, all.Replicas) {
-		return all
-	}
-
-	p := kmsg.MetadataResponseTopicPartition{Leader: all.Leader, LeaderEpoch: all.LeaderEpoch, Replicas: replicas}
-	for _, id := range replicas {
-		if slices.Contains(all.ISR, id) {
-			p.ISR = append(p.ISR, id)
-		} else {
-			p.OfflineReplicas = append(p.OfflineReplicas, id)
-		}
-	}
-
-	if len(p.ISR) > 0 {
-		p.Leader = p.ISR[0]
-	}
-	return p
 }

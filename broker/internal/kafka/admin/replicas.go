@@ -104,13 +104,31 @@ func place(ctx context.Context, r *api.Request, t *state.Topic, changes map[int3
 	return err
 }
 
-// replicasOf returns all nodes as replicas. The leader is the first, which Kafka calls the preferred one.
-func replicasOf(c *session.Access, leader int32) (list []int32) {
+// replicasOf returns all nodes as replicas. The leader is the first, which Kafka calls the preferred one. One node of
+// each further zone follows, so that a replication factor covers as many zones as it can, as on Kafka.
+func replicasOf(c *session.Access, leader int32) []int32 {
+	var brokers []state.KafkaBroker
+	first := 0
 	for b := range c.KafkaBrokers {
-		list = append(list, b.Number)
+		if b.Number == leader {
+			first = len(brokers)
+		}
+		brokers = append(brokers, b)
 	}
-	first := max(slices.Index(list, leader), 0)
-	return slices.Concat(list[first:], list[:first])
+
+	var covering, others []int32
+	covered := map[string]bool{"": true}
+	for i, b := range slices.Concat(brokers[first:], brokers[:first]) {
+		zone := c.ReadStatus(b.Node).Zone
+		if i == 0 || !covered[zone] {
+			covering = append(covering, b.Number)
+		} else {
+			others = append(others, b.Number)
+		}
+		covered[zone] = true
+	}
+
+	return append(covering, others...)
 }
 
 // checkAssignment checks the replicas that a client wants for a partition.

@@ -19,6 +19,7 @@ type Broker struct {
 	Host string
 	Port int32
 	Node string
+	Rack *string // its zone; nil if it has none, or has not told this node
 }
 
 // Brokers lists the nodes that serve Kafka clients, by number. It leaves out lost ones, because admin clients send
@@ -30,7 +31,12 @@ func (c *Conn) Brokers() (list []Broker) {
 		}
 		host, text, _ := net.SplitHostPort(cmp.Or(c.Options.Address, b.Address))
 		port, _ := strconv.ParseUint(text, 10, 16)
-		list = append(list, Broker{ID: b.Number, Host: host, Port: int32(port), Node: b.Node})
+		broker := Broker{ID: b.Number, Host: host, Port: int32(port), Node: b.Node}
+		if zone := c.Caller().ReadStatus(b.Node).Zone; zone != "" {
+			broker.Rack = &zone
+		}
+
+		list = append(list, broker)
 	}
 	return list
 }

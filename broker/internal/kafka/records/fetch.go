@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -18,8 +19,12 @@ import (
 // the broker leaves them out, so clients need no list of aborted transactions.
 const readUncommitted = 0
 
+// sendBackPause delays an empty answer that sends a consumer back to the leader. Clients move without a pause of their
+// own, and the leader may send them here again.
+const sendBackPause = 100 * time.Millisecond
+
 // fetch reads records. It opens no fetch session, so every request lists all its partitions.
-func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.FetchResponse) {
+func fetch(ctx context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.FetchResponse) {
 	if q.SessionID != 0 && q.SessionEpoch > 0 {
 		a.ErrorCode = api.FetchSessionIDNotFound
 		return
@@ -28,6 +33,8 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
 	f := kafkasession.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
+	f.Router = newRouter(r, q)
+
 	var refusals []int16 // One code for each partition. They are kept, because the epoch may change during the wait.
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
@@ -57,6 +64,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 
 	// The answer follows the order of the request. f.Parts has only the partitions that were not refused.
 	parts := f.Parts
+	sentBack := false
 	for _, t := range q.Topics {
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
@@ -68,10 +76,17 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 			}
 			answers[i] = fetched(&parts[0], w.Bytes())
 			r.Explain(answers[i].ErrorCode, parts[0].Fail)
+			if addRoute(&answers[i], parts[0].Route) {
+				sentBack = true
+			}
 			parts = parts[1:]
 		}
 
 		a.Topics = append(a.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: answers})
+	}
+
+	if sentBack && w.Len() == 0 {
+		tick.Pause(ctx, sendBackPause)
 	}
 }
 

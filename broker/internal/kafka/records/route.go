@@ -1,0 +1,156 @@
+package records
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/admin"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
+	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+)
+
+const (
+	rackVersion = 11 // the first version of Fetch with which a consumer can be sent to another node
+	noReplica   = -1 // as the preferred read replica
+)
+
+// router decides where the partitions of one fetch are read (KIP-392). It implements kafkasession.Router.
+type router struct {
+	request   *api.Request
+	rack      string
+	settings  readreplica.Settings
+	redirects *readreplica.Redirects
+
+	// These fields belong to the current attempt.
+	nodes       []readreplica.Replica // by ID
+	self        readreplica.Replica
+	knowsLeader bool
+	partitions  *admin.Partitions
+
+	listed []readreplica.Replica // a buffer
+}
+
+// newRouter returns nil if this node simply serves the fetch.
+func newRouter(r *api.Request, q *kmsg.FetchRequest) kafkasession.Router {
+	settings := r.Caller().ReadSettings()
+	if q.Version < rackVersion || q.Rack == "" && !settings.TakesPart() {
+		return nil
+	}
+
+	return &router{request: r, rack: q.Rack, settings: settings, redirects: api.ConnState[readreplica.Redirects](r)}
+}
+
+// Refresh implements kafkasession.Router.
+func (r *router) Refresh() {
+	c := r.request.Caller()
+	self, leader := c.Nodes()
+	r.knowsLeader = leader != ""
+	r.partitions = admin.NewPartitions(r.request)
+
+	r.self = readreplica.Replica{Status: c.ReadStatus(self), ID: noReplica} // A standby is not among the brokers.
+	r.nodes = r.nodes[:0]
+	for b, lost := range c.KafkaBrokers {
+		node := readreplica.Replica{Status: c.ReadStatus(b.Node), ID: b.Number}
+
+		// Metadata does not give clients the address of a lost node.
+		node.Ready = node.Ready && !lost && !r.redirects.Avoids(node.ID)
+		r.nodes = append(r.nodes, node)
+		if b.Node == self {
+			r.self = node
+		}
+	}
+}
+
+// Route implements kafkasession.Router.
+func (r *router) Route(t *state.Topic, p *kafkasession.FetchPart) kafkasession.Route {
+	// Without a raft leader, each node names itself in Metadata, and they would pass the consumer around.
+	if !r.knowsLeader {
+		if !r.self.Ready {
+			return kafkasession.Route{Action: kafkasession.Refuse, Broker: noReplica}
+		}
+		return kafkasession.Route{}
+	}
+
+	described := r.partitions.Describe(t, int(p.Partition))
+	r.listed = r.listed[:0]
+	for _, node := range r.nodes {
+		if slices.Contains(described.Replicas, node.ID) {
+			r.listed = append(r.listed, node)
+		}
+	}
+
+	choice := readreplica.Choice{Replicas: r.listed, Rack: r.rack, Spread: r.settings.Spread}
+	if described.Leader == r.self.ID {
+		return r.lead(t, p, choice)
+	}
+	return r.follow(t, choice, described.Leader)
+}
+
+// lead routes a partition whose named leader is this node.
+func (r *router) lead(t *state.Topic, p *kafkasession.FetchPart, choice readreplica.Choice) kafkasession.Route {
+	// Clients believe "out of range" only from the leader. It must also see who reads a queue; see
+	// kafkasession.KnownTopics.
+	if p.Offset < p.Low || p.Offset > p.End || t.Spec.Queue {
+		return kafkasession.Route{}
+	}
+
+	// The instances of a service share an identity, so their partitions are spread evenly. Other services begin at other
+	// nodes, which spreads even a single partition.
+	c := r.request.Caller()
+	start := crc32.ChecksumIEEE([]byte(string(c.Peer.Principal) + " " + p.Topic))
+	choice.Key = uint64(start) + uint64(p.Partition)
+	choice.Leader = r.self
+
+	id := choice.Choose()
+	if id == r.self.ID {
+		return kafkasession.Route{}
+	}
+
+	// Without a record to read, a consumer that returns to the same offset has not failed.
+	position := readreplica.Position{Partition: t.Partitions[p.Partition], Offset: p.Offset}
+	if p.Offset < p.Stable && r.redirects.Note(id, position) {
+		c.LogRefused(fmt.Sprintf("Fetch %s gets no records from broker %d", t.Name, id),
+			fmt.Sprintf("the consumer reads elsewhere for %v; check that it reaches the advertised address of that "+
+				"node, and read that node's log", readreplica.AvoidFor))
+		r.Refresh()
+		return kafkasession.Route{}
+	}
+
+	return kafkasession.Route{Action: kafkasession.Redirect, Broker: id}
+}
+
+// follow routes a partition whose named leader is another node.
+func (r *router) follow(t *state.Topic, choice readreplica.Choice, leader int32) kafkasession.Route {
+	if !r.settings.TakesPart() {
+		return kafkasession.Route{}
+	}
+
+	// A consumer that has waited for its zone at a former leader would stay there for minutes.
+	inOtherZone := r.rack != r.self.Zone && choice.IsRackReady()
+	if !r.self.Ready || inOtherZone || t.Spec.Queue {
+		return kafkasession.Route{Action: kafkasession.Refuse, Broker: leader}
+	}
+	return kafkasession.Route{Action: kafkasession.ServeAsFollower, Broker: leader}
+}
+
+// addRoute tells the consumer where to go with a partition. It reports whether that is back to the leader.
+func addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (sentBack bool) {
+	switch route.Action {
+	case kafkasession.Refuse:
+		*a = notFetched(a.Partition, api.NotLeaderOrFollower)
+		sentBack = true
+	case kafkasession.ServeAsFollower:
+		sentBack = a.ErrorCode == api.OffsetNotAvailable || a.ErrorCode == api.KafkaStorageError
+	}
+
+	// Other clients return to the leader after such an error. franz-go would try here for 30 minutes, unless it is named.
+	if sentBack || route.Action == kafkasession.Redirect {
+		a.PreferredReadReplica = route.Broker
+	}
+	return sentBack
+}

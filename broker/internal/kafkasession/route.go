@@ -1,0 +1,32 @@
+package kafkasession
+
+import "github.com/waxwing-mq/waxwing/cluster/state"
+
+// Router decides which parts of a Fetch this node serves.
+type Router interface {
+	// Refresh is called before each attempt to read, because the cluster may change while a fetch waits.
+	Refresh()
+
+	// Route is called for each part that exists and that the caller may read. Its Low, End and Stable are set.
+	Route(t *state.Topic, p *FetchPart) Route
+}
+
+// Route is the decision about one part. The zero value serves it.
+type Route struct {
+	Action Action
+	Broker int32
+}
+
+// Action says what becomes of a part, and what Route.Broker means.
+type Action uint8
+
+// The actions.
+const (
+	Serve           Action = iota
+	ServeAsFollower        // If reading fails, the client should return to the leader, Broker.
+	Redirect               // The client should read from the replica Broker.
+	Refuse                 // The client should return to the leader, Broker, which is negative if it is not known.
+)
+
+// leaves reports whether the client is sent away without records.
+func (r Route) leaves() bool { return r.Action == Redirect || r.Action == Refuse }
