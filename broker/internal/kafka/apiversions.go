@@ -17,7 +17,11 @@ const apiVersionsMax = 4
 // withAPIVersions adds the call that lists all calls, and sorts them by key.
 func withAPIVersions(calls []api.Call) []api.Call {
 	// The handler captures the variable calls, so it also lists the call that is appended below.
-	list := func(_ context.Context, r *api.Request, _ *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
+	list := func(_ context.Context, r *api.Request, q *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
+		software := api.ConnState[api.Software](r)
+		software.Name = q.ClientSoftwareName
+		software.Version = q.ClientSoftwareVersion
+
 		for _, c := range calls {
 			if c.ListedFromZero {
 				c.Min = 0

@@ -11,9 +11,13 @@ const (
 	returnsMax   = 2
 	returningMax = 5 * time.Second
 
-	// AvoidFor is how long it is then kept away from that replica. It exceeds the clients' default timeouts for
-	// connecting, so a consumer whose packets are dropped spends most of its time reading.
-	AvoidFor = time.Minute
+	// It is then kept away from that replica. The time doubles with each failure, because a try may cost the client's
+	// timeout for connecting.
+	avoidMin = time.Minute
+	avoidMax = 16 * time.Minute
+
+	// After watchFor without a return, the consumer has evidently read there. It exceeds those timeouts.
+	watchFor = 90 * time.Second
 )
 
 // Position is where a consumer wants to read.
@@ -36,7 +40,9 @@ type watched struct {
 	Position
 	first, last time.Time
 	returns     int
-	avoidUntil  time.Time
+
+	avoidFor   time.Duration // after the last failure
+	avoidUntil time.Time
 }
 
 // Note records that the consumer is sent to a replica for records that exist. It reports whether that has failed too
@@ -44,7 +50,7 @@ type watched struct {
 func (r *Redirects) Note(replica int32, at Position) (failed bool) {
 	now := time.Now()
 	w := r.replicas[replica]
-	isRecent := now.Sub(w.last) < 2*AvoidFor
+	isRecent := now.Sub(w.last) < watchFor
 
 	switch {
 	case isRecent && w.Partition != at.Partition:
@@ -53,12 +59,13 @@ func (r *Redirects) Note(replica int32, at Position) (failed bool) {
 		w.returns++
 		w.last = now
 	default:
-		w = watched{Position: at, first: now, last: now}
+		w = watched{Position: at, first: now, last: now, avoidFor: w.avoidFor}
 	}
 
 	failed = w.returns >= returnsMax && now.Sub(w.first) >= returningMax
 	if failed {
-		w = watched{avoidUntil: now.Add(AvoidFor)}
+		avoidFor := min(max(2*w.avoidFor, avoidMin), avoidMax)
+		w = watched{avoidFor: avoidFor, avoidUntil: now.Add(avoidFor)}
 	}
 
 	if r.replicas == nil {

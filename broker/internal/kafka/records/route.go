@@ -21,10 +21,12 @@ const (
 
 // router decides where the partitions of one fetch are read (KIP-392). It implements kafkasession.Router.
 type router struct {
-	request   *api.Request
-	rack      string
-	settings  readreplica.Settings
-	redirects *readreplica.Redirects
+	request       *api.Request
+	rack          string
+	settings      readreplica.Settings
+	mayRedirect   bool
+	ignoresErrors bool
+	redirects     *readreplica.Redirects
 
 	// These fields belong to the current attempt.
 	nodes       []readreplica.Replica // by ID
@@ -42,7 +44,12 @@ func newRouter(r *api.Request, q *kmsg.FetchRequest) kafkasession.Router {
 		return nil
 	}
 
-	return &router{request: r, rack: q.Rack, settings: settings, redirects: api.ConnState[readreplica.Redirects](r)}
+	software := api.ConnState[api.Software](r)
+	asked := q.Rack != ""
+	return &router{request: r, rack: q.Rack, settings: settings,
+		mayRedirect:   asked || maySpread(software),
+		ignoresErrors: asked && ignoresErrors(software, q.Version),
+		redirects:     api.ConnState[readreplica.Redirects](r)}
 }
 
 // Refresh implements kafkasession.Router.
@@ -93,6 +100,10 @@ func (r *router) Route(t *state.Topic, p *kafkasession.FetchPart) kafkasession.R
 
 // lead routes a partition whose named leader is this node.
 func (r *router) lead(t *state.Topic, p *kafkasession.FetchPart, choice readreplica.Choice) kafkasession.Route {
+	if !r.mayRedirect {
+		return kafkasession.Route{}
+	}
+
 	// Clients believe "out of range" only from the leader. It must also see who reads a queue; see
 	// kafkasession.KnownTopics.
 	if p.Offset < p.Low || p.Offset > p.End || t.Spec.Queue {
@@ -115,8 +126,8 @@ func (r *router) lead(t *state.Topic, p *kafkasession.FetchPart, choice readrepl
 	position := readreplica.Position{Partition: t.Partitions[p.Partition], Offset: p.Offset}
 	if p.Offset < p.Stable && r.redirects.Note(id, position) {
 		c.LogRefused(fmt.Sprintf("Fetch %s gets no records from broker %d", t.Name, id),
-			fmt.Sprintf("the consumer reads elsewhere for %v; check that it reaches the advertised address of that "+
-				"node, and read that node's log", readreplica.AvoidFor))
+			"the consumer reads elsewhere for a while; check that it reaches the advertised address of that node, and "+
+				"read that node's log")
 		r.Refresh()
 		return kafkasession.Route{}
 	}
@@ -132,25 +143,34 @@ func (r *router) follow(t *state.Topic, choice readreplica.Choice, leader int32)
 
 	// A consumer that has waited for its zone at a former leader would stay there for minutes.
 	inOtherZone := r.rack != r.self.Zone && choice.IsRackReady()
-	if !r.self.Ready || inOtherZone || t.Spec.Queue {
+	switch {
+	case r.self.Ready && !inOtherZone && !t.Spec.Queue:
+		return kafkasession.Route{Action: kafkasession.ServeAsFollower, Broker: leader}
+	case r.ignoresErrors:
+		return kafkasession.Route{Action: kafkasession.Redirect, Broker: leader}
+	default:
 		return kafkasession.Route{Action: kafkasession.Refuse, Broker: leader}
 	}
-	return kafkasession.Route{Action: kafkasession.ServeAsFollower, Broker: leader}
 }
 
 // addRoute tells the consumer where to go with a partition. It reports whether that is back to the leader.
 func addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (sentBack bool) {
-	switch route.Action {
-	case kafkasession.Refuse:
-		*a = notFetched(a.Partition, api.NotLeaderOrFollower)
-		sentBack = true
-	case kafkasession.ServeAsFollower:
-		sentBack = a.ErrorCode == api.OffsetNotAvailable || a.ErrorCode == api.KafkaStorageError
+	switch {
+	case route.Action == kafkasession.Redirect:
+		a.PreferredReadReplica = route.Broker
+		return false
+	case route.Action == kafkasession.Refuse:
+		a.ErrorCode = api.NotLeaderOrFollower
+	case route.Action == kafkasession.Serve:
+		return false
+	case a.ErrorCode == api.OffsetNotAvailable: // sarama would pass this code on to its program.
+		a.ErrorCode = api.NotLeaderOrFollower
+	case a.ErrorCode != api.KafkaStorageError:
+		return false
 	}
 
-	// Other clients return to the leader after such an error. franz-go would try here for 30 minutes, unless it is named.
-	if sentBack || route.Action == kafkasession.Redirect {
-		a.PreferredReadReplica = route.Broker
-	}
-	return sentBack
+	// Java returns to the leader after an error. franz-go and librdkafka 2.0 would try here for minutes, unless it is
+	// named.
+	a.PreferredReadReplica = route.Broker
+	return true
 }
