@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,6 +33,15 @@ type Table struct {
 
 // Add adds a row: strings, numbers, and sizes as Bytes.
 func (t *Table) Add(cells ...any) { t.rows = append(t.rows, cells) }
+
+// InsertColumn adds a column after the one with the given title. cell returns its value in each row so far.
+func (t *Table) InsertColumn(after, title string, cell func(row int) any) {
+	column := slices.Index(t.Head, after) + 1
+	t.Head = slices.Insert(t.Head, column, title)
+	for i := range t.rows {
+		t.rows[i] = slices.Insert(t.rows[i], column, cell(i))
+	}
+}
 
 // Print prints value as JSON with -o json, and else the table.
 func (a *App) Print(value any, t *Table) error {

@@ -29,6 +29,9 @@ LAG is the number of raft entries that a node is behind the leader, and BEHIND_M
 last entry that it has applied to the newest one. CLOCK_MS is how far its clock is ahead of log time,
 the time on which a majority of the nodes agrees.
 
+ZONE is a node's setting node.zone. If the voters are in several zones, a warning names any zone
+without which they have no majority. Warnings do not change the exit code.
+
 --wide has more columns, and sends the verdict and the problems to standard error.
 TO_FETCH is the size of the segments that a node must fetch to catch up.
 CLUSTER_VERSION decides which formats it writes; see 'waxwing cluster finalize-upgrade --help'.
@@ -64,13 +67,17 @@ func printStatus(a *cli.App, info *client.ClusterInfo, problems []string) error 
 		return a.PrintJSON(struct {
 			OK       bool     `json:"ok"`
 			Problems []string `json:"problems"`
+			Warnings []string `json:"warnings,omitempty"`
 			*client.ClusterInfo
-		}{len(problems) == 0, problems, info})
+		}{len(problems) == 0, problems, clusterWarnings(info), info})
 	}
 
 	table, out := shortTable(info), a.Stdout
 	if a.Flags.Wide {
 		table, out = statusTable(info), a.Stderr
+	}
+	if hasZones(info.Members) {
+		table.InsertColumn("ROLE", "ZONE", func(row int) any { return cli.OrDash(info.Members[row].Zone) })
 	}
 
 	if _, err := fmt.Fprintln(out, verdict(info, problems)); err != nil {
@@ -86,13 +93,21 @@ func printStatus(a *cli.App, info *client.ClusterInfo, problems []string) error 
 		}
 	}
 
-	// This does not make --check fail, because a rolling restart waits for that before the policy is applied.
-	for _, m := range info.Members {
-		if m.PolicyWarning != "" {
-			a.Warnf("warning: node %s: %s", m.ID, cli.Printable(m.PolicyWarning))
-		}
+	for _, warning := range clusterWarnings(info) {
+		a.Warnf("warning: %s", cli.Printable(warning))
 	}
 	return nil
+}
+
+// clusterWarnings lists what an operator should know, but what must not make --check fail. A rolling restart waits for
+// that check, before the policy is applied and while the nodes get their zones.
+func clusterWarnings(info *client.ClusterInfo) (warnings []string) {
+	for _, m := range info.Members {
+		if m.PolicyWarning != "" {
+			warnings = append(warnings, "node "+m.ID+": "+m.PolicyWarning)
+		}
+	}
+	return append(warnings, zoneWarnings(info.Members)...)
 }
 
 // shortTable has the figures that an operator needs every day.

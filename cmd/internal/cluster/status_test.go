@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -75,6 +77,48 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		for line := range strings.SplitSeq(got, "\n") {
 			if len(line) > 100 {
 				t.Errorf("a line has %d columns: %s", len(line), line)
+			}
+		}
+	}
+}
+
+func TestStatusShowsZonesAndWarnsOfAMajority(t *testing.T) {
+	// A node with - has no zone, one with ? is silent, and one with + is a standby.
+	for zones, warning := range map[string]string{
+		"a b c":       "",
+		"a a a":       "",
+		"a a b b c":   "",
+		"a a a +b":    "",
+		"a b c +a +a": "",
+		"a b ?":       "",
+		"a b b":       "zone b has 2 of 3 voters",
+		"a a b c":     "zone a has 2 of 4 voters",
+		"a a a b ?":   "zone a has 3 of 5 voters",
+		"a b -":       "node n2 has no zone",
+	} {
+		info := &client.ClusterInfo{Leader: "n0"}
+		for i, zone := range strings.Fields(zones) {
+			m := client.MemberInfo{ID: fmt.Sprint("n", i), Role: client.MemberFollower, Voter: zone[0] != '+'}
+			m.Zone = strings.Trim(zone, "+-?")
+			if zone == "?" {
+				m.Error = "no answer"
+			}
+			info.Members = append(info.Members, m)
+		}
+
+		for output, shown := range map[string]string{"table": `(?s)ROLE +ZONE.*n0 +follower +a `, "json": `"zone": ?"a"`} {
+			var out strings.Builder
+			a := &cli.App{Stdout: &out, Stderr: &out, Flags: cli.GlobalFlags{Output: output}}
+			if err := printStatus(a, info, nil); err != nil {
+				t.Fatal(err)
+			}
+
+			got := out.String()
+			if !regexp.MustCompile(shown).MatchString(got) {
+				t.Errorf("%s: the zones are missing:\n%s", zones, got)
+			}
+			if !strings.Contains(got, warning) || warning == "" && strings.Contains(got, "warning") {
+				t.Errorf("%s: want the warning %q, got:\n%s", zones, warning, got)
 			}
 		}
 	}
