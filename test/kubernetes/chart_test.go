@@ -42,6 +42,8 @@ func TestChart(t *testing.T) {
 		test -e /var/lib/kubelet/pods/$(kubectl get pod waxwing-0 -o jsonpath={.metadata.uid})/volumes/*/issuer/ca.key
 		if grep -rlF "$(sed -n 3p pki/root.key)" /var/lib/kubelet/pods volumes; then exit 1; fi`)
 
+	c.checkZones()
+
 	l := c.startLoad()
 	values := block(t, "clients: [orders]") + `
 kafka: {enabled: true}
@@ -107,6 +109,19 @@ func (c *cluster) checkValues() {
 			c.t.Errorf("%s: want an error with %q, got %v: %.300s", values, want, err, out)
 		}
 	}
+}
+
+// checkZones requires that the nodes have the zone of their machine, unless the values name another source.
+func (c *cluster) checkZones() {
+	c.run(`test "$(waxwing cluster status | grep -c ' zone-a ')" = 3`)
+
+	const render = "helm template x dist/waxwing-0*.tgz -s templates/statefulset.yaml "
+	c.run("cat >zone.yaml <<'END'\n" + block(c.t, "WAXWING_NODE_ZONE") + "\nEND")
+	c.run(render + `-f zone.yaml >zoned.yaml
+		test "$(grep -c WAXWING_NODE_ZONE zoned.yaml)" = 1
+		kubectl apply --dry-run=server --warnings-as-errors -f zoned.yaml`)
+	c.run(render + `--set config.node.zone=a >zoned.yaml
+		if grep WAXWING_NODE_ZONE zoned.yaml; then exit 1; fi`)
 }
 
 // checkOutsideClients uses the Secrets and the policy of the upgrade, through the port of each node.

@@ -84,6 +84,7 @@ resources: # a node fits itself to its memory limit
   limits: {memory: 1Gi}
 
 # ScheduleAnyway spreads the nodes over zones where it can. DoNotSchedule insists, and needs the label of the zone.
+# A node takes node.zone from its pod's label topology.kubernetes.io/zone, unless config or extraEnv sets it.
 zones: ScheduleAnyway
 nodeSelector: {}
 tolerations: []

@@ -72,7 +72,8 @@ cat >kubelet.yaml <<END
  makeIPTablesUtilChains: false, localStorageCapacityIsolation: false, imageGCHighThresholdPercent: 100,
  evictionHard: {memory.available: 1Mi}}
 END
-start kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip $node
+start kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip $node \
+  --node-labels topology.kubernetes.io/zone=zone-a
 await kubectl wait --for condition=Ready node/node
 start kube-proxy --kubeconfig "$KUBECONFIG" --proxy-mode nftables --conntrack-max-per-core 0 --oom-score-adj 0 \
   --conntrack-tcp-timeout-{established,close-wait}=0

@@ -114,7 +114,7 @@ envFrom:
 {{- define "waxwing.dataEnv" -}}
 {{- if .Values.archive.ca }}- {name: SSL_CERT_FILE, value: /config/archive-ca.crt}{{ end }}
 {{- range .Values.extraEnv }}
-{{- if regexMatch "^WAXWING_(NODE|CLUSTER_(JOIN|BOOTSTRAP))" .name }}
+{{- if and (regexMatch "^WAXWING_(NODE|CLUSTER_(JOIN|BOOTSTRAP))" .name) (ne .name "WAXWING_NODE_ZONE") }}
 {{- fail (printf "the chart sets %s; remove it from extraEnv" .name) }}
 {{- end }}{{ end }}
 {{- include "waxwing.items" .Values.extraEnv }}

@@ -75,6 +75,14 @@ spec:
             {{- include "waxwing.dataEnv" . | nindent 12 }}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: WAXWING_NODE_ID, value: $(POD)}
+            {{- $zoneIsGiven := dig "node" "zone" "" .Values.config }}
+            {{- range .Values.extraEnv }}
+            {{- $zoneIsGiven = or $zoneIsGiven (eq .name "WAXWING_NODE_ZONE") }}
+            {{- end }}
+            {{- if not $zoneIsGiven }}
+            - name: WAXWING_NODE_ZONE # from 1.35 on, Kubernetes copies this label from the machine
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- end }}
             - {name: WAXWING_ADVERTISE_CLIENT, value: "$(POD).{{ include "waxwing.nodes" . }}:7420"}
             - {name: WAXWING_ADVERTISE_PEER, value: "$(POD).{{ include "waxwing.nodes" . }}:7421"}
             {{- if and .Values.kafka.enabled $external.enabled }}
