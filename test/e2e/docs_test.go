@@ -36,6 +36,7 @@ var testedCommands = []struct {
 	{"docs/runbooks/deleted-topic.md", `^\$ `, "TestDeletedTopicPage"},
 	{"docs/runbooks/archive.md", `^\$ `, "TestArchiveRunbook"},
 	{"docs/operations/cluster.md", `^\$ `, "TestClusterPage"},
+	{"docs/operations/several-clusters.md", `^\$ `, "TestSeveralClustersPage"},
 	{"docs/runbooks/no-admin.md", `^\$ `, "TestNoAdminPage"},
 	{"docs/runbooks/clocks.md", `^\$ `, "TestClocksPage"},
 	{"docs/guides/compose.md", `.`, ".ci/compose"},
