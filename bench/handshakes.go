@@ -145,8 +145,11 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 		}
 	}
 
-	// A new cluster needs a moment to share its ticket keys. Until then, no session would resume at another node.
-	if len(all) > 1 && bare {
+	// A new cluster needs a moment to share its ticket keys. Until then, no session would resume at another node, and
+	// the change of keys can cost a full handshake at the same node. Modes that use only the leader wait only for our
+	// own cluster: the nodes of another may have different names, and then never resume each other's sessions.
+	resumesAtOwnCluster := r.target.Own && slices.Contains(r.o.Reuse, tlsbench.Ticket)
+	if len(all) > 1 && (bare || resumesAtOwnCluster) {
 		err = r.awaitTickets(interrupted, all)
 	}
 	if err != nil {
