@@ -441,6 +441,7 @@ func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
 
 // findLastingDeadLetter returns the partition of a former queue's dead letter. It returns nil if the letter still
 // stands for a job and retention can delete it, because whoever set that retention needed no right on the former queue.
+// It also returns nil if the dead-letter topic was removed, or exchanged for another one.
 func (qm *queueMachine) findLastingDeadLetter(g *Group, ref deadLetterRef) *partition {
 	m := qm.m
 	part := m.parts[ref.Partition]
