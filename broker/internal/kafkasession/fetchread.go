@@ -170,6 +170,11 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 	*buf = (*buf)[:0]
 	stored, next, fail := f.reader.Read(p.id, p.next, min(maxBytes-f.Encoder.Len(), session.DeliverBytes), buf)
 	p.pending = f.reader.Pending
+
+	// The leader may reach the bucket although this node does not.
+	if p.pending != nil && p.pending.Cause != nil && p.Route.Action == ServeAsFollower {
+		return false, fail
+	}
 	if p.pending != nil { // Not an error: the fetch can wait for the download.
 		return false, nil
 	}

@@ -26,11 +26,7 @@ func (c Choice) Choose() int32 {
 		return id
 	}
 
-	// A consumer waits for its zone at the leader, which can send it there as soon as a node is ready. A node that has
-	// never reported may be in that zone.
-	mayBeInRack := func(r Replica) bool { return c.isInRack(r) || !r.Known }
-	waitsForZone := c.Rack != "" && slices.ContainsFunc(c.Replicas, mayBeInRack)
-	if c.Leader.Ready && (waitsForZone || !c.Spread) {
+	if c.Leader.Ready && !c.spreadsOverAll() {
 		return c.Leader.ID
 	}
 
@@ -40,27 +36,52 @@ func (c Choice) Choose() int32 {
 	return c.Leader.ID
 }
 
-// IsRackReady reports whether the consumer's zone has a replica that is ready.
-func (c Choice) IsRackReady() bool {
-	return slices.ContainsFunc(c.Replicas, func(r Replica) bool { return r.Ready && c.isInRack(r) })
+// spreadsOverAll reports whether the consumer is spread without regard to zones. If its zone has a replica, it waits at
+// the leader, which can send it there as soon as that is ready. A node that has never reported may be in the zone.
+func (c Choice) spreadsOverAll() bool {
+	mayBeInRack := func(r Replica) bool { return c.isInRack(r) || !r.Known }
+	return c.Spread && (c.Rack == "" || !slices.ContainsFunc(c.Replicas, mayBeInRack))
 }
+
+// ShouldLeave reports whether a consumer has come to a follower in place of a node that is ready again. It ignores
+// Leader, and does not compare one substitute with another, on which the nodes are more likely to disagree.
+func (c Choice) ShouldLeave(follower Replica) bool {
+	candidates := filter(c.Replicas, c.isInRack)
+	if !c.isInRack(follower) && slices.ContainsFunc(candidates, isReady) {
+		return true
+	}
+
+	if c.spreadsOverAll() {
+		candidates = c.Replicas
+	}
+	if !c.Spread || len(candidates) == 0 {
+		return false
+	}
+
+	first := c.first(candidates)
+	return first.Ready && first.ID != follower.ID
+}
+
+func isReady(r Replica) bool { return r.Ready }
+
+// first returns the candidate that gets the partition while all are ready.
+func (c Choice) first(candidates []Replica) Replica { return candidates[c.Key%uint64(len(candidates))] }
 
 func (c Choice) isInRack(r Replica) bool { return c.Rack != "" && r.Zone == c.Rack }
 
 // pick returns a candidate that is ready. The first try ignores which ones are, so that a failing node moves only its
 // own partitions.
 func (c Choice) pick(candidates []Replica) (id int32, found bool) {
-	ready := filter(candidates, func(r Replica) bool { return r.Ready })
+	ready := filter(candidates, isReady)
 	if len(ready) == 0 {
 		return 0, false
 	}
 
-	count := uint64(len(candidates))
-	if first := candidates[c.Key%count]; first.Ready {
+	if first := c.first(candidates); first.Ready {
 		return first.ID, true
 	}
 
-	turn := c.Key / count
+	turn := c.Key / uint64(len(candidates))
 	return ready[turn%uint64(len(ready))].ID, true
 }
 

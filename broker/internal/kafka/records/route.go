@@ -56,26 +56,29 @@ func newRouter(r *api.Request, q *kmsg.FetchRequest) kafkasession.Router {
 func (r *router) Refresh() {
 	c := r.request.Caller()
 	self, leader := c.Nodes()
-	r.knowsLeader = leader != ""
 	r.partitions = admin.NewPartitions(r.request)
 
 	r.self = readreplica.Replica{Status: c.ReadStatus(self), ID: noReplica} // A standby is not among the brokers.
 	r.nodes = r.nodes[:0]
+	r.knowsLeader = false
 	for b, lost := range c.KafkaBrokers {
 		node := readreplica.Replica{Status: c.ReadStatus(b.Node), ID: b.Number}
 
 		// Metadata does not give clients the address of a lost node.
-		node.Ready = node.Ready && !lost && !r.redirects.Avoids(node.ID)
+		node.Ready = node.Ready && !lost
 		r.nodes = append(r.nodes, node)
 		if b.Node == self {
 			r.self = node
+		}
+		if b.Node == leader && !lost {
+			r.knowsLeader = true
 		}
 	}
 }
 
 // Route implements kafkasession.Router.
 func (r *router) Route(t *state.Topic, p *kafkasession.FetchPart) kafkasession.Route {
-	// Without a raft leader, each node names itself in Metadata, and they would pass the consumer around.
+	// A node that misses the raft leader names itself in Metadata. Several such nodes would pass the consumer around.
 	if !r.knowsLeader {
 		if !r.self.Ready {
 			return kafkasession.Route{Action: kafkasession.Refuse, Broker: noReplica}
@@ -92,6 +95,12 @@ func (r *router) Route(t *state.Topic, p *kafkasession.FetchPart) kafkasession.R
 	}
 
 	choice := readreplica.Choice{Replicas: r.listed, Rack: r.rack, Spread: r.settings.Spread}
+
+	// The instances of a service share an identity, so their partitions are spread evenly. Other services begin at other
+	// nodes, which spreads even a single partition.
+	start := crc32.ChecksumIEEE([]byte(string(r.request.Caller().Peer.Principal) + " " + p.Topic))
+	choice.Key = uint64(start) + uint64(p.Partition)
+
 	if described.Leader == r.self.ID {
 		return r.lead(t, p, choice)
 	}
@@ -110,25 +119,18 @@ func (r *router) lead(t *state.Topic, p *kafkasession.FetchPart, choice readrepl
 		return kafkasession.Route{}
 	}
 
-	// The instances of a service share an identity, so their partitions are spread evenly. Other services begin at other
-	// nodes, which spreads even a single partition.
-	c := r.request.Caller()
-	start := crc32.ChecksumIEEE([]byte(string(c.Peer.Principal) + " " + p.Topic))
-	choice.Key = uint64(start) + uint64(p.Partition)
 	choice.Leader = r.self
-
 	id := choice.Choose()
-	if id == r.self.ID {
+	if id == r.self.ID || r.redirects.Avoids(id) {
 		return kafkasession.Route{}
 	}
 
 	// Without a record to read, a consumer that returns to the same offset has not failed.
 	position := readreplica.Position{Partition: t.Partitions[p.Partition], Offset: p.Offset}
 	if p.Offset < p.Stable && r.redirects.Note(id, position) {
-		c.LogRefused(fmt.Sprintf("Fetch %s gets no records from broker %d", t.Name, id),
-			"the consumer reads elsewhere for a while; check that it reaches the advertised address of that node, and "+
+		r.request.Caller().LogRefused(fmt.Sprintf("Fetch %s gets no records from broker %d", t.Name, id),
+			"the consumer reads here for a while; check that it reaches the advertised address of that node, and "+
 				"read that node's log")
-		r.Refresh()
 		return kafkasession.Route{}
 	}
 
@@ -141,10 +143,10 @@ func (r *router) follow(t *state.Topic, choice readreplica.Choice, leader int32)
 		return kafkasession.Route{}
 	}
 
-	// A consumer that has waited for its zone at a former leader would stay there for minutes.
-	inOtherZone := r.rack != r.self.Zone && choice.IsRackReady()
+	// Clients keep a node for minutes. After a rolling restart, all would read from the nodes that were back first.
+	misplaced := r.mayRedirect && choice.ShouldLeave(r.self)
 	switch {
-	case r.self.Ready && !inOtherZone && !t.Spec.Queue:
+	case r.self.Ready && !misplaced && !t.Spec.Queue:
 		return kafkasession.Route{Action: kafkasession.ServeAsFollower, Broker: leader}
 	case r.ignoresErrors:
 		return kafkasession.Route{Action: kafkasession.Redirect, Broker: leader}
