@@ -4,12 +4,10 @@ import (
 	"context"
 	"net"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -19,15 +17,8 @@ import (
 func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
-		// A join needs an address with a port, and the peers in memory have none.
-		const port = ":7421"
-		ignorePort := func(o *node.Options) {
-			dial := o.Peers.Dial
-			o.Peers.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-				return dial(ctx, network, strings.TrimSuffix(address, port))
-			}
-		}
-		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Policy: fencePolicy, Change: ignorePort})
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Policy: fencePolicy,
+			Change: brokertest.IgnorePeerPort})
 		time.Sleep(5 * time.Second)
 
 		n := c.Followers()[0]
@@ -48,7 +39,7 @@ func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 		wantList(n.Addr, c.Leader().Addr, third.Addr)
 
 		admin := c.Native("admin").Cluster()
-		wantError(t, admin.JoinStandby(t.Context(), third.ID, third.ID+port), nil)
+		wantError(t, admin.JoinStandby(t.Context(), third.ID, third.ID+brokertest.PeerPort), nil)
 		wantList(n.Addr, c.Leader().Addr)
 
 		older.Send(&protocol.Ping{})
