@@ -26,7 +26,8 @@ func zoneWarnings(members []client.MemberInfo) (warnings []string) {
 		switch {
 		case m.Error != "": // Its zone is not known.
 		case m.Zone == "":
-			warnings = append(warnings, "node "+m.ID+" has no zone, although other voters have; set its node.zone")
+			warnings = append(warnings,
+				"node "+m.ID+" has no zone, although other voters have; set its node.zone, which needs release 0.3.0")
 		default:
 			counts[m.Zone]++
 			if counts[m.Zone] == 1 {
