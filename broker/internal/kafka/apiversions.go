@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,9 +19,10 @@ const apiVersionsMax = 4
 func withAPIVersions(calls []api.Call) []api.Call {
 	// The handler captures the variable calls, so it also lists the call that is appended below.
 	list := func(_ context.Context, r *api.Request, q *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
+		// Each fetch looks at these, so their length is limited.
 		software := api.ConnState[api.Software](r)
-		software.Name = q.ClientSoftwareName
-		software.Version = q.ClientSoftwareVersion
+		software.Name = fmt.Sprintf("%.64s", q.ClientSoftwareName)
+		software.Version = fmt.Sprintf("%.64s", q.ClientSoftwareVersion)
 
 		for _, c := range calls {
 			if c.ListedFromZero {

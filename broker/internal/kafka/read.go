@@ -202,13 +202,34 @@ func (c *conn) read(h header, e *exchange) error {
 	// ApiVersions is answered even without a leader. It needs no right, and if the connection ended here, clients would
 	// conclude that the broker is too old for this request.
 	if h.key != kmsg.ApiVersions {
-		if err := cmp.Or(c.Session.CheckQuorum(), c.Session.RequireLeader()); err != nil {
+		if err := cmp.Or(c.Session.CheckQuorum(), c.requireLeader(h.key, e.request)); err != nil {
 			return err
 		}
 	}
 
 	c.start(call.Handler, e, req, entries)
 	return nil
+}
+
+// requireLeader makes the connection end while this node has no leader, unless a Java consumer reads on it from a
+// follower. If that client loses all its connections while the old leader is frozen, it dials only that node for
+// minutes, and asks nobody for the new one.
+func (c *conn) requireLeader(key kmsg.Key, r *api.Request) error {
+	switch key {
+	case kmsg.Metadata: // Its handler requires a leader if it has waited for one in vain.
+	case kmsg.Fetch:
+		isJava := api.ConnState[api.Software](r).Name == api.JavaClient
+		self, leader := c.Caller().Nodes()
+		c.outlastsElections = isJava && self != leader && c.Caller().ReadSettings().TakesPart()
+	default:
+		c.outlastsElections = false
+	}
+
+	if c.outlastsElections {
+		c.Session.WaiveLeader()
+		return nil
+	}
+	return c.Session.RequireLeader()
 }
 
 // decode counts the entries of a request, waits until they fit the identity's budget, and decodes them.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -140,6 +141,7 @@ func TestConsumersReadInTheirZone(t *testing.T) {
 		kafkaJS := z.reader(z.other, rack).named("", "")
 		kafkaJS.request.Version = 11
 		want(t, kafkaJS.fetch(), sentTo(z.leader))
+		want(t, z.reader(z.other, rack).named("kafka-python", "3.0.13").fetch(), sentTo(z.leader))
 
 		for _, n := range z.Nodes {
 			k := kafkatest.Dial(t, n, "reader")
@@ -198,6 +200,11 @@ func TestReadsAreSpreadEvenlyAndStably(t *testing.T) {
 
 		const none = ",,,,,"
 		want(t, routes(z.reader(z.leader, "").named("", "")), none)
+		want(t, routes(z.reader(z.leader, "").named("kafka-python", "3.0.13")), none)
+		want(t, routes(z.reader(z.leader, "").named("confluent-kafka-go", "2.14.1")), first)
+		want(t, routes(z.reader(z.leader, "").named("librdkafka", "2.0.2")), none)
+		want(t, routes(z.reader(z.leader, "").named("node-rdkafka", "2.15.0-librdkafka-2.0.2")), none)
+		want(t, routes(z.reader(z.leader, "").named("rdkafka-ruby", "0.19.0-librdkafka-2.10.0")), first)
 		want(t, routes(z.reader(z.leader, "").named("kgo", "v1.22.3")), none)
 		want(t, routes(z.reader(z.leader, "").named("kgo", "v1.22.4")), first)
 
@@ -270,6 +277,28 @@ func TestQueuesAreReadFromTheLeader(t *testing.T) {
 
 		want(t, z.reader(z.leader, z.follower.ID).fetch(), "x")
 		want(t, z.reader(z.follower, z.follower.ID).fetch(), sentBackTo(z.leader))
+
+		// An assignment does not change that.
+		c := console{k: kafkatest.Dial(t, z.leader, "ops"), topic: "assigned"}
+		want(t, c.createAssigned([]int32{z.brokerID(z.follower)}), 0)
+		z.alter(c.topic, client.TopicSpec{Queue: true, KafkaConfigs: fmt.Sprint("assignment=", z.brokerID(z.follower))})
+		want(t, len(c.partitions()[0].Replicas), 1)
+		want(t, c.partitions()[0].Leader, z.brokerID(z.leader))
+	})
+}
+
+func TestFollowerWithAFullLimitSendsBack(t *testing.T) {
+	inZones(t, 3, nil, func(t *testing.T, z *zoned) {
+		fetchAtTheLimit := func(n *brokertest.Node) string {
+			r := z.reader(n, z.follower.ID)
+			for _, c := range (*brokertest.Field[*session.Node](n.Broker, "node")).Callers() {
+				c.Account.Partitions.Add(session.PartitionsPerIdentity)
+			}
+			return r.fetch()
+		}
+
+		want(t, fetchAtTheLimit(z.follower), sentBackTo(z.leader))
+		want(t, fetchAtTheLimit(z.leader), failure(api.PolicyViolation))
 	})
 }
 
@@ -297,19 +326,59 @@ func TestLaggingFollowerLosesItsConsumers(t *testing.T) {
 			want(t, z.reader(z.leader, rack).fetch(), sentTo(z.follower))
 		}
 
+		consumer := z.reader(z.follower, rack)
+		want(t, consumer.fetch(), "x")
+
 		// First it gets no new consumers. Then it wakes those that wait, and sends them back.
 		fallBehind("y")
 		time.Sleep(3 * time.Second)
 		want(t, z.reader(z.leader, rack).fetch(), "x y")
-		want(t, z.reader(z.follower, rack).fetch(), "x")
-		wantRefused(z.reader(z.follower, rack).patient().seek("a", 0, 1))
+		want(t, consumer.fetch(), "x")
+		wantRefused(consumer.patient().seek("a", 0, 1))
 		catchUp()
 
 		// A consumer that is ahead of the follower must keep its offset.
 		fallBehind("z")
-		wantRefused(z.reader(z.follower, rack).seek("a", 0, 3))
+		wantRefused(consumer.seek("a", 0, 3))
 		catchUp()
-		want(t, z.reader(z.follower, rack).fetch(), "x y z")
+
+		// A new consumer gets all that was acknowledged before it came.
+		fallBehind("last")
+		time.AfterFunc(time.Second, func() { z.Peers.Release(z.leader.ID, z.follower.ID) })
+		want(t, z.reader(z.follower, rack).fetch(), "x y z last")
+	})
+}
+
+func TestJavaConsumerKeepsItsFollowerThroughASlowElection(t *testing.T) {
+	inZones(t, 3, func(o *node.Options) { o.Peers.Election = time.Second }, func(t *testing.T, z *zoned) {
+		id := z.follower.ID
+		java := z.reader(z.follower, id)
+		impatient := z.reader(z.follower, id)
+		franz := z.reader(z.follower, id).named("kgo", "v1.22.5")
+
+		getsMetadata := func(r *rackReader) bool {
+			q := &kmsg.MetadataRequest{Version: 9}
+			if r.Send(q) != nil {
+				return false
+			}
+			_, err := r.Receive(q)
+			return err == nil
+		}
+		for _, r := range []*rackReader{java, impatient, franz} {
+			want(t, getsMetadata(r), true)
+			want(t, r.fetch(), "x")
+		}
+
+		// The node must not name itself as the leader, and must not keep a client that ignores errors.
+		z.Peers.Hold(z.leader.ID, id)
+		want(t, getsMetadata(impatient), false)
+		want(t, getsMetadata(franz), false)
+		want(t, java.fetch(), failure(api.NotLeaderOrFollower))
+
+		z.Peers.Release(z.leader.ID, id)
+		time.Sleep(reporting)
+		want(t, getsMetadata(java), true)
+		want(t, java.fetch(), "x")
 	})
 }
 

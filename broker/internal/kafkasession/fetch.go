@@ -121,6 +121,7 @@ func (f *Fetch) Run(a *session.Access) (release func()) {
 		for i := range running.Parts {
 			running.Parts[i].Fetched = Fetched{Fail: fail}
 		}
+		running.routeFailed()
 	}
 
 	// The store slows down readers of old records. The next fetch takes the pause, so these records are not held in memory

@@ -7,7 +7,8 @@ type Router interface {
 	// Refresh is called before each attempt to read, because the cluster may change while a fetch waits.
 	Refresh()
 
-	// Route is called for each part that exists and that the caller may read. Its Low, End and Stable are set.
+	// Route is called for each part that exists and that the caller may read. Its Low, End and Stable are set,
+	// unless the whole fetch has failed.
 	Route(t *state.Topic, p *FetchPart) Route
 }
 
@@ -30,3 +31,23 @@ const (
 
 // leaves reports whether the client is sent away without records.
 func (r Route) leaves() bool { return r.Action == Redirect || r.Action == Refuse }
+
+// routeFailed finds the way back to the leader after the whole fetch has failed, because a limit may be full only here.
+func (f *fetching) routeFailed() {
+	if f.Router == nil {
+		return
+	}
+
+	f.Router.Refresh()
+	for i := range f.Parts {
+		p := &f.Parts[i]
+		t, fail := readableTopic(f.caller, f.right, p.Topic)
+		if fail != nil || uint64(p.Partition) >= uint64(len(t.Partitions)) {
+			continue
+		}
+
+		if route := f.Router.Route(t, p); route.Action != Redirect {
+			p.Route = route
+		}
+	}
+}

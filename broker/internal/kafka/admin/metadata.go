@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -25,7 +26,14 @@ type found struct {
 // is created, if the request and the policy allow that.
 func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	l := &lookup{caller: r.Caller()}
-	l.catchUp()
+	if l.catchUp() != nil {
+		// Without any leader, this node would name itself.
+		if err := r.Session.RequireLeader(); err != nil {
+			r.Session.End(apierror.As(err))
+			return
+		}
+	}
+
 	list := findAsked(ctx, r, l, q)
 
 	// A null list asks for all topics. Version 0 has no null, and uses the empty list for that.
@@ -126,10 +134,6 @@ func (f found) describe(partitions *Partitions) kmsg.MetadataResponseTopic {
 	}
 
 	t.Topic, t.TopicID = new(string(f.topic.Name)), api.TopicID(f.topic.Incarnation)
-	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(f.topic.Partitions))
-	for i := range t.Partitions {
-		t.Partitions[i] = partitions.Describe(f.topic, i)
-	}
-
+	t.Partitions = partitions.describeAll(f.topic)
 	return t
 }

@@ -10,14 +10,10 @@ import (
 )
 
 // Partitions says which leader and replicas Metadata names for partitions, with the nodes as they were when it was
-// made. Only one goroutine at a time may use it.
+// made.
 type Partitions struct {
 	brokers []api.Broker
 	all     kmsg.MetadataResponseTopicPartition // Every node is a replica, and those that are not lost are in sync.
-
-	// A placement repeats, so the later partitions of a topic share the lists of the first ones.
-	topic *state.Topic
-	cycle []kmsg.MetadataResponseTopicPartition
 }
 
 // NewPartitions looks at the nodes as they are now.
@@ -36,19 +32,31 @@ func NewPartitions(r *api.Request) *Partitions {
 
 // Describe returns one partition. The caller must not change its lists.
 func (p *Partitions) Describe(t *state.Topic, index int) kmsg.MetadataResponseTopicPartition {
-	if t != p.topic {
-		p.topic = t
-		p.cycle = p.cycle[:0]
+	asked, _ := placementAt(t.Spec, index)
+	described := narrow(p.all, asked.replicas(index, p.all.Replicas))
+	described.Partition = int32(index)
 
-		asked := placementOf(t.Spec)
-		for i := range max(len(asked.cycle), 1) {
-			p.cycle = append(p.cycle, narrow(p.all, asked.replicas(i, p.all.Replicas)))
+	// The raft leader must see who reads a queue; see kafkasession.KnownTopics.
+	if t.Spec.Queue {
+		described.Leader = p.all.Leader
+	}
+	return described
+}
+
+// describeAll returns the partitions of a topic. A placement repeats, so later ones share the lists of the first ones.
+func (p *Partitions) describeAll(t *state.Topic) []kmsg.MetadataResponseTopicPartition {
+	_, period := placementAt(t.Spec, 0)
+
+	list := make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
+	for i := range list {
+		if i < period {
+			list[i] = p.Describe(t, i)
+		} else {
+			list[i] = list[i-period]
+			list[i].Partition = int32(i)
 		}
 	}
-
-	described := p.cycle[index%len(p.cycle)]
-	described.Partition = int32(index)
-	return described
+	return list
 }
 
 // narrow describes a partition whose placement names only some of the nodes. The first replica in sync is named as its

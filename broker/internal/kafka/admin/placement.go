@@ -36,16 +36,46 @@ func assigned(replicas [][]int32) placement {
 
 // placementOf reads the placement from a topic's settings. It ignores invalid text, because a native client may have
 // written anything there.
-func placementOf(spec protocol.TopicSpec) (p placement) {
-	for pair := range strings.FieldsSeq(spec.KafkaConfigs) {
+func placementOf(spec protocol.TopicSpec) placement {
+	factor, cycle := placementText(spec)
+	if cycle == "" {
+		return placement{factor: factor}
+	}
+	return parseCycle(cycle)
+}
+
+// placementAt returns a placement that is right for one partition, and after how many partitions it repeats. Every
+// entry of a fetch needs that, so it does not parse the rest of a long assignment.
+func placementAt(spec protocol.TopicSpec, partition int) (_ placement, period int) {
+	factor, cycle := placementText(spec)
+	if cycle == "" {
+		return placement{factor: factor}, 1
+	}
+
+	period = strings.Count(cycle, "/") + 1
+
+	// Counting is much faster than cutting. Among the next n bytes, there are at most n slashes.
+	for skip := partition % period; skip > 0; {
+		skipped := cycle[:skip]
+		cycle = cycle[skip:]
+		skip -= strings.Count(skipped, "/")
+	}
+
+	own, _, _ := strings.Cut(cycle, "/")
+	return parseCycle(own), period
+}
+
+// placementText returns the factor or the unparsed cycle in a topic's settings, or neither.
+func placementText(spec protocol.TopicSpec) (factor int, cycle string) {
+	for pair := range strings.SplitSeq(spec.KafkaConfigs, " ") {
 		if text, ok := strings.CutPrefix(pair, factorPrefix); ok {
 			factor, _ := strconv.ParseUint(text, 10, 15)
-			return placement{factor: int(factor)}
+			return int(factor), ""
 		} else if text, ok := strings.CutPrefix(pair, assignmentPrefix); ok {
-			return parseCycle(text)
+			return 0, text
 		}
 	}
-	return p
+	return 0, ""
 }
 
 func parseCycle(text string) (p placement) {

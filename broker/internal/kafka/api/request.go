@@ -53,6 +53,9 @@ func ConnState[T any](r *Request) *T {
 // Software is what a client has called itself in ApiVersions (KIP-511), as a ConnState. Older clients leave it empty.
 type Software struct{ Name, Version string }
 
+// JavaClient is the Software.Name of Apache Kafka's own client.
+const JavaClient = "apache-kafka-java"
+
 // Request is one request. Only one goroutine at a time may use it.
 type Request struct {
 	*Conn

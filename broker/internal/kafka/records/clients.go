@@ -2,7 +2,9 @@ package records
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 )
@@ -10,21 +12,37 @@ import (
 // The version of Fetch does not say how well a client follows a preferred read replica. docs/internals/kafka.md has
 // what each one does.
 
-// ignoresErrors reports whether a client may be KafkaJS, which leaves a replica only for another redirect. It has
-// neither a name nor a later version of Fetch.
+// ignoresErrors reports whether a client leaves a replica only for a redirect without an error. That is kafka-python 3,
+// and KafkaJS, which has neither a name nor a later version of Fetch.
 func ignoresErrors(software *api.Software, fetchVersion int16) bool {
-	return software.Name == "" && fetchVersion == rackVersion
+	return software.Name == "kafka-python" || software.Name == "" && fetchVersion == rackVersion
 }
 
-// maySpread reports whether a client can be sent to a follower although it has not asked for that.
+// maySpread reports whether a client is known to do well at a follower, so that it can be sent there without having
+// asked. Many others ignore the redirect, forget it at once, or wait for a node that has died.
 func maySpread(software *api.Software) bool {
-	// Among those without a name, aiokafka ignores the redirect, and KafkaJS and franz-go 1.20 stay at a dead node.
-	if software.Name != "kgo" {
-		return software.Name != ""
+	switch name := software.Name; {
+	case name == api.JavaClient, name == "sarama":
+		return true
+	case name == "kgo":
+		return !isOlder(software.Version, 1, 22, 4)
+	case strings.Contains(name, "rdkafka"), strings.HasPrefix(name, "confluent-kafka-"):
+		return !isOlder(software.Version, 2, 1, 0)
+	}
+	return false
+}
+
+// lastVersion finds the last version in a text. The libraries around librdkafka give their own one first.
+var lastVersion = regexp.MustCompile(`^(?:.*[^0-9.])?([0-9]+\.[0-9]+\.[0-9]+)`)
+
+// isOlder compares a client's version with major, minor and patch. Some builds do not know theirs, and count as new.
+func isOlder(text string, than ...int) bool {
+	match := lastVersion.FindStringSubmatch(text)
+	if match == nil {
+		return false
 	}
 
-	// So does franz-go before 1.22.4. It does not know its version in every build.
 	var major, minor, patch int
-	_, err := fmt.Sscanf(software.Version, "v%d.%d.%d", &major, &minor, &patch)
-	return err != nil || slices.Compare([]int{major, minor, patch}, []int{1, 22, 4}) >= 0
+	_, err := fmt.Sscanf(match[1], "%d.%d.%d", &major, &minor, &patch)
+	return err == nil && slices.Compare([]int{major, minor, patch}, than) < 0
 }

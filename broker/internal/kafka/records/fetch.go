@@ -33,7 +33,12 @@ func fetch(ctx context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fe
 	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
 	f := kafkasession.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
-	f.Router = newRouter(r, q)
+
+	router := newRouter(r, q)
+	if router != nil {
+		router.catchUpOnce()
+		f.Router = router
+	}
 
 	var refusals []int16 // One code for each partition. They are kept, because the epoch may change during the wait.
 	for _, t := range q.Topics {
@@ -76,7 +81,7 @@ func fetch(ctx context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fe
 			}
 			answers[i] = fetched(&parts[0], w.Bytes())
 			r.Explain(answers[i].ErrorCode, parts[0].Fail)
-			if addRoute(&answers[i], parts[0].Route) {
+			if router != nil && router.addRoute(&answers[i], parts[0].Route) {
 				sentBack = true
 			}
 			parts = parts[1:]

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 const (
@@ -38,7 +39,7 @@ type router struct {
 }
 
 // newRouter returns nil if this node simply serves the fetch.
-func newRouter(r *api.Request, q *kmsg.FetchRequest) kafkasession.Router {
+func newRouter(r *api.Request, q *kmsg.FetchRequest) *router {
 	settings := r.Caller().ReadSettings()
 	if q.Version < rackVersion || q.Rack == "" && !settings.TakesPart() {
 		return nil
@@ -50,6 +51,24 @@ func newRouter(r *api.Request, q *kmsg.FetchRequest) kafkasession.Router {
 		mayRedirect:   asked || maySpread(software),
 		ignoresErrors: asked && ignoresErrors(software, q.Version),
 		redirects:     api.ConnState[readreplica.Redirects](r)}
+}
+
+// hasCaughtUp is the api.ConnState of catchUpOnce.
+type hasCaughtUp bool
+
+// catchUpOnce lets a follower apply all that was acknowledged before the first fetch of a connection. Otherwise a
+// program that reads to the end and exits could miss records. If it times out, the node is no longer ready.
+func (r *router) catchUpOnce() {
+	done := api.ConnState[hasCaughtUp](r.request)
+	if *done {
+		return
+	}
+
+	c := r.request.Caller()
+	self, leader := c.Nodes()
+	if r.settings.TakesPart() && self != leader && c.ReadStatus(self).Ready {
+		*done = c.After(protocol.AfterLinearizable) == nil
+	}
 }
 
 // Refresh implements kafkasession.Router.
@@ -128,13 +147,22 @@ func (r *router) lead(t *state.Topic, p *kafkasession.FetchPart, choice readrepl
 	// Without a record to read, a consumer that returns to the same offset has not failed.
 	position := readreplica.Position{Partition: t.Partitions[p.Partition], Offset: p.Offset}
 	if p.Offset < p.Stable && r.redirects.Note(id, position) {
-		r.request.Caller().LogRefused(fmt.Sprintf("Fetch %s gets no records from broker %d", t.Name, id),
-			"the consumer reads here for a while; check that it reaches the advertised address of that node, and "+
-				"read that node's log")
+		r.logUnusable(id)
 		return kafkasession.Route{}
 	}
 
 	return kafkasession.Route{Action: kafkasession.Redirect, Broker: id}
+}
+
+// logUnusable tells the operator that the consumer is not sent to a broker for a while.
+func (r *router) logUnusable(id int32) {
+	for _, b := range r.request.Brokers() {
+		if b.ID == id {
+			r.request.Caller().LogRefused("a consumer gets no records from node "+b.Node,
+				fmt.Sprintf("it reads here for a while; check that it reaches %s at port %d, and read that node's log",
+					b.Host, b.Port))
+		}
+	}
 }
 
 // follow routes a partition whose named leader is another node.
@@ -145,18 +173,14 @@ func (r *router) follow(t *state.Topic, choice readreplica.Choice, leader int32)
 
 	// Clients keep a node for minutes. After a rolling restart, all would read from the nodes that were back first.
 	misplaced := r.mayRedirect && choice.ShouldLeave(r.self)
-	switch {
-	case r.self.Ready && !misplaced && !t.Spec.Queue:
-		return kafkasession.Route{Action: kafkasession.ServeAsFollower, Broker: leader}
-	case r.ignoresErrors:
-		return kafkasession.Route{Action: kafkasession.Redirect, Broker: leader}
-	default:
+	if !r.self.Ready || misplaced || t.Spec.Queue {
 		return kafkasession.Route{Action: kafkasession.Refuse, Broker: leader}
 	}
+	return kafkasession.Route{Action: kafkasession.ServeAsFollower, Broker: leader}
 }
 
 // addRoute tells the consumer where to go with a partition. It reports whether that is back to the leader.
-func addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (sentBack bool) {
+func (r *router) addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (sentBack bool) {
 	switch {
 	case route.Action == kafkasession.Redirect:
 		a.PreferredReadReplica = route.Broker
@@ -165,7 +189,8 @@ func addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (se
 		a.ErrorCode = api.NotLeaderOrFollower
 	case route.Action == kafkasession.Serve:
 		return false
-	case a.ErrorCode == api.OffsetNotAvailable: // sarama would pass this code on to its program.
+	case a.ErrorCode == api.OffsetNotAvailable, a.ErrorCode == api.PolicyViolation:
+		// Clients would pass these on to their programs, although the leader may have neither the lag nor the full limit.
 		a.ErrorCode = api.NotLeaderOrFollower
 	case a.ErrorCode != api.KafkaStorageError:
 		return false
@@ -174,5 +199,8 @@ func addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (se
 	// Java returns to the leader after an error. franz-go and librdkafka 2.0 would try here for minutes, unless it is
 	// named.
 	a.PreferredReadReplica = route.Broker
+	if r.ignoresErrors && route.Broker != noReplica {
+		a.ErrorCode = 0
+	}
 	return true
 }
