@@ -33,6 +33,25 @@ func jsonBody(body []byte) []byte {
 	return fmt.Appendf(body, `{"order":%d,"status":"shipped","cents":%d},`, rand.N(1_000_000), rand.N(10_000))
 }
 
+// makeBodies returns so many bodies that no batch has one twice.
+func makeBodies(grow func([]byte) []byte) [][]byte {
+	bodies := make([][]byte, 16384)
+	for i := range bodies {
+		for len(bodies[i]) < recordBytes {
+			bodies[i] = grow(bodies[i])
+		}
+		bodies[i] = bodies[i][:recordBytes]
+	}
+	return bodies
+}
+
+func connect(b *testing.B, cluster *processtest.Cluster, options ...kgo.Opt) *kgo.Client {
+	options = append(options, kgo.SeedBrokers(cluster.KafkaAddresses()...), kgo.DialTLSConfig(cluster.TLS("kafka")))
+	k, err := kgo.NewClient(options...)
+	must(b, err)
+	return k
+}
+
 // BenchmarkRates lets both clients, with their default settings, write and read a new topic in each round.
 func BenchmarkRates(b *testing.B) {
 	c := processtest.Start(b, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(b)})
@@ -45,7 +64,7 @@ type comparison struct {
 	b       *testing.B
 	cluster *processtest.Cluster
 	native  *client.Client
-	bodies  [16384][]byte
+	bodies  [][]byte
 	samples map[string][]sample
 }
 
@@ -54,13 +73,7 @@ type sample [5]float64
 
 func compare(b *testing.B, cluster *processtest.Cluster, grow func([]byte) []byte) {
 	c := &comparison{b: b, cluster: cluster, native: cluster.Dial(b, cluster.ClientOptions("native", 0)),
-		samples: map[string][]sample{}}
-	for i := range c.bodies {
-		for len(c.bodies[i]) < recordBytes {
-			c.bodies[i] = grow(c.bodies[i])
-		}
-		c.bodies[i] = c.bodies[i][:recordBytes]
-	}
+		bodies: makeBodies(grow), samples: map[string][]sample{}}
 
 	for b.Loop() {
 		for _, round := range []func(string){c.nativeRound, c.kafkaRound} {
@@ -99,15 +112,8 @@ func (c *comparison) nativeRound(name string) {
 
 func (c *comparison) kafkaRound(name string) {
 	b, ctx := c.b, c.b.Context()
-	connect := func(o kgo.Opt) *kgo.Client {
-		k, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.KafkaAddresses()...),
-			kgo.DialTLSConfig(c.cluster.TLS("kafka")), o)
-		must(b, err)
-		return k
-	}
-
 	c.measure("franz-go publish", func() {
-		k := connect(kgo.DefaultProduceTopic(name))
+		k := connect(b, c.cluster, kgo.DefaultProduceTopic(name))
 		defer k.Close()
 		all := kgo.AbortingFirstErrPromise(k)
 		for i := range records {
@@ -117,7 +123,7 @@ func (c *comparison) kafkaRound(name string) {
 	})
 
 	c.measure("franz-go read", func() {
-		k := connect(kgo.ConsumeTopics(name))
+		k := connect(b, c.cluster, kgo.ConsumeTopics(name))
 		defer k.Close()
 		for n := 0; n < records; {
 			fetches := k.PollFetches(ctx)
