@@ -22,28 +22,40 @@ var (
 	buffersInUse = make(chan struct{}, buffersMax)
 )
 
-// Write is t.Write with fewer system calls, if the connection below t is a *Conn. Only one goroutine at a time may
-// write to t. After an error it is unknown how much was sent, the count is 0, and all later writes fail.
-func Write(t *tls.Conn, p []byte) (int, error) {
+// Write is t.Write for each piece, with fewer system calls if the connection below t is a *Conn. Only one goroutine at
+// a time may write to t. After an error it is unknown how much was sent, and all later writes fail.
+func Write(t *tls.Conn, pieces ...[]byte) (int, error) {
 	below, ok := t.NetConn().(*Conn)
-	if !ok || len(p) <= recordBytes {
-		return t.Write(p)
+	if !ok || len(pieces) == 1 && len(pieces[0]) <= recordBytes {
+		return writeEach(t, pieces)
 	}
 
 	select {
 	case buffersInUse <- struct{}{}:
 		defer func() { <-buffersInUse }()
 	default:
-		return t.Write(p)
+		return writeEach(t, pieces)
 	}
 
 	below.collect()
-	_, writeErr := t.Write(p)
+	n, writeErr := writeEach(t, pieces)
 	flushErr := below.flush()
 	if err := cmp.Or(writeErr, flushErr); err != nil {
 		return 0, err
 	}
-	return len(p), nil
+	return n, nil
+}
+
+// writeEach writes the pieces until one fails.
+func writeEach(t *tls.Conn, pieces [][]byte) (written int, _ error) {
+	for _, piece := range pieces {
+		n, err := t.Write(piece)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // Conn is the connection below TLS. Outside the function Write it passes all bytes on at once.

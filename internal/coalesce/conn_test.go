@@ -83,6 +83,28 @@ func TestLargeWritesTakeFewCalls(t *testing.T) {
 	})
 }
 
+func TestPiecesShareOneCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := connect(t, identitytest.New(t).Source("n1"))
+		pieces := [][]byte{{1}, nil, make([]byte, 100_000), {2}}
+		want := bytes.Join(pieces, nil)
+
+		got := make([]byte, len(want))
+		go io.ReadFull(l.receiver, got)
+
+		before := l.socket.writes
+		n, err := coalesce.Write(l.sender, pieces...)
+		synctest.Wait()
+
+		if n != len(want) || err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%d of %d bytes were written, or they have changed: %v", n, len(want), err)
+		}
+		if writes := l.socket.writes - before; writes != 1 {
+			t.Errorf("the pieces took %d writes, want 1", writes)
+		}
+	})
+}
+
 // TLS does not learn that the last records of a write were lost. No later write may succeed nevertheless.
 func TestFailureIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
