@@ -143,6 +143,15 @@ func (c *Cursor) UintMax(limit uint64) uint64 {
 
 // Int reads an integer that fits int64.
 func (c *Cursor) Int() int64 {
+	// Times have the longest form, and every record of a Kafka producer has one. A value that is too large, or that
+	// has a shorter form, takes the general path, which reports the error.
+	if rest := c.Rest(); c.err == nil && len(rest) > 8 && rest[0] == tagU64 {
+		if v := int64(binary.BigEndian.Uint64(rest[1:])); v > math.MaxUint32 {
+			c.off += 9
+			return v
+		}
+	}
+
 	if c.off < len(c.b) && c.b[c.off] <= tagU64 { // negative integers have higher first bytes
 		return int64(c.UintMax(math.MaxInt64))
 	}

@@ -47,13 +47,22 @@ func (c *Cursor) decode(r *Record) {
 		c.in.Fail(codec.ErrCount)
 	}
 
-	r.Key = binOrNil(&c.in)
+	// Key and body do without binOrNil, which the compiler does not inline.
+	r.Key = nil
+	if !c.in.Nil() {
+		r.Key = c.in.Bin(math.MaxInt32)
+	}
+
 	r.Headers = r.Headers[:0]
 	if !c.in.Nil() {
 		c.headers(r)
 	}
 
-	r.Body = binOrNil(&c.in)
+	r.Body = nil
+	if !c.in.Nil() {
+		r.Body = c.in.Bin(math.MaxInt32)
+	}
+
 	r.TTL, r.EventTime = 0, time.Time{}
 	if !c.in.Nil() {
 		r.TTL = time.Duration(c.in.UintMax(ttlMsMax)) * time.Millisecond

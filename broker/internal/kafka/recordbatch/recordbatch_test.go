@@ -230,3 +230,14 @@ func FuzzConvert(f *testing.F) {
 		}
 	})
 }
+
+// BenchmarkWrite converts 1,000 stored records of a Kafka producer, as a Fetch does.
+func BenchmarkWrite(b *testing.B) {
+	record := batch.Record{Body: make([]byte, 256), EventTime: batch.EventTime(1_800_000_000_000)}
+	blob := bytes.Repeat(batch.AppendRecord(nil, &record), 1000)
+
+	var w recordbatch.Writer
+	for b.Loop() {
+		write(&w, blob, 1)
+	}
+}

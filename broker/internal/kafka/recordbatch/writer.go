@@ -91,8 +91,13 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, maxBytes i
 		maxBytes -= headerBytes // The record needs a new batch.
 	}
 
+	// Many records have no headers, and then need not pay for the calls.
+	headers, size := int64(0), 0
+	if w.Publisher || len(r.Headers) > 0 {
+		headers, size = w.measureHeaders(m, r)
+	}
+
 	// A record begins with its length, so it is measured before it is written. The 1 is its byte of attributes.
-	headers, size := w.measureHeaders(m, r)
 	size += 1 + varintLen(timeDelta) + varintLen(offsetDelta) + fieldLen(r.Key) + fieldLen(r.Body) + varintLen(headers)
 	if len(w.out)+varintLen(int64(size))+size > maxBytes {
 		return false
@@ -109,7 +114,10 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, maxBytes i
 	out = appendNullable(out, r.Key)
 	out = appendNullable(out, r.Body)
 	out = binary.AppendVarint(out, headers)
-	w.out = w.appendHeaders(out, m, r)
+	if headers > 0 {
+		out = w.appendHeaders(out, m, r)
+	}
+	w.out = out
 
 	w.open.count++
 	w.open.last = at
