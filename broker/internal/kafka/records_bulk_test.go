@@ -2,10 +2,13 @@ package kafka_test
 
 import (
 	"bytes"
+	"io"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -74,6 +77,73 @@ func TestLargeRecordLeavesRoomForOthers(t *testing.T) {
 		parts := partsOf(t, kafkatest.Do[*kmsg.FetchResponse](s.kafka, q))
 		if len(parts[0].records) != 1 || len(parts[1].records) != 1 {
 			t.Errorf("%d and %d records, want 1 and 1", len(parts[0].records), len(parts[1].records))
+		}
+	})
+}
+
+// Large records are sent without a copy, between the other fields of the answer. Every version must get the bytes that
+// kmsg would have encoded, also around partitions with few records, with none, and with an error.
+func TestLargeAnswerIsEncodedLikeAnyOther(t *testing.T) {
+	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		// The lengths of these take from one to four bytes as varints.
+		bodies := map[string][]byte{}
+		for name, size := range map[string]int{"a": 2_200_000, "b": 1, "c": 1000, "d": 100_000} {
+			bodies[name] = bytes.Repeat([]byte(name), size)
+			produce(s.kafka, name, plain(kmsg.Record{Value: bodies[name]}))
+		}
+		produce(s.kafka, "ended", plain(values(1, 1)...))
+
+		names := []string{"ended", "a", "b", "missing", "c", "d"}
+		for version := int16(4); version <= 12; version++ {
+			q := fetchRequest(0, 4<<20, names...)
+			q.Version = version
+			q.Topics[0].Partitions[0].FetchOffset = 1
+			_, err := s.kafka.Conn.Write(kafkatest.Frame(q, 1))
+			must(t, err)
+
+			var frame bytes.Buffer
+			a := q.ResponseKind()
+			_, err = kafkaprobe.ReadAnswer(io.TeeReader(s.kafka.Conn, &frame), a)
+			must(t, err)
+			if !bytes.HasSuffix(frame.Bytes(), a.AppendTo(nil)) {
+				t.Errorf("version %d: kmsg encodes the answer differently", version)
+			}
+
+			parts := partsOf(t, a)
+			for i, name := range names {
+				var got []byte
+				for _, r := range parts[i].records {
+					got = append(got, r.Value...)
+				}
+				if !bytes.Equal(got, bodies[name]) {
+					t.Errorf("version %d, topic %s: got %d bytes, want its %d", version, name, len(got), len(bodies[name]))
+				}
+			}
+		}
+	})
+}
+
+// Fetches share their buffers. None may reuse the buffer from which a slow client is still being answered.
+func TestSlowReaderKeepsItsRecords(t *testing.T) {
+	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		want := bytes.Repeat([]byte{1}, 3<<20)
+		produce(s.kafka, "slow", plain(kmsg.Record{Value: want}))
+		produce(s.kafka, "fast", plain(values(1, len(want))...))
+
+		slow := kafkatest.Dial(t, s.Nodes["n1"], "kafka")
+		q := fetchRequest(0, 4<<20, "slow")
+		must(t, slow.Send(q))
+		synctest.Wait()
+
+		for range 4 {
+			fetch(t, s.kafka, "fast", 0)
+		}
+
+		a, err := slow.Receive(q)
+		must(t, err)
+		got := partsOf(t, a)[0].records
+		if len(got) != 1 || !bytes.Equal(got[0].Value, want) {
+			t.Error("the record has changed while the client did not read")
 		}
 	})
 }

@@ -44,6 +44,11 @@ func (c *conn) write(e *exchange) {
 	}
 
 	c.logRefusals(e)
+	if fields := largeRecords(e.answer); fields != nil {
+		c.writeUncopied(e, fields)
+		return
+	}
+
 	frame, free := encode(e)
 	defer free()
 
@@ -53,8 +58,29 @@ func (c *conn) write(e *exchange) {
 	// The client may read slowly, so everything but the frame is freed before the write.
 	e.answer, e.finish = nil, nil
 	e.request.Release()
-	c.tls.SetWriteDeadline(deadline(len(frame)))
-	n, err := coalesce.Write(c.tls, frame)
+	c.send(frame)
+}
+
+// writeUncopied sends the records of a large Fetch from the buffer in which they were encoded. The request holds that
+// buffer until it is closed, and counts it against the identity.
+func (c *conn) writeUncopied(e *exchange, fields []*[]byte) {
+	pieces, addedBytes := encodeAround(e.correlation, e.answer, fields)
+	sent := c.Session.CountUnsent(addedBytes)
+	defer sent()
+
+	e.answer, e.finish = nil, nil
+	c.send(pieces...)
+}
+
+// send writes the pieces of one frame, and ends the session if that fails.
+func (c *conn) send(pieces ...[]byte) {
+	size := 0
+	for _, piece := range pieces {
+		size += len(piece)
+	}
+
+	c.tls.SetWriteDeadline(deadline(size))
+	n, err := coalesce.Write(c.tls, pieces...)
 	c.sent += uint64(n)
 	if err != nil {
 		c.Session.End(nil)
@@ -69,12 +95,15 @@ func encode(e *exchange) (frame []byte, free func()) {
 		return frame, func() {}
 	}
 	*buffer = frame
-	if len(frame) < cap(frame)/4 { // a slow reader of a small answer must not keep a large buffer
+	if wastesBuffer(len(frame), cap(frame)) {
 		defer frames.Put(buffer)
 		return bytes.Clone(frame), func() {}
 	}
 	return frame, func() { frames.Put(buffer) }
 }
+
+// wastesBuffer reports whether an answer is so much smaller than its buffer that a slow reader must not keep that.
+func wastesBuffer(size, capacity int) bool { return size < capacity/4 }
 
 // appendAnswer appends size, correlation id, tags and fields to an empty frame.
 func appendAnswer(frame []byte, correlation uint32, resp kmsg.Response) []byte {

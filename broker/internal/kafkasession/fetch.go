@@ -140,7 +140,7 @@ func (f *Fetch) Run(a *session.Access) (release func()) {
 	}
 
 	c.CountDelivered(int64(running.cost.records), int64(running.cost.bytes))
-	return running.discard
+	return running.outputReleaser()
 }
 
 // run registers the fetch under the limits of a subscription, and polls. An error applies to all parts.

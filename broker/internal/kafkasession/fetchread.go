@@ -165,6 +165,19 @@ func (f *fetching) countUnsent() {
 	f.cost.bytes = bytes
 }
 
+// outputReleaser returns a function that frees the output. It may be kept while a slow client reads, so it does
+// not refer to the parts, whose names no budget counts.
+func (f *fetching) outputReleaser() func() {
+	encoder := f.Encoder
+	unsent := f.caller.Account.Unsent
+	bytes := f.cost.bytes
+
+	return func() {
+		encoder.Reset()
+		unsent.Sent(bytes)
+	}
+}
+
 // read encodes the next stored batches of a part, and reports whether all of them fit.
 func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fail *apierror.Error) {
 	*buf = (*buf)[:0]

@@ -140,6 +140,7 @@ func release(f *func()) {
 }
 
 // Hold makes Release call f. The connection calls Release once the answer is encoded, before it waits for the client.
+// If it sends the records of a Fetch without a copy, it calls Release after the write.
 func (r *Request) Hold(f func()) { r.releaseHeld = f }
 
 // Defer calls f after the answer was written or dropped.

@@ -60,8 +60,8 @@ func fetch(ctx context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fe
 	}
 
 	// The client chooses how long the fetch waits, so the request must not keep its reservation meanwhile. Run waits and
-	// reads. Hold calls the function that Run returns once the answer is encoded, and Defer calls its function once the
-	// answer is written.
+	// reads. Hold calls the function that Run returns once the records are copied or sent, and Defer calls its function
+	// once the answer is written.
 	r.Release()
 	r.Hold(f.Run(r.Caller()))
 	r.Defer(r.Session.CountUnsent(len(refusals) * api.EntryBytes))
