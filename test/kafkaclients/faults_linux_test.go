@@ -14,14 +14,14 @@ import (
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
-// fault is what happens to the leader or to a worker.
+// fault is what happens to a node or to a worker.
 type fault string
 
 const (
 	spared fault = "spared"
 	killed fault = "killed"
 	paused fault = "paused"
-	cutOff fault = "cut off"           // only the leader: from the other nodes, but not from its clients
+	cutOff fault = "cut off"           // only a node: from the other nodes, but not from its clients
 	fenced fault = "fenced"            // only a worker: a second instance starts
 	zombie fault = "paused and fenced" // it wakes when the second instance is at work
 )
@@ -103,6 +103,11 @@ func startNemesis(t *testing.T) (*nemesis, *matrix) {
 	cluster := processtest.New(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
 		Settings: map[string]string{"kafka.initial_rebalance_delay": "0s",
 			sessionSetting: driver.SessionTimeout.String()}})
+	return startBehindLinks(t, cluster)
+}
+
+// startBehindLinks starts the nodes of a new cluster so that they can be cut off.
+func startBehindLinks(t *testing.T, cluster *processtest.Cluster) (*nemesis, *matrix) {
 	n := &nemesis{T: t, Links: processtest.NewLinks(t, cluster, cluster.IDs...), cluster: cluster}
 	for _, id := range cluster.IDs {
 		n.Spawn(id)
@@ -118,24 +123,34 @@ func (n *nemesis) inflict(r round) {
 		defer p.harm(r.worker, r.slot)()
 	}
 
-	switch process := n.cluster.Process(leader); r.leader {
-	case killed:
-		process.Kill()
-		n.killed = leader
-		defer func() { n.killed = "" }()
-		defer n.cluster.Await(leader)
-		defer n.Spawn(leader)
-	case paused:
-		_ = process.Signal(syscall.SIGSTOP)
-		defer process.Signal(syscall.SIGCONT)
-	case cutOff:
-		defer n.Cut(leader)()
-	}
+	defer n.harmNode(r.leader, leader)()
 
 	<-time.After(r.length)
 	if r.length == 0 {
 		n.awaitProgress()
 	}
+}
+
+// harmNode begins a fault of a node, and returns what ends it.
+func (n *nemesis) harmNode(f fault, id string) (end func()) {
+	process := n.cluster.Process(id)
+	switch f {
+	case killed:
+		process.Kill()
+		n.killed = id
+		return func() {
+			n.Spawn(id)
+			n.cluster.Await(id)
+			n.killed = ""
+		}
+	case paused:
+		_ = process.Signal(syscall.SIGSTOP)
+		return func() { _ = process.Signal(syscall.SIGCONT) }
+	case cutOff:
+		return n.Cut(id)
+	}
+
+	return func() {}
 }
 
 // harm begins a fault of a worker, and returns what ends it.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,8 @@ type library struct {
 
 	checksEpochs bool // it notices a restore without a group (KIP-320)
 	commitsAlone bool // if its group has forgotten it, it commits its position as if it were no member
+
+	staysAtLeader bool // kafka.spread_reads sends it to no follower
 
 	hasBothProtocols bool // it has the consumer protocol (KIP-848), and its driver has driver.Transform
 	consumerProtocol bool // its members use that protocol in this column
@@ -47,13 +50,17 @@ func libraries(t *testing.T) []library {
 		processtest.Go(t, []string{"CGO_ENABLED=1"}, "build", "-ldflags=-s -w", "-o", dir, "./driver/confluent")
 	}
 
+	// kcat and confluent-kafka-python share the system's librdkafka. A missing kcat is reported below.
+	version, _ := exec.Command(kcat, "-V").Output()
+	isOld := regexp.MustCompile(`librdkafka (1|2\.0)\.`).Match(version)
+
 	return []library{
-		{name: kcat, missing: unlessRuns("kcat", kcat, "-V"),
+		{name: kcat, missing: unlessRuns("kcat", kcat, "-V"), staysAtLeader: isOld,
 			lacks: map[string]string{"timestamp": "kcat cannot set a timestamp",
 				"transaction": "kcat has one transaction for all its input, without offsets"}},
 		{name: "confluent-kafka-python", command: []string{python, "-B", "driver/python/confluent.py"},
-			missing: unlessRuns("python3-confluent-kafka", python, "-c", "import confluent_kafka")},
-		{name: "kafka-python", command: []string{python, "-B", "driver/python/kafka_python.py"},
+			missing: unlessRuns("python3-confluent-kafka", python, "-c", "import confluent_kafka"), staysAtLeader: isOld},
+		{name: "kafka-python", command: []string{python, "-B", "driver/python/kafka_python.py"}, staysAtLeader: true,
 			missing: unlessRuns("python3-kafka python3-snappy python3-lz4 python3-zstandard",
 				python, "-c", "import kafka, snappy, lz4, zstandard"),
 			lacks: map[string]string{
@@ -64,7 +71,7 @@ func libraries(t *testing.T) []library {
 		{name: "franz-go", command: []string{purego, "franz-go"}, lacks: map[string]string{"no-lag": commitsRecords},
 			checksEpochs: true, hasBothProtocols: true},
 		{name: "sarama", command: []string{purego, "sarama"}, lacks: map[string]string{"no-lag": commitsRecords}},
-		{name: "kafka-go", command: []string{purego, "kafka-go"},
+		{name: "kafka-go", command: []string{purego, "kafka-go"}, staysAtLeader: true,
 			lacks: map[string]string{
 				"idempotent":      "the Writer of kafka-go is not idempotent",
 				"no-lag":          commitsRecords,
@@ -102,7 +109,8 @@ func aiokafka(t *testing.T) library {
 	const requirements = "driver/python/requirements.txt"
 	dir := t.TempDir()
 	l := library{name: "aiokafka", missing: unlessRuns("python3-pip", python, "-m", "pip", "--version"),
-		command: []string{"env", "PYTHONPATH=" + dir, python, "-B", "driver/python/aio_kafka.py"}, commitsAlone: true}
+		command: []string{"env", "PYTHONPATH=" + dir, python, "-B", "driver/python/aio_kafka.py"}, commitsAlone: true,
+		staysAtLeader: true}
 	if l.missing != "" {
 		return l
 	}
@@ -126,7 +134,7 @@ func kafkajs(t *testing.T) library {
 	const codec = "KafkaJS only has gzip"
 	dir := copyOf(t, "driver/node")
 	l := library{name: "kafkajs", command: []string{"node", filepath.Join(dir, "driver.js")}, rereads: true,
-		missing: unlessRuns("nodejs npm", "npm", "--version"),
+		missing: unlessRuns("nodejs npm", "npm", "--version"), staysAtLeader: true,
 		lacks: map[string]string{"snappy": codec, "lz4": codec, "zstd": codec, "no-lag": commitsRecords,
 			"null-header":        "KafkaJS cannot send a header without a value",
 			"transaction":        "KafkaJS reads only in the group whose offsets this row sets",
@@ -187,6 +195,16 @@ func librdkafka(job driver.Job) map[string]string {
 		p["compression.codec"], p["enable.idempotence"] = job.Compression, fmt.Sprint(job.Idempotent)
 	case driver.Consume:
 		p["group.id"], p["enable.auto.commit"] = job.Topic, "false" // the libraries need a group even to assign
+		if job.Rack != "" {
+			p["client.rack"] = job.Rack
+		}
+		if job.Impatient {
+			timeout = fmt.Sprint(driver.RequestTimeout.Milliseconds())
+			p["socket.timeout.ms"] = timeout
+			p["socket.connection.setup.timeout.ms"] = timeout
+			p["reconnect.backoff.max.ms"] = timeout
+			p["auto.offset.reset"] = "earliest" // A reset to the end might skip nothing, and pass unseen.
+		}
 	case driver.Join:
 		p["group.id"] = job.Topic
 		if !job.DefaultReset {

@@ -132,6 +132,12 @@ func (c *Cluster) Set(settings map[string]string) {
 	}
 }
 
+// SetNode is Set for one of the first nodes.
+func (c *Cluster) SetNode(id string, settings map[string]string) {
+	c.t.Helper()
+	c.configure(id, c.IDs, settings)
+}
+
 // Add writes the files of a node that waits to be added to the cluster, and knows the given members.
 func (c *Cluster) Add(id string, members ...string) {
 	c.t.Helper()

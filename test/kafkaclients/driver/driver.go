@@ -51,7 +51,11 @@ type Job struct {
 	Idempotent    bool
 	ReadCommitted bool
 	ShareGroup    bool  // franz-go uses a share group for Join
-	LastPartition int32 // franz-go and confluent-kafka-go also Consume the partitions up to this one
+	LastPartition int32 // Java, franz-go and confluent-kafka-go also Consume the partitions up to this one
+
+	// For Consume, in those three drivers.
+	Rack      string // client.rack
+	Impatient bool   // the client gives up on a silent node after RequestTimeout, and hides no reset of its offset
 
 	// For Join and Transform, in the drivers that have both.
 	ConsumerProtocol bool   // group.protocol=consumer

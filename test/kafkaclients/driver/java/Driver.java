@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Properties;
 import java.util.Scanner;
 import java.util.StringJoiner;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
@@ -24,6 +25,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public class Driver {
     static final ObjectMapper JSON = new ObjectMapper();
     static final String TIMEOUT_MS = "240000";
+    static final String REQUEST_TIMEOUT_MS = "2000";
 
     public static void main(String[] args) throws Exception {
         JsonNode job = JSON.readTree(args[0]);
@@ -149,10 +151,20 @@ public class Driver {
         if (job.get("ReadCommitted").asBoolean()) {
             p.put("isolation.level", "read_committed");
         }
+        if (job.get("Impatient").asBoolean()) {
+            p.put("request.timeout.ms", REQUEST_TIMEOUT_MS);
+            p.put("socket.connection.setup.timeout.ms", REQUEST_TIMEOUT_MS);
+
+            // In a slow election the followers reset their connections. The client must then ask one of them for
+            // metadata before it dials a paused leader again, or it can stay with that one for minutes.
+            p.put("retry.backoff.max.ms", 100);
+        }
+        p.put("client.rack", job.get("Rack").asText());
 
         var consumer = new KafkaConsumer<>(p, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         if (!join) {
-            consumer.assign(List.of(new TopicPartition(topic, 0)));
+            var partitions = IntStream.rangeClosed(0, job.get("LastPartition").asInt());
+            consumer.assign(partitions.mapToObj(i -> new TopicPartition(topic, i)).toList());
         } else if (regex.isEmpty()) {
             consumer.subscribe(List.of(topic));
         } else {

@@ -17,8 +17,13 @@ import (
 )
 
 func franzClient(job driver.Job, options ...kgo.Opt) (*kgo.Client, error) {
+	timeout := driver.Timeout
+	if job.Impatient {
+		timeout = driver.RequestTimeout
+	}
+
 	return kgo.NewClient(append(options, kgo.SeedBrokers(job.Brokers...), kgo.DialTLSConfig(tlsConfig(job)),
-		kgo.DialTimeout(driver.Timeout), kgo.RequestTimeoutOverhead(driver.Timeout))...)
+		kgo.DialTimeout(timeout), kgo.RequestTimeoutOverhead(timeout))...)
 }
 
 func franzRecord(job driver.Job, r driver.Record) *kgo.Record {
@@ -47,7 +52,18 @@ func franzProduce(job driver.Job) error {
 	return c.Flush(context.Background())
 }
 
-func franzConsume(job driver.Job) error { return franzRead(job) }
+func franzConsume(job driver.Job) error {
+	options := []kgo.Opt{kgo.Rack(job.Rack)}
+	if job.Impatient {
+		options = append(options, kgo.FetchMaxWait(driver.Interval), kgo.MetadataMinAge(driver.Interval))
+
+		// By default franz-go resets to about where it was, which a test might not notice.
+		options = append(options, kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
+			kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+	}
+
+	return franzRead(job, options...)
+}
 
 func franzJoin(job driver.Job) error {
 	if job.ShareGroup {
