@@ -155,9 +155,11 @@ public class Driver {
             p.put("request.timeout.ms", REQUEST_TIMEOUT_MS);
             p.put("socket.connection.setup.timeout.ms", REQUEST_TIMEOUT_MS);
 
-            // In a slow election the followers reset their connections. The client must then ask one of them for
-            // metadata before it dials a paused leader again, or it can stay with that one for minutes.
-            p.put("retry.backoff.max.ms", 100);
+            // In a slow election the followers reset the connections on which nothing is fetched. A consumer in the
+            // zone of a paused leader must then ask for metadata before it dials that node again.
+            if (!job.get("Rack").asText().isEmpty()) {
+                p.put("retry.backoff.max.ms", 100);
+            }
         }
         p.put("client.rack", job.get("Rack").asText());
 
