@@ -331,7 +331,7 @@ func TestLaggingFollowerLosesItsConsumers(t *testing.T) {
 
 		// First it gets no new consumers. Then it wakes those that wait, and sends them back.
 		fallBehind("y")
-		time.Sleep(3 * time.Second)
+		time.Sleep(3100 * time.Millisecond)
 		want(t, z.reader(z.leader, rack).fetch(), "x y")
 		want(t, consumer.fetch(), "x")
 		wantRefused(consumer.patient().seek("a", 0, 1))
@@ -400,7 +400,7 @@ func TestNoConsumerIsSentToAnAbsentNode(t *testing.T) {
 		wantAbsentUntil(func() { z.follower.Broker.SetServingKafka(true) })
 
 		z.Peers.Hold(id, z.leader.ID)
-		time.Sleep(1500 * time.Millisecond)
+		time.Sleep(1600 * time.Millisecond)
 		wantAbsentUntil(func() { z.Peers.Release(id, z.leader.ID) })
 
 		z.Stop(id)

@@ -16,8 +16,10 @@ const (
 	avoidMin = time.Minute
 	avoidMax = 16 * time.Minute
 
-	// After watchFor without a return, the consumer has evidently read there. It exceeds those timeouts.
-	watchFor = 90 * time.Second
+	// A position that has not come back within this time gives way to another one. The short time soon finds a single
+	// partition that the replica refuses. The long one exceeds the timeouts of a client whose packets are dropped.
+	shortWatch = 2 * time.Second
+	longWatch  = 90 * time.Second
 )
 
 // Position is where a consumer wants to read.
@@ -29,49 +31,58 @@ type Position struct {
 // Redirects notices that the consumer on one connection cannot use a healthy replica: a firewall may be in its way, or
 // that node may not reach the bucket. Clients return to the leader then, and would be sent off again for ever.
 //
-// It watches one position for each replica, so its size does not depend on the client. The zero value is ready to use,
-// by one goroutine at a time.
+// It watches two positions for each replica, so its size does not depend on the client. The zero value is ready to
+// use, by one goroutine at a time.
 type Redirects struct {
-	replicas map[int32]watched
+	replicas map[int32]history
 }
 
-// watched is a position with which the consumer was sent to a replica.
-type watched struct {
-	Position
-	first, last time.Time
-	returns     int
+// history is how the consumer has fared at one replica.
+type history struct {
+	short, long watch
 
 	avoidFor   time.Duration // after the last failure
 	avoidUntil time.Time
+}
+
+// watch follows one position with which the consumer was sent off.
+type watch struct {
+	Position
+	first, last time.Time
+	returns     int
+}
+
+// note counts a redirect, and reports whether the watched position is stuck.
+func (w *watch) note(at Position, now time.Time, patience time.Duration) (stuck bool) {
+	switch {
+	case now.Sub(w.last) >= patience:
+		*w = watch{Position: at, first: now, last: now}
+	case at == w.Position:
+		w.returns++
+		w.last = now
+	case at.Partition == w.Partition: // It has advanced, so another partition gets its turn.
+		*w = watch{}
+	}
+
+	return w.returns >= returnsMax && w.last.Sub(w.first) >= returningMax
 }
 
 // Note records that the consumer is sent to a replica for records that exist. It reports whether that has failed too
 // often, so that the replica is avoided from now on.
 func (r *Redirects) Note(replica int32, at Position) (failed bool) {
 	now := time.Now()
-	w := r.replicas[replica]
-	isRecent := now.Sub(w.last) < watchFor
+	h := r.replicas[replica]
 
-	switch {
-	case isRecent && w.Partition != at.Partition:
-		return false
-	case isRecent && w.Offset == at.Offset:
-		w.returns++
-		w.last = now
-	default:
-		w = watched{Position: at, first: now, last: now, avoidFor: w.avoidFor}
-	}
-
-	failed = w.returns >= returnsMax && now.Sub(w.first) >= returningMax
+	failed = h.short.note(at, now, shortWatch) || h.long.note(at, now, longWatch)
 	if failed {
-		avoidFor := min(max(2*w.avoidFor, avoidMin), avoidMax)
-		w = watched{avoidFor: avoidFor, avoidUntil: now.Add(avoidFor)}
+		avoidFor := min(max(2*h.avoidFor, avoidMin), avoidMax)
+		h = history{avoidFor: avoidFor, avoidUntil: now.Add(avoidFor)}
 	}
 
 	if r.replicas == nil {
-		r.replicas = map[int32]watched{}
+		r.replicas = map[int32]history{}
 	}
-	r.replicas[replica] = w
+	r.replicas[replica] = h
 	return failed
 }
 

@@ -81,7 +81,7 @@ func fetch(ctx context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fe
 			}
 			answers[i] = fetched(&parts[0], w.Bytes())
 			r.Explain(answers[i].ErrorCode, parts[0].Fail)
-			if router != nil && router.addRoute(&answers[i], parts[0].Route) {
+			if router != nil && router.addRoute(&answers[i], &parts[0]) {
 				sentBack = true
 			}
 			parts = parts[1:]

@@ -36,6 +36,7 @@ type router struct {
 	partitions  *admin.Partitions
 
 	listed []readreplica.Replica // a buffer
+	logged bool                  // addRoute has logged a failure
 }
 
 // newRouter returns nil if this node simply serves the fetch.
@@ -180,7 +181,8 @@ func (r *router) follow(t *state.Topic, choice readreplica.Choice, leader int32)
 }
 
 // addRoute tells the consumer where to go with a partition. It reports whether that is back to the leader.
-func (r *router) addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasession.Route) (sentBack bool) {
+func (r *router) addRoute(a *kmsg.FetchResponseTopicPartition, p *kafkasession.FetchPart) (sentBack bool) {
+	route := p.Route
 	switch {
 	case route.Action == kafkasession.Redirect:
 		a.PreferredReadReplica = route.Broker
@@ -194,6 +196,12 @@ func (r *router) addRoute(a *kmsg.FetchResponseTopicPartition, route kafkasessio
 		a.ErrorCode = api.NotLeaderOrFollower
 	case a.ErrorCode != api.KafkaStorageError:
 		return false
+	}
+
+	// The connection logs refusals by their codes, which no longer show the reason.
+	if p.Fail != nil && !r.logged {
+		r.logged = true
+		r.request.Caller().LogRefused("a consumer was sent back to the leader", p.Fail.Text())
 	}
 
 	// Java returns to the leader after an error. franz-go and librdkafka 2.0 would try here for minutes, unless it is
