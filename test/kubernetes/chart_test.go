@@ -113,7 +113,14 @@ func (c *cluster) checkValues() {
 
 // checkZones requires that the nodes have the zone of their machine, unless the values name another source.
 func (c *cluster) checkZones() {
-	c.run(`test "$(waxwing cluster status | grep -c ' zone-a ')" = 3`)
+	// A node that has only just started may not answer in time.
+	c.await("the zones of all nodes", func() error {
+		out, err := c.try("waxwing cluster status")
+		if err != nil || strings.Count(out, "zone-a") != 3 {
+			return fmt.Errorf("%v: %s", err, out)
+		}
+		return nil
+	})
 
 	const render = "helm template x dist/waxwing-0*.tgz -s templates/statefulset.yaml "
 	c.run("cat >zone.yaml <<'END'\n" + block(c.t, "WAXWING_NODE_ZONE") + "\nEND")
