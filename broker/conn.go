@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"sync"
@@ -322,7 +321,7 @@ func (c *conn) finish(fail *apierror.Error) {
 	if fail == nil { // The client has left, or nothing more can be written.
 		c.closeSocket()
 		c.endBy = time.Now()
-		c.cancel(io.EOF)
+		c.cancel(nil)
 		return
 	}
 

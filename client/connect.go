@@ -157,7 +157,7 @@ func (c *Client) connectWith(ctx context.Context, source *identity.ClientSource,
 	s, err := c.greet(conn, a, first)
 	interrupted := !stop()
 	if interrupted && err == nil {
-		err = context.Cause(ctx) // WELCOME came, but that deadline has made the connection unusable
+		err = ctx.Err() // WELCOME came, but that deadline has made the connection unusable
 	}
 
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 )
 
@@ -21,7 +22,8 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 }
 
 // contextError returns nil until ctx ends. Then it returns an error that matches the error and the cause of ctx, and
-// ErrTimeout after a deadline.
+// ErrTimeout after a deadline. A cause that matches io.EOF is only quoted, because that error means the end of a
+// subscription.
 func contextError(ctx context.Context) error {
 	err := ctx.Err()
 	if err == nil {
@@ -30,10 +32,15 @@ func contextError(ctx context.Context) error {
 	if err == context.DeadlineExceeded {
 		err = fmt.Errorf("%w: %w", ErrTimeout, err)
 	}
-	if cause := context.Cause(ctx); cause != ctx.Err() {
-		err = fmt.Errorf("%w: %w", err, cause)
+
+	switch cause := context.Cause(ctx); {
+	case cause == ctx.Err():
+		return err
+	case errors.Is(cause, io.EOF):
+		return fmt.Errorf("%w: %v", err, cause)
+	default:
+		return fmt.Errorf("%w: %w", err, cause)
 	}
-	return err
 }
 
 // withContextError makes the error of a call also match contextError, if ctx has ended. A nil error stays nil.
@@ -43,7 +50,8 @@ func withContextError(ctx context.Context, err error) error {
 		return err
 	}
 
-	matchesContext := errors.Is(err, ctx.Err()) && errors.Is(err, context.Cause(ctx))
+	cause := context.Cause(ctx)
+	matchesContext := errors.Is(err, ctx.Err()) && (errors.Is(err, cause) || errors.Is(cause, io.EOF))
 	lacksTimeout := errors.Is(end, ErrTimeout) && !errors.Is(err, ErrTimeout)
 	if matchesContext && !lacksTimeout {
 		return err

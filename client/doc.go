@@ -99,8 +99,9 @@
 // error, such as a lost right.
 //
 // When its context ends, a call returns an error that matches ctx.Err() and context.Cause(ctx), and ErrTimeout after a
-// deadline. An iterator yields this error once. A change that was sent may still happen. If the context has ended
-// before the call, the call sends no request and takes no record.
+// deadline. A cause that matches io.EOF is only quoted, so it cannot pass for the end of a subscription. An iterator
+// yields this error once. A change that was sent may still happen. If the context has ended before the call, the call
+// sends no request and takes no record.
 //
 // # Connection
 //

@@ -185,7 +185,7 @@ func (s *snapshotStream) check(in io.Reader) (Snapshot, error) {
 	if s.err != nil {
 		return Snapshot{}, s.err // the reader would mistake a lost connection for the end of the stream
 	}
-	if !errors.Is(err, io.EOF) {
+	if err != io.EOF {
 		return Snapshot{}, err
 	}
 

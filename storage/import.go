@@ -94,7 +94,7 @@ func (s *scanner) advance() error {
 	}
 	var err error
 	s.chunk, err = s.in.Next()
-	if errors.Is(err, io.EOF) {
+	if err == io.EOF {
 		s.ended = true
 		return nil
 	}

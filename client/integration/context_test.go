@@ -253,3 +253,19 @@ func endingContext(after time.Duration, err, cause error) (context.Context, cont
 	time.AfterFunc(after, end)
 	return ctx, end
 }
+
+// TestACancellationIsNotTheEnd: an errgroup cancels its context with the first error of a goroutine, which is often
+// io.EOF. A reader must not take that for the end of its own records.
+func TestACancellationIsNotTheEnd(t *testing.T) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		o := openAll(t, s)
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(fmt.Errorf("read the input: %w", io.EOF))
+
+		for _, err := range []error{errOf(o.sub.Next(ctx)), errOf(o.consumer.Next(ctx)), o.table.Sync(ctx)} {
+			if errors.Is(err, io.EOF) || !errors.Is(err, context.Canceled) {
+				t.Errorf("got %v, want an error that matches context.Canceled, and not io.EOF", err)
+			}
+		}
+	})
+}

@@ -126,8 +126,10 @@ func (s *site) indexes(after uint64) (list []uint64, err error) {
 	return list, nil
 }
 
-func (s *site) decrypt(object []byte) ([]byte, error) {
-	o, err := archive.OpenSnapshot(bytes.NewReader(object), &s.reader.Trust)
+func (s *site) decrypt(object []byte) ([]byte, error) { return s.decryptFrom(bytes.NewReader(object)) }
+
+func (s *site) decryptFrom(object io.Reader) ([]byte, error) {
+	o, err := archive.OpenSnapshot(object, &s.reader.Trust)
 	if err != nil {
 		return nil, err
 	}
@@ -177,10 +179,26 @@ func TestEveryChangeOfAnObjectIsFound(t *testing.T) {
 
 func TestAFailedSourceLeavesNoValidObject(t *testing.T) {
 	s := newSite(t)
-	source := io.MultiReader(bytes.NewReader(make([]byte, 200<<10)), iotest.ErrReader(io.ErrClosedPipe))
-	object, err := io.ReadAll(must(s.writer.Snapshot(1, source)))
-	if _, invalid := s.decrypt(object); !errors.Is(err, io.ErrClosedPipe) || !errors.Is(invalid, archive.ErrCorrupt) {
-		t.Errorf("writing: %v; reading: %v", err, invalid)
+	for _, failure := range []error{io.ErrClosedPipe, fmt.Errorf("a file is cut short: %w", io.EOF)} {
+		source := io.MultiReader(bytes.NewReader(make([]byte, 200<<10)), iotest.ErrReader(failure))
+		object, err := io.ReadAll(must(s.writer.Snapshot(1, source)))
+		if _, invalid := s.decrypt(object); !errors.Is(err, failure) || !errors.Is(invalid, archive.ErrCorrupt) {
+			t.Errorf("a source with the error %q: writing: %v; reading: %v", failure, err, invalid)
+		}
+	}
+}
+
+// TestABrokenDownloadIsNoDamage: HTTP clients wrap io.EOF when a connection breaks.
+func TestABrokenDownloadIsNoDamage(t *testing.T) {
+	s := newSite(t)
+	object := must(io.ReadAll(must(s.writer.Snapshot(1, bytes.NewReader(make([]byte, 200<<10))))))
+	broken := fmt.Errorf("the connection broke: %w", io.EOF)
+
+	for _, arrived := range []int{20, len(object) / 2, len(object) - 1} {
+		_, err := s.decryptFrom(io.MultiReader(bytes.NewReader(object[:arrived]), iotest.ErrReader(broken)))
+		if !errors.Is(err, broken) || errors.Is(err, archive.ErrCorrupt) {
+			t.Errorf("after %d of %d bytes: got %v, want only the error of the connection", arrived, len(object), err)
+		}
 	}
 }
 

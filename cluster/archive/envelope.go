@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -138,7 +137,7 @@ func (e *Envelope) Read(p []byte) (int, error) {
 // fill encrypts the next part. After the last one it adds the trailer, and returns io.EOF.
 func (e *Envelope) fill() error {
 	n, err := e.plain.Read(e.part)
-	last := errors.Is(err, io.EOF)
+	last := err == io.EOF // An error that only wraps it is a failure, and must not get a signature.
 	if err != nil && !last {
 		return err
 	}

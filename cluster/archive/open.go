@@ -147,7 +147,7 @@ func (o *Object) Read(p []byte) (int, error) {
 	// The length of the payload is unknown, so always hold back as many bytes as the trailer has.
 	ahead, err := o.in.Peek(min(len(p), partBytes) + o.trailerBytes)
 	switch {
-	case err != nil && !errors.Is(err, io.EOF):
+	case err != nil && err != io.EOF:
 		o.err = fmt.Errorf("read: %w", err) // wrapped, or io.ErrUnexpectedEOF would be taken for the object's end
 	case err != nil && len(ahead) <= o.trailerBytes:
 		o.err = o.checkTrailer(ahead)
@@ -186,7 +186,7 @@ func (o *Object) Decrypt(keys Keys) (io.Reader, error) {
 
 // explain returns the cause of an error from age: a failure of the object's Read if there was one, or else ErrCorrupt.
 func (o *Object) explain(err error) error {
-	if o.err != nil && !errors.Is(o.err, io.EOF) {
+	if o.err != nil && o.err != io.EOF {
 		return o.err
 	}
 	return fmt.Errorf("%w: %v", ErrCorrupt, err) // not wrapped: it may be io.ErrUnexpectedEOF

@@ -169,7 +169,7 @@ func (s *Stream) readBase(content io.Reader) error {
 	s.head = r.Head()
 	for {
 		c, err := r.Next()
-		if errors.Is(err, io.EOF) {
+		if err == io.EOF {
 			return nil
 		} else if err != nil {
 			return err
@@ -278,7 +278,7 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 
 		c, err = s.chunks.Next()
 		switch {
-		case errors.Is(err, io.EOF):
+		case err == io.EOF:
 			// Only now can the object be compared with the hash in the base.
 			if err := segment.checkSum(s.current.object); err != nil {
 				return c, &ObjectError{segment.Name, err}

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -216,6 +219,37 @@ func TestDamagedObjectsAreFoundAndUploadedAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestDamageOfOneObjectIsNotThatOfAnother: damage ends all work of the archiver. The other requests must not end with
+// that error, or their objects would count as damaged, too.
+func TestDamageOfOneObjectIsNotThatOfAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := archivetest.NewSite(t, 0)
+		s.Change = func(o *node.Options) { o.Replica.Archive.CheckEvery = 10 * time.Second }
+		s.Start("n1")
+		s.AwaitComplete()
+
+		// An upload of the log waits, and meanwhile the check of the archive finds that a segment is gone.
+		ended := make(chan error, 1)
+		var uploading atomic.Bool
+		s.Bucket.SetFault(func(ctx context.Context, r archivetest.Request) error {
+			switch {
+			case r.Is("put", "/log/") && !uploading.Swap(true):
+				<-ctx.Done()
+				ended <- context.Cause(ctx)
+			case r.Is("get", "/segment/") && uploading.Load():
+				return bucket.ErrNotFound
+			}
+			return r.Do()
+		})
+		s.Publish(1)
+
+		cause := <-ended
+		if errors.Is(cause, bucket.ErrNotFound) || !strings.Contains(cause.Error(), bucket.ErrNotFound.Error()) {
+			t.Errorf("the upload has ended with %q, want an error that only quotes the damage", cause)
+		}
+	})
 }
 
 func TestWhatTheNewestEntryNeedsStaysLocked(t *testing.T) {

@@ -2,8 +2,10 @@ package integration
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -451,5 +454,57 @@ func TestDeadLettersAreListedWhileEarlierOnesAreDeleted(t *testing.T) {
 		if listed != 2 {
 			s.t.Errorf("%d dead letters are listed, want the 2 that are left", listed)
 		}
+	})
+}
+
+// TestAReaderThatLeavesRaisesNoAlarm: a client disconnects while a node searches the bucket for it. The harness fails
+// the test if a node then logs damage or an internal error.
+func TestAReaderThatLeavesRaisesNoAlarm(t *testing.T) {
+	withSite(t, brokertest.Options{Nodes: 3}, 0, func(s *tierSite) {
+		s.create("events", client.TopicSpec{})
+		s.publish("events", 0, 10, 100)
+		middle := s.now()
+		s.publish("events", 10, 20, 100)
+		s.awaitTiered("events")
+
+		// Each of these gives up when its context ends, and closes its connection.
+		searches := map[string]func(context.Context){
+			"native": func(ctx context.Context) {
+				c := s.dial("leaver")
+				defer c.Close(ctx)
+				c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{"events"}, From: client.At(middle)})
+			},
+			"HTTPS": func(ctx context.Context) {
+				h := webtest.DialHTTP1(s.t, s.node, "leaver")
+				url := h.URL + "/v1/topics/events/records?from=" + middle.UTC().Format(time.RFC3339Nano)
+				q, err := http.NewRequestWithContext(ctx, "GET", url, nil)
+				s.must(err)
+				if answer, err := h.HTTP.Do(q); err == nil {
+					s.t.Errorf("HTTPS answers with %s although the bucket stalls", answer.Status)
+				}
+			},
+			"Kafka": func(ctx context.Context) {
+				k := kafkatest.Dial(s.t, s.node, "leaver")
+				defer k.Conn.Close()
+				s.must(k.Send(listOffsetRequest("events", middle.UnixMilli())))
+				<-ctx.Done()
+			},
+		}
+
+		s.bucket.stall.Store(true)
+		for name, search := range searches {
+			before := s.bucket.reads.Load()
+			ctx, cancel := context.WithTimeout(s.t.Context(), 10*latency)
+			search(ctx)
+			cancel()
+
+			time.Sleep(2 * tier.ReadTimeout)
+			if s.bucket.reads.Load() == before {
+				s.t.Errorf("the search over %s has not reached the bucket", name)
+			}
+		}
+
+		s.bucket.stall.Store(false)
+		s.must(read(s.t.Context(), s.native, "events", client.At(middle), 10, 20))
 	})
 }

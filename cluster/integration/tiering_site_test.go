@@ -39,6 +39,7 @@ type farBucket struct {
 	dir   string
 	delay atomic.Int64 // of each read
 	down  atomic.Bool
+	stall atomic.Bool // A read of the tier begins, but gets no byte until its caller gives up.
 
 	reads, bytes atomic.Int64 // of the tier's objects
 }
@@ -46,14 +47,20 @@ type farBucket struct {
 var errDown = errors.New("the bucket is down")
 
 func (b *farBucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	if _, _, ok := tier.ParseName(name); ok {
+	_, _, inTier := tier.ParseName(name)
+	if inTier {
 		b.reads.Add(1)
 		b.bytes.Add(length)
 	}
 	if !tick.Pause(ctx, time.Duration(b.delay.Load())) || b.down.Load() {
 		return nil, errDown
 	}
-	return b.Bucket.Get(ctx, name, offset, length)
+
+	body, err := b.Bucket.Get(ctx, name, offset, length)
+	if inTier && b.stall.Load() {
+		<-ctx.Done()
+	}
+	return body, err
 }
 
 func (b *farBucket) Put(ctx context.Context, name string, body io.Reader) error {
@@ -244,11 +251,15 @@ func (s *tierSite) fetch(offset int64, names ...string) (list []fetched) {
 
 // listOffset asks as Kafka's clients do.
 func (s *tierSite) listOffset(name string, ms int64) (offset int64, code int16) {
+	a := kafkatest.Do[*kmsg.ListOffsetsResponse](s.kafka, listOffsetRequest(name, ms))
+	return a.Topics[0].Partitions[0].Offset, a.Topics[0].Partitions[0].ErrorCode
+}
+
+func listOffsetRequest(name string, ms int64) *kmsg.ListOffsetsRequest {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Timestamp = ms
-	a := kafkatest.Do[*kmsg.ListOffsetsResponse](s.kafka, &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1,
-		Topics: []kmsg.ListOffsetsRequestTopic{{Topic: name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}})
-	return a.Topics[0].Partitions[0].Offset, a.Topics[0].Partitions[0].ErrorCode
+	return &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1,
+		Topics: []kmsg.ListOffsetsRequestTopic{{Topic: name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}}
 }
 
 // join creates a group that begins with the first records, and returns a member.

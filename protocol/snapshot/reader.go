@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -82,7 +81,7 @@ func (r *Reader) readMagic() error {
 	var b [magicBytes]byte
 	n, err := io.ReadFull(r.in, b[:])
 	switch {
-	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
+	case err == io.EOF || err == io.ErrUnexpectedEOF:
 		if n > 0 && bytes.HasPrefix([]byte(magic), b[:n]) {
 			return fmt.Errorf("%w: it has %d bytes", ErrCorrupt, n)
 		}
@@ -141,7 +140,7 @@ func (r *Reader) end(payload []byte) error {
 	switch n, err := io.ReadFull(r.in, behind[:]); {
 	case n > 0:
 		return fmt.Errorf("%w: it has trailing bytes", ErrCorrupt)
-	case !errors.Is(err, io.EOF):
+	case err != io.EOF:
 		return err
 	}
 	return io.EOF
@@ -181,9 +180,10 @@ func (r *Reader) chunk() (Chunk, error) {
 	return Chunk{Kind: Kind(head[0]), Payload: payload}, nil
 }
 
-// cutShort turns an early end of the stream into ErrCorrupt. It returns other errors unchanged.
+// cutShort turns an early end of the stream into ErrCorrupt. It returns other errors unchanged, also if they wrap
+// io.EOF, as that of a broken connection does.
 func cutShort(err error, number uint64) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
 		return fmt.Errorf("%w: it ends in chunk %d", ErrCorrupt, number)
 	}
 	return err

@@ -30,6 +30,9 @@ type Object struct {
 
 // Bucket holds objects. A name is relative to the URL, and has parts between slashes, none of which is empty or begins
 // with a dot. Any goroutine may call the methods.
+//
+// If a call or a read fails after its context has ended, the error matches only ctx.Err(). It never matches the cause
+// of the context, so a caller cannot take a cancellation for the end of an object, or for a missing one.
 type Bucket interface {
 	// Put stores all of body or nothing, and buffers at most 12 MiB of it. It returns ErrExists if the name is taken. That
 	// can also happen when Put retries a request that succeeded but whose answer was lost. After any other error, the
@@ -107,7 +110,7 @@ func check(ctx context.Context, name string) error {
 	if !validName(name) {
 		return errors.New("a part of the name is empty or begins with a dot")
 	}
-	return context.Cause(ctx)
+	return ctx.Err()
 }
 
 func checkRange(offset, length int64) error {
@@ -118,23 +121,45 @@ func checkRange(offset, length int64) error {
 }
 
 // wrapError adds the operation and the object's name to *err, unless that is nil. It is meant to be deferred.
-func wrapError(err *error, verb, name string) {
+func wrapError(ctx context.Context, err *error, verb, name string) {
 	if *err != nil {
-		*err = fmt.Errorf("%s %s: %w", verb, name, *err)
+		*err = fmt.Errorf("%s %s: %w", verb, name, orInterruption(ctx, *err))
 	}
 }
 
+// orInterruption returns err while ctx lasts. Afterwards it returns an error that only quotes the cause of ctx, because
+// err may be that cause: net/http returns it as it is.
+func orInterruption(ctx context.Context, err error) error {
+	switch cause := context.Cause(ctx); cause {
+	case nil:
+		return err
+	case ctx.Err():
+		return cause
+	default:
+		return &interruption{end: ctx.Err(), cause: cause}
+	}
+}
+
+// interruption is the error of a call whose context has ended with a cause.
+type interruption struct{ end, cause error }
+
+func (i *interruption) Error() string { return "interrupted: " + i.cause.Error() }
+func (i *interruption) Unwrap() error { return i.end }
+
 // listing turns a walk, which stops when visit returns errStop, into the result of List.
-func listing(prefix string, walk func(visit func(Object) error) error) iter.Seq2[Object, error] {
+func listing(ctx context.Context, prefix string, walk func(visit func(Object) error) error) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		err := walk(func(o Object) error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
 			if !yield(o, nil) {
 				return errStop
 			}
 			return nil
 		})
 		if err != nil && err != errStop {
-			yield(Object{}, fmt.Errorf("list %q: %w", prefix, err))
+			yield(Object{}, fmt.Errorf("list %q: %w", prefix, orInterruption(ctx, err)))
 		}
 	}
 }
@@ -147,10 +172,13 @@ func reader(ctx context.Context, r io.Reader, length int64) io.Reader {
 		r = io.LimitReader(r, length)
 	}
 	return readFunc(func(b []byte) (int, error) {
-		if err := context.Cause(ctx); err != nil {
+		if err := orInterruption(ctx, nil); err != nil {
 			return 0, err
 		}
-		return r.Read(b)
+
+		// The context may end during the read. Even io.EOF proves nothing then.
+		n, err := r.Read(b)
+		return n, orInterruption(ctx, err)
 	})
 }
 

@@ -34,7 +34,7 @@ func (f *folder) path(name string) string { return filepath.Join(f.root, name) }
 // Put writes a temporary file, syncs it, and links it to its name, so that the object appears whole or not at all. It
 // never replaces an object, but returns ErrExists. It also removes old temporary files that crashes have left.
 func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
-	defer wrapError(&err, "put", name)
+	defer wrapError(ctx, &err, "put", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (f *folder) sweep() {
 }
 
 func (f *folder) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
-	defer wrapError(&err, "get", name)
+	defer wrapError(ctx, &err, "get", name)
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (f *folder) Get(ctx context.Context, name string, offset, length int64) (_ 
 }
 
 func (f *folder) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
-	return listing(prefix, func(visit func(Object) error) error {
+	return listing(ctx, prefix, func(visit func(Object) error) error {
 		return f.walk(ctx, "", prefix, after, visit)
 	})
 }
@@ -158,7 +158,7 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 		}
 
 		// An object may be deleted while the walk runs.
-		if err = cmp.Or(ignoreMissing(err), context.Cause(ctx)); err != nil {
+		if err = cmp.Or(ignoreMissing(err), ctx.Err()); err != nil {
 			return err
 		}
 	}
@@ -167,7 +167,7 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 }
 
 func (f *folder) Delete(ctx context.Context, name string) (err error) {
-	defer wrapError(&err, "delete", name)
+	defer wrapError(ctx, &err, "delete", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func (s *s3) explain(err error) error {
 
 // Put uploads an object below partBytes in one request, and any other as a multipart upload.
 func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
-	defer wrapError(&err, "put", name)
+	defer wrapError(ctx, &err, "put", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (s *s3) stat(ctx context.Context, key string) (minio.ObjectInfo, error) {
 }
 
 func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
-	defer wrapError(&err, "get", name)
+	defer wrapError(ctx, &err, "get", name)
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
@@ -207,7 +207,7 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 
 // List checks prefix, start and order of the names itself, because not every store gets them right.
 func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
-	return listing(prefix, func(visit func(Object) error) error {
+	return listing(ctx, prefix, func(visit func(Object) error) error {
 		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
 
 		// SeaweedFS drops names, or adds some, unless the start lies in a folder that the prefix names
@@ -236,14 +236,14 @@ func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 				return err
 			}
 		}
-		return context.Cause(ctx) // minio-go ends a cancelled list without an error
+		return ctx.Err() // minio-go ends a cancelled list without an error
 	})
 }
 
 // Delete removes the versions of an object one by one, by their ids. Without an id, a versioned bucket would only hide
 // the object behind a delete marker: that frees no space, and works even while the object is locked.
 func (s *s3) Delete(ctx context.Context, name string) (err error) {
-	defer wrapError(&err, "delete", name)
+	defer wrapError(ctx, &err, "delete", name)
 	if err := check(ctx, name); err != nil {
 		return err
 	}
@@ -315,6 +315,10 @@ func addValidity(t time.Time, validity uint, unit minio.ValidityUnit) time.Time 
 // ExtendLocks implements Locker. It extends a lock that is too short by twice the spare time, so that most later calls
 // only have to read it.
 func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duration) error {
+	return orInterruption(ctx, s.extendLocks(ctx, names, spare))
+}
+
+func (s *s3) extendLocks(ctx context.Context, names []string, spare time.Duration) error {
 	_, mode, validity, unit, err := s.client.GetObjectLockConfig(ctx, s.bucket)
 	switch code := status(err); {
 	case code == http.StatusBadRequest, code == http.StatusNotFound, code == http.StatusMethodNotAllowed,

@@ -1,6 +1,7 @@
 package apierror
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -130,6 +131,8 @@ func From(log *slog.Logger, err error) *Error {
 		return fromOutcome(outcome)
 	case tier.AsPending(err) != nil:
 		return ErrPending
+	case errors.Is(err, context.Canceled): // The client has left, or the node is stopping. Neither is a fault.
+		return ErrShutdown
 	case errors.Is(err, batch.ErrCorrupt): // It may wrap a FormatError, which would blame the request.
 		log.Error("stored records cannot be decoded", "error", err)
 		return New(protocol.CodeCorrupt, "stored records cannot be decoded; the broker's log has the details")

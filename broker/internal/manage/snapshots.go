@@ -183,7 +183,7 @@ func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRe
 
 	part := &protocol.SnapshotData{Data: make([]byte, min(m.Max, snapshotPartBytes))}
 	n, err := io.ReadFull(s.stream, part.Data)
-	part.Last = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	part.Last = err == io.EOF || err == io.ErrUnexpectedEOF // An error that only wraps these is a failure.
 	if err != nil && !part.Last {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/broker"
@@ -81,7 +80,8 @@ func (s *Session) SurveyGroups(ctx context.Context, match func(topic.Name) bool)
 	return manage.SurveyGroups(ctx, s.inner.Caller(), match)
 }
 
-// Context ends with the session, and its cause says why. The front end must then close the connection.
+// Context ends with the session. Its cause is an *apierror.Error, or context.Canceled if the client has left. The front
+// end must then close the connection.
 func (s *Session) Context() context.Context { return s.ctx }
 
 // StatusOnly reports whether the session began on a node without a quorum. A lost quorum does not end such a session,
@@ -126,7 +126,7 @@ func (s *Session) WaiveLeader() {
 // End ends the session's requests and streams with an error; nil means that the client left. It does not block.
 func (s *Session) End(fail *apierror.Error) {
 	if fail == nil {
-		s.cancel(io.EOF)
+		s.cancel(nil) // A nil *apierror.Error would be a cause.
 		return
 	}
 	s.cancel(fail)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"regexp"
 	"time"
@@ -25,8 +24,6 @@ func (l *Lifetime) auditEnd(t Traffic) {
 	code := ""
 	if fail, ok := errors.AsType[*apierror.Error](context.Cause(c.ctx)); ok {
 		reason, code = fail.Text(), fail.Code().String()
-	} else if err := context.Cause(c.ctx); !errors.Is(err, io.EOF) {
-		reason = err.Error()
 	}
 	c.Audit("disconnect", "code", code, "reason", reason, "seconds",
 		time.Since(l.began).Round(time.Millisecond).Seconds(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -170,8 +171,12 @@ func (a *Archiver) archive(ctx context.Context) {
 
 // upload runs the loops of a leader until ctx ends or one of them needs a new survey. It returns the reason.
 func (a *Archiver) upload(ctx context.Context) error {
-	ctx, restart := context.WithCancelCause(ctx)
-	defer restart(nil)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	// The calls of the other loops end with the cause. It only quotes the reason, or they would take their own objects for
+	// missing or damaged.
+	restart := func(reason error) { cancel(fmt.Errorf("%v", reason)) }
 
 	defer tick.Start(ctx, func(ctx context.Context) { restart(a.logLoop(ctx)) })()
 	defer tick.Start(ctx, func(ctx context.Context) { restart(a.scrubLoop(ctx)) })()

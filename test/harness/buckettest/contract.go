@@ -67,7 +67,7 @@ func Names(t testing.TB, b bucket.Bucket, prefix, after string) (names []string)
 func Contract(t *testing.T, large int, open func(*testing.T) bucket.Bucket) {
 	for name, check := range map[string]func(*testing.T, bucket.Bucket, int){"never overwrites": neverOverwrites,
 		"one writer wins": oneWriterWins, "all or nothing": allOrNothing, "ranges": ranges, "lists": lists,
-		"deletes": deletes, "names": names} {
+		"deletes": deletes, "names": names, "cancellations": cancellations} {
 		t.Run(name, func(t *testing.T) { check(t, open(t), large) })
 	}
 }
@@ -119,6 +119,69 @@ func allOrNothing(t *testing.T, b bucket.Bucket, large int) {
 		t.Errorf("failed uploads left %q", got)
 	}
 }
+
+// cancellations ends each call with a cause that has a meaning for callers. No result may have that meaning.
+func cancellations(t *testing.T, b bucket.Bucket, large int) {
+	Put(t, b, "old", Random(large))
+
+	calls := map[string]func(ctx context.Context, cancel func()) error{
+		"Put in the middle": func(ctx context.Context, cancel func()) error {
+			return b.Put(ctx, "new", io.MultiReader(strings.NewReader("012"), cancelling(cancel), strings.NewReader("3"),
+				strings.NewReader("456789")))
+		},
+		"Put of a body that returns the cause": func(ctx context.Context, cancel func()) error {
+			return b.Put(ctx, "new", io.MultiReader(strings.NewReader("0123"), readFunc(func([]byte) (int, error) {
+				cancel()
+				return 0, context.Cause(ctx)
+			})))
+		},
+		"Read": func(ctx context.Context, cancel func()) error {
+			body, err := b.Get(ctx, "old", 0, -1)
+			if err != nil {
+				return err
+			}
+			defer body.Close()
+
+			cancel()
+			_, err = io.ReadAll(body)
+			return err
+		},
+		"Get": func(ctx context.Context, cancel func()) error {
+			cancel()
+			_, err := Read(ctx, b, "old", 0, -1)
+			return err
+		},
+		"Stat": func(ctx context.Context, cancel func()) error {
+			cancel()
+			_, err := bucket.Stat(ctx, b, "old")
+			return err
+		},
+		"Delete": func(ctx context.Context, cancel func()) error {
+			cancel()
+			return b.Delete(ctx, "old")
+		},
+	}
+
+	for _, cause := range []error{io.EOF, io.ErrUnexpectedEOF, bucket.ErrNotFound, bucket.ErrExists} {
+		for name, call := range calls {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			err := call(ctx, func() { cancel(cause) })
+			cancel(nil)
+
+			if !errors.Is(err, context.Canceled) || errors.Is(err, cause) {
+				t.Errorf("%s, cancelled with %q: got %v, want an error that matches only context.Canceled", name, cause, err)
+			}
+		}
+	}
+
+	if got := Names(t, b, "", ""); !slices.Equal(got, []string{"old"}) {
+		t.Errorf("cancelled calls left %q, want only the old object", got)
+	}
+}
+
+type readFunc func([]byte) (int, error)
+
+func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 
 func ranges(t *testing.T, b bucket.Bucket, _ int) {
 	Put(t, b, "x", []byte("0123456789"))
