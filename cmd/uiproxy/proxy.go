@@ -56,7 +56,8 @@ const loopback = "127.0.0.1"
 // host returns the only Host that browsers may use. It is the loopback address even with Options.Bind, because the
 // secret must not cross a network in plain text.
 func (p *Proxy) host() string {
-	return loopback + ":" + strconv.Itoa(p.listener.Addr().(*net.TCPAddr).Port)
+	_, port, _ := net.SplitHostPort(p.listener.Addr().String()) // A listener's address always has a port.
+	return net.JoinHostPort(loopback, port)
 }
 
 func (p *Proxy) origin() string { return "http://" + p.host() }
@@ -73,6 +74,20 @@ func (p *Proxy) Run(ctx context.Context) error {
 	defer stopReloading()
 	defer p.upstream.transport.CloseIdleConnections()
 
+	server := p.newServer()
+	defer context.AfterFunc(ctx, func() { server.Close() })()
+
+	if err := server.Serve(p.listener); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve proxy: %w", err)
+	}
+	return nil
+}
+
+// idleTimeout is how long a browser's connection may wait for its next request. Browsers close theirs after up to 300
+// s. If the proxy closed first, it could lose a form that is just being sent.
+const idleTimeout = 617 * time.Second
+
+func (p *Proxy) newServer() *http.Server {
 	forward := &httputil.ReverseProxy{Transport: p.upstream.transport, Rewrite: p.upstream.rewrite,
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
@@ -80,14 +95,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 				http.StatusBadGateway)
 		}}
 
-	server := &http.Server{Handler: p.guard(http.StripPrefix("/"+p.secret, forward)),
-		ReadHeaderTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10}
-	defer context.AfterFunc(ctx, func() { server.Close() })()
-
-	if err := server.Serve(p.listener); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve proxy: %w", err)
-	}
-	return nil
+	return &http.Server{Handler: p.guard(http.StripPrefix("/"+p.secret, forward)),
+		ReadHeaderTimeout: time.Minute, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10}
 }
 
 // guard passes on only the requests that meet the conditions in the package comment.

@@ -17,6 +17,10 @@ import (
 
 const dialTimeout = 10 * time.Second
 
+// upstreamIdleTimeout is when the proxy closes an unused connection to a broker. It must do so before the broker does,
+// or a request could meet the closing. Brokers before 0.3.0 close after a minute.
+const upstreamIdleTimeout = 50 * time.Second
+
 // Errors of Open wrap these.
 var (
 	ErrUnreachable = errors.New("no broker answers")
@@ -31,7 +35,7 @@ type upstream struct {
 
 func newUpstream(o Options) *upstream {
 	u := &upstream{options: o}
-	u.transport = &http.Transport{DialTLSContext: u.dial, ForceAttemptHTTP2: true,
+	u.transport = &http.Transport{DialTLSContext: u.dial, ForceAttemptHTTP2: true, IdleConnTimeout: upstreamIdleTimeout,
 		HTTP2: &http.HTTP2Config{SendPingTimeout: dialTimeout}}
 	return u
 }

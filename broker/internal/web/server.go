@@ -23,9 +23,13 @@ import (
 // Limits of one request. The server closes the connection of a client that exceeds them.
 const (
 	headerTimeout = 5 * time.Second
-	idleTimeout   = time.Minute
 	headerBytes   = 64 << 10
 )
+
+// idleTimeout is how long a connection may wait for its next request. A request that leaves just as the server closes
+// fails, and its client cannot tell whether it has arrived. So clients and proxies must close first: Go does after 90
+// s, browsers after up to 300 s, and load balancers after 60 to 600 s. No periodic job is likely to meet this number.
+const idleTimeout = 617 * time.Second
 
 // Limits of an HTTP/2 connection. The connection's flow-control window is the sum of the windows of its streams, so
 // that requests which wait for the identity's memory budget cannot block the body of another request.

@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/tls"
 	"fmt"
@@ -138,11 +139,34 @@ func dialTLS(t *testing.T, c *brokertest.Cluster, cert *ca.Issued) net.Conn {
 func wantClosedAfter(t *testing.T, conn net.Conn, want time.Duration) {
 	t.Helper()
 	began := time.Now()
-	conn.SetDeadline(began.Add(5 * time.Minute))
+	conn.SetDeadline(began.Add(time.Hour))
 	text, _ := io.ReadAll(conn)
 	if time.Since(began).Truncate(time.Second) != want {
 		t.Errorf("closed after %v, want %v: %s", time.Since(began), want, text)
 	}
+}
+
+// TestClientsCloseIdleConnectionsFirst: a request that meets the closing of its connection fails, and a client cannot
+// know whether a POST has arrived. So a connection outlasts the usual periods of jobs, and those of pools and proxies.
+func TestClientsCloseIdleConnectionsFirst(t *testing.T) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
+		conn := dialTLS(t, c, c.PKI.Client("job"))
+		answers := bufio.NewReader(conn)
+
+		for _, idle := range []time.Duration{0, time.Minute, 90 * time.Second, 5 * time.Minute, 10 * time.Minute} {
+			time.Sleep(idle)
+			synctest.Wait() // If the node closes the connection in this instant, it does so first.
+
+			fmt.Fprint(conn, "POST /v1/topics/orders/records HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx")
+			answer, err := http.ReadResponse(answers, nil)
+			if err != nil || answer.StatusCode != http.StatusOK {
+				t.Fatalf("after %v without a request: %v, %v", idle, answer, err)
+			}
+			io.Copy(io.Discard, answer.Body)
+		}
+
+		wantClosedAfter(t, conn, 617*time.Second)
+	})
 }
 
 // TestStalledClients stops sending a body, and stops reading a response.
