@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"iter"
 	"log/slog"
+	"runtime"
 	"sync"
 	"time"
 
@@ -42,6 +43,8 @@ type Coordinator struct {
 
 	scanning sync.Map // The keys are the identities for which a group is matching topics against an expression now.
 
+	turns chan struct{} // a semaphore; see takeTurn
+
 	mu     sync.Mutex
 	start  func(*group)          // Guarded by mu. Starts the loop of a group. It is nil unless this node leads.
 	groups map[topic.Name]*group // Guarded by mu. The groups whose loop is running.
@@ -53,7 +56,7 @@ func New(replica Replica, allowed Allowed, mayRead MayRead, memberBytes int, pos
 	logger *slog.Logger) *Coordinator {
 	return &Coordinator{replica: replica, allowed: allowed, mayRead: mayRead, logger: logger,
 		groups: map[topic.Name]*group{}, memory: memory{size: memberBytes, byIdentity: map[string]int{}},
-		postponed: postponed, seed: maphash.MakeSeed()}
+		postponed: postponed, seed: maphash.MakeSeed(), turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 }
 
 // Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.
@@ -83,6 +86,14 @@ func (c *Coordinator) Recheck() {
 	for _, g := range c.groups {
 		tick.Wake(g.revoked)
 	}
+}
+
+// takeTurn lets at most half of the cores do the work that begins in all groups at once, after a revocation or an
+// election. Go runs ready goroutines in order, so thousands of them would hold up raft's heartbeats until this node
+// loses its leadership. The caller must wait for nothing until it calls end.
+func (c *Coordinator) takeTurn() (end func()) {
+	c.turns <- struct{}{}
+	return func() { <-c.turns }
 }
 
 func (c *Coordinator) setStart(start func(*group)) {

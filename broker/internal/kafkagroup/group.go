@@ -49,8 +49,8 @@ type group struct {
 // settle follows each.
 func (g *group) loop(ctx context.Context) {
 	defer g.end()
-	g.load()
-	_ = g.settle(ctx) // A new leader computes the targets. After a failure, a later round tries again.
+	g.resume()
+	_ = g.settle(ctx) // After a failure, a later round tries again.
 
 	recheck := time.NewTicker(recheckEvery)
 	defer recheck.Stop()
@@ -73,6 +73,19 @@ func (g *group) loop(ctx context.Context) {
 		if g.phase == Empty && len(g.pending) == 0 {
 			return
 		}
+	}
+}
+
+// resume continues with the stored members. A new leader also computes their targets, which are not stored.
+func (g *group) resume() {
+	// A new group has nothing to load, so its first member need not wait for other groups.
+	if stored, ok := g.stored(); ok && len(stored.Members) > 0 {
+		defer g.coordinator.takeTurn()()
+	}
+
+	g.load()
+	if g.consumers != nil {
+		g.consumers.updateTargets(nil)
 	}
 }
 
@@ -232,6 +245,8 @@ func (g *group) expireMembers() {
 // removeDenied removes the members that have lost their right, so that others get their partitions. Waiting for the
 // session timeout could take half an hour. Certificates are checked only once, unless allChains is set.
 func (g *group) removeDenied(allChains bool) {
+	defer g.coordinator.takeTurn()()
+
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		var chain []byte
 		if allChains || !m.checked {
