@@ -89,7 +89,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	switch {
 	case err != nil:
 	case len(h.CAPEM) == 0:
-		err = UpdateRoots(h.CAFile, roots, answer.Retired)
+		err = h.updateCAFile(roots, answer.Retired)
 	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
 		err = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
 	}
@@ -100,6 +100,23 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	return nil
 }
 
+// updateCAFile is UpdateRoots for a file that is in use, and that an operator may be copying at this moment. If the
+// holder replaced it then, the rest of the copy would go to a deleted file, and its other roots would be lost.
+func (h *Holder) updateCAFile(roots []*x509.Certificate, retired []byte) error {
+	file := identity.ResolveLinks(h.CAFile)
+	old, err := safefile.ReadFile(file)
+	if errors.Is(err, os.ErrNotExist) {
+		return rewriteRoots(file, nil, roots, retired)
+	} else if err != nil {
+		return err
+	}
+
+	if _, err := identity.ParseCertificates(h.CAFile, old); err != nil {
+		return fmt.Errorf("the file stays as it is, because another program may be writing it: %w", err)
+	}
+	return rewriteRoots(file, old, roots, retired)
+}
+
 // UpdateRoots adds roots to a PEM file, which may be missing. It removes only those whose SPKIHash is in retired, and
 // keeps all other text.
 func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
@@ -108,6 +125,11 @@ func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+	return rewriteRoots(file, old, roots, retired)
+}
+
+// rewriteRoots replaces a file whose content is old, unless nothing would change.
+func rewriteRoots(file string, old []byte, roots []*x509.Certificate, retired []byte) error {
 	if text := withRoots(old, roots, retired); !bytes.Equal(text, old) {
 		// Several processes may share the file and hold no common lock, so the temporary name is random.
 		return writeVia(file+"."+rand.Text()+".tmp", file, text, modelOf(file), 0o644)
