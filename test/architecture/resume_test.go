@@ -82,13 +82,12 @@ func TestPartsResumeAfterAStop(t *testing.T) {
 func TestPartsShowASecondTry(t *testing.T) {
 	c := newCheckout(t)
 	c.set("bin/a", "false")
-	c.set("bin/b", "echo RETRY after a crash")
 	c.set("bin/c", "echo '--- FAIL: TestX'; "+stopTheCheck)
 	c.check("a b c", false, ``)
 
 	c.set("bin/a", "")
 	c.set("bin/c", "")
-	c.check("a c", true, `a +passed .* only on try 2\nb +passed .* only on try 2.*\n +RETRY after a crash\n`+
+	c.check("a c", true, `a +passed .* only on try 2\nb +passed +\d+ s, remembered .*\n`+
 		`c +passed .* only on try 2\n +--- FAIL: TestX\n$`)
 }
 
