@@ -54,7 +54,11 @@ test("an idle worker and a publisher leave a frozen node", async (t) => {
   const got = [];
   void worker.consume("t", (d) => got.push(d.text()));
   await settled(worker, "t");
-  process.kill(nodes[0].pid, "SIGSTOP");
+
+  // On a slow machine, another server than the first may have answered sooner.
+  const { members } = JSON.parse(await cli(broker, "group", "show", "t", "-o", "json"));
+  const frozen = nodes.find((node) => node.id === members.list[0].node);
+  process.kill(frozen.pid, "SIGSTOP");
   // The client counts ticks of 250 ms, so these slow down with it on a loaded machine.
   let ticks = 0;
   const ticker = setInterval(() => worker.warnings.length === 0 && ticks++, 250);
@@ -65,7 +69,7 @@ test("an idle worker and a publisher leave a frozen node", async (t) => {
     assert.ok(ticks <= 60, `it took ${ticks / 4} s`);
   } finally {
     clearInterval(ticker);
-    process.kill(nodes[0].pid, "SIGKILL");
+    process.kill(frozen.pid, "SIGKILL");
   }
 });
 
