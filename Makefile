@@ -11,7 +11,7 @@ CHECK   := fmt tidy vet demo test texts smoke
 FULL    := workflows style staticcheck errcheck vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
 NIGHTLY := vuln short race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
-NIGHTLY += celery-long soak-long fuzz-long
+NIGHTLY += shuffled sleepers celery-long soak-long fuzz-long
 
 # These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
 # together, because they share the tools of Python and Node.
@@ -38,7 +38,7 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) short race-long celery-long soak soak-long fuzz fuzz-long
+SHARED := $(CHECK) $(FULL) short race-long shuffled sleepers celery-long soak soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 
@@ -207,6 +207,12 @@ short: ## go test -short starts no node
 
 race-long: report ## the nightly suite with new seeds, and the race detector in every process
 	WAXWING_SUITE=nightly $(RACE_ENV) .ci/packages '$(PACKAGES)' $(RACE) -timeout 6h
+
+shuffled: ## the README's suite 30 times in random order, half of them beside two busy processes
+	@.ci/flakes shuffled 30
+
+sleepers: ## 100 times each test of the README's suite that sleeps in virtual time
+	@.ci/flakes sleepers 100
 
 cross: static ## one static binary for each platform we serve
 	GOOS=linux GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing

@@ -112,3 +112,35 @@ func TestWorkflowsRunEveryPart(t *testing.T) {
 		}
 	}
 }
+
+// TestFlakesFindsARareFailure: .ci/flakes repeats exactly the tests that sleep, also through a helper, and reports a
+// test that fails only once.
+func TestFlakesFindsARareFailure(t *testing.T) {
+	flakes := script(t, "flakes")
+	suite.Need(t, suite.Full)
+
+	const tests = `package p
+		import ("os"; "testing"; "time")
+		func pause() { time.Sleep(0) }
+		func TestAwake(t *testing.T) {}
+		func TestThirdRunFails(t *testing.T) {
+			pause()
+			runs, _ := os.ReadFile("runs")
+			os.WriteFile("runs", append(runs, 'x'), 0o600)
+			if len(runs) == 2 { t.Error("bad luck") }
+		}`
+
+	for mode, want := range map[string]string{
+		"sleepers": `(?s)^[^\n]*shuffle.*bad luck.*\nFAIL\t\./p TestThirdRunFails\t\d+s\n$`,
+		"shuffled": `(?s)^ok  \trun 1, beside 0 .*\nok  \trun 2, beside 2 .*bad luck.*\nFAIL\trun 3, .*\nok  \trun 4, `,
+	} {
+		cmd := exec.Command("bash", flakes, mode, "4")
+		cmd.Dir = write(t, map[string]string{"go.mod": "module m", "p/p_test.go": tests})
+		cmd.Env = append(os.Environ(), "PART_LOG=")
+
+		out, err := cmd.CombinedOutput()
+		if err == nil || !regexp.MustCompile(want).Match(out) || strings.Contains(string(out), "TestAwake") {
+			t.Errorf("%s: %v, and\n%s\nwant a failure, and %s", mode, err, out, want)
+		}
+	}
+}

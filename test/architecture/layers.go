@@ -84,7 +84,7 @@ var layers = [][]string{
 	{"cmd"},
 	{"test"},
 	{"test/harness/history"},
-	{"test/harness/powercut/cmd", "test/harness/report"},
+	{"test/harness/powercut/cmd", "test/harness/report", "test/harness/sleepers"},
 }
 
 // owner says that only the named components may import a dependency.
@@ -127,7 +127,8 @@ var selectors = []struct {
 	name       string
 	components []string
 }{
-	{"os.Exit", []string{"cmd", "examples", "test/harness/powercut/cmd", "test/harness/report"}},
+	{"os.Exit", []string{"cmd", "examples", "test/harness/powercut/cmd", "test/harness/report",
+		"test/harness/sleepers"}},
 	{"log.Fatal", nil},
 	{"log.Fatalf", nil},
 	{"x509.ParseCertificate", []string{"identity", "cmd/internal/tlstrace"}},

@@ -1,0 +1,111 @@
+// Command sleepers prints the tests of a package that sleep, one on each line. Usage, from the root of the checkout:
+//
+//	sleepers FOLDER
+//
+// Tests sleep only in virtual time. A test also counts if it sleeps in a helper of its package or of test/harness.
+// Helpers are matched by name alone, so the list may have too many tests, but misses none.
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+func main() {
+	if err := run(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "sleepers:", err)
+		os.Exit(1)
+	}
+}
+
+func run(args []string) error {
+	if len(args) != 1 {
+		return fmt.Errorf("got the arguments %q; name the folder of one package", args)
+	}
+
+	own, err := readUses(filepath.Join(args[0], "*_test.go"))
+	if err != nil {
+		return err
+	}
+	harness, err := readUses("test/harness/*/*.go")
+	if err != nil {
+		return err
+	}
+
+	sleeping := map[string]bool{"Sleep": true}
+	harness.addUsers(sleeping)
+	for name := range sleeping {
+		if !token.IsExported(name) { // Tests cannot reach the private names of the harness.
+			delete(sleeping, name)
+		}
+	}
+	own.addUsers(sleeping)
+
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		if sleeping[name] && strings.HasPrefix(name, "Test") && name != "TestMain" {
+			fmt.Println(name)
+		}
+	}
+	return nil
+}
+
+// uses lists, for the name of each function, method and package variable, the names that its declaration mentions.
+type uses map[string][]string
+
+// readUses reads the Go files that match a pattern.
+func readUses(pattern string) (uses, error) {
+	paths, err := filepath.Glob(pattern)
+	if err != nil {
+		return nil, err
+	}
+
+	u := uses{}
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return nil, err
+		}
+
+		ast.Inspect(file, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				u.add(n.Name.Name, n)
+			case *ast.ValueSpec: // A table of cases may hold functions.
+				for _, name := range n.Names {
+					u.add(name.Name, n)
+				}
+			default:
+				return true
+			}
+			return false
+		})
+	}
+	return u, nil
+}
+
+func (u uses) add(name string, declaration ast.Node) {
+	for n := range ast.Preorder(declaration) {
+		if mentioned, ok := n.(*ast.Ident); ok {
+			u[name] = append(u[name], mentioned.Name)
+		}
+	}
+}
+
+// addUsers adds to a set of names all those that use one of them, directly or not.
+func (u uses) addUsers(set map[string]bool) {
+	for before := 0; len(set) > before; {
+		before = len(set)
+		for name, mentioned := range u {
+			if slices.ContainsFunc(mentioned, func(m string) bool { return set[m] }) {
+				set[name] = true
+			}
+		}
+	}
+}
