@@ -233,6 +233,22 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 	}
 }
 
+// TestABrokenConnectionIsNotTheEndOfARange: a proxy sends no Content-Length, and ends the body early.
+func TestABrokenConnectionIsNotTheEndOfARange(t *testing.T) {
+	for sent, want := range map[string]error{"0123": io.ErrUnexpectedEOF, "0123456789": nil} {
+		b := serve(t, "", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Range", "bytes 0-9/10")
+			w.Header().Set("Transfer-Encoding", "identity") // The body ends with the connection.
+			w.WriteHeader(http.StatusPartialContent)
+			io.WriteString(w, sent)
+		})
+
+		if got, err := buckettest.Read(t.Context(), b, "x", 0, 50); err != want || string(got) != sent {
+			t.Errorf("got %q and %v, want %q and %v", got, err, sent, want)
+		}
+	}
+}
+
 func TestHangingRequestsFail(t *testing.T) {
 	suite.Need(t, suite.Check)
 	end := make(chan struct{})

@@ -202,7 +202,26 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 		return nil, errors.Join(errors.New("the store did not answer with the range"), body.Close())
 	}
 
-	return readCloser{reader(ctx, body, length), body}, nil
+	return readCloser{reader(ctx, wholeRange(body, header), length), body}, nil
+}
+
+// wholeRange fails with io.ErrUnexpectedEOF if a body ends before the range that its header names. net/http checks only
+// Content-Length, which a proxy may leave out. A broken connection would then look like an object that is too short.
+func wholeRange(body io.Reader, header http.Header) io.Reader {
+	var first, last int64
+	if _, err := fmt.Sscanf(header.Get("Content-Range"), "bytes %d-%d", &first, &last); err != nil {
+		return body
+	}
+
+	left := last - first + 1
+	return readFunc(func(b []byte) (int, error) {
+		n, err := body.Read(b)
+		left -= int64(n)
+		if err == io.EOF && left > 0 {
+			err = io.ErrUnexpectedEOF
+		}
+		return n, err
+	})
 }
 
 // List checks prefix, start and order of the names itself, because not every store gets them right.
