@@ -181,20 +181,26 @@ func modelOf(name string) os.FileInfo {
 
 // writeVia is writeLike with a given name for the temporary file.
 func writeVia(temporary, name string, text []byte, model os.FileInfo, mode os.FileMode) error {
+	defer safefile.Remove(temporary)
+
+	if err := writeNew(temporary, text, model, mode); err != nil {
+		return err
+	}
+	return durable.Rename(temporary, name)
+}
+
+// writeNew writes and syncs a temporary file. The caller renames or removes it.
+func writeNew(temporary string, text []byte, model os.FileInfo, mode os.FileMode) error {
 	safefile.Remove(temporary) // a crash may have left one
 	file, err := safefile.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	defer safefile.Remove(temporary)
 
 	_, err = file.Write(text)
 	if model != nil {
 		mode = model.Mode().Perm()
 		err = errors.Join(err, copyOwner(file, model))
 	}
-	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	return durable.Rename(temporary, name)
+	return errors.Join(err, file.Chmod(mode), file.Sync(), file.Close())
 }

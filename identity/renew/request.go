@@ -16,7 +16,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/renewalchain"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -55,12 +57,15 @@ func (h *Holder) get(replace func(Sign) error, check func(chainPEM []byte) error
 // Check stores the current roots, and then renews the certificate if the node has a new CA, or finds it urgent.
 func (h *Holder) Check() (renewed bool, err error) {
 	answer, err := h.ask(nil)
-	if err == nil {
-		err = h.storeRoots(answer)
-	}
-	if err != nil || !answer.Renew {
+	if err != nil {
 		return false, err
 	}
+
+	// Without the roots of a new CA, its certificate would be of no use.
+	if err := h.storeRoots(answer); err != nil || !answer.Renew {
+		return false, err
+	}
+
 	err = h.Renew()
 	return err == nil, err
 }
@@ -89,7 +94,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	switch {
 	case err != nil:
 	case len(h.CAPEM) == 0:
-		err = h.updateCAFile(roots, answer.Retired)
+		err = updateRoots(h.CAFile, roots, answer.Retired, h.awaitCopy)
 	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
 		err = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
 	}
@@ -100,41 +105,65 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	return nil
 }
 
-// updateCAFile is UpdateRoots for a file that is in use, and that an operator may be copying at this moment. If the
-// holder replaced it then, the rest of the copy would go to a deleted file, and its other roots would be lost.
-func (h *Holder) updateCAFile(roots []*x509.Certificate, retired []byte) error {
-	file := identity.ResolveLinks(h.CAFile)
-	old, err := safefile.ReadFile(file)
-	if errors.Is(err, os.ErrNotExist) {
-		return rewriteRoots(file, nil, roots, retired)
-	} else if err != nil {
-		return err
-	}
-
-	if _, err := identity.ParseCertificates(h.CAFile, old); err != nil {
-		return fmt.Errorf("the file stays as it is, because another program may be writing it: %w", err)
-	}
-	return rewriteRoots(file, old, roots, retired)
-}
-
 // UpdateRoots adds roots to a PEM file, which may be missing. It removes only those whose SPKIHash is in retired, and
 // keeps all other text.
 func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
-	file = identity.ResolveLinks(file)
-	old, err := safefile.ReadFile(file)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return rewriteRoots(file, old, roots, retired)
+	return updateRoots(file, roots, retired, func([]byte) error { return nil })
 }
 
-// rewriteRoots replaces a file whose content is old, unless nothing would change.
-func rewriteRoots(file string, old []byte, roots []*x509.Certificate, retired []byte) error {
-	if text := withRoots(old, roots, retired); !bytes.Equal(text, old) {
-		// Several processes may share the file and hold no common lock, so the temporary name is random.
-		return writeVia(file+"."+rand.Text()+".tmp", file, text, modelOf(file), 0o644)
+// copyPause is how long a file that is in use must stay the same before it is replaced. Nothing else shows that
+// `cat a b >file` is between its two parts.
+const copyPause = 200 * time.Millisecond
+
+// awaitCopy lets an operator finish copying the CAFile, whose content is old. If the holder replaced it meanwhile, the
+// rest of the copy would go to a deleted file, and the roots of other CAs would be lost.
+func (h *Holder) awaitCopy(old []byte) error {
+	if _, err := identity.ParseCertificates(h.CAFile, old); err != nil {
+		return fmt.Errorf("%w; unless another program is writing the file, restore it with all its roots", err)
 	}
+
+	tick.Pause(context.Background(), copyPause)
 	return nil
+}
+
+// updateRoots calls beforeChange if the file exists and needs a change. It begins again if another program changes the
+// file meanwhile.
+func updateRoots(file string, roots []*x509.Certificate, retired []byte, beforeChange func(old []byte) error) error {
+	const tries = 3
+
+	// Several processes may share the file and hold no common lock, so the temporary name is random.
+	file = identity.ResolveLinks(file)
+	temporary := file + "." + rand.Text() + ".tmp"
+	defer safefile.Remove(temporary)
+
+	for range tries {
+		old, err := safefile.ReadFile(file)
+		exists := !errors.Is(err, os.ErrNotExist)
+		if err != nil && exists {
+			return err
+		}
+
+		text := withRoots(old, roots, retired)
+		if bytes.Equal(text, old) {
+			return nil
+		}
+
+		if exists {
+			if err := beforeChange(old); err != nil {
+				return err
+			}
+		}
+		if err := writeNew(temporary, text, modelOf(file), 0o644); err != nil {
+			return err
+		}
+
+		current, err := safefile.ReadFile(file)
+		if exists == (err == nil) && bytes.Equal(current, old) {
+			return durable.Rename(temporary, file)
+		}
+	}
+
+	return fmt.Errorf("another program keeps changing %s; try again when it has finished", file)
 }
 
 // withRoots returns the PEM text old without the retired certificates, and with the roots that it lacks appended.
