@@ -5,7 +5,6 @@ import (
 	"hash/maphash"
 	"iter"
 	"log/slog"
-	"runtime"
 	"sync"
 	"time"
 
@@ -43,7 +42,7 @@ type Coordinator struct {
 
 	scanning sync.Map // The keys are the identities for which a group is matching topics against an expression now.
 
-	turns chan struct{} // a semaphore; see takeTurn
+	revoked chan struct{} // signals to checkLoop that the revocations have changed
 
 	mu     sync.Mutex
 	start  func(*group)          // Guarded by mu. Starts the loop of a group. It is nil unless this node leads.
@@ -56,7 +55,7 @@ func New(replica Replica, allowed Allowed, mayRead MayRead, memberBytes int, pos
 	logger *slog.Logger) *Coordinator {
 	return &Coordinator{replica: replica, allowed: allowed, mayRead: mayRead, logger: logger,
 		groups: map[topic.Name]*group{}, memory: memory{size: memberBytes, byIdentity: map[string]int{}},
-		postponed: postponed, seed: maphash.MakeSeed(), turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
+		postponed: postponed, seed: maphash.MakeSeed(), revoked: make(chan struct{}, 1)}
 }
 
 // Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.
@@ -67,12 +66,8 @@ func (c *Coordinator) Lead(ctx context.Context) {
 	c.setStart(func(g *group) { loops.Go(func() { g.loop(ctx) }) })
 	defer c.setStart(nil)
 
-	// Start the groups that have members now. If those members never come back, only the loop can time them out.
-	for g := range c.replica.View().KafkaGroups("") {
-		if len(g.Members) > 0 {
-			c.group(g.Name)
-		}
-	}
+	loops.Go(func() { c.checkLoop(ctx) })
+	c.startStoredGroups(ctx)
 
 	for tick.Pause(ctx, expireEvery) {
 		c.expireOffsets(ctx)
@@ -80,21 +75,7 @@ func (c *Coordinator) Lead(ctx context.Context) {
 }
 
 // Recheck removes the members whose certificates are revoked now. It does not wait.
-func (c *Coordinator) Recheck() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, g := range c.groups {
-		tick.Wake(g.revoked)
-	}
-}
-
-// takeTurn lets at most half of the cores do the work that begins in all groups at once, after a revocation or an
-// election. Go runs ready goroutines in order, so thousands of them would hold up raft's heartbeats until this node
-// loses its leadership. The caller must wait for nothing until it calls end.
-func (c *Coordinator) takeTurn() (end func()) {
-	c.turns <- struct{}{}
-	return func() { <-c.turns }
-}
+func (c *Coordinator) Recheck() { tick.Wake(c.revoked) }
 
 func (c *Coordinator) setStart(start func(*group)) {
 	c.mu.Lock()
@@ -125,7 +106,7 @@ func (c *Coordinator) group(name topic.Name) *group {
 	}
 	if c.groups[name] == nil {
 		c.groups[name] = &group{coordinator: c, name: name, calls: make(chan call), ended: make(chan struct{}),
-			revoked: make(chan struct{}, 1)}
+			revoked: make(chan struct{}, 1), recheck: make(chan struct{}, 1), turnOver: make(chan struct{}, 1)}
 		c.start(c.groups[name])
 	}
 	return c.groups[name]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -23,7 +24,11 @@ type group struct {
 	name        topic.Name
 	calls       chan call
 	ended       chan struct{}
-	revoked     chan struct{} // signals that the revocations have changed
+
+	// Signals for taking turns; see turn.go.
+	revoked  chan struct{} // The revocations have changed.
+	recheck  chan struct{} // The periodic check is due.
+	turnOver chan struct{} // The loop has started, or has finished a check.
 
 	// Owned by loop.
 	phase        Phase
@@ -49,11 +54,9 @@ type group struct {
 // settle follows each.
 func (g *group) loop(ctx context.Context) {
 	defer g.end()
-	g.resume()
-	_ = g.settle(ctx) // After a failure, a later round tries again.
-
-	recheck := time.NewTicker(recheckEvery)
-	defer recheck.Stop()
+	g.load()
+	_ = g.settle(ctx) // A new leader computes the targets. After a failure, a later round tries again.
+	tick.Wake(g.turnOver)
 
 	for {
 		select {
@@ -63,8 +66,10 @@ func (g *group) loop(ctx context.Context) {
 			g.serve(ctx, c)
 		case <-g.revoked:
 			g.removeDenied(true)
-		case <-recheck.C:
+			tick.Wake(g.turnOver)
+		case <-g.recheck:
 			g.removeDenied(false)
+			tick.Wake(g.turnOver)
 		case <-time.After(g.nextTimeout()):
 			g.expireMembers()
 		}
@@ -73,19 +78,6 @@ func (g *group) loop(ctx context.Context) {
 		if g.phase == Empty && len(g.pending) == 0 {
 			return
 		}
-	}
-}
-
-// resume continues with the stored members. A new leader also computes their targets, which are not stored.
-func (g *group) resume() {
-	// A new group has nothing to load, so its first member need not wait for other groups.
-	if stored, ok := g.stored(); ok && len(stored.Members) > 0 {
-		defer g.coordinator.takeTurn()()
-	}
-
-	g.load()
-	if g.consumers != nil {
-		g.consumers.updateTargets(nil)
 	}
 }
 
@@ -245,8 +237,6 @@ func (g *group) expireMembers() {
 // removeDenied removes the members that have lost their right, so that others get their partitions. Waiting for the
 // session timeout could take half an hour. Certificates are checked only once, unless allChains is set.
 func (g *group) removeDenied(allChains bool) {
-	defer g.coordinator.takeTurn()()
-
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		var chain []byte
 		if allChains || !m.checked {

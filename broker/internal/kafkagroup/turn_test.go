@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
-	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -50,7 +49,6 @@ func (c *crowd) take() (most, done int) {
 // instant. If all of them ran at once, raft's heartbeats would wait behind them.
 func TestGroupsLeaveCoresForRaft(t *testing.T) {
 	const groups = 200
-	limit := max(1, runtime.GOMAXPROCS(0)/2)
 
 	withTopic(t, func(f *fixture) {
 		for i := range groups {
@@ -67,9 +65,8 @@ func TestGroupsLeaveCoresForRaft(t *testing.T) {
 		wantTurns := func(event string, within time.Duration) {
 			time.Sleep(within)
 			synctest.Wait()
-			if most, done := busy.take(); most > limit || done != groups {
-				f.Errorf("%s: %d groups have worked, up to %d at once; want %d, and at most %d", event, done, most, groups,
-					limit)
+			if most, done := busy.take(); most != 1 || done != groups {
+				f.Errorf("%s: %d groups have worked, up to %d at once; want %d, one at a time", event, done, most, groups)
 			}
 		}
 
@@ -81,5 +78,39 @@ func TestGroupsLeaveCoresForRaft(t *testing.T) {
 		next.Recheck()
 		wantTurns("revocation", time.Second)
 		wantTurns("periodic check", 4*time.Second)
+	})
+}
+
+// TestSlowChecksSpareTheNeighbour: the checks of a tenant's groups take longer than their period. Another group's
+// heartbeats do not wait for them, and its revoked member is still removed at once.
+func TestSlowChecksSpareTheNeighbour(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		for i := range 8 {
+			slow := f.client("a", "")
+			slow.Names = []topic.Name{"slow"}
+			slow.SessionTimeout = 30 * time.Minute
+			_, err := f.ConsumerHeartbeat(topic.Name(fmt.Sprint("slow", i)), slow.ConsumerHeartbeat)
+			f.want(err, nil)
+		}
+
+		thief := f.client("a", "")
+		thief.Chain = []byte("stolen")
+		f.want(thief.beat(), nil)
+
+		f.rightDelay.Store(int64(3 * time.Second))
+		began := time.Now()
+		f.run(20*time.Second, thief)
+		if took := time.Since(began); took != 20*time.Second {
+			f.Errorf("the heartbeats have waited for %v, want no wait", took-20*time.Second)
+		}
+
+		f.denied.Store("stolen", true)
+		f.Recheck()
+		time.Sleep(time.Second)
+		f.want(thief.beat(), kafkagroup.ErrUnknownMember)
+
+		// A bubble must outlast the checks that are still running.
+		f.rightDelay.Store(0)
+		time.Sleep(time.Minute)
 	})
 }
