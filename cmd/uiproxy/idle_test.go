@@ -46,6 +46,9 @@ func TestClientsCloseIdleConnectionsFirst(t *testing.T) {
 		}
 		defer browser.Close()
 
+		// Browsers open connections before they need them.
+		time.Sleep(5 * time.Minute)
+
 		answers := bufio.NewReader(browser)
 		for _, idle := range []time.Duration{59 * time.Second, time.Minute, 5 * time.Minute, 10 * time.Minute} {
 			fmt.Fprintf(browser, "POST /secret/ HTTP/1.1\r\nHost: %s\r\nContent-Length: 0\r\n\r\n", p.host())

@@ -83,8 +83,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	return nil
 }
 
-// idleTimeout is how long a browser's connection may wait for its next request. Browsers close theirs after up to 300
-// s. If the proxy closed first, it could lose a form that is just being sent.
+// idleTimeout is how long a browser's connection may wait for its first or next request. Browsers close theirs after
+// up to 300 s. If the proxy closed first, it could lose a form that is just being sent.
 const idleTimeout = 617 * time.Second
 
 func (p *Proxy) newServer() *http.Server {
@@ -96,7 +96,7 @@ func (p *Proxy) newServer() *http.Server {
 		}}
 
 	return &http.Server{Handler: p.guard(http.StripPrefix("/"+p.secret, forward)),
-		ReadHeaderTimeout: time.Minute, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10}
+		ReadHeaderTimeout: idleTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10}
 }
 
 // guard passes on only the requests that meet the conditions in the package comment.
