@@ -79,7 +79,7 @@ func TestPartsResumeAfterAStop(t *testing.T) {
 	c.check("", true, `c +passed .* remembered`)
 }
 
-func TestPartsShowASecondTry(t *testing.T) {
+func TestPartsFailDespiteASecondTry(t *testing.T) {
 	c := newCheckout(t)
 	c.set("bin/a", "false")
 	c.set("bin/c", "echo '--- FAIL: TestX'; "+stopTheCheck)
@@ -87,8 +87,8 @@ func TestPartsShowASecondTry(t *testing.T) {
 
 	c.set("bin/a", "")
 	c.set("bin/c", "")
-	c.check("a c", true, `a +passed .* only on try 2\nb +passed +\d+ s, remembered .*\n`+
-		`c +passed .* only on try 2\n +--- FAIL: TestX\n$`)
+	c.check("a c", false, `a +passed .* only on try 2\nb +passed +\d+ s, remembered .*\n`+
+		`c +passed .* only on try 2\n +--- FAIL: TestX\nFAILED: a c\n$`)
 }
 
 func TestPartsRunAgainAfterAChange(t *testing.T) {
