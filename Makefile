@@ -211,7 +211,7 @@ race-long: report ## the nightly suite with new seeds, and the race detector in 
 shuffled: ## the README's suite 30 times in random order, half of them beside two busy processes
 	@.ci/flakes shuffled 30
 
-sleepers: ## 100 times each test of the README's suite that sleeps in virtual time
+sleepers: ## 100 times each test of the README's suite that can sleep in virtual time
 	@.ci/flakes sleepers 100
 
 cross: static ## one static binary for each platform we serve

@@ -120,11 +120,12 @@ func TestFlakesFindsARareFailure(t *testing.T) {
 	suite.Need(t, suite.Full)
 
 	const tests = `package p
-		import ("os"; "testing"; "time")
-		func pause() { time.Sleep(0) }
+		import ("os"; "testing"; "testing/synctest"; "time")
+		func pause(t *testing.T) { synctest.Test(t, func(*testing.T) { <-time.After(time.Minute) }) }
+		func TestSkipped(t *testing.T) { t.Skip(); pause(t) }
 		func TestAwake(t *testing.T) {}
 		func TestThirdRunFails(t *testing.T) {
-			pause()
+			pause(t)
 			runs, _ := os.ReadFile("runs")
 			os.WriteFile("runs", append(runs, 'x'), 0o600)
 			if len(runs) == 2 { t.Error("bad luck") }
@@ -135,11 +136,11 @@ func TestFlakesFindsARareFailure(t *testing.T) {
 		"shuffled": `(?s)^ok  \trun 1, beside 0 .*\nok  \trun 2, beside 2 .*bad luck.*\nFAIL\trun 3, .*\nok  \trun 4, `,
 	} {
 		cmd := exec.Command("bash", flakes, mode, "4")
-		cmd.Dir = write(t, map[string]string{"go.mod": "module m", "p/p_test.go": tests})
+		cmd.Dir = write(t, map[string]string{"go.mod": "module m\ngo 1.26", "p/p_test.go": tests})
 		cmd.Env = append(os.Environ(), "PART_LOG=")
 
 		out, err := cmd.CombinedOutput()
-		if err == nil || !regexp.MustCompile(want).Match(out) || strings.Contains(string(out), "TestAwake") {
+		if err == nil || !regexp.MustCompile(want).Match(out) || regexp.MustCompile("TestAwake|TestSkipped").Match(out) {
 			t.Errorf("%s: %v, and\n%s\nwant a failure, and %s", mode, err, out, want)
 		}
 	}

@@ -1,9 +1,9 @@
-// Command sleepers prints the tests of a package that sleep, one on each line. Usage, from the root of the checkout:
+// Command sleepers prints the tests of a package that can sleep in virtual time, one on each line. Usage:
 //
 //	sleepers FOLDER
 //
-// Tests sleep only in virtual time. A test also counts if it sleeps in a helper of its package or of test/harness.
-// Helpers are matched by name alone, so the list may have too many tests, but misses none.
+// There are many ways to wait, so it lists every test that uses package synctest, itself or through a helper of its
+// package. Helpers are matched by name alone, so the list may have too many tests.
 package main
 
 import (
@@ -34,18 +34,8 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	harness, err := readUses("test/harness/*/*.go")
-	if err != nil {
-		return err
-	}
 
-	sleeping := map[string]bool{"Sleep": true}
-	harness.addUsers(sleeping)
-	for name := range sleeping {
-		if !token.IsExported(name) { // Tests cannot reach the private names of the harness.
-			delete(sleeping, name)
-		}
-	}
+	sleeping := map[string]bool{"synctest": true}
 	own.addUsers(sleeping)
 
 	for _, name := range slices.Sorted(maps.Keys(own)) {
