@@ -167,3 +167,17 @@ func TestShutdownAnswersEverything(t *testing.T) {
 		answers.Wait()
 	}
 }
+
+// TestStatusIncludesWhatWasAcknowledged: a restore asks for the status to learn how far the archive must reach. Only a
+// pause of raft's main goroutine can break this promise, so the test needs many tries, and a busy machine helps.
+func TestStatusIncludesWhatWasAcknowledged(t *testing.T) {
+	n := clustertest.Start(t, t.TempDir())
+	p := createTopic(t, n.Replica, "orders")
+
+	for i := range uint64(suite.Pick(200, 2_000, 20_000)) {
+		_, index, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, i, []byte("x")))
+		if applied := n.Replica.Status().Applied; err != nil || applied < index {
+			t.Fatalf("the status has entry %d after entry %d was acknowledged with %v", applied, index, err)
+		}
+	}
+}

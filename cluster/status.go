@@ -159,9 +159,13 @@ type Status struct {
 func (r *Replica) Status() Status {
 	leader, _ := r.Leader()
 	first, _ := r.log.FirstIndex()
+
+	// raft counts an entry only after it has passed it on, and by then the client may have its answer. The state machine
+	// alone would miss the entries that raft keeps to itself.
+	applied := max(r.node.Raft().AppliedIndex(), r.fsm.applied())
+
 	s := Status{First: first, Group: peer.GroupName, Node: r.options.NodeID, Leader: leader,
-		Term: r.node.Raft().CurrentTerm(), Applied: r.node.Raft().AppliedIndex(), Last: r.node.Raft().LastIndex(),
-		Stuck: r.stuck()}
+		Term: r.node.Raft().CurrentTerm(), Applied: applied, Last: r.node.Raft().LastIndex(), Stuck: r.stuck()}
 	select {
 	case <-r.ready:
 		s.Ready = true
