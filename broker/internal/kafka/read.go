@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/internal/guard"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -203,6 +204,9 @@ func (c *conn) read(h header, e *exchange) error {
 	// conclude that the broker is too old for this request.
 	if h.key != kmsg.ApiVersions {
 		if err := cmp.Or(c.Session.CheckQuorum(), c.requireLeader(h.key, e.request)); err != nil {
+			if h.key == kmsg.Metadata && h.version == 0 {
+				tick.Pause(c.Session.Context(), probePause)
+			}
 			return err
 		}
 	}
@@ -210,6 +214,10 @@ func (c *conn) read(h header, e *exchange) error {
 	c.start(call.Handler, e, req, entries)
 	return nil
 }
+
+// probePause delays the end of a connection after version 0 of Metadata. kafka-python sends that before it reads the
+// answer to ApiVersions, and drops the answer if the connection has ended. It then takes the broker for Kafka 0.9.
+const probePause = time.Second
 
 // requireLeader makes the connection end while this node has no leader, unless a Java consumer reads on it from a
 // follower. If that client loses all its connections while the old leader is frozen, it dials only that node for

@@ -106,6 +106,31 @@ func TestLeaderIsLost(t *testing.T) {
 	})
 }
 
+// kafka-python sends Metadata before it reads the answer to ApiVersions, and drops that answer if the connection has
+// ended by then. It then takes the broker for Kafka 0.9, and never reads a record.
+func TestNodeWithoutQuorumLetsAClientReadItsVersions(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		l := &links{conns: map[string][]net.Conn{}}
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
+		alone := c.AwaitLeader()
+		l.isolate(alone.PeerAddr())
+		time.Sleep(20 * time.Second)
+
+		k := kafkatest.Dial(t, alone, "a")
+		kafkatest.Do[*kmsg.ApiVersionsResponse](k, &kmsg.ApiVersionsRequest{})
+
+		began := time.Now()
+		probe := &kmsg.MetadataRequest{}
+		if err := k.Send(probe); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := k.Receive(probe); err == nil || time.Since(began) != time.Second {
+			t.Errorf("got %v after %v, want the end of the connection after a second", err, time.Since(began))
+		}
+	})
+}
+
 // A client that loses its connection asks another node who leads. No error code does that for every request.
 func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 	suite.Need(t, suite.Check)
