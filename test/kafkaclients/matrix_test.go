@@ -154,7 +154,7 @@ func (c *cell) produceUntil(p *process, what string, condition func() bool) {
 		if p.ended() {
 			c.Fatalf("%s ended before %s", p.name, what)
 		}
-		p.send(plain(len(p.sent)))
+		p.offer(plain(len(p.sent)))
 	}
 }
 

@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
@@ -42,7 +45,7 @@ type process struct {
 	job    driver.Job
 	format format
 	cmd    *exec.Cmd
-	input  io.WriteCloser
+	input  *os.File
 	sent   []driver.Record
 	done   chan struct{} // closed when the process has ended and all its output is read
 
@@ -85,10 +88,15 @@ func (c *cell) start(role string, job driver.Job, sample driver.Record) *process
 }
 
 // run starts the process. changed gets a signal after each line of output, and at the end.
-func (p *process) run(changed chan struct{}) (err error) {
-	if p.input, err = p.cmd.StdinPipe(); err != nil {
+func (p *process) run(changed chan struct{}) error {
+	stdin, input, err := os.Pipe()
+	if err != nil {
 		return err
 	}
+	defer stdin.Close()
+
+	p.cmd.Stdin = stdin
+	p.input = input
 
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
@@ -109,6 +117,7 @@ func (p *process) run(changed chan struct{}) (err error) {
 		readers.Go(func() { p.readLoop(stderr, p.format.stderr, changed) })
 		readers.Wait()
 		_ = p.cmd.Wait()
+		p.input.Close()
 		close(p.done)
 		tick.Wake(changed)
 	}()
@@ -132,6 +141,18 @@ func (p *process) readLoop(r io.Reader, decode func(string) driver.Event, change
 func (p *process) send(r driver.Record) {
 	p.sent = append(p.sent, r)
 	_, _ = io.WriteString(p.input, string(p.format.encode(r))+"\n")
+}
+
+// offer is send for a producer that may have stopped reading. If its pipe stays full for a moment, the record is left
+// out. The record must be small, because a pipe takes only up to 4 KiB whole or not at all.
+func (p *process) offer(r driver.Record) {
+	_ = p.input.SetWriteDeadline(time.Now().Add(pace))
+	defer p.input.SetWriteDeadline(time.Time{})
+
+	_, err := io.WriteString(p.input, string(p.format.encode(r))+"\n")
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		p.sent = append(p.sent, r)
+	}
 }
 
 // finish waits until a producer has all its answers, or a member has left its group.

@@ -74,10 +74,12 @@ func revoked(c *cell) {
 		c.must(err)
 	}
 
-	secret, sent := c.publish(c.topic, 0, plain(-1)), len(producer.sent)
+	secret := c.publish(c.topic, 0, plain(-1))
+	rounds := 0
 	unrefused := []*process{producer, consumer}
 	c.produceUntil(producer, "the brokers logged their refusals", func() bool {
-		if (len(producer.sent)-sent)%25 != 24 { // kcat needs that many records to send any
+		rounds++
+		if rounds%25 != 0 { // kcat needs that many records to send any
 			return false
 		}
 		unrefused = slices.DeleteFunc(unrefused, c.refusalIsLogged)
