@@ -167,9 +167,10 @@ slow: report ## the full suite
 race: report ## the race detector, for the tests within one process
 	WAXWING_SUITE=check $(RACE_ENV) .ci/packages '$(PACKAGES)' $(RACE) -p 3 -timeout 90m
 
-# test_module vets a nested module, and runs its full suite or the one in the second argument.
+# test_module vets a nested module, and runs its full suite or the one in the second argument. Its packages take turns,
+# because several of them start many JVMs, whose handshakes would otherwise time out on a busy machine.
 test_module = (cd $(1) && $(GO) vet ./... && \
-	WAXWING_SUITE=$(or $(2),full) $(CURDIR)/.ci/packages ./... $(TEST) -count=1 -timeout $(if $(2),3h,1h))
+	WAXWING_SUITE=$(or $(2),full) $(CURDIR)/.ci/packages ./... $(TEST) -count=1 -p 1 -timeout $(if $(2),3h,1h))
 
 modules: report ## the nested modules that have no part of their own
 	$(GO) vet -C test/soak .

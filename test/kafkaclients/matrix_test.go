@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -64,6 +65,10 @@ var groupRows = []row{
 	{"no-lag", noLag},
 }
 
+// cellsPerCore keeps the clients from starving the nodes. If all start at once on a busy machine, the nodes lose their
+// leader, and members their sessions, in rows that expect no fault.
+const cellsPerCore = 4
+
 // TestMatrix runs every row with every client on one cluster. -run Matrix/sarama/zstd chooses cells. The cells mostly
 // wait, so more run at once than t.Parallel would allow.
 func TestMatrix(t *testing.T) {
@@ -72,18 +77,27 @@ func TestMatrix(t *testing.T) {
 	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
 		Policy: []byte(matrixPolicy), Settings: map[string]string{sessionSetting: driver.SessionTimeout.String()}})}
 	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))
+
 	var cells sync.WaitGroup
+	running := make(chan struct{}, cellsPerCore*runtime.GOMAXPROCS(0))
+	start := func(l library, rows ...row) {
+		running <- struct{}{}
+		cells.Go(func() {
+			defer func() { <-running }()
+			m.run(t, l, rows...)
+		})
+	}
 
 	for _, l := range all {
-		cells.Go(func() { m.run(t, l, shortRows...) })
+		start(l, shortRows...)
 		for _, r := range longRows {
-			cells.Go(func() { m.run(t, l, r) })
+			start(l, r)
 		}
 	}
 
 	for _, l := range withEachProtocol(all...) {
 		for _, r := range groupRows {
-			cells.Go(func() { m.run(t, l, r) })
+			start(l, r)
 		}
 	}
 
