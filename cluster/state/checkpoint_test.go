@@ -116,6 +116,9 @@ func checkDeadPartitions(t interface{ Fatalf(string, ...any) }, view *state.View
 		if got := slices.Collect(view.DeadPartitions(g.ID)); !slices.Equal(got, want) {
 			t.Fatalf("group %s has dead records in the partitions %v; want %v", g.Name, got, want)
 		}
+		if got, want := state.PartitionsWithOriginals(view, g.ID); !slices.Equal(got, want) {
+			t.Fatalf("group %s lists dead letters in the partitions %v; want %v", g.Name, got, want)
+		}
 	}
 }
 

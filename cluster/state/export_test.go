@@ -2,7 +2,9 @@ package state
 
 import (
 	"iter"
+	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -115,4 +117,14 @@ func LimitsWith(memory uint64) (l Limits, kafkaWindows int) {
 	m.next.memories = []SetMemory{{Node: "n1", Bytes: memory}}
 	m.fitLimits()
 	return m.limits, m.producers.kafka.limits.Windows
+}
+
+// PartitionsWithOriginals returns the partitions in which a group lists dead letters, by the index and by a search.
+func PartitionsWithOriginals(v *View, g GroupID) (indexed, searched []topic.PartitionID) {
+	for treeKey, c := range btree.Entries(&v.cursors, "") {
+		if key := readCursorKey(treeKey); key.group == g && c.deadLetters.len() > 0 {
+			searched = append(searched, key.partition)
+		}
+	}
+	return slices.Collect(partitionsOfGroup(&v.originals, g)), searched
 }

@@ -34,6 +34,12 @@ type Group struct {
 	RestoredBy []string
 }
 
+// matcherOf returns s.Matches in a form that is cheaper for many names.
+func matcherOf(s *GroupSpec) func(topic.Name) bool {
+	set := topic.NewSet(s.Topics)
+	return func(name topic.Name) bool { return !isInternal(name) && set.Match(name) }
+}
+
 // Position is an offset in a partition.
 type Position struct {
 	Partition topic.PartitionID

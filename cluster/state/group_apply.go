@@ -46,11 +46,10 @@ func commonPrefix(patterns []string) string {
 func literals(patterns []string) ([]topic.Name, bool) {
 	names := make([]topic.Name, 0, len(patterns))
 	for _, p := range patterns {
-		name, err := topic.ParseName(p)
-		if err != nil {
+		if !topic.IsName(p) {
 			return nil, false
 		}
-		names = append(names, name)
+		names = append(names, topic.Name(p))
 	}
 	slices.Sort(names)
 	return names, true
@@ -165,7 +164,13 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 	// Views share the old group, so a copy is changed. Its memory is charged to the creator, not to the caller.
 	g := *old
 	g.Spec = spec
-	starts := gm.addedStarts(old, &g)
+	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
+
+	var starts []Position
+	if newTopics {
+		starts = gm.addedStarts(old, &g)
+	}
+
 	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
 	plan.onlyTunes = len(PatternsOf(&c.Spec)) == 0
 	history := m.next.historyAfter(old, &c.AlterGroup, &g.Spec)
@@ -179,7 +184,6 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 	m.queues.apply(plan)
 
 	// Both settings decide which records reach the dead-letter topic, so the caller becomes responsible for that.
-	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
 	if c.Spec.DeadLetter != "" || newTopics {
 		g.DeadLetterBy = c.By
 		g.RestoredBy = nil
@@ -213,8 +217,9 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 // addedStarts returns the start positions in the partitions that the altered group g consumes for the first time: their
 // first readable offsets. A cursor in the former dead-letter topic does not count as having consumed it.
 func (gm *groupMachine) addedStarts(old, g *Group) (list []Position) {
+	consumed := matcherOf(&old.Spec)
 	gm.m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
-		if old.Spec.Matches(t.Name) {
+		if consumed(t.Name) {
 			return true
 		}
 
@@ -232,12 +237,10 @@ func (gm *groupMachine) addedStarts(old, g *Group) (list []Position) {
 // changeTopics gives a group its new topics. The group keeps its cursors in the topics that it leaves, so that it
 // continues where it stopped if they are added again.
 func (gm *groupMachine) changeTopics(old, g *Group, starts []Position) {
-	gm.m.next.TopicsOf(&old.Spec, func(t *Topic) bool {
-		if !g.Spec.Matches(t.Name) {
-			gm.dropDetachedLeases(g, t)
-		}
-		return true
-	})
+	consumed := matcherOf(&old.Spec)
+	consumes := matcherOf(&g.Spec)
+	gm.dropDetachedLeases(g, func(name topic.Name) bool { return consumed(name) && !consumes(name) })
+
 	gm.setPositions(g, starts, true)
 	gm.m.topics.nextGeneration(TopicChange{})
 }
@@ -268,8 +271,9 @@ func (gm *groupMachine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	}
 
 	// A partition that was deleted meanwhile is no error; setPositions skips it.
+	consumes := matcherOf(&old.Spec)
 	for _, s := range c.Starts {
-		if part := gm.m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
+		if part := gm.m.parts[s.Partition]; part != nil && !consumes(part.name) {
 			return Result{Status: StatusInvalid,
 				Text: fmt.Sprintf("group %s does not consume topic %s", c.Name, part.name)}
 		}
@@ -293,10 +297,7 @@ func (gm *groupMachine) onResetGroup(c *ResetGroup, e *Effects) Result {
 // endDeliveries counts a reset: the coordinator of the group starts anew, and no earlier delivery can be settled.
 func (gm *groupMachine) endDeliveries(g *Group) {
 	g.Resets++
-	gm.m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
-		gm.dropDetachedLeases(g, t)
-		return true
-	})
+	gm.dropDetachedLeases(g, matcherOf(&g.Spec))
 }
 
 func (gm *groupMachine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
@@ -306,16 +307,11 @@ func (gm *groupMachine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 		return r
 	}
 
+	// A removal is never refused, so its work must not depend on the patterns, or on the topics of others.
 	gm.flushCursors()
-
-	// A group keeps its cursors in topics that it has left. Only if it has such cursors are all topics searched.
-	dropUntilNoneLeft := func(t *Topic) bool {
-		gm.dropCursors(g, t)
-		return m.usage.uses[g.ID].cursors > 0
+	for id := range m.usage.uses[g.ID].cursors {
+		gm.dropCursor(cursorKey{id, g.ID})
 	}
-	gm.dropDeadLetterCursors(g)
-	m.next.TopicsOf(&g.Spec, dropUntilNoneLeft)
-	m.next.Topics("", dropUntilNoneLeft)
 
 	m.queues.forgetGroup(g.Name)
 	btree.Delete(&gm.groups, g.Name)
@@ -324,25 +320,70 @@ func (gm *groupMachine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 	return r
 }
 
-// dropCursors drops the cursors of a group in a topic, and reports whether it had any. Call flushCursors first, or the
-// cursors that the current entry has changed would come back.
-func (gm *groupMachine) dropCursors(g *Group, t *Topic) (had bool) {
+// dropCursor drops a cursor, and reports whether it existed. Call flushCursors first, or a cursor that the current
+// entry has changed would come back.
+func (gm *groupMachine) dropCursor(key cursorKey) (existed bool) {
+	treeKey := key.treeKey()
+	c, existed := btree.Get(&gm.cursors, treeKey)
+	if existed {
+		btree.Delete(&gm.cursors, treeKey)
+		gm.indexDeaths(key, c, nil)
+		gm.m.usage.dropCursor(key, c)
+	}
+	return existed
+}
+
+// dropDeadLetterCursors drops the group's cursors in its dead-letter topic, and reports whether it had any.
+func (gm *groupMachine) dropDeadLetterCursors(g *Group) (had bool) {
+	t, ok := gm.m.next.Topic(g.Spec.DeadLetterTopic())
+	if !ok {
+		return false
+	}
+
 	for _, id := range t.Partitions {
-		key := cursorKey{id, g.ID}
-		if c, ok := btree.Get(&gm.cursors, key.treeKey()); ok {
-			btree.Delete(&gm.cursors, key.treeKey())
-			gm.indexDeaths(key, c, nil)
-			gm.m.usage.dropCursor(key, c)
-			had = true
-		}
+		had = gm.dropCursor(cursorKey{id, g.ID}) || had
 	}
 	return had
 }
 
-// dropDeadLetterCursors drops the group's cursors in its dead-letter topic, and reports whether it had any.
-func (gm *groupMachine) dropDeadLetterCursors(g *Group) bool {
-	t, ok := gm.m.next.Topic(g.Spec.DeadLetterTopic())
-	return ok && gm.dropCursors(g, t)
+// cursorsOf returns the partitions in which a group has a cursor, in any order. It includes the cursors that the
+// current entry has made.
+func (gm *groupMachine) cursorsOf(g *Group) (parts []*partition) {
+	stored := gm.m.usage.uses[g.ID].cursors
+	for id := range stored {
+		parts = append(parts, gm.m.parts[id])
+	}
+
+	for key := range gm.changedCursors {
+		if _, isStored := stored[key.partition]; key.group == g.ID && !isStored {
+			parts = append(parts, gm.m.parts[key.partition])
+		}
+	}
+	return parts
+}
+
+// cursorsIn is cursorsOf for all groups in one topic. Most pairs of group and partition have no cursor, so this is far
+// less work than to ask for each pair.
+func (gm *groupMachine) cursorsIn(t *Topic) map[GroupID][]*partition {
+	byGroup := map[GroupID][]*partition{}
+	for _, id := range t.Partitions {
+		for treeKey := range btree.Entries(&gm.cursors, cursorKey{partition: id}.treeKey()) {
+			key := readCursorKey(treeKey)
+			if key.partition != id {
+				break
+			}
+			if gm.changedCursors[key] == nil {
+				byGroup[key.group] = append(byGroup[key.group], gm.m.parts[id])
+			}
+		}
+	}
+
+	for key := range gm.changedCursors {
+		if part := gm.m.parts[key.partition]; part.incarnation == t.Incarnation {
+			byGroup[key.group] = append(byGroup[key.group], part)
+		}
+	}
+	return byGroup
 }
 
 // findGroup finds the group that a command names. If ok is false, r is the answer.
@@ -365,9 +406,10 @@ func (gm *groupMachine) setGroup(g *Group, e *Effects) {
 // the dead records below the new position; those above it will be delivered again anyway. fresh says that the
 // partitions are new to the group.
 func (gm *groupMachine) setPositions(g *Group, starts []Position, fresh bool) {
+	consumes := matcherOf(&g.Spec)
 	for _, s := range starts {
 		part := gm.m.parts[s.Partition]
-		if part == nil || !g.Spec.Matches(part.name) {
+		if part == nil || !consumes(part.name) {
 			continue
 		}
 

@@ -42,7 +42,7 @@ func (gm *groupMachine) reserveGroupBytes(g *Group, want groupGrowth) (Result, b
 				"older ones first", m.limits.OneGroupBytes, g.Name), false
 	}
 
-	held := use.records + use.cursors*positionBytes
+	held := use.records + len(use.cursors)*positionBytes
 	if r, ok := m.checkGroupShare(&limits, g.Name, use.owner, held, use.growth+bytes); !ok || m.dryRun {
 		return r, ok
 	}

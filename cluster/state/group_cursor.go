@@ -216,10 +216,17 @@ func (c *Cursor) trimmed(low topic.Offset) *Cursor {
 		}
 
 		// Settling an empty range drops the bits below the new floor, and raises the floor further if settled records follow
-		// it. That can drop any number of ranges, so they are counted again.
+		// it. So every range that begins up to the new floor is gone.
 		trimmed.AckFloor = low
 		trimmed.settle(low, low)
-		trimmed.ranges = trimmed.rangesIn(trimmed.AckFloor, math.MaxInt64-1)
+
+		trimmed.ranges = c.ranges
+		for from := range c.SettledAbove() {
+			if from > low {
+				break
+			}
+			trimmed.ranges--
+		}
 	}
 
 	trimmed.holders = sparseWithout(trimmed.holders, trimmed.edit, 0, low)

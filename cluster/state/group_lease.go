@@ -115,11 +115,11 @@ func (c *Cursor) IsDetached(at topic.Offset) bool {
 	return ok
 }
 
-// dropDetachedLeases ends the leases of a group in a topic, because nobody can settle them any more.
-func (gm *groupMachine) dropDetachedLeases(g *Group, t *Topic) {
-	for _, id := range t.Partitions {
-		if cur, _ := gm.peekCursor(g, gm.m.parts[id]); cur.holders.len() > 0 {
-			gm.editCursor(g, gm.m.parts[id]).holders = nil
+// dropDetachedLeases ends the leases of a group in the selected topics, because nobody can settle them any more.
+func (gm *groupMachine) dropDetachedLeases(g *Group, selects func(topic.Name) bool) {
+	for _, part := range gm.cursorsOf(g) {
+		if cur, _ := gm.peekCursor(g, part); cur.holders.len() > 0 && selects(part.name) {
+			gm.editCursor(g, part).holders = nil
 		}
 	}
 }

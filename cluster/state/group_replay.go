@@ -83,9 +83,10 @@ func (gm *groupMachine) onReplayDead(c *ReplayDead, e *Effects) Result {
 
 	// Check both limits before the first record is replayed. Pending replays have the same limit per partition as parked
 	// records.
+	consumes := matcherOf(&g.Spec)
 	added := map[*Cursor]int{}
 	for i := range c.Items {
-		part := gm.readable(g, c.Items[i].Record)
+		part := gm.readable(consumes, c.Items[i].Record)
 		if part == nil {
 			continue
 		}
@@ -106,7 +107,8 @@ func (gm *groupMachine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	}
 
 	for i := range c.Items {
-		if gm.replay(g, &c.Items[i]) {
+		part := gm.readable(consumes, c.Items[i].Record)
+		if part != nil && gm.replay(g, part, &c.Items[i]) {
 			r.Count++
 		}
 	}
@@ -117,22 +119,17 @@ func (gm *groupMachine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	return r
 }
 
-// readable returns the partition of a record that the group can read, or nil.
-func (gm *groupMachine) readable(g *Group, p Position) *partition {
+// readable returns the partition of a record that a group can read, or nil.
+func (gm *groupMachine) readable(consumes func(topic.Name) bool, p Position) *partition {
 	part := gm.m.parts[p.Partition]
-	if part == nil || !g.Spec.Matches(part.name) || p.Offset < part.low || p.Offset >= part.next {
+	if part == nil || !consumes(part.name) || p.Offset < part.low || p.Offset >= part.next {
 		return nil
 	}
 	return part
 }
 
-// replay schedules one record for delivery. It returns false if that was done before or is not possible.
-func (gm *groupMachine) replay(g *Group, item *ReplayItem) bool {
-	part := gm.readable(g, item.Record)
-	if part == nil {
-		return false
-	}
-
+// replay schedules a readable record for delivery. It returns false if that was done before or is not possible.
+func (gm *groupMachine) replay(g *Group, part *partition, item *ReplayItem) bool {
 	cur := gm.editCursor(g, part)
 	at := item.Record.Offset
 	if item.DeadLetter.Partition == 0 {

@@ -104,7 +104,6 @@ func (gm *groupMachine) readCursor(r *restorer, c *codec.Cursor) error {
 			key.group, cur.AckFloor, key.partition)
 	}
 
-	gm.indexDeaths(key, nil, cur)
 	groups.lastKey = key
 	groups.cursor = cur
 	groups.settled = cur.AckFloor

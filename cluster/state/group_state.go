@@ -13,12 +13,14 @@ type groupView struct {
 	groups      btree.Tree[topic.Name, *Group]
 	cursors     btree.Tree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
 	deadCursors btree.Tree[string, uint64]  // the partitions of the cursors with deaths, by cursorKey.groupKey
+	originals   btree.Tree[string, uint64]  // the same for the cursors that list dead letters
 }
 
 func (v *groupView) freeze() {
 	btree.Freeze(&v.groups)
 	btree.Freeze(&v.cursors)
 	btree.Freeze(&v.deadCursors)
+	btree.Freeze(&v.originals)
 }
 
 // groupMachine applies the commands that change a groupView, and restores it from a checkpoint.

@@ -578,9 +578,12 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 			l.restart(state.Limits{})
 
 			workers, _ := l.m.View().Group("workers")
+			l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "workers", ID: workers.ID, By: "p",
+				Rights: state.QueueRights{Queues: []state.QueueRight{{Queue: l.topic("q").Incarnation, Consumes: true}}}}))
+
 			if test.isParked {
 				l.wantParked(1, 5)
-			} else if !l.m.View().KeepsOriginals(l.topic("q"), workers) {
+			} else if len(l.m.View().QueuesWithOriginals(workers)) != 1 {
 				t.Error("the queue does not keep the original of the dead letter")
 			}
 		})

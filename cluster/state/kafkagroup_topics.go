@@ -75,7 +75,7 @@ func eachTopic(b []byte, partitions bool, yield func(name topic.Name, indexes []
 	count := int32(binary.BigEndian.Uint32(take(4)))
 	for ; count > 0 && len(b) >= 2; count-- {
 		nameBytes := binary.BigEndian.Uint16(take(2))
-		name, err := topic.ParseName(string(take(uint64(nameBytes))))
+		name := take(uint64(nameBytes))
 
 		var indexes []byte
 		if partitions && len(b) >= 4 {
@@ -83,7 +83,7 @@ func eachTopic(b []byte, partitions bool, yield func(name topic.Name, indexes []
 			indexes = take(4 * uint64(partitionCount))
 		}
 
-		if err == nil && !yield(name, indexes) {
+		if topic.IsName(string(name)) && !yield(topic.Name(name), indexes) {
 			return false
 		}
 	}

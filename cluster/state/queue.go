@@ -127,7 +127,7 @@ func matchingQueues(s *GroupSpec, all []*Queue, byName map[topic.Name]*Queue) (l
 
 // kafkaTopics returns the topics in which a group has an offset or a partition, or that its last members name, sorted.
 func (v *View) kafkaTopics(g *KafkaGroup) []topic.Name {
-	names := append(g.topics(), v.attachments.history(g.Name).topics...)
+	names := append(g.topics(math.MaxInt), v.attachments.history(g.Name).topics...)
 	for o := range g.Offsets() {
 		p, _ := v.Partition(o.Partition)
 		names = append(names, p.Topic)
@@ -145,16 +145,80 @@ func (v *View) kafkaTopics(g *KafkaGroup) []topic.Name {
 	return slices.Compact(names)
 }
 
-// topics returns the topics to which the members have subscribed by name, sorted.
-func (g *KafkaGeneration) topics() []topic.Name {
-	names := map[topic.Name]bool{}
+// namesTopic reports whether the present or last members of a group name a topic. Unlike kafkaTopics it builds no list,
+// because the members can have millions of names.
+func (v *View) namesTopic(g *KafkaGroup, name topic.Name) bool {
 	for i := range g.Members {
-		for name := range g.Members[i].Topics(g.ProtocolType) {
-			names[name] = true
+		for subscribed := range g.Members[i].Topics(g.ProtocolType) {
+			if subscribed == name {
+				return true
+			}
 		}
 	}
 
-	return slices.Sorted(maps.Keys(names))
+	return slices.Contains(v.attachments.history(g.Name).topics, name)
+}
+
+// partitionFinder returns a function that reports whether a group has an offset or a partition in a topic.
+func (v *View) partitionFinder(name topic.Name) func(*KafkaGroup) bool {
+	t, exists := btree.Get(&v.topics, name)
+	if !exists {
+		return func(*KafkaGroup) bool { return false }
+	}
+
+	ids := slices.Sorted(slices.Values(t.Partitions))
+	inTopic := func(id topic.PartitionID) bool {
+		_, found := slices.BinarySearch(ids, id)
+		return found
+	}
+
+	return func(g *KafkaGroup) bool {
+		for o := range btree.From(&g.offsets, ids[0]) {
+			if o.Partition > ids[len(ids)-1] {
+				break
+			}
+			if inTopic(o.Partition) {
+				return true
+			}
+		}
+
+		for i := range g.Members {
+			for _, owned := range g.Members[i].Owned {
+				if inTopic(owned.ID) {
+					return true
+				}
+			}
+		}
+		return false
+	}
+}
+
+// topics returns the first of the topics to which the members have subscribed by name, sorted.
+func (g *KafkaGeneration) topics(limit int) (names []topic.Name) {
+	isFull := false
+	keepFirst := func() {
+		slices.Sort(names)
+		names = slices.Compact(names)
+		isFull = len(names) >= limit
+		names = names[:min(len(names), limit)]
+	}
+
+	// The members can have millions of names, so those that cannot be among the first are not even sorted.
+	for i := range g.Members {
+		for name := range g.Members[i].Topics(g.ProtocolType) {
+			if isFull && name >= names[limit-1] {
+				continue
+			}
+
+			names = append(names, name)
+			if len(names)/2 >= limit {
+				keepFirst()
+			}
+		}
+	}
+
+	keepFirst()
+	return names
 }
 
 // Principals returns the identities of the members, sorted.
@@ -175,33 +239,42 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 
 	// A Kafka group needs everything from its committed offset on, or all records if it has committed none.
 	for _, g := range q.kafka {
-		var from topic.Offset
-		if o, ok := g.Offset(id); ok {
-			from = o.Offset
+		o, ok := g.Offset(id)
+		if !ok {
+			return []OffsetRange{{0, math.MaxInt64}}
 		}
-		list = append(list, OffsetRange{from, math.MaxInt64})
+		list = append(list, OffsetRange{o.Offset, math.MaxInt64})
 	}
 
+	// A group that needs all records decides the result. Every group without a cursor does, so the work is bounded by the
+	// limit on cursors, and not by groups times partitions.
+	p, _ := q.view.Partition(id)
 	for _, g := range q.groups {
 		c, _ := q.view.Cursor(g.ID, id)
 		list = q.view.appendNeeded(list, g, c)
+		if list[len(list)-1].From <= p.Low {
+			return merged(list)
+		}
 	}
 
 	if r := q.unconsumed(id); r.From < r.End {
 		list = append(list, r)
 	}
+	return merged(list)
+}
 
-	// Merge the ranges that overlap or touch.
+// merged sorts ranges, and joins those that overlap or touch. It reuses the list, which must not be empty.
+func merged(list []OffsetRange) []OffsetRange {
 	slices.SortFunc(list, func(a, b OffsetRange) int { return cmp.Compare(a.From, b.From) })
-	merged := list[:1]
+	joined := list[:1]
 	for _, r := range list[1:] {
-		if last := &merged[len(merged)-1]; r.From <= last.End {
+		if last := &joined[len(joined)-1]; r.From <= last.End {
 			last.End = max(last.End, r.End)
 		} else {
-			merged = append(merged, r)
+			joined = append(joined, r)
 		}
 	}
-	return merged
+	return joined
 }
 
 // unconsumed returns the records of a partition that nobody has consumed, and that stay even if no group needs them.
@@ -270,11 +343,6 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 	return list
 }
 
-// KeepsOriginals reports whether a queue keeps records because the group can still replay their dead letters.
-func (v *View) KeepsOriginals(queue *Topic, g *Group) bool {
-	return v.losesOriginals(queue, g, everyDeadLetter)
-}
-
 // replayableCount counts the records of a cursor whose dead letters the group can still replay.
 func (v *View) replayableCount(g *Group, c *Cursor) (count uint64) {
 	for _, ref := range sparseFrom(c.deadLetters, 0) {
@@ -338,59 +406,67 @@ func (v *View) checkFilters(s, before *GroupSpec, rights *QueueRights) error {
 		attaches[right.Queue] = true
 	}
 
-	for _, t := range v.UnconsumedQueues(s, before) {
-		if !v.HasAttachments() || attaches[t.Incarnation] {
-			return fmt.Errorf("the queue %s needs a group without filters first, since no other gets all its records; "+
-				"or use one queue for each kind of record", t.Name)
-		}
+	isChecked := func(t *Topic) bool { return !v.HasAttachments() || attaches[t.Incarnation] }
+	if t := v.UnconsumedQueue(s, before, isChecked); t != nil {
+		return fmt.Errorf("the queue %s needs a group without filters first, since no other gets all its records; "+
+			"or use one queue for each kind of record", t.Name)
 	}
 
 	return nil
 }
 
-// UnconsumedQueues returns the queues that no group empties, among those that a group gains when its settings change
-// from before to s. It returns none for a group without filters, which empties its queues itself.
-func (v *View) UnconsumedQueues(s, before *GroupSpec) (queues []*Topic) {
+// UnconsumedQueue returns the first selected queue that no group empties, among those that a group gains when its
+// settings change from before to s. It returns nil if there is none. A group without filters empties its queues itself.
+func (v *View) UnconsumedQueue(s, before *GroupSpec, selects func(*Topic) bool) (queue *Topic) {
 	if len(s.Filters) == 0 {
 		return nil
 	}
 
-	consumed := map[topic.Name]bool{}
-	for _, q := range v.Queues() {
-		consumed[q.Name] = true
+	isConsumed := func(t *Topic) bool { return v.Queue(t).isConsumed() }
+	if !v.HasAttachments() { // Queue would then make a pass over all groups for each queue.
+		consumed := map[topic.Name]bool{}
+		for _, q := range v.Queues() {
+			consumed[q.Name] = true
+		}
+		isConsumed = func(t *Topic) bool { return consumed[t.Name] }
 	}
 
+	had := matcherOf(before)
 	v.TopicsOf(s, func(t *Topic) bool {
-		if t.Spec.Queue && !before.Matches(t.Name) && !consumed[t.Name] && !v.AwaitsReview(t.Name) {
-			queues = append(queues, t)
+		if t.Spec.Queue && selects(t) && !had(t.Name) && !v.AwaitsReview(t.Name) && !isConsumed(t) {
+			queue = t
 		}
-		return true
+		return queue == nil
 	})
 
-	return queues
+	return queue
 }
 
 // checkNewQueue refuses to turn a topic into a queue while it may hold the originals of dead letters. A replay needs
 // the originals, but only a queue tracks which records they are, so the new queue would delete them.
 func (qm *queueMachine) checkNewQueue(t *Topic) error {
 	m := qm.m
+	cursors := m.groups.cursorsIn(t)
+	deadLetterTopics := map[*Topic]*deadLetterCounter{}
+
 	for g := range m.next.Groups("") {
+		if len(cursors[g.ID]) == 0 { // Without a cursor, none of its records has died.
+			continue
+		}
+
 		deadLetterTopic, ok := m.next.Topic(g.Spec.DeadLetterTopic())
 		if !ok || !g.Spec.Matches(t.Name) {
 			continue
 		}
 
-		var letters uint64
-		hasCursor := false
-		for _, id := range deadLetterTopic.Partitions {
-			c, known := m.groups.peekCursor(g, m.parts[id])
-			letters += c.Pending(m.parts[id].next)
-			hasCursor = hasCursor || known
+		if deadLetterTopics[deadLetterTopic] == nil {
+			deadLetterTopics[deadLetterTopic] = qm.newDeadLetterCounter(deadLetterTopic)
 		}
+		letters, hasCursor := deadLetterTopics[deadLetterTopic].unsettled(g)
 
 		var dead, harmless uint64
-		for _, id := range t.Partitions {
-			c, _ := m.groups.peekCursor(g, m.parts[id])
+		for _, part := range cursors[g.ID] {
+			c, _ := m.groups.peekCursor(g, part)
 			dead += c.Dead
 
 			// Without a cursor among the dead letters, no replay has used one of them. Otherwise the count of replays
@@ -416,6 +492,36 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 	return nil
 }
 
+// deadLetterCounter counts the records of one dead-letter topic for many groups. It visits each partition once, and
+// then only the cursors of a group.
+type deadLetterCounter struct {
+	groups  *groupMachine
+	records uint64
+	cursors map[GroupID][]*partition
+}
+
+func (qm *queueMachine) newDeadLetterCounter(t *Topic) *deadLetterCounter {
+	counter := &deadLetterCounter{groups: &qm.m.groups, cursors: qm.m.groups.cursorsIn(t)}
+	for _, id := range t.Partitions {
+		part := qm.m.parts[id]
+		counter.records += uint64(part.next - part.low)
+	}
+
+	return counter
+}
+
+// unsettled returns how many records a group has not settled, and whether it has any cursor in the topic.
+func (d *deadLetterCounter) unsettled(g *Group) (count uint64, hasCursor bool) {
+	count = d.records
+	for _, part := range d.cursors[g.ID] {
+		c, _ := d.groups.peekCursor(g, part)
+		count -= uint64(part.next - part.low)
+		count += c.Pending(part.next)
+	}
+
+	return count, len(d.cursors[g.ID]) > 0
+}
+
 // keepFormerDeadJobs is called when a topic becomes a queue. If it was one before, it keeps the dead jobs of that time.
 func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
 	m := qm.m
@@ -423,15 +529,16 @@ func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
 		return
 	}
 
+	cursors := m.groups.cursorsIn(t)
 	for g := range m.next.Groups("") {
-		if !g.Spec.Matches(t.Name) {
+		if len(cursors[g.ID]) == 0 || !g.Spec.Matches(t.Name) {
 			continue
 		}
 
 		find := func(ref deadLetterRef) *partition { return qm.findLastingDeadLetter(g, ref) }
-		for _, id := range t.Partitions {
-			if c, _ := m.groups.peekCursor(g, m.parts[id]); c.deadLetters.len() > 0 {
-				qm.resolveDeadLetters(m.groups.editCursor(g, m.parts[id]), find)
+		for _, part := range cursors[g.ID] {
+			if c, _ := m.groups.peekCursor(g, part); c.deadLetters.len() > 0 {
+				qm.resolveDeadLetters(m.groups.editCursor(g, part), find)
 			}
 		}
 	}

@@ -27,13 +27,15 @@ func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *
 	plan := &attachPlan{group: group, spec: spec, by: by, seen: rights.Seen}
 	isKafka := spec == nil
 
+	uses := func(topic.Name) bool { return true }
+	if !isKafka {
+		uses = usesTopics(spec)
+	}
+
 	for _, right := range rights.Queues {
 		// The proposer made the list from an older state, so the queue or the group may have changed since.
 		queue := v.TopicByIncarnation(right.Queue)
-		if queue == nil || !queue.Spec.Queue {
-			continue
-		}
-		if !isKafka && !UsesTopic(spec, queue.Name) {
+		if queue == nil || !queue.Spec.Queue || !uses(queue.Name) {
 			continue
 		}
 
@@ -124,8 +126,9 @@ func (qm *queueMachine) apply(plan *attachPlan) {
 	}
 
 	// An altered group is detached from the queues that it no longer uses.
+	uses := usesTopics(plan.spec)
 	for _, attachment := range qm.attachments.ofGroup(plan.group) {
-		if !UsesTopic(plan.spec, attachment.Queue) {
+		if !uses(attachment.Queue) {
 			qm.remove(attachment)
 		}
 	}
@@ -261,8 +264,7 @@ func (qm *queueMachine) rememberSubscriptions(g *KafkaGroup, before *KafkaGenera
 		history.regexes = nil
 		history.lastMembers = nil
 	} else if len(before.Members) > 0 {
-		topics := before.topics()
-		history.topics = slices.Clone(topics[:min(len(topics), PositionsMax)])
+		history.topics = slices.Clone(before.topics(PositionsMax))
 		history.regexes = before.regexes()
 		history.lastMembers = before.Principals()
 	}

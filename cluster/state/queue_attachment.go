@@ -244,8 +244,10 @@ func (v *View) MatchingGroups(name topic.Name) (groups []topic.Name) {
 			groups = append(groups, g.Name)
 		}
 	}
+
+	hasPartition := v.partitionFinder(name)
 	for g := range v.KafkaGroups("") {
-		if slices.Contains(v.kafkaTopics(g), name) {
+		if v.namesTopic(g, name) || hasPartition(g) {
 			groups = append(groups, g.Name)
 		}
 	}
@@ -256,6 +258,21 @@ func (v *View) MatchingGroups(name topic.Name) (groups []topic.Name) {
 // UsesTopic reports whether a group with these settings consumes a topic, or puts its dead letters there.
 func UsesTopic(s *GroupSpec, name topic.Name) bool {
 	return s.Matches(name) || s.DeadLetterTopic() == name
+}
+
+// usesTopics returns UsesTopic in a form that is cheaper for many names.
+func usesTopics(s *GroupSpec) func(topic.Name) bool {
+	consumes := matcherOf(s)
+	return func(name topic.Name) bool { return consumes(name) || s.DeadLetterTopic() == name }
+}
+
+// countsFor reports whether a topic is one of the CountingQueues of a native group.
+func (v *View) countsFor(g *Group, t *Topic) bool {
+	if !v.HasAttachments() {
+		return t.Spec.Queue && UsesTopic(&g.Spec, t.Name)
+	}
+
+	return t.Spec.Queue && v.Attachment(t.Name, g.Name) != nil
 }
 
 // CountingQueues returns the queues that keep records for a group of either kind.

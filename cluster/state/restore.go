@@ -246,6 +246,11 @@ func (r *restorer) finish() error {
 		return err
 	}
 
+	// A cursor is complete only after the items that follow it.
+	for key, c := range btree.Entries(&v.cursors, "") {
+		v.indexDeaths(readCursorKey(key), nil, c)
+	}
+
 	r.m.usage.rebuild(v)
 	return r.checkCounts(v)
 }

@@ -3,6 +3,8 @@ package state
 import (
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
@@ -53,7 +55,7 @@ func (v *View) CheckDeadLetters(name topic.Name, action string) error {
 // CheckShortening is CheckDeadLetters for a shorter retention. That would also take the jobs that die later, so it is
 // refused even if there are none yet.
 func (v *View) CheckShortening(name topic.Name, action string) error {
-	for _, queue := range v.ProtectedSources(name) {
+	for queue := range v.ProtectedSources(name) {
 		return fmt.Errorf("topic %s gets the dead jobs of the protected queue %s; to %s, first run: "+
 			"waxwing topic unprotect %[2]s", name, queue.Name, action)
 	}
@@ -61,16 +63,23 @@ func (v *View) CheckShortening(name topic.Name, action string) error {
 	return nil
 }
 
-// ProtectedSources yields the groups that put dead letters into a topic, each with its protected queues.
-func (v *View) ProtectedSources(deadLetters topic.Name) iter.Seq2[*Group, *Topic] {
-	return func(yield func(*Group, *Topic) bool) {
+// DeadLetterGroups yields the groups that put dead letters into a topic, by name.
+func (v *View) DeadLetterGroups(name topic.Name) iter.Seq[*Group] {
+	return func(yield func(*Group) bool) {
 		for g := range v.Groups("") {
-			if deadLetters == "" || g.Spec.DeadLetterTopic() != deadLetters {
-				continue
+			if name != "" && g.Spec.DeadLetterTopic() == name && !yield(g) {
+				return
 			}
+		}
+	}
+}
 
+// ProtectedSources yields the protected queues whose groups put dead letters into a topic. A queue may come repeatedly.
+func (v *View) ProtectedSources(deadLetters topic.Name) iter.Seq[*Topic] {
+	return func(yield func(*Topic) bool) {
+		for g := range v.DeadLetterGroups(deadLetters) {
 			for _, queue := range v.CountingQueues(g.Name) {
-				if queue.Spec.Protected && !yield(g, queue) {
+				if queue.Spec.Protected && !yield(queue) {
 					return
 				}
 			}
@@ -82,28 +91,43 @@ func everyDeadLetter(*Group, deadLetterRef) bool { return true }
 
 // checkDeadLetters is CheckDeadLetters for the dead letters that a change would take from their groups.
 func (v *View) checkDeadLetters(name topic.Name, action string, takes func(*Group, deadLetterRef) bool) error {
-	for g, queue := range v.ProtectedSources(name) {
-		if v.losesOriginals(queue, g, takes) {
-			return fmt.Errorf("topic %s has dead jobs of the protected queue %s; to %s, first replay them, or run: "+
-				"waxwing topic unprotect %[2]s", name, queue.Name, action)
+	for g := range v.DeadLetterGroups(name) {
+		for _, queue := range v.queuesLosingOriginals(g, takes) {
+			if queue.Spec.Protected {
+				return fmt.Errorf("topic %s has dead jobs of the protected queue %s; to %s, first replay them, or run: "+
+					"waxwing topic unprotect %[2]s", name, queue.Name, action)
+			}
 		}
 	}
 
 	return nil
 }
 
-// losesOriginals reports whether a queue keeps a record for one of the dead letters that takes selects.
-func (v *View) losesOriginals(queue *Topic, g *Group, takes func(*Group, deadLetterRef) bool) bool {
-	for _, id := range queue.Partitions {
+// QueuesWithOriginals returns the queues that keep records because the group can still replay their dead letters.
+func (v *View) QueuesWithOriginals(g *Group) []*Topic {
+	return v.queuesLosingOriginals(g, everyDeadLetter)
+}
+
+// queuesLosingOriginals returns, by name, the queues that keep a record for a dead letter that takes selects.
+func (v *View) queuesLosingOriginals(g *Group, takes func(*Group, deadLetterRef) bool) []*Topic {
+	queues := map[*Topic]bool{}
+	for id := range partitionsOfGroup(&v.originals, g.ID) {
+		p, _ := v.Partition(id)
+		queue, exists := v.Topic(p.Topic)
+		if !exists || queues[queue] || !v.countsFor(g, queue) {
+			continue
+		}
+
 		c, _ := v.Cursor(g.ID, id)
 		for _, ref := range sparseFrom(c.deadLetters, 0) {
 			if takes(g, ref) && v.canReplay(g, ref) {
-				return true
+				queues[queue] = true
+				break
 			}
 		}
 	}
 
-	return false
+	return slices.SortedFunc(maps.Keys(queues), compareNames)
 }
 
 // protectionRefusal answers a command that the protection of a topic forbids.

@@ -42,7 +42,8 @@ type usage struct {
 // groupUse is what one group uses of the limits.
 type groupUse struct {
 	owner   string
-	cursors int // how many cursors the group has in the view
+	cursors map[topic.PartitionID]struct{} // the partitions in which the group has a cursor in the view
+
 	records int // the sum of Cursor.recordBytes over the group's cursors in the view
 	growth  int // the bytes that the current entry has reserved on top of that
 }
@@ -55,7 +56,7 @@ func newUsage() usage {
 
 func (u *usage) addGroup(g *Group) {
 	u.groups.add(g.CreatedBy, 1)
-	u.uses[g.ID] = &groupUse{owner: g.CreatedBy}
+	u.uses[g.ID] = &groupUse{owner: g.CreatedBy, cursors: map[topic.PartitionID]struct{}{}}
 }
 
 func (u *usage) dropGroup(g *Group) {
@@ -70,7 +71,7 @@ func (u *usage) replaceCursor(key cursorKey, old, c *Cursor) {
 	if old != nil {
 		bytes -= old.recordBytes()
 	} else {
-		use.cursors++
+		use.cursors[key.partition] = struct{}{}
 		u.groupBytes.add(use.owner, positionBytes)
 	}
 	use.records += bytes
@@ -81,7 +82,7 @@ func (u *usage) replaceCursor(key cursorKey, old, c *Cursor) {
 func (u *usage) dropCursor(key cursorKey, c *Cursor) {
 	use := u.uses[key.group]
 	bytes := c.recordBytes()
-	use.cursors--
+	delete(use.cursors, key.partition)
 	use.records -= bytes
 	u.groupBytes.add(use.owner, -bytes-positionBytes)
 }

@@ -77,11 +77,14 @@ func isSyntax(err error, what string) bool {
 
 // FuzzName checks that what parses is inside the grammar, is a pattern of itself, and matches itself only.
 func FuzzName(f *testing.F) {
-	for _, s := range []string{"a", "a.b", "A-z_0", "", ".", "a..b", "*", "a.>", "ü", "a\x00b", segments("s", 17)} {
+	for _, s := range []string{"a", "a.b", "A-z_0", "", ".", "..", "a..b", "*", "a.>", "ü", "a\x00b", segments("s", 17)} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		n, err := topic.ParseName(s)
+		if topic.IsName(s) != (err == nil) {
+			t.Fatalf("%q: IsName is %v, but the error is %v", s, topic.IsName(s), err)
+		}
 		if err != nil {
 			return
 		}

@@ -26,6 +26,20 @@ func ParseName(s string) (Name, error) {
 	return Name(s), nil
 }
 
+// IsName reports whether ParseName accepts s. It builds no error, which would cost far more than the check.
+func IsName(s string) bool {
+	if s == "" || len(s) > MaxBytes || s == "." || s == ".." {
+		return false
+	}
+
+	for i := range len(s) {
+		if s[i] != '.' && !isNameByte(s[i]) {
+			return false
+		}
+	}
+	return true
+}
+
 // check returns why s is not a name (or, with wild, not a pattern), or "".
 func check(s string, wild bool) string {
 	switch {

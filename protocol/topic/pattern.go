@@ -51,24 +51,31 @@ func (p Pattern) Match(n Name) bool { return match(p.text, string(n)) }
 // Match is Pattern.Match for the text of a pattern that ParsePattern has accepted.
 func Match(pattern string, n Name) bool { return match(pattern, string(n)) }
 
+// match compares the text between two wildcards in one step, so the number of segments costs nothing.
 func match(pattern, name string) bool {
 	if pattern == "" || name == "" {
 		return false
 	}
+
 	for {
-		p, pRest, pMore := cutSegment(pattern)
-		if p == ">" {
+		star := strings.IndexByte(pattern, '*')
+		if star < 0 {
+			text, isOpen := strings.CutSuffix(pattern, ">")
+			return name == text || isOpen && strings.HasPrefix(name, text)
+		}
+
+		if !strings.HasPrefix(name, pattern[:star]) {
+			return false
+		}
+		if star > 0 && pattern[star-1] != '.' { // A prefix pattern also matches all further segments.
 			return true
 		}
 
-		n, nRest, nMore := cutSegment(name)
-		if p != n && p != "*" {
-			return matchesPrefix(n, p) // a prefix also matches all further segments
+		segmentBytes := strings.IndexByte(name[star:], '.')
+		if segmentBytes < 0 {
+			return star == len(pattern)-1
 		}
-		if !pMore || !nMore {
-			return pMore == nMore
-		}
-		pattern, name = pRest, nRest
+		pattern, name = pattern[star+1:], name[star+segmentBytes:]
 	}
 }
 

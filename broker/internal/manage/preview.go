@@ -159,9 +159,8 @@ func (p *preview) groupLines() (lines []string) {
 
 // originalLines warns if queues keep records only because of the dead letters in this topic.
 func (p *preview) originalLines() []string {
-	for g := range p.view.Groups("") {
-		keeps := func(queue *state.Topic) bool { return p.view.KeepsOriginals(queue, g) }
-		if g.Spec.DeadLetterTopic() == p.topic.Name && slices.ContainsFunc(p.view.CountingQueues(g.Name), keeps) {
+	for g := range p.view.DeadLetterGroups(p.topic.Name) {
+		if len(p.view.QueuesWithOriginals(g)) > 0 {
 			return []string{"Queues delete their dead jobs with these dead letters. " +
 				"A restore of only this topic does not undo that."}
 		}
@@ -254,10 +253,8 @@ func (p *preview) unclaimed() (count uint64) {
 		count += uint64(p.view.NextOffset(id))
 	}
 
-	for g := range p.view.Groups("") {
-		if g.Spec.DeadLetterTopic() == p.topic.Name {
-			count -= min(count, p.copiedBy(g))
-		}
+	for g := range p.view.DeadLetterGroups(p.topic.Name) {
+		count -= min(count, p.copiedBy(g))
 	}
 
 	return count

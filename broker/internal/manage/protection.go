@@ -27,7 +27,7 @@ func UnprotectTopic(c *session.Caller, auth cluster.AuthVersion,
 // checkShortening refuses to shorten the dead-letter topic of a protected queue that the caller may not see. The
 // refusal of the state machine would name that queue. Otherwise a shorter retention needs the rights of a purge.
 func checkShortening(c *session.Caller, name topic.Name, action string) *apierror.Error {
-	for _, queue := range c.Node.Replica.View().ProtectedSources(name) {
+	for queue := range c.Node.Replica.View().ProtectedSources(name) {
 		if !session.MayUse(c.Subject(), queue.Name) {
 			return apierror.Rejected(protocol.CodeConflict, fmt.Sprintf(
 				"topic %s gets the dead jobs of a protected queue that you may not see; to %s, ask an admin", name, action))

@@ -80,10 +80,9 @@ func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apier
 		return fail.WithOutcome(protocol.OutcomeRejected)
 	}
 
-	for _, queue := range c.Node.Replica.View().UnconsumedQueues(next, before) {
-		if !session.MayUse(c.Subject(), queue.Name) {
-			return apierror.Invalid("a group with filters cannot have these patterns; name only topics that you may use")
-		}
+	isHidden := func(queue *state.Topic) bool { return !session.MayUse(c.Subject(), queue.Name) }
+	if c.Node.Replica.View().UnconsumedQueue(next, before, isHidden) != nil {
+		return apierror.Invalid("a group with filters cannot have these patterns; name only topics that you may use")
 	}
 
 	return nil
@@ -137,17 +136,11 @@ func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *ap
 func mayDeleteDeadLetters(c *session.Caller, name topic.Name) *apierror.Error {
 	view := c.Node.Replica.View()
 
-	for g := range view.Groups("") {
-		if g.Spec.DeadLetterTopic() != name {
-			continue
-		}
-
-		fail := requireOnQueues(c, g.Name, func(queue topic.Name) bool {
-			t, ok := view.Topic(queue)
-			return ok && view.KeepsOriginals(t, g)
-		})
-		if fail != nil {
-			return fail
+	for g := range view.DeadLetterGroups(name) {
+		for _, queue := range view.QueuesWithOriginals(g) {
+			if fail := c.RequireOnQueue(queue.Name, g.Name); fail != nil {
+				return fail
+			}
 		}
 	}
 
