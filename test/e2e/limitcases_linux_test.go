@@ -33,7 +33,8 @@ type limitCase struct {
 // limitsWithoutState bound one request or a rate, so nothing accumulates. docs/internals/limits.md names their tests.
 var limitsWithoutState = []string{"a record with", "the largest record", "a batch", "records of a batch",
 	"headers of a record", "an atomic publish", "patterns of a subscription", "unanswered requests",
-	"headers in a group's filter", "topics that a member", "regular expression", "changes by an identity"}
+	"headers in a group's filter", "topics that a member", "regular expression", "changes by an identity",
+	"segments in which"}
 
 var limitCases = []limitCase{
 	{"empty", suite.Nightly, nil, func(*limitSite) {}},

@@ -35,6 +35,9 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
+	if fail := refuseDeepPatterns(c, name, m.Spec.Topics); fail != nil {
+		return nil, fail
+	}
 
 	// Compute the new settings here, although the state machine does it again. The rights depend on them, and an invalid
 	// change must fail before a dead-letter topic is created.

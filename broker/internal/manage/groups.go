@@ -33,6 +33,9 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
+	if fail := refuseDeepPatterns(c, name, m.Spec.Topics); fail != nil {
+		return nil, fail
+	}
 
 	cmd := state.CreateGroup{Name: name, Spec: m.Spec, By: string(c.Peer.Principal)}
 	if fail := startPositions(c, &cmd, m); fail != nil {
@@ -77,6 +80,21 @@ func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *api
 		name, err := topic.ParseName(text)
 		if _, exists := view.Topic(name); err == nil && !exists && session.MayUse(c.Subject(), name) {
 			return topicNotFound(name).WithOutcome(protocol.OutcomeRejected)
+		}
+	}
+
+	return nil
+}
+
+// refuseDeepPatterns refuses the patterns that the state machine cannot match cheaply. A group may keep those that it
+// has.
+func refuseDeepPatterns(c *session.Caller, name topic.Name, patterns []string) *apierror.Error {
+	g, exists := c.Node.Replica.View().Group(name)
+	for _, pattern := range patterns {
+		isKept := exists && slices.Contains(g.Spec.Topics, pattern)
+		if topic.IsDeep(pattern) && !isKept {
+			return apierror.Invalid("a group can have wildcards only in the first %d segments of a pattern; shorten %s, or "+
+				"name its topics", topic.SetDepth, pattern)
 		}
 	}
 

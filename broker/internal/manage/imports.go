@@ -167,6 +167,10 @@ func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
 		return false
 	}
 
+	if slices.ContainsFunc(g.Spec.Topics, topic.IsDeep) { // The importer may have made the settings up.
+		return false
+	}
+
 	mayNotEmpty := func(queue *state.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
 	return !slices.ContainsFunc(view.QueuesOf(&g.Spec), mayNotEmpty)
 }
