@@ -2,11 +2,18 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -31,5 +38,66 @@ func TestGroupsGetNoDeepPatterns(t *testing.T) {
 		q.must(nil, err)
 		q.must(groups.Alter(ctx, "g.old", spec(deep, "g.>")))
 		q.must(nil, groups.Delete(ctx, "g.old"))
+	})
+}
+
+// Without a majority nothing is applied, so the log of the leader shows how many commands were let through.
+func TestCostlyCommandsOfAnIdentityTakeTurns(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		leader := q.cluster.Leader()
+		var conns []*brokertest.Raw
+		for i := range 10 {
+			q.must(q.as("stranger").Topics().Create(q.Context(), fmt.Sprint("g.t", i), client.TopicSpec{}))
+			conns = append(conns, leader.Dial(q, "stranger"))
+		}
+
+		for _, follower := range q.cluster.Followers() {
+			q.cluster.Kill(follower.ID)
+		}
+
+		before := leader.Replica.Status().Last
+		for i, conn := range conns {
+			conn.Send(&protocol.GroupCreate{Name: fmt.Sprint("g.g", i), Spec: client.GroupSpec{Topics: []string{"g.>"}}})
+			synctest.Wait()
+		}
+
+		if got := leader.Replica.Status().Last - before; got != 4 {
+			q.Errorf("%d commands are in the log, want 4", got)
+		}
+	})
+}
+
+func TestOffsetsOfATransactionAreLimited(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 2000
+		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
+		_, err := dial(t, n, "admin").Topics().Create(t.Context(), "t", client.TopicSpec{Partitions: partitions})
+		noError(t, err)
+
+		offsets := []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t"}}
+		for p := range int32(partitions) {
+			offsets[0].Partitions = append(offsets[0].Partitions, kmsg.TxnOffsetCommitRequestTopicPartition{Partition: p})
+		}
+
+		k := kafkatest.Dial(t, n, "admin")
+		producer := kafkatest.Do[*kmsg.InitProducerIDResponse](k,
+			&kmsg.InitProducerIDRequest{Version: 4, TransactionalID: new("id"), TransactionTimeoutMillis: 60_000,
+				ProducerID: -1, ProducerEpoch: -1})
+		stage := func(group int) int16 {
+			request := &kmsg.TxnOffsetCommitRequest{Version: 5, TransactionalID: "id", ProducerID: producer.ProducerID,
+				ProducerEpoch: producer.ProducerEpoch, Group: fmt.Sprint("g", group), Generation: -1, Topics: offsets}
+			return kafkatest.Do[*kmsg.TxnOffsetCommitResponse](k, request).Topics[0].Partitions[0].ErrorCode
+		}
+
+		for group := range 10 {
+			if code := stage(group); code != 0 {
+				t.Fatalf("group %d got the code %d", group, code)
+			}
+		}
+		if repeated, more := stage(0), stage(10); repeated != 0 || more == 0 {
+			t.Errorf("a repeat got the code %d, and one more group %d; want only the second to be refused", repeated, more)
+		}
 	})
 }

@@ -157,6 +157,7 @@ const (
 	tried flags = 1 << iota
 
 	aboutData // see IsAboutData
+	costly    // see IsCostly
 )
 
 // handlers is the table of all commands, indexed by kind. If people use a command to destroy or administer something,
@@ -204,25 +205,25 @@ var addedInVersion2 = map[kind]handler{
 	kindSetCheckedGeneration: handle("store a checked generation",
 		(*kafkaGroupMachine).onSetCheckedGeneration, tried|aboutData),
 
-	kindPruneGroup: change(ActionPruneGroup, (*importMachine).onPruneGroup, tried,
+	kindPruneGroup: change(ActionPruneGroup, (*importMachine).onPruneGroup, tried|costly,
 		func(c *PruneGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 
 	kindStagePositions: handle("stage positions of groups", (*importMachine).onStagePositions, 0),
 
 	kindAppendImport: handle("import records", (*importMachine).append, 0),
-	kindEndImport:    handle("end an import", (*importMachine).end, 0),
-	kindBeginImport: change(ActionBeginImport, (*importMachine).begin, tried,
+	kindEndImport:    handle("end an import", (*importMachine).end, costly),
+	kindBeginImport: change(ActionBeginImport, (*importMachine).begin, tried|costly,
 		func(c *BeginImport) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindAbortImport: change("abort the restore of a topic", (*importMachine).abort, 0,
+	kindAbortImport: change("abort the restore of a topic", (*importMachine).abort, costly,
 		func(c *AbortImport) *DescribedChange { return changeOf(c.Name, c.By) }),
 
 	kindSettleAndPostpone: handle("settle and postpone deliveries", (*groupMachine).onSettleAndPostpone, aboutData),
 
-	kindAttachGroup: handle("attach a group", (*queueMachine).onAttachGroup, tried|aboutData),
+	kindAttachGroup: handle("attach a group", (*queueMachine).onAttachGroup, tried|aboutData|costly),
 	kindReviewQueue: handle("review a queue", (*queueMachine).onReviewQueue, tried|aboutData),
-	kindCreateAttachedGroup: change("create a group", (*groupMachine).onCreateAttachedGroup, tried|aboutData,
+	kindCreateAttachedGroup: change("create a group", (*groupMachine).onCreateAttachedGroup, tried|aboutData|costly,
 		func(c *CreateAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindAlterAttachedGroup: change("alter a group", (*groupMachine).onAlterAttachedGroup, tried,
+	kindAlterAttachedGroup: change("alter a group", (*groupMachine).onAlterAttachedGroup, tried|costly,
 		func(c *AlterAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindDetachGroup: change("detach a group", (*queueMachine).onDetachGroup, tried,
 		func(c *DetachGroup) *DescribedChange { return changeOf(c.Group+" from "+c.Queue, c.By) }),
@@ -279,11 +280,11 @@ var addedInVersion1 = map[kind]handler{
 		func(c *CreateTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindCreateTopics: change("create topics", (*topicMachine).onCreateTopics, tried|aboutData,
 		(*CreateTopics).describe),
-	kindAlterTopic: change("alter a topic", (*topicMachine).onAlterTopic, tried,
+	kindAlterTopic: change("alter a topic", (*topicMachine).onAlterTopic, tried|costly,
 		func(c *AlterTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteTopic: change(ActionDeleteTopic, (*topicMachine).onDeleteTopic, tried,
+	kindDeleteTopic: change(ActionDeleteTopic, (*topicMachine).onDeleteTopic, tried|costly,
 		func(c *DeleteTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindPurgeTopic: change(ActionPurgeTopic, (*topicMachine).onPurgeTopic, tried,
+	kindPurgeTopic: change(ActionPurgeTopic, (*topicMachine).onPurgeTopic, tried|costly,
 		func(c *PurgeTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindBeginErase: change("begin to erase", (*segmentMachine).onBeginErase, 0,
 		func(c *BeginErase) *DescribedChange { return unlessRoutine("", c.By) }),
@@ -291,17 +292,17 @@ var addedInVersion1 = map[kind]handler{
 		func(c *AbortTransaction) *DescribedChange { return unlessRoutine(c.ID, c.By) }),
 	kindCancelScheduled: change("cancel a scheduled record", (*scheduleMachine).onCancelScheduled, tried|aboutData,
 		func(c *CancelScheduled) *DescribedChange { return unlessRoutine(fmt.Sprint(c.ID), c.Admin) }),
-	kindCreateGroup: change("create a group", (*groupMachine).onCreateGroup, tried|aboutData,
+	kindCreateGroup: change("create a group", (*groupMachine).onCreateGroup, tried|aboutData|costly,
 		func(c *CreateGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindAlterGroup: change("alter a group", (*groupMachine).onAlterGroup, tried,
+	kindAlterGroup: change("alter a group", (*groupMachine).onAlterGroup, tried|costly,
 		func(c *AlterGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindPauseGroup: change("pause or resume a group", (*groupMachine).onPauseGroup, tried,
 		func(c *PauseGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindResetGroup: change("reset a group", (*groupMachine).onResetGroup, tried,
+	kindResetGroup: change("reset a group", (*groupMachine).onResetGroup, tried|costly,
 		func(c *ResetGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteGroup: change(ActionDeleteGroup, (*groupMachine).onDeleteGroup, tried,
+	kindDeleteGroup: change(ActionDeleteGroup, (*groupMachine).onDeleteGroup, tried|costly,
 		func(c *DeleteGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
-	kindDeleteKafkaGroup: change(ActionDeleteKafkaGroup, (*kafkaGroupMachine).onDeleteKafkaGroup, tried,
+	kindDeleteKafkaGroup: change(ActionDeleteKafkaGroup, (*kafkaGroupMachine).onDeleteKafkaGroup, tried|costly,
 		func(c *DeleteKafkaGroup) *DescribedChange { return changeOf(c.Group, c.By) }),
 	kindResetOffsets: change("reset a Kafka group", (*kafkaGroupMachine).onResetOffsets, tried,
 		func(c *ResetOffsets) *DescribedChange { return changeOf(c.Group, c.By) }),
@@ -309,7 +310,7 @@ var addedInVersion1 = map[kind]handler{
 		func(c *DeleteOffsets) *DescribedChange { return changeOf(c.Group, c.By) }),
 	kindReplayDead: change("replay dead records", (*groupMachine).onReplayDead, tried,
 		func(c *ReplayDead) *DescribedChange { return changeOf(c.Group, c.By) }),
-	kindPurgeDead: change("purge dead records", (*groupMachine).onPurgeDead, tried,
+	kindPurgeDead: change("purge dead records", (*groupMachine).onPurgeDead, tried|costly,
 		func(c *PurgeDead) *DescribedChange { return changeOf(c.Group, c.By) }),
 	kindSetPolicy: change(ActionSetPolicy, (*Machine).onSetPolicy, tried,
 		func(c *SetPolicy) *DescribedChange { return changeOf("", c.By) }),
@@ -407,6 +408,10 @@ func (k kind) version() byte { return format.Command.At(handlers[k].since) }
 // IsAboutData reports whether a command is one that programs cause when they publish and consume, including the
 // creation of topics and groups. Such a command administers nothing, and deletes nothing that was published.
 func IsAboutData(cmd []byte) bool { return rowOf(cmd).flags&aboutData != 0 }
+
+// IsCostly reports whether a client's command can take far more work than its size suggests, because it visits many
+// topics, groups or cursors.
+func IsCostly(cmd []byte) bool { return rowOf(cmd).flags&costly != 0 }
 
 // NeedsNoVote reports whether a non-voting node may send a command to the leader. It may send commands about data,
 // commands about itself, and those that its backups and encryption keys need. None of them administers the cluster.

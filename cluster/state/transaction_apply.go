@@ -397,6 +397,38 @@ func (g *KafkaGroup) unstage(s *stagedOffset) {
 	g.bytes -= s.bytes()
 }
 
+// StagedAfter returns how many offsets a transaction would have in all its groups after a command.
+func (v *View) StagedAfter(c *StageOffsets) int {
+	added := map[topic.PartitionID]bool{}
+	for _, o := range c.Commit.Offsets {
+		added[o.Partition] = true
+	}
+
+	count := len(added)
+	t, exists := v.Transaction(c.ID, c.By.Principal)
+	if !exists {
+		return count
+	}
+
+	for name := range t.Groups() {
+		g, exists := v.KafkaGroup(name)
+		if !exists {
+			continue
+		}
+
+		for s := range btree.From(&g.staged, pairKey(uint64(t.Producer), 0)) {
+			if s.producer != t.Producer {
+				break
+			}
+			if name != c.Commit.Group || !added[s.Partition] {
+				count++
+			}
+		}
+	}
+
+	return count
+}
+
 // Unstable reports whether an open transaction has an offset of the group in a partition.
 func (g *KafkaGroup) Unstable(id topic.PartitionID) bool {
 	_, ok := btree.Get(&g.unstable, id)

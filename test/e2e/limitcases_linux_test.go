@@ -34,7 +34,7 @@ type limitCase struct {
 var limitsWithoutState = []string{"a record with", "the largest record", "a batch", "records of a batch",
 	"headers of a record", "an atomic publish", "patterns of a subscription", "unanswered requests",
 	"headers in a group's filter", "topics that a member", "regular expression", "changes by an identity",
-	"segments in which"}
+	"segments in which", "offsets that one transaction"}
 
 var limitCases = []limitCase{
 	{"empty", suite.Nightly, nil, func(*limitSite) {}},

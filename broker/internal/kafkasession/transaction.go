@@ -3,6 +3,7 @@ package kafkasession
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"iter"
 	"math"
 	"math/rand/v2"
@@ -18,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -54,9 +56,25 @@ func newProducerID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
 
 // propose proposes a command and waits for its result. It never forwards to another node; see Transaction.
 func (t *Transaction) propose(cmd []byte) (state.Result, *apierror.Error) {
+	return t.proposeIf(cmd, func() *apierror.Error { return nil })
+}
+
+// proposeIf is propose with a last check, which runs when the command has waited for its turn.
+func (t *Transaction) proposeIf(cmd []byte, check func() *apierror.Error) (state.Result, *apierror.Error) {
 	c := t.caller
+	release, fail := c.Admit(cmd)
+	if fail != nil {
+		return state.Result{}, fail
+	}
+	defer release()
+
+	if fail := check(); fail != nil {
+		c.CountFailure(fail)
+		return state.Result{}, fail
+	}
+
 	r, _, err := c.Node.Replica.ProposeAndWait(c.Context(), cmd)
-	fail := apierror.FromResult(&r)
+	fail = apierror.FromResult(&r)
 	if err != nil {
 		fail = apierror.From(c.Node.Logger, err)
 	}
@@ -115,7 +133,8 @@ func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state
 		return fail
 	}
 
-	r, fail := t.propose(state.Encode(&state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}))
+	cmd := &state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}
+	r, fail := t.proposeIf(state.Encode(cmd), func() *apierror.Error { return t.checkStaged(cmd) })
 	switch {
 	case r.Status == state.StatusConflict:
 		return kafkagroup.ErrGeneration
@@ -126,6 +145,18 @@ func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state
 	}
 
 	return nil
+}
+
+// stagedOffsetsMax limits the offsets of one transaction. A single command commits them all, and is never refused.
+const stagedOffsetsMax = 20_000
+
+func (t *Transaction) checkStaged(cmd *state.StageOffsets) *apierror.Error {
+	if t.caller.Node.Replica.View().StagedAfter(cmd) <= stagedOffsetsMax {
+		return nil
+	}
+
+	return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("a transaction can commit offsets in %d partitions; "+
+		"abort it, and use several transactions", stagedOffsetsMax)).WithLimit(state.LimitTransactionBytes)
 }
 
 // End commits or aborts; see state.EndTransaction.

@@ -48,6 +48,12 @@ func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.To
 		return fail
 	}
 
+	release, fail := c.Admit(cmd)
+	if fail != nil {
+		return fail
+	}
+	defer release()
+
 	if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
 		return apierror.FromResult(&r)
 	}

@@ -39,6 +39,7 @@ type Account struct {
 	receiving      Budget // large requests that are being received
 	decoded        Budget // requests and answers that a front end holds in a form that is larger than on the wire
 	publishes      Budget // unanswered publishes
+	commands       Budget // other commands that are being tried or applied; see Caller.Admit
 	creations      Budget // topics that auto_create rules are creating; it counts topics, not bytes
 	Unpacking      Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
 	Matching       Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
@@ -135,6 +136,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		decoded:        Budget{max: bytes, pool: a.pools.decoded},
 		requests:       Budget{max: bytes, pool: a.pools.open},
 		streams:        Budget{max: math.MaxInt, pool: a.pools.open},
+		commands:       Budget{max: commandBytesMax},
 		creations:      Budget{max: creationsMax},
 		Unpacking:      Budget{max: 1},
 		Matching:       Budget{max: 1},

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -18,7 +19,13 @@ const StaleTries = 3
 // Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
 // change. auth is the version under which the request was authorised.
 func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+	release, fail := c.Admit(cmd)
+	if fail != nil {
+		return state.Result{}, 0, fail
+	}
+
 	r, index, err := c.Node.Replica.SubmitUnlessRefused(c.ctx, auth, cmd)
+	release()
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
 		return r, index, apierror.From(c.Node.Logger, err)
 	}
@@ -40,6 +47,33 @@ func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64,
 		return r, index, apierror.From(c.Node.Logger, err)
 	}
 	return r, index, apierror.FromResult(&r)
+}
+
+// Limits of Account.commands. The state machine needs up to about 0.3 µs for each byte of a command.
+const (
+	commandBytesMax    = 256 << 10
+	costlyCommandBytes = commandBytesMax / 4
+)
+
+// Admit waits until the caller's identity may try or propose a command that is no publish. Call release when the
+// command has its result.
+//
+// All identities share one queue, so this keeps one of them from putting minutes of work in front of the others. Admins
+// never wait, so that the thief of their certificate cannot delay its revocation.
+func (c *Caller) Admit(cmd []byte) (release func(), _ *apierror.Error) {
+	if c.Subject().Has(policy.Admin).Allow {
+		return func() {}, nil
+	}
+
+	bytes := min(len(cmd), commandBytesMax)
+	if state.IsCostly(cmd) {
+		bytes = max(bytes, costlyCommandBytes)
+	}
+
+	if c.Account.commands.Acquire(c.ctx, bytes) != nil {
+		return nil, apierror.ErrShutdown.WithOutcome(protocol.OutcomeRejected)
+	}
+	return func() { c.Account.commands.Release(bytes) }, nil
 }
 
 // afterTimeout is how long a request waits for an index that the client has seen, or for the read index.
