@@ -12,9 +12,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 func TestGroupsGetNoDeepPatterns(t *testing.T) {
@@ -99,5 +101,27 @@ func TestOffsetsOfATransactionAreLimited(t *testing.T) {
 		if repeated, more := stage(0), stage(10); repeated != 0 || more == 0 {
 			t.Errorf("a repeat got the code %d, and one more group %d; want only the second to be refused", repeated, more)
 		}
+	})
+}
+
+func TestGroupsOfATenantCrowdNoOthersOutOfAScrape(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		stranger := q.as("stranger")
+		q.must(stranger.Topics().Create(ctx, "g.wide", client.TopicSpec{Partitions: 2000}))
+		for i := range 120 {
+			_, _, err := q.cluster.Leader().Replica.ProposeAndWait(ctx, state.Encode(&state.CreateGroup{
+				Name: topic.Name(fmt.Sprint("g.g", i)), Spec: client.GroupSpec{Topics: []string{"g.wide"}}, By: "stranger"}))
+			q.must(nil, err)
+		}
+
+		q.publish(3)
+		q.createGroup("worker", "g.workers")
+		q.joinAndLeave("worker", "g.kafka")
+
+		webtest.Dial(q, q.cluster.Leader(), "admin").Do("GET", "/metrics", "").Want(200,
+			`waxwing_group_pending_records{group="g.workers"} 3`, `waxwing_group_pending_records{group="g.kafka"} 3`,
+			`waxwing_group_pending_records{group="g.g40"} 0`) // The tenant keeps as many as fit.
 	})
 }

@@ -1,9 +1,6 @@
 package activity
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -39,27 +36,21 @@ func (l *Lag) add(part group.Lag) {
 
 // Lag returns the lag of a native group.
 func (m *LagMeter) Lag(g *state.Group) (lag Lag) {
-	for i, pattern := range g.Spec.Topics {
-		m.candidates(pattern, func(t *state.Topic) {
-			// A topic that several patterns match counts only for the first of them.
-			first := slices.IndexFunc(g.Spec.Topics, func(p string) bool { return topic.Match(p, t.Name) })
-			if first != i {
-				return
-			}
-			if !m.Include(t.Name) {
-				lag.Excluded = true
-				return
-			}
+	m.View.TopicsWithin(&g.Spec, &m.Steps, func(t *state.Topic) bool {
+		if !m.Include(t.Name) {
+			lag.Excluded = true
+			return true
+		}
 
-			for _, id := range t.Partitions {
-				m.Steps--
-				if m.Steps <= 0 {
-					return
-				}
-				lag.add(m.Reader.Native(g, id))
+		for _, id := range t.Partitions {
+			m.Steps--
+			if m.Steps <= 0 {
+				return false
 			}
-		})
-	}
+			lag.add(m.Reader.Native(g, id))
+		}
+		return true
+	})
 
 	lag.Complete = m.Steps > 0
 	return lag
@@ -83,26 +74,4 @@ func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag Lag) {
 
 	lag.Complete = m.Steps > 0
 	return lag
-}
-
-// candidates visits the topics that may match a pattern, judging by the text before its first wildcard.
-func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
-	m.Steps--
-	if m.Steps <= 0 {
-		return
-	}
-
-	wildcard := strings.IndexAny(pattern, "*>")
-	if wildcard < 0 {
-		if t, ok := m.View.Topic(topic.Name(pattern)); ok {
-			visit(t)
-		}
-		return
-	}
-
-	m.View.Topics(pattern[:wildcard], func(t *state.Topic) bool {
-		visit(t)
-		m.Steps--
-		return m.Steps > 0 && strings.HasPrefix(string(t.Name), pattern[:wildcard])
-	})
 }

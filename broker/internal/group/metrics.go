@@ -3,19 +3,15 @@ package group
 import (
 	"cmp"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 const (
-	groupSeries     = 100        // how many groups get series of their own, oldest first
-	otherGroups     = "(others)" // the label for the sum of all other groups, and for a Kafka group with that ID
-	groupPartitions = 100_000    // how many partitions one scrape looks at; further groups are left out
+	groupSeries = 100        // how many groups get series of their own
+	otherGroups = "(others)" // the label for the sum of all other groups, and for a Kafka group with that ID
 )
 
 // groupMetrics reads the state of groups on each scrape and, on the leader, their leases.
@@ -31,14 +27,7 @@ type groupFigures struct {
 	times                            settleTimes
 	ageMs                            int64 // the age of the oldest pending record
 	hasAge                           bool  // whether the time of a pending record was read
-	leftOut                          bool  // whether the scrape has left out some partitions
-}
-
-// scrape collects the positions of groups, to measure their lag.
-type scrape struct {
-	*LagReader
-	left      int      // how many more positions the scrape may look at
-	positions []func() // each adds one lag to its figures
+	leftOut                          bool  // whether the scrape had too few steps for the group
 }
 
 // Collector exports the state of all groups to Prometheus.
@@ -83,62 +72,29 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// figures returns the values of all groups, by label. The oldest groups get labels of their own and the rest share one,
-// which bounds the number of series.
+// figures returns the values of all groups, by label.
 func (m *groupMetrics) figures() map[string]*groupFigures {
 	view := m.coordinators.options.Replica.View()
-	groups := slices.SortedFunc(view.Groups(""), func(a, b *state.Group) int { return cmp.Compare(a.ID, b.ID) })
+	s := newScrape(m.coordinators.LagReader(view))
+	s.measure()
 
 	m.coordinators.mu.Lock()
-	coordinators := maps.Clone(m.coordinators.byGroup)
+	coordinators := slices.Collect(maps.Values(m.coordinators.byGroup))
 	m.coordinators.mu.Unlock()
 
-	figures := map[string]*groupFigures{otherGroups: {}}
-	s := &scrape{LagReader: m.coordinators.LagReader(view), left: groupPartitions}
-	for i, g := range groups {
-		f := figures[otherGroups]
-		if i < groupSeries {
-			f = &groupFigures{}
-			figures[string(g.Name)] = f
+	for _, coord := range coordinators {
+		if g, exists := view.Group(coord.name); !exists || g.ID != coord.id {
+			continue
 		}
 
-		s.addGroup(f, g)
-		if coord := coordinators[g.ID]; coord != nil {
-			coord.mu.Lock()
-			f.inFlight += uint64(coord.table.InFlight())
-			f.times.add(&coord.times)
-			coord.mu.Unlock()
-		}
+		f := cmp.Or(s.figures[string(coord.name)], s.figures[otherGroups])
+		coord.mu.Lock()
+		f.inFlight += uint64(coord.table.InFlight())
+		f.times.add(&coord.times)
+		coord.mu.Unlock()
 	}
 
-	s.addKafkaGroups(figures)
-
-	// A scrape has a limited number of reads. The random order keeps the same groups from using them up every time.
-	for _, i := range rand.Perm(len(s.positions)) {
-		s.positions[i]()
-	}
-	return figures
-}
-
-// addKafkaGroups adds the lag of Kafka groups. In the order of their names, they get the series that native groups have
-// left over.
-func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
-	for g := range s.view.KafkaGroups("") {
-		f := figures[otherGroups]
-		if len(figures) <= groupSeries && g.Name != otherGroups {
-			f = &groupFigures{}
-			figures[string(g.Name)] = f
-		}
-
-		for o := range s.view.KafkaPositions(g) {
-			s.left--
-			if s.left < 0 {
-				f.leftOut = true
-				break
-			}
-			s.positions = append(s.positions, func() { f.addLag(s.Kafka(o), s.nowMs) })
-		}
-	}
+	return s.figures
 }
 
 func (f *groupFigures) addLag(lag Lag, nowMs int64) {
@@ -147,26 +103,6 @@ func (f *groupFigures) addLag(lag Lag, nowMs int64) {
 		f.ageMs = max(f.ageMs, nowMs-lag.OldestMs)
 		f.hasAge = true
 	}
-}
-
-// addGroup adds the positions of a native group.
-func (s *scrape) addGroup(f *groupFigures, g *state.Group) {
-	s.view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
-		for _, id := range t.Partitions {
-			s.left--
-			if s.left < 0 {
-				f.leftOut = true
-				return false
-			}
-
-			if c, ok := s.view.Cursor(g.ID, id); ok {
-				s.positions = append(s.positions, func() { f.addLag(s.Native(g, id), s.nowMs) })
-				f.retries += c.Retries
-				f.dead += c.Dead
-			}
-		}
-		return true
-	})
 }
 
 // settleBounds are the bounds of the histogram, in seconds.
