@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -123,5 +124,53 @@ func TestGroupsOfATenantCrowdNoOthersOutOfAScrape(t *testing.T) {
 		webtest.Dial(q, q.cluster.Leader(), "admin").Do("GET", "/metrics", "").Want(200,
 			`waxwing_group_pending_records{group="g.workers"} 3`, `waxwing_group_pending_records{group="g.kafka"} 3`,
 			`waxwing_group_pending_records{group="g.g40"} 0`) // The tenant keeps as many as fit.
+	})
+}
+
+// strangerMay returns queuePolicy with further verbs for the stranger on one topic.
+func strangerMay(verbs, name string) string {
+	return strings.Replace(queuePolicy, "auto_create:", fmt.Sprintf(
+		"  - {identity: spiffe://test.example/client/stranger, allow: [{verbs: [%s], topics: [%q]}]}\nauto_create:",
+		verbs, name), 1)
+}
+
+func TestOnlyAnOwnerChoosesADeadLetterTopic(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		q.cluster.Leader().SetPolicy(q.T, strangerMay("publish", "orders"))
+		admin := q.as("admin")
+		stranger := q.as("stranger")
+		q.must(admin.Topics().Create(ctx, "orders", client.TopicSpec{}))
+		q.must(stranger.Topics().Create(ctx, "g.jobs", client.TopicSpec{Queue: true}))
+
+		plain := client.GroupSpec{Topics: []string{"g.jobs"}}
+		withLetters := client.GroupSpec{Topics: []string{"g.jobs"}, DeadLetter: "orders"}
+		q.must(stranger.Groups().Create(ctx, "g.plain", plain, client.Earliest()))
+		q.denied(stranger.Groups().Create(ctx, "g.new", withLetters, client.Earliest()))
+		q.denied(stranger.Groups().Alter(ctx, "g.plain", withLetters))
+
+		// A service may repeat what an owner has chosen.
+		q.must(admin.Groups().Create(ctx, "g.old", withLetters, client.Earliest()))
+		q.must(stranger.Groups().Create(ctx, "g.old", withLetters, client.Earliest()))
+		q.must(stranger.Groups().Alter(ctx, "g.old", withLetters))
+		q.reject(stranger, "g.jobs", "g.old")
+
+		q.cluster.Leader().SetPolicy(q.T, `
+bindings:
+  - {identity: spiffe://test.example/client/owner, allow: [{verbs: [manage], topics: [orders]}]}
+  - {identity: spiffe://test.example/client/admin, allow: [{verbs: [admin]}, {verbs: [manage], topics: [">"]}]}
+`)
+		time.Sleep(time.Second) // The follower must have the policy.
+
+		owner := q.as("owner")
+		err := owner.Topics().Delete(ctx, "orders")
+		if !errors.Is(err, client.ErrDenied) || !strings.Contains(err.Error(), "waxwing group rm") ||
+			strings.Contains(err.Error(), "g.jobs") {
+			q.Errorf("got %v, want a denial with the admin's way out, and without the queue", err)
+		}
+
+		q.must(nil, admin.Groups().Delete(ctx, "g.old"))
+		q.must(nil, owner.Topics().Delete(ctx, "orders"))
 	})
 }

@@ -321,6 +321,16 @@ func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 		q.must(worker.Groups().Alter(ctx, "g.workers", withLetters))
 		q.must(nil, job.Term(ctx, "wrong"))
 
+		// A purge through another group would delete the same dead letter.
+		own := client.GroupSpec{Topics: []string{"none.>"}, DeadLetter: "g.letters"}
+		q.must(stranger.Groups().Create(ctx, "g.own", own, client.Earliest()))
+		letters, _ := q.cluster.Leader().Replica.View().Topic("g.letters")
+		purge := &protocol.DeadSettle{Group: "g.own", Op: protocol.DeadPurge,
+			Items: []protocol.DeadItem{{DeadLetterID: uint64(letters.Partitions[0])}}}
+		if answer := q.cluster.Leader().Dial(q, "stranger").Request(purge); brokertest.Code(answer) != protocol.CodeDenied {
+			q.Errorf("the purge through another group got %+v, want a denial", answer)
+		}
+
 		q.denied(stranger.Topics().Purge(ctx, "g.letters"))
 		q.denied(nil, stranger.Topics().Delete(ctx, "g.letters"))
 		q.denied(stranger.Topics().Alter(ctx, "g.letters", client.TopicSpec{MaxAge: time.Second}))

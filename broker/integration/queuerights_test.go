@@ -133,6 +133,19 @@ func ownerPolicy(verbs string) string {
 auto_create:`, 1)
 }
 
+// createAsOwner creates the group "g.owner". The owner has manage on the queue only meanwhile, and keeps the verbs.
+func (q queueTest) createAsOwner(spec client.GroupSpec, verbs string) {
+	q.Helper()
+	setVerbs := func(verbs string) {
+		q.cluster.Leader().SetPolicy(q.T, ownerPolicy(verbs))
+		time.Sleep(time.Second) // The followers apply the policy.
+	}
+
+	setVerbs(verbs + ", manage")
+	q.must(q.as("owner").Groups().Create(q.Context(), "g.owner", spec, client.Earliest()))
+	setVerbs(verbs)
+}
+
 func TestPublisherPutsNoDeadLetterIntoAQueue(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
@@ -149,7 +162,7 @@ func TestPublisherPutsNoDeadLetterIntoAQueue(t *testing.T) {
 
 		// The topic becomes a queue only after the choice.
 		q.must(q.as("admin").Topics().Create(ctx, "secret", client.TopicSpec{}))
-		q.must(owner.Groups().Create(ctx, "g.owner", spec, client.Earliest()))
+		q.createAsOwner(spec, "publish")
 		q.must(q.as("admin").Topics().Alter(ctx, "secret", client.TopicSpec{Queue: true}))
 
 		q.reject(owner, "private", "g.owner")
@@ -167,7 +180,7 @@ func TestHiddenJobWaitsVisibly(t *testing.T) {
 		owner := q.as("owner")
 		q.must(owner.Topics().Create(ctx, "private", client.TopicSpec{}))
 		spec := client.GroupSpec{Topics: []string{"private"}, DeadLetter: "secret"}
-		q.must(owner.Groups().Create(ctx, "g.owner", spec, client.Earliest()))
+		q.createAsOwner(spec, "publish, consume")
 
 		q.publish(1)
 		q.reject(owner, "private", "g.owner")

@@ -223,16 +223,18 @@ func TestDeadLetterRights(t *testing.T) {
 	}
 
 	grant("orders, dead")
-	if err := create(); !errors.Is(err, client.ErrNotFound) {
-		t.Errorf("a topic that is missing and that the maker may not create: %v", err)
+	if err := create(); !errors.Is(err, client.ErrDenied) {
+		t.Errorf("without the right to manage it: %v", err)
 	}
-	if _, err := admin.Topics().Create(t.Context(), "dead", client.TopicSpec{}); err != nil {
-		t.Fatal(err)
-	}
+
+	// The right to manage is needed only for the choice.
+	node.SetPolicy(t, brokertest.PolicyFor("nobody", "publish", "elsewhere")+
+		strings.Replace(fmt.Sprintf(maker, "orders, dead"), "[billing, orders]", "[billing, orders, dead]", 1))
 	if err := create(); err != nil {
 		t.Fatal(err)
 	}
 
+	grant("orders, dead")
 	k := openConsumer(t, c, 1)
 	settleAll(t, k, 1, 0)
 	grant("orders") // its creator may not publish there any more

@@ -583,7 +583,7 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 
 			if test.isParked {
 				l.wantParked(1, 5)
-			} else if len(l.m.View().QueuesWithOriginals(workers)) != 1 {
+			} else if len(l.m.View().QueuesWithOriginals(workers, func(state.Position) bool { return true })) != 1 {
 				t.Error("the queue does not keep the original of the dead letter")
 			}
 		})

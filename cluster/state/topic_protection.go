@@ -104,8 +104,9 @@ func (v *View) checkDeadLetters(name topic.Name, action string, takes func(*Grou
 }
 
 // QueuesWithOriginals returns the queues that keep records because the group can still replay their dead letters.
-func (v *View) QueuesWithOriginals(g *Group) []*Topic {
-	return v.queuesLosingOriginals(g, everyDeadLetter)
+// Only the dead letters at the selected positions count.
+func (v *View) QueuesWithOriginals(g *Group, selects func(Position) bool) []*Topic {
+	return v.queuesLosingOriginals(g, func(_ *Group, ref deadLetterRef) bool { return selects(Position(ref)) })
 }
 
 // queuesLosingOriginals returns, by name, the queues that keep a record for a dead letter that takes selects.

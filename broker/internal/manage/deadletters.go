@@ -11,9 +11,10 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ensureDeadLetterTopic checks that the client may publish to a dead-letter topic, and creates the topic if necessary.
-// Without that check, a group would let its manager write to any topic. An empty name means that the group has none.
-func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name topic.Name) *apierror.Error {
+// ensureDeadLetterTopic checks that the client may publish to the dead-letter topic of a group, and creates the topic
+// if necessary. Without that check, a group would let its manager write to any topic. An empty name means that the
+// group has none.
+func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, group, name topic.Name) *apierror.Error {
 	if name == "" {
 		return nil
 	}
@@ -24,12 +25,21 @@ func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name top
 		return fail
 	}
 
-	// The right depends on whether the topic is a queue, which this node may not know yet.
+	// The rights depend on the group, and on whether the topic is a queue. This node may not know either yet.
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return fail.WithOutcome(protocol.OutcomeRejected)
 	}
 
-	t, exists := c.Node.Replica.View().Topic(name)
+	// Dead letters can keep the owner of their topic from purging it, so only an owner may let them in.
+	view := c.Node.Replica.View()
+	g, groupExists := view.Group(group)
+	isNewChoice := !groupExists || g.Spec.DeadLetterTopic() != name
+	if decision := session.Managing.Decide(c.Subject(), name); isNewChoice && !decision.Allow {
+		decision.Reason = "choosing a dead-letter topic needs manage on it"
+		return c.Denied(policy.Manage, string(name), decision)
+	}
+
+	t, exists := view.Topic(name)
 	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
 	if exists {
 		spec = t.Spec

@@ -41,6 +41,9 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 			if fail := c.Require(session.Managing, g.Spec.DeadLetterTopic()); fail != nil {
 				return nil, fail
 			}
+			if fail := mayDeleteSomeDeadLetters(c, g.Spec.DeadLetterTopic(), settledAfter(c, g, m.Items)); fail != nil {
+				return nil, fail
+			}
 			purge.DeadLetter = g.Spec.DeadLetterTopic()
 		}
 		cmd = state.Encode(&purge)
@@ -59,6 +62,29 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	return &protocol.DeadRecords{Applied: index, Count: r.Count}, nil
 }
 
+// settledAfter selects the dead letters that a group has settled once it has purged some items. The purge may delete
+// all of these, even if another group has written them.
+func settledAfter(c *session.Caller, g *state.Group, items []protocol.DeadItem) func(state.Position) bool {
+	purged := map[state.Position]bool{}
+	for _, item := range items {
+		purged[purgedPosition(item)] = true
+	}
+
+	view := c.Node.Replica.View()
+	return func(at state.Position) bool {
+		cursor, exists := view.Cursor(g.ID, at.Partition)
+		return purged[at] || exists && cursor.Settled(at.Offset)
+	}
+}
+
+// purgedPosition returns where the dead letter of an item is, or else its parked record.
+func purgedPosition(item protocol.DeadItem) state.Position {
+	if item.DeadLetterID != 0 {
+		return positionOf(item.DeadLetterID, item.DeadLetterOffset)
+	}
+	return positionOf(item.ID, item.Offset)
+}
+
 func redeliveries(items []protocol.DeadItem) (list []state.ReplayItem) {
 	for _, i := range items {
 		list = append(list, state.ReplayItem{Record: positionOf(i.ID, i.Offset),
@@ -70,11 +96,8 @@ func redeliveries(items []protocol.DeadItem) (list []state.ReplayItem) {
 // spansOf merges adjacent records into spans, and reports whether there are dead letters among them.
 func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
 	for _, i := range items {
-		at := positionOf(i.ID, i.Offset)
-		if i.DeadLetterID != 0 {
-			at = positionOf(i.DeadLetterID, i.DeadLetterOffset)
-			deadLetters = true
-		}
+		at := purgedPosition(i)
+		deadLetters = deadLetters || i.DeadLetterID != 0
 
 		if last := len(list) - 1; last >= 0 && list[last].Partition == at.Partition &&
 			list[last].Offset+topic.Offset(list[last].Count) == at.Offset {

@@ -51,7 +51,7 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 
 	// New topics send other records to the dead-letter topic, so they too need the right to publish there.
 	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) {
-		if fail := ensureDeadLetterTopic(c, auth, next.DeadLetterTopic()); fail != nil {
+		if fail := ensureDeadLetterTopic(c, auth, name, next.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}
 	}

@@ -41,7 +41,7 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
 	}
-	if fail := ensureDeadLetterTopic(c, auth, m.Spec.DeadLetterTopic()); fail != nil {
+	if fail := ensureDeadLetterTopic(c, auth, name, m.Spec.DeadLetterTopic()); fail != nil {
 		return nil, fail
 	}
 

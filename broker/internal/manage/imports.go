@@ -163,7 +163,9 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffs
 // mayRevive reports whether a subject may give a pruned group its dead-letter topic, and attach it to all its queues. A
 // missing dead-letter topic is not created, because that would take the name from its own restore.
 func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
-	if name := g.Spec.DeadLetterTopic(); name != "" && !session.Publishing.Decide(subject, name).Allow {
+	name := g.Spec.DeadLetterTopic()
+	mayChoose := session.Publishing.Decide(subject, name).Allow && session.Managing.Decide(subject, name).Allow
+	if name != "" && !mayChoose {
 		return false
 	}
 

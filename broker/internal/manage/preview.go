@@ -160,7 +160,7 @@ func (p *preview) groupLines() (lines []string) {
 // originalLines warns if queues keep records only because of the dead letters in this topic.
 func (p *preview) originalLines() []string {
 	for g := range p.view.DeadLetterGroups(p.topic.Name) {
-		if len(p.view.QueuesWithOriginals(g)) > 0 {
+		if len(p.view.QueuesWithOriginals(g, everyPosition)) > 0 {
 			return []string{"Queues delete their dead jobs with these dead letters. " +
 				"A restore of only this topic does not undo that."}
 		}

@@ -134,13 +134,32 @@ func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *ap
 // mayDeleteDeadLetters checks the caller's rights before a topic is purged, shortened or deleted. If it is a
 // dead-letter topic, queues keep the originals of its dead letters, and would delete them too.
 func mayDeleteDeadLetters(c *session.Caller, name topic.Name) *apierror.Error {
+	return mayDeleteSomeDeadLetters(c, name, everyPosition)
+}
+
+func everyPosition(state.Position) bool { return true }
+
+// mayDeleteSomeDeadLetters is mayDeleteDeadLetters for the records that selects names.
+func mayDeleteSomeDeadLetters(c *session.Caller, name topic.Name, selects func(state.Position) bool) *apierror.Error {
 	view := c.Node.Replica.View()
+	subject := c.Subject()
 
 	for g := range view.DeadLetterGroups(name) {
-		for _, queue := range view.QueuesWithOriginals(g) {
-			if fail := c.RequireOnQueue(queue.Name, g.Name); fail != nil {
-				return fail
+		for _, queue := range view.QueuesWithOriginals(g, selects) {
+			decision := session.EmptyingQueue.Decide(subject, queue.Name)
+			if decision.Allow {
+				continue
 			}
+
+			shown := "a queue"
+			if session.MayUse(subject, queue.Name) {
+				shown = string(queue.Name)
+			}
+
+			decision.Reason = fmt.Sprintf("topic %s has dead jobs of %s, so this needs consume or manage on that queue; "+
+				"or an admin finds the groups with this dead_letter in 'waxwing group ls -o json', and runs "+
+				"'waxwing dlq purge GROUP' or 'waxwing group rm GROUP'", name, shown)
+			return c.Denied(policy.Consume, shown, decision)
 		}
 	}
 

@@ -31,6 +31,8 @@ type change struct {
 	do         func(context.Context) error
 	group      client.GroupInfo // for a change of a group: the group after do has run
 
+	choosesDeadLetter bool // The group does not have deadLetter yet, so the caller must also manage it.
+
 	preview func(context.Context) (client.TopicLoss, error) // nil unless the change deletes records of a topic
 
 	stakes func(context.Context) ([]string, error) // nil unless an existing group changes
@@ -227,6 +229,7 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	// dead-letter topic checked, here and in checkRights.
 	if diff.spec.DeadLetter != "" || len(diff.spec.Topics) > 0 {
 		c.deadLetter = want.spec.DeadLetter
+		c.choosesDeadLetter = c.deadLetter != "" && c.deadLetter != old.DeadLetter
 	}
 
 	if spec, _ := p.topicSpec(c.deadLetter); spec.Compact {
@@ -516,6 +519,9 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 		}
 		if !dryRun && c.deadLetter != "" {
 			need(c, c.deadLetter, policy.Publish)
+		}
+		if !dryRun && c.choosesDeadLetter {
+			need(c, c.deadLetter, policy.Manage)
 		}
 		if spec, _ := p.topicSpec(c.deadLetter); !dryRun && spec.Queue {
 			need(c, c.deadLetter, policy.Consume, policy.Manage)
