@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -172,5 +173,93 @@ bindings:
 
 		q.must(nil, admin.Groups().Delete(ctx, "g.old"))
 		q.must(nil, owner.Topics().Delete(ctx, "orders"))
+	})
+}
+
+func TestFiltersConfirmNoGuessedHeader(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		q.cluster.Leader().SetPolicy(q.T, strangerMay("publish", "orders"))
+		admin := q.as("admin")
+		q.must(admin.Topics().Create(ctx, "orders", client.TopicSpec{}))
+		for _, value := range []string{"ada", "bob", "bob"} {
+			headers := []client.Header{{Name: "user", Value: []byte(value)}}
+			q.must(admin.Publish(ctx, "orders", client.Record{Headers: headers}))
+		}
+
+		guess := client.GroupSpec{Topics: []string{"orders"},
+			Filters: []client.HeaderFilter{{Name: "user", Value: []byte("ada")}}}
+		q.must(q.as("stranger").Groups().Create(ctx, "g.guess", guess, client.Earliest()))
+
+		// The node remembers scans, so the order of the callers matters.
+		wantLag := func(who string, want uint64) {
+			q.Helper()
+			info, err := q.as(who).Groups().Get(ctx, "g.guess")
+			if err != nil || info.Lag.Records != want {
+				q.Errorf("%s sees the lag %+v, want %d records; %v", who, info.Lag, want, err)
+			}
+		}
+		wantLag("admin", 1)
+		wantLag("stranger", 3)
+		wantLag("admin", 1)
+
+		q.cluster.Leader().SetPolicy(q.T, strangerMay("subscribe", "orders"))
+		time.Sleep(time.Second) // The follower must have the policy.
+		wantLag("stranger", 1)
+	})
+}
+
+// The stranger sends the same requests about a hidden topic before and after it exists.
+func TestAnswersDoNotDependOnHiddenTopics(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		leader := q.cluster.Leader()
+		leader.SetPolicy(q.T, strings.Replace(strangerMay("describe", ">"), `topics: [">"]}]}
+auto_create:`, `topics: [">"]}], deny: [{verbs: [describe], topics: ["hr.>"]}]}
+auto_create:`, 1))
+
+		stranger := q.as("stranger")
+		spec := client.GroupSpec{Topics: []string{"*.salaries"}, DeadLetter: "g.letters"}
+		q.must(stranger.Groups().Create(ctx, "g.probe", spec, client.Earliest()))
+		for range 2 {
+			q.must(stranger.Publish(ctx, "g.letters", client.Record{}))
+		}
+
+		letters, _ := leader.Replica.View().Topic("g.letters")
+		guessedID := uint64(letters.Partitions[0]) + 1
+		conn := leader.Dial(q, "stranger")
+
+		probe := func(letter int64) (seen []any) {
+			info, err := stranger.Groups().Get(ctx, "g.probe")
+			q.must(nil, err)
+			seen = append(seen, info.Lag.Incomplete)
+
+			for _, m := range []*protocol.DeadSettle{
+				{Op: protocol.DeadPurge, Items: []protocol.DeadItem{{ID: guessedID}}},
+				{Op: protocol.DeadReplay, Items: []protocol.DeadItem{
+					{ID: guessedID, DeadLetterID: uint64(letters.Partitions[0]), DeadLetterOffset: letter}}},
+			} {
+				m.Group = "g.probe"
+				answer := conn.Request(m)
+				if settled, ok := answer.(*protocol.DeadRecords); ok {
+					settled.Applied = 0
+				}
+				seen = append(seen, fmt.Sprintf("%+v", answer))
+			}
+			return seen
+		}
+
+		before := probe(0)
+		q.must(q.as("admin").Topics().Create(ctx, "hr.salaries", client.TopicSpec{Queue: true, Protected: true}))
+		q.must(q.as("admin").Publish(ctx, "hr.salaries", client.Record{}))
+		if hidden, _ := leader.Replica.View().Topic("hr.salaries"); uint64(hidden.Partitions[0]) != guessedID {
+			q.Fatalf("the topic has the partition %d, want %d", hidden.Partitions[0], guessedID)
+		}
+
+		if after := probe(1); !slices.Equal(after, before) {
+			q.Errorf("got %v with the topic, and %v without it", after, before)
+		}
 	})
 }

@@ -28,6 +28,18 @@ func (s *Subject) DecidePattern(v Verb, p topic.Pattern) Decision {
 	return d
 }
 
+// AllowsWhole reports whether the subject may use a verb on every name that a pattern matches. Unlike DecidePattern, it
+// leaves no name to a deny rule.
+func (s *Subject) AllowsWhole(v Verb, p topic.Pattern) bool {
+	for _, g := range s.grants {
+		if !g.group && !g.rule.allow && g.rule.verbs.has(v) && g.pattern.Overlaps(p) {
+			return false
+		}
+	}
+
+	return s.DecidePattern(v, p).Allow
+}
+
 // covering finds out whether the allow rules cover p, or the deny rules if allow is false. It returns the first rule
 // that covers p alone. If the rules cover p only together, it returns the first that overlaps p. Otherwise it returns
 // nil.

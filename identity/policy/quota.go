@@ -84,8 +84,14 @@ func (p *Policy) Quotas(id string, v Verb, resource string, used func(*StorageQu
 	}
 
 	pattern, err := topic.ParsePattern(resource)
+
+	// A wildcard is allowed even if some of its names are denied. The use of their quotas must stay hidden.
+	applies := func(topics topic.Pattern) bool {
+		return pattern.Overlaps(topics) && p.For(id).DecidePattern(Publish, topics).Reason != ReasonDenied
+	}
+
 	for _, q := range p.quotas.storage {
-		if v == Publish && err == nil && slices.ContainsFunc(q.topics, pattern.Overlaps) {
+		if v == Publish && err == nil && slices.ContainsFunc(q.topics, applies) {
 			list = append(list, q.Quota)
 			if used != nil {
 				list[len(list)-1].Used = used(q)

@@ -49,6 +49,9 @@ type LagReader struct {
 	// ManyGroups lets the reader find the age of far more positions than it can count exactly.
 	ManyGroups bool
 
+	// Viewer is who gets the result. With the zero value, all filters apply.
+	Viewer Viewer
+
 	view   *state.View
 	store  *tier.Log
 	scans  *lagScans
@@ -57,6 +60,22 @@ type LagReader struct {
 
 	reads, bytes int
 	waited       time.Duration
+}
+
+// Viewer is an identity under one version of the policy. A filter applies only to records that it may read. Otherwise
+// the lag would confirm its guess of a header.
+type Viewer struct {
+	Identity string
+	Policy   uint64
+	MayRead  func(topic.Name) bool
+}
+
+// filtersFor returns those filters of a group that apply to the records of a topic. g may be nil.
+func (v *Viewer) filtersFor(g *state.Group, name topic.Name) []protocol.HeaderFilter {
+	if g == nil || len(g.Spec.Filters) == 0 || v.MayRead != nil && !v.MayRead(name) {
+		return nil
+	}
+	return g.Spec.Filters
 }
 
 // LagReader returns a reader for one scrape or answer.
@@ -73,6 +92,10 @@ type lagPosition struct {
 	floor     topic.Offset
 	group     *state.Group // nil unless the group has filters, retries or settled records above floor
 	settled   uint64       // the number of settled records above floor
+
+	// These are those of the Viewer if the group has filters, because the result then depends on its rights.
+	identity string
+	policy   uint64
 }
 
 // lagScan is the lag that was counted from a position up to the offset next.
@@ -120,10 +143,19 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 	if at.settled > 0 || len(g.Spec.Filters) > 0 || cursor.MayHaveRetries() {
 		at.group = g
 	}
+	if len(g.Spec.Filters) > 0 {
+		at.identity = r.Viewer.Identity
+		at.policy = r.Viewer.Policy
+	}
 
 	lag := r.measure(at, cursor)
 	lag.Records += uint64(cursor.PendingReplayCount())
-	lag.Retries = uint64(cursor.RetryCount())
+
+	// Only records that the filters match can have failed.
+	p, _ := r.view.Partition(id)
+	if len(r.Viewer.filtersFor(g, p.Topic)) == len(g.Spec.Filters) {
+		lag.Retries = uint64(cursor.RetryCount())
+	}
 	return lag
 }
 
@@ -218,20 +250,24 @@ func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, curs
 	// The first batch is counted even beyond the limit of bytes, so that every read makes progress.
 	for b := new(batch.Batch); len(rest) > 0 && err == nil && (scan.next == from || r.bytes < lagBytesMax); {
 		if rest, err = batch.Parse(rest, b); err == nil {
-			err = r.count(b, scan, g, cursor)
+			err = r.count(b, scan, r.filtersOfBatch(g, p.Topic, b), cursor)
 		}
 	}
 	return err == nil && scan.next > from
 }
 
-// count adds to a scan those records of a batch that are readable: not settled, expired or filtered out. It unpacks
-// them only if the batch has a TTL or the group has filters. g may be nil.
-func (r *LagReader) count(b *batch.Batch, scan *lagScan, g *state.Group, cursor *state.Cursor) (err error) {
-	var filters []protocol.HeaderFilter
-	if g != nil {
-		filters = g.Spec.Filters
+// filtersOfBatch is Viewer.filtersFor for one batch. A dead letter is readable only with the right on its origin.
+func (r *LagReader) filtersOfBatch(g *state.Group, name topic.Name, b *batch.Batch) []protocol.HeaderFilter {
+	if b.Origin != nil && r.Viewer.filtersFor(g, topic.Name(b.Origin.Topic)) == nil {
+		return nil
 	}
+	return r.Viewer.filtersFor(g, name)
+}
 
+// count adds to a scan those records of a batch that are readable: not settled, expired or filtered out. It unpacks
+// them only if the batch has a TTL or there are filters.
+func (r *LagReader) count(b *batch.Batch, scan *lagScan, filters []protocol.HeaderFilter,
+	cursor *state.Cursor) (err error) {
 	before := scan.Records
 
 	// Until a record is found, the time of this batch is the best estimate: no later record is older.

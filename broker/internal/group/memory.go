@@ -73,9 +73,9 @@ func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch
 
 	// Only growth is refused. A group that shrinks continues even if the payer is over its share.
 	if c.chargeLocked(count) < 0 && count > len(watch.waiters) {
-		return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s has %d partitions, and the groups that %s "+
+		return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s does not fit, because the groups that %s "+
 			"consumes take up its share of the leader's memory; consume fewer groups at a time, give them fewer topics, "+
-			"or give the nodes more memory", c.name, count, c.payer)).WithLimit("group_memory")
+			"or give the nodes more memory", c.name, c.payer)).WithLimit("group_memory")
 	}
 
 	watch.reset(view, lists)

@@ -40,7 +40,7 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 
 	// A Kafka group has no list of topics. It consumes t if measuring it comes across an offset in t.
 	found := false
-	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view), Steps: activity.StepsMax}
+	meter := activity.LagMeter{View: view, Reader: lagReader(c, view), Steps: activity.StepsMax}
 	meter.Include = func(name topic.Name) bool {
 		found = found || name == t
 		return name == t

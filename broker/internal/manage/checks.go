@@ -55,7 +55,7 @@ func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.To
 	defer release()
 
 	if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
-		return apierror.FromResult(&r)
+		return hideDeadLetterTopics(c, topic.Name(m.Name), &m.Spec, apierror.FromResult(&r))
 	}
 
 	return nil

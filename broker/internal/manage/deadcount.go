@@ -7,13 +7,14 @@ import (
 )
 
 // countDead counts the parked records of a group and its dead letters, without reading them. It includes the topics
-// that the group has left, and leaves out those that the subject may not use. visible says that the subject may use all
-// present topics of the group.
+// that the group has left, and leaves out those in which the subject may not see its work.
+// visible says that the subject may use all present topics of the group.
 //
 // Other groups may share the dead-letter topic, so it counts at most as many dead letters as the group has written and
 // not settled.
 func countDead(subject *policy.Subject, view *state.View, g *state.Group, visible bool) (dead uint64, complete bool) {
 	deadLetterTopic := g.Spec.DeadLetterTopic()
+	visible = visible && seesAllWork(subject, g)
 
 	var parked, copied, hiddenParked, hiddenCopied, written uint64
 	for id := range view.DeadPartitions(g.ID) {
@@ -25,7 +26,7 @@ func countDead(subject *policy.Subject, view *state.View, g *state.Group, visibl
 		switch {
 		case p.Topic == deadLetterTopic:
 			written += cursor.Dead
-		case session.MayUse(subject, p.Topic):
+		case seesWork(subject, g, p.Topic):
 			parked += here
 			copied += elsewhere
 		default:

@@ -1,6 +1,8 @@
 package manage
 
 import (
+	"slices"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -29,6 +31,17 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 		return nil, apierror.Invalid("the request names no dead records")
 	}
 
+	if fail := maySettleDead(c, g, m); fail != nil {
+		return nil, fail
+	}
+
+	// Partitions are named by number. Those of hidden topics count as missing, or the result would reveal their names
+	// and offsets.
+	m.Items = slices.DeleteFunc(m.Items, func(item protocol.DeadItem) bool {
+		isHidden := isHiddenPartition(c, purgedPosition(item).Partition)
+		return isHidden || m.Op == protocol.DeadReplay && isHiddenPartition(c, topic.PartitionID(item.ID))
+	})
+
 	var cmd []byte
 	switch m.Op {
 	case protocol.DeadReplay:
@@ -51,15 +64,17 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 		return nil, apierror.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
 	}
 
-	if fail := maySettleDead(c, g, m); fail != nil {
-		return nil, fail
-	}
-
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}
 	return &protocol.DeadRecords{Applied: index, Count: r.Count}, nil
+}
+
+// isHiddenPartition reports whether a partition is missing, or belongs to a topic that the caller may not see.
+func isHiddenPartition(c *session.Caller, id topic.PartitionID) bool {
+	p, exists := c.Node.Replica.View().Partition(id)
+	return !exists || !session.MayUse(c.Subject(), p.Topic)
 }
 
 // settledAfter selects the dead letters that a group has settled once it has purged some items. The purge may delete

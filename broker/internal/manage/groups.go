@@ -115,6 +115,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 
 	view := c.Node.Replica.View()
 	matched := 0
+	var hidden []state.Position
 	starts := c.Starts(m.Start, m.Value, slices.Values(group.Partitions(view, &state.Group{Spec: cmd.Spec})))
 	view.TopicsOf(&cmd.Spec, func(t *state.Topic) bool {
 		// Topics that the caller may not see get positions too. But they are not counted and their errors are ignored,
@@ -134,8 +135,13 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 				fail = startFail
 				return false
 			}
-			if startFail == nil && at > 0 { // A partition without a position starts at its first record.
-				cmd.Starts = append(cmd.Starts, state.Position{Partition: id, Offset: at})
+
+			switch position := (state.Position{Partition: id, Offset: at}); {
+			case startFail != nil || at == 0: // A partition without a position starts at its first record.
+			case visible:
+				cmd.Starts = append(cmd.Starts, position)
+			default:
+				hidden = append(hidden, position)
 			}
 		}
 
@@ -151,6 +157,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		return tooManyPositions()
 	}
 
+	cmd.Starts = append(cmd.Starts, hidden[:min(len(hidden), state.PositionsMax-len(cmd.Starts))]...)
 	return nil
 }
 
@@ -193,8 +200,9 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 	if fail == nil {
 		info := &m.(*protocol.ConsumerGroup).Info
 		info.Members = c.Node.Groups.Leases(c.Context(), g)
+		hideLeases(c.Subject(), g, &info.Members)
 
-		reader := c.Node.Groups.LagReader(view)
+		reader := lagReader(c, view)
 		measureLag(c, view, anyGroup{native: g}, info, func(id topic.PartitionID) group.Lag { return reader.Native(g, id) })
 
 		dead, complete := countDead(c.Subject(), view, g, !info.Lag.Incomplete)
@@ -298,15 +306,21 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 			return true
 		}
 
+		showsWork := seesWork(subject, g, t.Name)
 		for i, id := range t.Partitions {
 			part, _ := view.Partition(id)
 			cur, _ := view.Cursor(g.ID, id)
-			a.Info.Positions = append(a.Info.Positions,
-				protocol.GroupPosition{Topic: string(t.Name), Partition: uint32(i), AckFloor: int64(cur.AckFloor),
-					End:     int64(part.Next),
-					Pending: cur.Pending(part.Next), Retries: cur.Retries, Parked: uint64(cur.ParkedCount()),
-					Lost: cur.Lost, Replayed: uint64(cur.PendingReplayCount()),
-					Expired: cur.Skipped.Expired, Filtered: cur.Skipped.Filtered, Removed: cur.Skipped.Removed})
+			position := protocol.GroupPosition{Topic: string(t.Name), Partition: uint32(i), AckFloor: int64(cur.AckFloor),
+				End: int64(part.Next), Pending: cur.Pending(part.Next), Lost: cur.Lost, Removed: cur.Skipped.Removed}
+
+			if showsWork {
+				position.Retries = cur.Retries
+				position.Parked = uint64(cur.ParkedCount())
+				position.Replayed = uint64(cur.PendingReplayCount())
+				position.Expired = cur.Skipped.Expired
+				position.Filtered = cur.Skipped.Filtered
+			}
+			a.Info.Positions = append(a.Info.Positions, position)
 		}
 
 		return len(a.Info.Positions) < state.PositionsMax

@@ -97,7 +97,7 @@ func SurveyGroups(ctx context.Context, c *session.Caller, match func(topic.Name)
 // measureLags first gives each group an equal part of the steps, so that a few groups with very many partitions cannot
 // hide the others. The groups for which that was too little then share as many steps again.
 func (s *GroupSurvey) measureLags(c *session.Caller) {
-	reader := c.Node.Groups.LagReader(s.view)
+	reader := lagReader(c, s.view)
 	reader.ManyGroups = true
 	meter := activity.LagMeter{View: s.view, Reader: reader,
 		Include: func(t topic.Name) bool { return session.MayUse(s.subject, t) }}
@@ -137,7 +137,7 @@ func (s *GroupSurvey) measureLags(c *session.Caller) {
 func (s *GroupSurvey) countNative(g *GroupSummary, leases *protocol.GroupCount) {
 	native := g.group.native
 	g.Paused = native.Paused
-	g.MoreLag = !g.Lag.Complete || g.Lag.Excluded || !describesPatterns(s.subject, native)
+	g.MoreLag = !g.Lag.Complete || !describesPatterns(s.subject, native)
 
 	dead, complete := countDead(s.subject, s.view, native, !g.MoreLag)
 	g.Dead = dead
@@ -149,10 +149,13 @@ func (s *GroupSurvey) countNative(g *GroupSummary, leases *protocol.GroupCount) 
 	g.MembersKnown = s.NoMembers == nil
 	g.NoWorker = g.MembersKnown && leases == nil && g.Lag.Records > 0
 
-	// The leader's counts are from another moment, and include hidden topics. So they can exceed the lag.
 	g.Retrying = g.Lag.Retries
 	if leases != nil {
 		g.Members = leases.Members
+	}
+
+	// The leader's counts are those of all topics. They are from another moment, so they can exceed the lag.
+	if leases != nil && seesAllWork(s.subject, native) {
 		g.Running = leases.InFlight
 		g.Retrying -= min(g.Retrying, leases.Redeliveries)
 	}

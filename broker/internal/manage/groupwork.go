@@ -12,19 +12,17 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// addWork adds the retries and the scheduled records of a group to info, for the topics that the caller may see. It
-// also removes the leases in other topics from info.
+// addWork adds the retries and the scheduled records of a group to info, for the topics that the caller may see.
 func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
 	subject := c.Subject()
 
 	// A retry that a member is working on must not be listed as waiting too. Its lease has the number of the current
 	// attempt, while the state has that of the previous one.
 	held := map[protocol.GroupRecord]bool{}
-	info.Members.Work = slices.DeleteFunc(info.Members.Work, func(w protocol.GroupWork) bool {
+	for _, w := range info.Members.Work {
 		w.Attempt--
 		held[w.GroupRecord] = true
-		return !session.MayUse(subject, topic.Name(w.Topic))
-	})
+	}
 
 	consumed := map[topic.PartitionID]bool{}
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
@@ -34,10 +32,16 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 
 		// Reasons may quote records, so only a consumer sees them, and the list of scheduled records. Others get counts.
 		mayConsume := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow
+		showsWork := seesWork(subject, g, t.Name)
+
 		for i, id := range t.Partitions {
 			info.Scheduled.Count += view.ScheduledFor(id)
 			if mayConsume {
 				consumed[id] = true
+			}
+
+			if !showsWork {
+				continue
 			}
 
 			cur, _ := view.Cursor(g.ID, id)

@@ -173,6 +173,11 @@ func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
 		return false
 	}
 
+	// Otherwise the answer would say whether a topic that the subject may not see is a queue.
+	if !describesPatterns(subject, g) {
+		return false
+	}
+
 	mayNotEmpty := func(queue *state.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
 	return !slices.ContainsFunc(view.QueuesOf(&g.Spec), mayNotEmpty)
 }

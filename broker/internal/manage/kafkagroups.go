@@ -91,7 +91,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 	slices.SortFunc(a.Info.Positions, func(a, b protocol.GroupPosition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	reader := c.Node.Groups.LagReader(view)
+	reader := lagReader(c, view)
 	measureLag(c, view, anyGroup{kafka: g}, &a.Info, func(id topic.PartitionID) group.Lag {
 		o, committed := g.Offset(id)
 		if !committed {

@@ -68,7 +68,7 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 		return nil, fail
 	}
 
-	p := preview{caller: c, view: view, lag: c.Node.Groups.LagReader(view), topic: t, purge: m.Purge}
+	p := preview{caller: c, view: view, lag: lagReader(c, view), topic: t, purge: m.Purge}
 	if m.Alter {
 		loss.Lines = slices.Concat(p.retentionLines(&next), p.groupLines(), p.originalLines())
 		return loss, nil

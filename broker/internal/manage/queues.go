@@ -88,6 +88,32 @@ func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apier
 	return nil
 }
 
+// hideDeadLetterTopics replaces the state machine's refusal to make a topic a queue, if that could name a dead-letter
+// topic which the caller may not see.
+func hideDeadLetterTopics(c *session.Caller, name topic.Name, change *state.Spec,
+	fail *apierror.Error) *apierror.Error {
+	view := c.Node.Replica.View()
+	t, exists := view.Topic(name)
+	if !exists || t.Spec.Queue || !change.Queue || fail.Code() != protocol.CodeInvalid {
+		return fail
+	}
+
+	for g := range view.Groups("") {
+		if g.Spec.DeadLetter == "" || session.MayUse(c.Subject(), g.Spec.DeadLetterTopic()) {
+			continue
+		}
+
+		for id := range view.DeadPartitions(g.ID) {
+			if p, _ := view.Partition(id); p.Topic == name {
+				return apierror.Invalid("%s cannot become a queue, which may be because of dead letters that you may not "+
+					"see; ask an admin to try it", name)
+			}
+		}
+	}
+
+	return fail
+}
+
 // requireOnQueues checks the caller's right on each queue that keeps records for a group, if affects selects it.
 func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue topic.Name) bool) *apierror.Error {
 	for _, queue := range c.Node.Replica.View().CountingQueues(group) {
@@ -175,7 +201,7 @@ func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *a
 
 	for _, item := range m.Items {
 		p, _ := view.Partition(topic.PartitionID(item.ID))
-		purged[p.Topic] = m.Op == protocol.DeadPurge
+		purged[p.Topic] = m.Op == protocol.DeadPurge && session.MayUse(c.Subject(), p.Topic)
 		settlesDeadLetters = settlesDeadLetters || item.DeadLetterID != 0
 	}
 

@@ -3,6 +3,7 @@ package manage
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -15,7 +16,7 @@ import (
 func coversPatterns(subject *policy.Subject, patterns []string, verbs ...policy.Verb) bool {
 	for _, text := range patterns {
 		pattern, err := topic.ParsePattern(text)
-		allows := func(verb policy.Verb) bool { return subject.DecidePattern(verb, pattern).Allow }
+		allows := func(verb policy.Verb) bool { return subject.AllowsWhole(verb, pattern) }
 		if err != nil || !slices.ContainsFunc(verbs, allows) {
 			return false
 		}
@@ -30,6 +31,59 @@ func describesPatterns(subject *policy.Subject, g *state.Group) bool {
 	return coversPatterns(subject, g.Spec.Topics, verbs...)
 }
 
+// mayTestHeaders reports whether a subject may learn which records of a topic a filter matches. Observers have such
+// figures in the metrics.
+func mayTestHeaders(subject *policy.Subject, name topic.Name) bool {
+	return subject.Decide(policy.Subscribe, name).Allow || subject.Decide(policy.Consume, name).Allow ||
+		subject.Has(policy.Observe).Allow
+}
+
+// seesWork reports whether a subject may learn what a group has done with single records of a topic. A group with
+// filters works only on the records that they match.
+func seesWork(subject *policy.Subject, g *state.Group, name topic.Name) bool {
+	return session.MayUse(subject, name) && (len(g.Spec.Filters) == 0 || mayTestHeaders(subject, name))
+}
+
+// seesAllWork is seesWork for all topics that the group can have. It does not look at which of them exist.
+func seesAllWork(subject *policy.Subject, g *state.Group) bool {
+	mayTest := len(g.Spec.Filters) == 0 || subject.Has(policy.Observe).Allow ||
+		coversPatterns(subject, g.Spec.Topics, policy.Subscribe, policy.Consume)
+	return mayTest && describesPatterns(subject, g)
+}
+
+// hideLeases removes the leases that a subject may not see. The leader's counts include them, so they are replaced by
+// counts of the listed leases.
+func hideLeases(subject *policy.Subject, g *state.Group, members *protocol.GroupMembers) {
+	members.Work = slices.DeleteFunc(members.Work, func(w protocol.GroupWork) bool {
+		return !seesWork(subject, g, topic.Name(w.Topic))
+	})
+	if seesAllWork(subject, g) {
+		return
+	}
+
+	held := map[string]uint64{}
+	for _, w := range members.Work {
+		held[w.Member]++
+	}
+
+	members.InFlight = uint64(len(members.Work))
+	for i := range members.List {
+		members.List[i].Held = held[members.List[i].ID]
+	}
+}
+
+// lagReader returns a reader whose results the caller may see.
+func lagReader(c *session.Caller, view *state.View) *group.LagReader {
+	who := string(c.Peer.Principal)
+	current := c.Node.Authority.Policy()
+	subject := current.For(who)
+
+	reader := c.Node.Groups.LagReader(view)
+	reader.Viewer = group.Viewer{Identity: who, Policy: current.Version(),
+		MayRead: func(name topic.Name) bool { return mayTestHeaders(subject, name) }}
+	return reader
+}
+
 // isVisible reports whether a subject may see all topics that the group consumes. If not, its lag is only a minimum.
 func (g anyGroup) isVisible(subject *policy.Subject, view *state.View) bool {
 	if g.kafka != nil {
@@ -41,15 +95,7 @@ func (g anyGroup) isVisible(subject *policy.Subject, view *state.View) bool {
 		return true
 	}
 
-	visible := describesPatterns(subject, g.native)
-
-	// A deny rule may take single topics out of an allowed pattern.
-	view.TopicsOf(&g.native.Spec, func(t *state.Topic) bool {
-		visible = visible && session.MayUse(subject, t.Name)
-		return visible
-	})
-
-	return visible
+	return describesPatterns(subject, g.native)
 }
 
 // isBlocked reports whether a dead letter from the topic origin waits in the topic t, because the members of a group
