@@ -459,7 +459,15 @@ func (r *Replica) WatchCommits() (stop func()) {
 
 // Uses is state.Machine.Uses.
 func (r *Replica) Uses(topics, partitions int) []state.Use {
-	return r.fsm.machine.Uses(topics, partitions)
+	return r.fsm.machine.Uses(topics, partitions, r.LogTimeMs())
+}
+
+// KafkaRoom is state.Machine.KafkaRoom.
+func (r *Replica) KafkaRoom() int { return r.fsm.machine.KafkaRoom() }
+
+// KafkaShareOf is state.Machine.KafkaShareOf.
+func (r *Replica) KafkaShareOf(who string, producer [16]byte, id topic.PartitionID) state.KafkaShare {
+	return r.fsm.machine.KafkaShareOf(who, producer, id, r.LogTimeMs())
 }
 
 // KafkaProducers is state.Machine.KafkaProducers.

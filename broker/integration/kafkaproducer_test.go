@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
@@ -26,8 +27,7 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 		}
 
 		// produce sends one batch of each producer in a range, and returns the answer to the last.
-		k := kafkatest.Dial(t, n, "publisher")
-		produce := func(first, last int64) kmsg.ProduceResponseTopicPartition {
+		produceOn := func(k *kafkatest.Client, first, last int64) kmsg.ProduceResponseTopicPartition {
 			batches := kmsg.ProduceRequestTopic{Topic: "t"}
 			for id := first; id <= last; id++ {
 				raw := recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: id}, nil, kmsg.Record{Value: []byte("v")})
@@ -37,6 +37,9 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 			request := &kmsg.ProduceRequest{Version: 12, Acks: -1, Topics: []kmsg.ProduceRequestTopic{batches}}
 			return kafkatest.Do[*kmsg.ProduceResponse](k, request).Topics[0].Partitions[last-first]
 		}
+
+		k := kafkatest.Dial(t, n, "publisher")
+		produce := func(first, last int64) kmsg.ProduceResponseTopicPartition { return produceOn(k, first, last) }
 
 		if code := produce(1, 4000).ErrorCode; code != kafka.NotEnoughReplicas {
 			t.Fatalf("the last producer got the code %d, want %d", code, kafka.NotEnoughReplicas)
@@ -48,7 +51,19 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 			t.Errorf("a repeat of the first batch got the offset %d, want 1", offset)
 		}
 
-		time.Sleep(5*time.Minute + time.Second)
+		// The limit is 7,812, and each of these producers counts twice.
+		metrics := webtest.Dial(t, n, "admin")
+		metrics.Do("GET", "/metrics", "").Want(200, `waxwing_limit_used_ratio{limit="kafka_producers"} 1`)
+		stored, _ := n.Replica.View().Topic("t")
+		if got := n.Replica.View().NextOffset(stored.Partitions[0]); got != 1+1953 {
+			t.Errorf("the topic has %d records, want one and 1953 of producers", got)
+		}
+		if code := produceOn(kafkatest.Dial(t, n, "neighbour"), 1, 1953).ErrorCode; code != 0 {
+			t.Errorf("the neighbour got the code %d, want 0", code)
+		}
+
+		time.Sleep(5*time.Minute + 11*time.Second)
+		metrics.Do("GET", "/metrics", "").Want(200, `waxwing_limit_used_ratio{limit="kafka_producers"} 0`)
 		if code := produce(4000, 4000).ErrorCode; code != 0 {
 			t.Errorf("the retry got the code %d, want 0", code)
 		}

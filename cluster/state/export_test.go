@@ -111,12 +111,12 @@ func (m *Machine) ForgetChain() {
 }
 
 // LimitsWith returns the default limits for a node with this much memory, in cluster version 2.
-func LimitsWith(memory uint64) (l Limits, kafkaWindows int) {
+func LimitsWith(memory uint64) Limits {
 	m := New(Limits{})
 	m.next.clusterVersion = 2
 	m.next.memories = []SetMemory{{Node: "n1", Bytes: memory}}
 	m.fitLimits()
-	return m.limits, m.producers.kafka.limits.Windows
+	return m.limits
 }
 
 // PartitionsWithOriginals returns the partitions in which a group lists dead letters, by the index and by a search.

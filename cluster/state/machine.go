@@ -18,6 +18,8 @@ type Machine struct {
 	dryRun   bool                 // This machine is a throwaway copy for one call of Try.
 	mu       sync.Mutex           // held by Apply and Adopt, so that Try can read parts and usage
 
+	kafkaRoom atomic.Int64 // see KafkaRoom
+
 	// Owned by Apply.
 	limits Limits // the ceilings, fitted to the memory of the nodes
 	next   View   // the view that the current entry builds
@@ -85,6 +87,7 @@ func (m *Machine) Adopt(other *Machine) {
 	m.usage = other.usage
 	m.segments.rotatedAt = other.segments.rotatedAt
 	m.producers.keys = other.producers.keys
+	m.kafkaRoom.Store(0) // The next entry sets it.
 	m.publishView()
 }
 
@@ -135,6 +138,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	// The view is published only now, so readers see all commands of the entry or none.
 	m.flush()
 	m.publishView()
+	m.kafkaRoom.Store(int64(m.producers.kafka.leastRoom()))
 	return nil
 }
 

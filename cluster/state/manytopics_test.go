@@ -196,10 +196,10 @@ func TestLimitsThatForgetAreDocumented(t *testing.T) {
 	}
 
 	rows := []string{"remembered producers |", "producers of one identity |", "pairs of producer and partition |",
-		"(`kafka_producers`); further ones wait |", "idle transactional ids |"}
+		"idle transactional ids |"}
 	for _, memory := range []uint64{256 << 20, 1 << 30, 8 << 30} {
-		l, kafkaWindows := state.LimitsWith(memory)
-		values := []int{l.Producers, min(l.Producers, l.PrincipalProducers), l.Windows, kafkaWindows, l.TransactionalIDs}
+		l := state.LimitsWith(memory)
+		values := []int{l.Producers, min(l.Producers, l.PrincipalProducers), l.Windows, l.TransactionalIDs}
 		for i, value := range values {
 			rows[i] += fmt.Sprintf(" %d |", value)
 		}

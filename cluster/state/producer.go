@@ -21,6 +21,8 @@ type producer struct {
 	usedMs  int64 // the log time of its last batch
 	windows map[topic.PartitionID]*window
 	links   [lruLists]link
+
+	writtenMs int64 // the time under which owner.recent counts it; only for Kafka's producers
 }
 
 // principal is an identity that has producers, with their order of use.
@@ -28,6 +30,8 @@ type principal struct {
 	name  string
 	count int      // the number of its producers
 	root  producer // the sentinel of the list of its producers
+
+	recent recentCounts // nil unless the set is that of Kafka's producers
 }
 
 // window returns the producer's window on a partition, or nil. p may be nil (unknown).
@@ -74,6 +78,10 @@ func (ps *producers) recordBatch(p *producer, part *partition, b *PublishBatch, 
 		if ps.kafka {
 			ps.byAge[w.ageIndex].window = w
 		}
+	}
+
+	if ps.kafka {
+		p.countWrite(w.writtenMs(), nowMs)
 	}
 
 	// If the window has just shrunk, the new batch takes a freed place, and no limit needs checking.
@@ -126,6 +134,12 @@ func (ps *producers) link(key producerKey) *producer {
 		owner = &principal{name: key.principal}
 		owner.root.makeRoot(ofPrincipal)
 		ps.owners[key.principal] = owner
+		if ps.kafka {
+			owner.recent = recentCounts{}
+		}
+	}
+	if ps.kafka {
+		owner.recent.add(0, 1)
 	}
 
 	p := &producer{key: key, owner: owner, windows: map[topic.PartitionID]*window{}}
@@ -163,6 +177,8 @@ func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
 	part.producers = append(part.producers, p)
 	if ps.kafka {
 		heap.Push(&ps.byAge, agedWindow{producer: p, window: w})
+		p.owner.recent.add(0, 1)
+		p.countWrite(0, w.writtenMs())
 	}
 
 	ps.windows.add(p.owner.name, 1)
@@ -182,6 +198,7 @@ func (ps *producers) dropWindow(p *producer, w *window) {
 	ps.batches.add(p.owner.name, -len(w.batches))
 	if ps.kafka {
 		heap.Remove(&ps.byAge, w.ageIndex)
+		p.owner.recent.add(w.writtenMs(), -1)
 	}
 
 	// Remove p from the partition's list in constant time, by moving the last producer into its place.
@@ -220,6 +237,10 @@ func (ps *producers) expire(nowMs int64) {
 func (ps *producers) forget(p *producer) {
 	ps.dropWindows(p)
 	ps.counts.add(p.owner.name, -1)
+	if ps.kafka {
+		p.owner.recent.add(p.writtenMs, -1)
+	}
+
 	p.unlink(ofAll)
 	p.unlink(ofPrincipal)
 	delete(ps.byKey, p.key)

@@ -88,12 +88,11 @@ type oldestFirst []agedWindow
 func (h *oldestFirst) oldest() (_ agedWindow, ok bool) {
 	for len(*h) > 0 {
 		top := &(*h)[0]
-		last := top.window.batches[len(top.window.batches)-1]
-		if top.writtenMs == last.timeMs {
+		if top.writtenMs == top.window.writtenMs() {
 			return *top, true
 		}
 
-		top.writtenMs = last.timeMs
+		top.writtenMs = top.window.writtenMs()
 		heap.Fix(h, 0)
 	}
 

@@ -21,8 +21,9 @@ func (u Use) Ratio() float64 {
 }
 
 // Uses returns the use of each cluster-wide limit that refuses commands. Limits that evict instead are left out. topics
-// and partitions are the limits that this node puts into its commands. Any goroutine may call it.
-func (m *Machine) Uses(topics, partitions int) []Use {
+// and partitions are the limits that this node puts into its commands, and nowMs is log time. Any goroutine may call
+// it.
+func (m *Machine) Uses(topics, partitions int, nowMs int64) []Use {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -47,6 +48,7 @@ func (m *Machine) Uses(topics, partitions int) []Use {
 		of(LimitScheduledBytes, used.scheduledBytes, limits.ScheduledBytes, limits.PrincipalScheduledBytes),
 		halved(LimitTransactions, used.transactions, limits.Transactions),
 		halved(LimitTransactionBytes, used.transactionBytes, limits.TransactionBytes),
+		m.kafkaUse(nowMs),
 		{"tokens", limits.Tokens, identityLimit(limits.Tokens), btree.Len(&m.next.tokens),
 			mostOf(btree.All(&m.next.tokens), func(t *Token) string { return t.Creator.Principal })},
 		{"certificates", limits.RenewalChains, limits.RenewalChains, btree.Len(&m.next.renewalChains), 0},

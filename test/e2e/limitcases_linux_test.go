@@ -66,8 +66,8 @@ var limitCases = []limitCase{
 	{"producers", suite.Nightly, []string{"remembered producers", "producers of one identity"}, func(s *limitSite) {
 		s.fillProducers(s.limit("producers of one identity"), 1)
 	}},
-	{"producers-partitions", suite.Full, []string{"pairs of producer", "pairs of Kafka"}, func(s *limitSite) {
-		s.fillProducers(s.limit("pairs of Kafka")/501, 500) // Each producer also counts as a pair.
+	{"producers-partitions", suite.Full, []string{"pairs of producer", "`kafka_producers`"}, func(s *limitSite) {
+		s.fillProducers(s.limit("`kafka_producers`")/501, 500) // Each producer also counts as a pair.
 	}},
 	{"transactions", suite.Nightly, []string{"`transactions`", "`transaction_bytes`"}, (*limitSite).fillTransactions},
 	{"transactional-ids", suite.Nightly, []string{"idle transactional ids"}, func(s *limitSite) {
@@ -474,6 +474,6 @@ func (s *limitSite) fillTransactions() {
 		if _, err := tryKafka(k, add, code); err != nil {
 			return err
 		}
-		return errorOf(tryKafka(k, firstBatches(producer, &id, 2), firstProduceError))
+		return errorOf(tryKafka(k, firstBatches(producer, &id, 1), firstProduceError))
 	})
 }

@@ -29,11 +29,17 @@ type ProduceBatch struct {
 	// Convert returns the records as plain blobs of at most BytesMax bytes together. It is called once the caller has
 	// the right to publish, and these bytes fit its budget. If they are too few, it may be called again with more.
 	Convert  func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error)
-	BytesMax int       // at most Limits.ProduceBytes
-	Received int       // the size of the batch in the request
-	Request  *Unpacked // shared by all batches of the request
+	BytesMax int             // at most Limits.ProduceBytes
+	Received int             // the size of the batch in the request
+	Request  *ProduceRequest // shared by all batches of the request
 
 	unpacked int // The bytes that Convert last returned, or BytesMax if it failed on a compressed batch.
+}
+
+// ProduceRequest is what the batches of one request share. The zero value is ready.
+type ProduceRequest struct {
+	unpacked excess
+	caughtUp bool // This node has applied everything that was acknowledged before the request.
 }
 
 // Produced says where a ProduceBatch is stored, or why it is not.
@@ -86,7 +92,7 @@ func produce(c *session.Caller, right session.Right, b *ProduceBatch, done func(
 
 	// admit limits the work of unpacking: it waits for the identity's rate, and refuses the batch if earlier ones of the
 	// request have grown too much.
-	if fail := b.Request.admit(c); fail != nil {
+	if fail := b.Request.unpacked.admit(c); fail != nil {
 		return fail
 	}
 
@@ -127,6 +133,11 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 		cmd, fail = b.check(c, p, right, auth)
 	}
 
+	var newWindows int
+	if fail == nil {
+		newWindows, fail = b.reserveWindow(c, cmd.Batches[0].Partition)
+	}
+
 	if fail != nil {
 		p.Release(overhead + b.BytesMax)
 		return fail
@@ -138,6 +149,8 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 
 	n.Replica.SubmitRechecked(auth, p.Recheck, encoded, func(r state.Result, _ uint64, err error) {
 		p.Release(overhead + count.bytes)
+		c.Account.NewWindows.Release(newWindows)
+
 		fail := apierror.FromResult(&r)
 		if err != nil {
 			fail = apierror.From(n.Logger, err)

@@ -19,14 +19,14 @@ const (
 var errUnpacksTooMuch = apierror.New(protocol.CodeOverloaded, "the earlier batches of this request have unpacked to "+
 	"far more than 32 times their size; send this one again, in a smaller request")
 
-// Unpacked counts the bytes that the batches of one request have unpacked to beyond freeRatio.
-type Unpacked int
+// excess counts the bytes that the batches of one request have unpacked to beyond freeRatio.
+type excess int
 
 // admit refuses a compressed batch if its request has unpacked too much already. Otherwise it waits until the
 // identity's rate has covered the earlier excess. The first batch of a request is never refused, so a client that
 // repeats the others makes progress.
-func (u Unpacked) admit(c *session.Caller) *apierror.Error {
-	if int(u) >= c.Node.Limits.ProduceBytes() {
+func (e excess) admit(c *session.Caller) *apierror.Error {
+	if int(e) >= c.Node.Limits.ProduceBytes() {
 		return errUnpacksTooMuch
 	}
 	meter := &c.Account.Unpacked
@@ -43,8 +43,8 @@ func (b *ProduceBatch) chargeUnpacked(c *session.Caller) {
 	if more := b.unpacked - b.Received; more > 0 {
 		c.ChargeGrowth(topic.Name(b.Topic), more)
 	}
-	if excess := b.unpacked - freeRatio*b.Received; excess > 0 {
-		*b.Request += Unpacked(excess)
-		c.Account.Unpacked.Take(excessBytesPerSecond, int64(excess))
+	if bytes := b.unpacked - freeRatio*b.Received; bytes > 0 {
+		b.Request.unpacked += excess(bytes)
+		c.Account.Unpacked.Take(excessBytesPerSecond, int64(bytes))
 	}
 }

@@ -41,6 +41,7 @@ type Account struct {
 	publishes      Budget // unanswered publishes
 	commands       Budget // other commands that are being tried or applied; see Caller.Admit
 	creations      Budget // topics that auto_create rules are creating; it counts topics, not bytes
+	NewWindows     Budget // what unanswered Kafka batches may add to the identity's state.KafkaShare
 	Unpacking      Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
 	Matching       Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
 	LeaderRequests Budget // open requests to the leader about Kafka groups; it counts requests, not bytes
@@ -64,6 +65,9 @@ type Accounts struct {
 
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
 const accountsKept = 1024
+
+// AllNewWindows is the size of Account.NewWindows. Acquiring it waits for all unanswered batches, and holds up others.
+const AllNewWindows = 1 << 30
 
 // surveysMax limits Account.Surveys. The time and memory of each grow with the number of groups.
 const surveysMax = 2
@@ -138,6 +142,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		streams:        Budget{max: math.MaxInt, pool: a.pools.open},
 		commands:       Budget{max: commandBytesMax},
 		creations:      Budget{max: creationsMax},
+		NewWindows:     Budget{max: AllNewWindows},
 		Unpacking:      Budget{max: 1},
 		Matching:       Budget{max: 1},
 		LeaderRequests: Budget{max: leaderRequestsMax, wait: leaderRequestWait},

@@ -155,6 +155,13 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 	return err
 }
 
+// Used returns the bytes that are reserved.
+func (b *Budget) Used() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used
+}
+
 // Release gives n bytes back.
 func (b *Budget) Release(n int) {
 	defer b.pool.wake() // It must run after the unlock, because it locks the waiting budgets.

@@ -35,7 +35,7 @@ type producing struct {
 	transactionalID *string
 	version         int16
 
-	unpacked kafkasession.Unpacked
+	shared kafkasession.ProduceRequest
 }
 
 type outcome struct {
@@ -122,7 +122,7 @@ func checkProduce(q *kmsg.ProduceRequest) error {
 func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
 	parsed, err := recordbatch.Parse(raw)
 	b := kafkasession.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
-		Received: len(raw), Request: &p.unpacked}
+		Received: len(raw), Request: &p.shared}
 	var at batchPosition
 	if parsed.Transactional && err == nil {
 		b.Adds = p.version >= 12 // With KIP-890, a batch adds its partition to the transaction.
