@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
+	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
@@ -89,7 +90,7 @@ func New(o Options) (*Server, error) {
 		Usage:       quota.NewUsage(),
 		Storage:     &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
 		Logger:      o.Logger,
-		LogLimiter:  &session.LogLimiter{},
+		LogLimiter:  &loglimit.Limiter{},
 		Audit:       o.Audit,
 	}
 	n.Reads = session.NewReadBudget(o.Limits, o.Registerer)

@@ -168,6 +168,29 @@ func TestChangesOfNonAdminsArePaced(t *testing.T) {
 	})
 }
 
+func TestLeavingDuringARepeatedCreationIsNoChange(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		o := brokertest.Options{Memory: true, Policy: brokertest.PolicyFor("team", "manage", "t"),
+			Limits: session.DefaultLimits()}
+		o.Limits.ChangesPerDay = 10
+		n := brokertest.Start(t, o)
+
+		create := &protocol.TopicCreate{Name: "t", IfNotExists: true}
+		mustSucceed(t, n.Dial(t, "team"), create)
+		for range 50 {
+			team := n.Dial(t, "team")
+			for range 16 {
+				team.Send(create)
+			}
+			team.Conn.Close()
+		}
+
+		synctest.Wait()
+		mustSucceed(t, n.Dial(t, "team"), &protocol.TopicPurge{Name: "t"})
+	})
+}
+
 func kafkaProduce(name string) *kmsg.ProduceRequest {
 	records := recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: -1}, nil, kmsg.Record{Value: []byte("x")})
 	return &kmsg.ProduceRequest{Version: 9, Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -86,7 +86,7 @@ func TestUnreadAnswersStopAtTheOutboxLimit(t *testing.T) {
 // whatever it asks for, and the next line says how many were suppressed. Others are not affected.
 func TestDenialsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var d session.LogLimiter
+		var d loglimit.Limiter
 		lines := func(who string) (lines, skipped int) {
 			for i := range 1000 {
 				if k, ok := d.Allow(who, fmt.Sprint("publish t", i)); ok {

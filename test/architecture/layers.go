@@ -67,7 +67,7 @@ var layers = [][]string{
 	{"cluster", "client", "identity/workload"},
 
 	// The broker.
-	{"broker/internal/apierror", "broker/internal/quota", "broker/internal/readbudget"},
+	{"broker/internal/apierror", "broker/internal/quota", "broker/internal/readbudget", "broker/internal/loglimit"},
 	{"broker/internal/authz"},
 	{"broker/internal/group", "broker/internal/kafkagroup", "broker/internal/issuer"},
 	{"broker/internal/activity", "broker/internal/readreplica"},

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -33,6 +34,7 @@ type Coordinator struct {
 	allowed  Allowed
 	mayRead  MayRead
 	logger   *slog.Logger
+	logLimit loglimit.Limiter
 	memory   memory
 	rewrites rewrites
 
@@ -81,6 +83,15 @@ func (c *Coordinator) setStart(start func(*group)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.start = start
+}
+
+// log writes a line about a member of an identity, unless that identity has just caused the same one.
+func (g *group) log(level slog.Level, message, principal string, attributes ...any) {
+	skipped, allowed := g.coordinator.logLimit.Allow(principal, message)
+	if allowed {
+		common := []any{"group", g.name, "identity", principal, "suppressed", skipped}
+		g.coordinator.logger.Log(context.Background(), level, message, append(common, attributes...)...)
+	}
 }
 
 // expireOffsets proposes to delete the offsets and groups that have expired.

@@ -73,6 +73,8 @@ type fixture struct {
 	postponed  atomic.Int64 // how often an assignment had to wait
 	lookups    atomic.Int64 // how often the coordinator has asked whether it may assign the topic t
 	rightDelay atomic.Int64 // how long mayRead takes for a topic whose name begins with "slow", in nanoseconds
+
+	logged bytes.Buffer // Read it only after synctest.Wait.
 }
 
 func (f *fixture) mayRead(string) func(topic.Name) bool {
@@ -116,7 +118,7 @@ func withLimits(t *testing.T, limits state.Limits, memberBytes int, test func(f 
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, replica: &replica{Machine: state.New(limits)}}
 		f.Coordinator = kafkagroup.New(f.replica, f.allowed, f.mayAssign, memberBytes, func() { f.postponed.Add(1) },
-			slog.New(slog.DiscardHandler))
+			slog.New(slog.NewTextHandler(&f.logged, nil)))
 		f.lead()
 		test(f)
 	})

@@ -3,6 +3,7 @@ package kafkagroup
 import (
 	"context"
 	"iter"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -224,8 +225,8 @@ func (g *group) expireMembers() {
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		gone := m.waiting == nil && (late && m.InstanceID == "" || !now.Before(m.deadline()))
 		if m.waiting == nil && late || gone && m.revoking() {
-			g.coordinator.logger.Warn("a member of a Kafka group has missed a rebalance", "group", g.name,
-				"identity", m.Principal, "member", m.ID, "timeout", millis(m.RebalanceTimeoutMs), "removed", gone)
+			g.log(slog.LevelWarn, "a member of a Kafka group has missed a rebalance", m.Principal,
+				"member", m.ID, "timeout", millis(m.RebalanceTimeoutMs), "removed", gone)
 		}
 		return gone
 	})

@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -59,8 +60,8 @@ func (g *group) changeProtocol(ctx context.Context, wanted state.KafkaGroupType,
 	g.turnedAway = time.Now()
 	if time.Since(g.warned) >= warnEvery {
 		g.warned = time.Now()
-		g.coordinator.logger.Warn("a Kafka consumer waits until the members with another group.protocol have left",
-			"group", g.name, "identity", ref.Principal, "protocol", wanted.String(), "members", len(g.members))
+		g.log(slog.LevelWarn, "a Kafka consumer waits until the members with another group.protocol have left",
+			ref.Principal, "protocol", wanted.String(), "members", len(g.members))
 	}
 
 	return ErrOtherProtocol

@@ -3,6 +3,7 @@ package kafkagroup
 import (
 	"context"
 	"iter"
+	"log/slog"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -79,8 +80,8 @@ func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 
 			// Without the check of the right, a member could watch for forbidden topics.
 			if replaced && g.coordinator.mayRead(m.Principal)(name) {
-				g.coordinator.logger.Info("a member of a Kafka group must join again, because its topic was replaced",
-					"group", g.name, "identity", m.Principal, "member", m.ID, "topic", name)
+				g.log(slog.LevelInfo, "a member of a Kafka group must join again, because its topic was replaced",
+					m.Principal, "member", m.ID, "topic", name)
 				return true
 			}
 		}

@@ -1,6 +1,8 @@
 package kafkagroup_test
 
 import (
+	"testing/synctest"
+	"strings"
 	"fmt"
 	"testing"
 	"time"
@@ -51,6 +53,20 @@ func TestRepeatedStaticLeaveWritesNothing(t *testing.T) {
 		f.want(a.restartAt(kafkagroup.StaticLeaveEpoch), nil)
 		if writes := f.replica.View().Applied() - before; writes != 0 {
 			f.Errorf("got %d writes, want none", writes)
+		}
+	})
+}
+
+func TestRefusedMembersDoNotFillTheLog(t *testing.T) {
+	withMemory(t, 80<<10, func(f *fixture) {
+		f.setUp(4000)
+		for range 50 {
+			f.wantCode(f.client("a", "").beat(), protocol.CodeLimit)
+		}
+
+		synctest.Wait()
+		if lines := strings.Count(f.logged.String(), "level=WARN"); lines != 1 {
+			f.Errorf("got %d warnings, want 1:\n%s", lines, &f.logged)
 		}
 	})
 }

@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"hash/maphash"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -200,7 +201,7 @@ func (g *consumerGroup) releasePartitionBytes(needed map[string]int) {
 
 // refuse removes a member that exceeds a limit.
 func (g *consumerGroup) refuse(m *member, limit error, warning string) {
-	g.coordinator.logger.Warn(warning, "group", g.name, "identity", m.Principal, "member", m.ID, "error", limit)
+	g.log(slog.LevelWarn, warning, m.Principal, "member", m.ID, "error", limit)
 	m.refusal = limit
 	g.remove(nil, func(other *member) bool { return other == m })
 	g.rebalance("a member has exceeded a limit")

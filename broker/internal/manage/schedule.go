@@ -56,6 +56,6 @@ func CancelScheduled(c *session.Caller, auth cluster.AuthVersion, m *protocol.Sc
 		return nil, fail
 	}
 
-	c.Node.Logger.Info("scheduled record removed", "id", m.ID, "by", c.Peer.Principal)
+	c.LogRoutine("scheduled record removed", "id", m.ID)
 	return &protocol.OK{Applied: index}, nil
 }

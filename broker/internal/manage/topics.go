@@ -183,7 +183,7 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	c.Node.Logger.Info("topic purged", "topic", name, "by", c.Peer.Principal)
+	c.LogRoutine("topic purged", "topic", name)
 	return topicAnswer(c, index, false, t), nil
 }
 

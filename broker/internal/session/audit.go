@@ -52,8 +52,10 @@ const (
 	LoggedNever // The request only reads.
 )
 
-// auditChange writes the outcome of an administrative request. Denied writes the denials.
-func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decision, fail *apierror.Error) {
+// auditChange writes the outcome of an administrative request. Denied writes the denials. existed says that the request
+// asks to create something that existed before it.
+func (r Rule) auditChange(c *Caller, m, answer protocol.Message, existed bool, d policy.Decision,
+	fail *apierror.Error) {
 	if !r.changes() {
 		return
 	}
@@ -73,7 +75,10 @@ func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decisi
 	// Only a request that has changed something, or may have, counts against the identity's daily limit.
 	resource, detail := describeChange(m)
 	event := eventOf(c, m)
-	if foundExisting(m, answer) {
+
+	// Such a request is never refused for the limit, and its client can make the outcome unknown by leaving.
+	repeatInDoubt := existed && effectOf(fail) != ""
+	if foundExisting(m, answer) || repeatInDoubt {
 		event = eventRoutine
 	} else if event == audit.Change && (fail == nil || effectOf(fail) != "") {
 		c.countChange()

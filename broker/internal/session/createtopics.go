@@ -71,7 +71,7 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 		default:
 			t.Fail = fail
 		}
-		r.auditChange(c, &t.TopicCreate, nil, t.decision, t.Fail)
+		r.auditChange(c, &t.TopicCreate, nil, false, t.decision, t.Fail)
 	}
 
 	return nil

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
 )
@@ -32,7 +33,7 @@ type Admission func(net.Conn, identity.Port) *PendingConn
 
 // AdmitWhileStarting returns an AdmitHandshake for a port that answers before the broker exists.
 func AdmitWhileStarting(source *identity.Source, l Limits, logger, auditLog *slog.Logger) Admission {
-	n := &Node{Identity: source, Handshakes: NewHandshakes(l), Logger: logger, LogLimiter: &LogLimiter{},
+	n := &Node{Identity: source, Handshakes: NewHandshakes(l), Logger: logger, LogLimiter: &loglimit.Limiter{},
 		Audit: auditLog}
 	n.Metrics = NewMetrics(nil, n)
 	return n.AdmitHandshake

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
@@ -45,7 +46,7 @@ type Node struct {
 	Activity    activity.Sampler
 	Metrics     *Metrics
 	Logger      *slog.Logger
-	LogLimiter  *LogLimiter
+	LogLimiter  *loglimit.Limiter
 	Audit       *slog.Logger // Writes the audit log; see package audit.
 
 	// ReadReplicas knows to which nodes Kafka's consumers may be sent.

@@ -89,3 +89,13 @@ func (a *Access) LogRefused(what, reason string) {
 			"reason", identity.Printable(reason, refusalBytesMax), "suppressed", skipped)
 	}
 }
+
+// LogRoutine logs a change that programs may make at any rate, at most once a second for each identity.
+func (c *Caller) LogRoutine(message string, attributes ...any) {
+	if skipped, ok := c.Node.LogLimiter.Allow(string(c.Peer.Principal), message); ok {
+		c.Node.Logger.Info(message, append(attributes, "by", c.Peer.Principal, "suppressed", skipped)...)
+	}
+}
+
+// Printable makes a text from a peer safe to log.
+func Printable(s string) string { return identity.Printable(s, 256) }

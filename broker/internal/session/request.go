@@ -62,13 +62,15 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 	c.work.Go(func() {
 		defer func() { <-c.requests }()
 
+		existed := c.exists(m)
+
 		// After CodeStale this node has caught up, so the next try is authorised under the leader's policy.
 		answer, d, fail := r.handle(c, m, h)
 		for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
 			answer, d, fail = r.handle(c, m, h)
 		}
 
-		r.auditChange(c, m, answer, d, fail)
+		r.auditChange(c, m, answer, existed, d, fail)
 		if answer != nil || fail != nil {
 			c.Answer(id, answer, fail)
 		}

@@ -1,15 +1,13 @@
-package session
+package loglimit
 
 import (
 	"sync"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// LogLimiter limits how many log lines one identity can cause: one line per reason and period, and a maximum for all
+// Limiter limits how many log lines one identity can cause: one line per reason and period, and a maximum for all
 // its reasons together. Other lines are counted.
-type LogLimiter struct {
+type Limiter struct {
 	mu   sync.Mutex
 	seen map[logKey]*logCount // Guarded by mu.
 }
@@ -29,7 +27,7 @@ const (
 )
 
 // Allow reports whether a line may be written, and how many were suppressed before it.
-func (l *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
+func (l *Limiter) Allow(who, why string) (skipped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -60,7 +58,7 @@ func (l *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
 }
 
 // entry finds or begins the count of a period.
-func (l *LogLimiter) entry(k logKey, now time.Time) *logCount {
+func (l *Limiter) entry(k logKey, now time.Time) *logCount {
 	e := l.seen[k]
 	if e == nil {
 		e = &logCount{since: now}
@@ -71,6 +69,3 @@ func (l *LogLimiter) entry(k logKey, now time.Time) *logCount {
 	}
 	return e
 }
-
-// Printable makes a text from a peer safe to log.
-func Printable(s string) string { return identity.Printable(s, 256) }
