@@ -186,7 +186,7 @@ func (g *consumerGroup) save(ctx context.Context) error {
 	}
 
 	for i := range cmd.Changed {
-		g.coordinator.rewrites.charge(&cmd.Changed[i])
+		g.coordinator.rewrites.charge(cmd.Changed[i].Principal, cmd.Changed[i].Bytes())
 	}
 
 	g.revision++

@@ -1,6 +1,7 @@
 package kafkagroup
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"log/slog"
@@ -42,6 +43,8 @@ type group struct {
 	pending      []*member // members that were given an id, and have not joined with it yet
 	heldVersion  uint64    // the View.Generation at which the members' heldTopics were last checked
 	checkedMs    int64     // the log time of that check
+
+	lastJoiner string // the identity of the last classic join, which pays for the writes that follow
 
 	createdMs   map[topic.Name]int64 // of the topics that classic members hold, as this leader last saw them
 	allHeldSeen bool                 // createdMs has every topic that they hold.
@@ -169,6 +172,7 @@ func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) e
 	began := time.Now()
 	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx, cmd)
 	g.prolong(time.Since(began))
+	g.coordinator.rewrites.charge(cmp.Or(g.lastJoiner, by), len(cmd))
 
 	if err != nil {
 		return ErrNotCoordinator // clients then look for the coordinator and try again

@@ -267,7 +267,7 @@ func (g *consumerGroup) change(m *member, info state.KafkaMember) error {
 		return err
 	}
 	if !g.coordinator.rewrites.allows(&info) {
-		return limitReached(rewriteBytesPerSecond, "bytes per second for changes of an identity's large members")
+		return limitReached(rewriteBytesPerSecond, "bytes per second for changes of an identity's members")
 	}
 
 	if info.Regex != m.Regex {

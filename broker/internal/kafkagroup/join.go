@@ -46,6 +46,9 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 	if err := j.check(); err != nil {
 		return Membership{}, err
 	}
+	if err := c.AwaitJoin(ctx, j.Principal); err != nil {
+		return Membership{}, err
+	}
 
 	j.ClientID = strings.Clone(codec.CutText(j.ClientID, state.KafkaNameBytesMax))
 	j.RebalanceTimeoutMs = min(cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs), rebalanceTimeoutMsMax)
@@ -66,6 +69,8 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 			return err
 		}
 	}
+
+	g.lastJoiner = j.Principal
 
 	m, err := find(slices.Concat(g.members, g.pending), ref)
 	switch {

@@ -167,6 +167,22 @@ func (c *Coordinator) Heartbeat(name topic.Name, ref MemberRef) error {
 	})
 }
 
+// KeepAlive renews the session of a member of either protocol, if there is such a member.
+func (c *Coordinator) KeepAlive(name topic.Name, ref MemberRef) {
+	if ref.ID == "" {
+		return
+	}
+
+	// The member's next request gets any error.
+	_ = c.do(name, func(_ context.Context, g *group) error {
+		m, err := find(g.members, ref)
+		if err == nil {
+			m.renew()
+		}
+		return err
+	})
+}
+
 // Leave removes a member. If the member belongs to another identity, it stays, and owner is that identity.
 func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err error) {
 	err = c.do(name, func(ctx context.Context, g *group) error {

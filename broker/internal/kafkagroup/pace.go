@@ -16,7 +16,7 @@ func (p *pace) ahead(principal string) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	return time.Until(p.paidAt[principal])
+	return max(time.Until(p.paidAt[principal]), 0)
 }
 
 // add counts work that the rate covers in the time d.

@@ -1,10 +1,11 @@
 package kafkagroup_test
 
 import (
-	"testing/synctest"
-	"strings"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
@@ -68,5 +69,27 @@ func TestRefusedMembersDoNotFillTheLog(t *testing.T) {
 		if lines := strings.Count(f.logged.String(), "level=WARN"); lines != 1 {
 			f.Errorf("got %d warnings, want 1:\n%s", lines, &f.logged)
 		}
+	})
+}
+
+// The restart of a small static member writes its whole group.
+func TestWritesOfClassicGroupsArePaced(t *testing.T) {
+	suite.Need(t, suite.Check)
+	inBubble(t, func(f *fixture) {
+		large, small := f.consumer("large", "range"), f.consumer("small", "range")
+		large.Protocols[0].Metadata = make([]byte, 4_000_000)
+		f.want(large.join(), nil)
+		f.want(small.join(), errWaiting)
+		f.want(errors.Join(large.join(), small.poll(), large.sync()), nil)
+
+		var err error
+		for i := 0; i < 100 && err == nil; i++ {
+			small = f.consumer("small", "range")
+			err = small.join()
+		}
+		f.want(err, errWaiting)
+
+		time.Sleep(5 * time.Second)
+		f.want(small.poll(), nil)
 	})
 }

@@ -61,6 +61,12 @@ func (g *Group) consumerHeartbeat(h kafkagroup.ConsumerHeartbeat) (none kafkagro
 		return none, err
 	}
 
+	if h.Generation == kafkagroup.JoinEpoch {
+		if err := g.caller.Node.KafkaGroups.AwaitJoin(g.caller.Context(), h.Principal); err != nil {
+			return none, err
+		}
+	}
+
 	// A member may always leave, whatever it subscribes to.
 	if h.Generation >= kafkagroup.JoinEpoch {
 		if err := g.prepareSubscription(&h); err != nil {

@@ -1,8 +1,11 @@
 package kafkasession
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -85,6 +88,44 @@ func partitionsOf(c *session.Caller, catchUp func() *apierror.Error, text string
 // one request asks the leader at most once, however many topics and offsets it names.
 func catchUpOnce(c *session.Caller) func() *apierror.Error {
 	return sync.OnceValue(func() *apierror.Error { return c.After(protocol.AfterLinearizable) })
+}
+
+// FreeMetadataBytes is how much metadata of an offset no quota delays. Kafka Streams needs less.
+const FreeMetadataBytes = 64
+
+// PaceMetadata waits until the caller's quota allows a commit with that many bytes beyond FreeMetadataBytes. Call it
+// before OpenGroup, because the wait can be long. The member's heartbeats are stuck behind its commit, so its session
+// is kept alive meanwhile.
+//
+// sinceMs is the log time at which it began to wait, or 0 if it has not waited; see Group.NotOvertaken.
+func PaceMetadata(ctx context.Context, a *session.Access, group string, ref kafkagroup.MemberRef,
+	bytes int) (sinceMs int64, _ error) {
+	c, _ := session.CallerOf(a)
+	ref.Principal = string(c.Peer.Principal)
+
+	meanwhile := func() {
+		sinceMs = cmp.Or(sinceMs, c.Node.Replica.LogTimeMs())
+		c.Node.KafkaGroups.KeepAlive(topic.Name(group), ref)
+	}
+	if fail := c.PaceMetadata(ctx, bytes, meanwhile); fail != nil {
+		return 0, fail
+	}
+
+	return sinceMs, nil
+}
+
+// NotOvertaken leaves out the offsets of partitions that were committed while this commit waited in PaceMetadata. Its
+// client may have given up, and gone on over another connection. This commit then counts as the earlier one.
+func (g *Group) NotOvertaken(offsets []state.CommittedOffset, sinceMs int64) []state.CommittedOffset {
+	if sinceMs == 0 {
+		return offsets
+	}
+
+	stored, _ := g.Stored()
+	return slices.DeleteFunc(slices.Clone(offsets), func(o state.CommittedOffset) bool {
+		current, exists := stored.Offset(o.Partition)
+		return exists && current.TimeMs() > sinceMs
+	})
 }
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is

@@ -27,6 +27,8 @@ type Account struct {
 
 	rates           atomic.Pointer[rates] // Caches the quotas of the policy. It is never nil.
 	published, read quota.Meter
+	commanded       quota.Meter // Meters what the identity writes to the raft log besides records and acknowledgements.
+	metadata        quota.Meter // Meters the large metadata of Kafka's commits.
 	Unpacked        quota.Meter // Meters what Kafka batches unpack to beyond the usual compression ratio.
 	compacted       quota.Meter // Meters publishes to compacted topics while compaction is behind.
 	tiered          quota.Meter // Meters publishes to tiered topics while tiering is behind.
@@ -210,5 +212,6 @@ func (a *Account) idleLocked(now time.Time) bool {
 	recovered := a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
 		a.changes.TokensAt(now) >= float64(a.changes.Burst())
 	quotas := a.rates.Load()
-	return recovered && a.published.Idle(quotas.publish.Bytes, now) && a.read.Idle(quotas.read.Bytes, now)
+	paid := a.commanded.Idle(quotas.commands(), now) && a.metadata.Idle(quotas.publish.Bytes, now)
+	return recovered && paid && a.published.Idle(quotas.publish.Bytes, now) && a.read.Idle(quotas.read.Bytes, now)
 }

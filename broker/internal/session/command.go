@@ -65,6 +65,10 @@ func (c *Caller) Admit(cmd []byte) (release func(), _ *apierror.Error) {
 		return func() {}, nil
 	}
 
+	if fail := c.paceCommand(len(cmd)); fail != nil {
+		return nil, fail
+	}
+
 	bytes := min(len(cmd), commandBytesMax)
 	if state.IsCostly(cmd) {
 		bytes = max(bytes, costlyCommandBytes)

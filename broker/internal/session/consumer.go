@@ -180,7 +180,7 @@ func (c *consumer) runOnce() *apierror.Error {
 	for {
 		// A recall must reach the client even if there is no room for records.
 		c.sendRecall()
-		if c.full || !c.mayDeliver() {
+		if c.full || !c.caller.needsNoWait(c.caller.commandWait()) || !c.mayDeliver() {
 			return nil
 		}
 
@@ -238,11 +238,11 @@ func (c *consumer) awaitDownload(leased *pendingLease, registration group.Regist
 	}
 }
 
-// giveBackThrottled gives the unsent leases back once the oldest has waited for the read quota for a quarter of its
+// giveBackThrottled gives the unsent leases back once the oldest has waited for a quota for a quarter of its
 // time. If they expired here, they would count as failed deliveries. The coordinator leases them again. A member with a
 // buffer gets a recall instead.
 func (c *consumer) giveBackThrottled() {
-	if c.buffers || c.caller.rates().read.Bytes == 0 {
+	if c.buffers || c.caller.rates().read.Bytes == 0 && c.caller.commandWait() == 0 {
 		return
 	}
 
@@ -519,6 +519,7 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 			return nil
 		}
 		dropSkipReason(&settle.Items[i])
+		c.chargeSettlement(&settle.Items[i], settle.Items[i].Count)
 	}
 
 	// Blocking here stops reading from the client, which bounds the memory of unanswered settlements.

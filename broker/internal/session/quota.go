@@ -128,8 +128,10 @@ func (c *Caller) readWait() time.Duration {
 }
 
 // withinReadQuota reports whether the quota allows a delivery. If not, the caller's streams are woken later.
-func (c *Caller) withinReadQuota() bool {
-	wait := c.readWait()
+func (c *Caller) withinReadQuota() bool { return c.needsNoWait(c.readWait()) }
+
+// needsNoWait reports whether wait is 0. If not, the caller's streams are woken later.
+func (c *Caller) needsNoWait(wait time.Duration) bool {
 	if wait > 0 && c.readTimer.CompareAndSwap(false, true) {
 		time.AfterFunc(min(wait, quotaRecheck), func() {
 			c.readTimer.Store(false)

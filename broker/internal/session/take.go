@@ -55,6 +55,7 @@ func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *apierro
 			return nil, fail
 		}
 		dropSkipReason(&m.Items[i].Settlement)
+		c.chargeSettlement(&m.Items[i].Settlement, 1) // The leader refuses any other count.
 	}
 
 	return c.Node.Groups.SettleDetached(c.ctx, &c.Peer, m)
@@ -89,6 +90,7 @@ func (t *take) run(wait time.Duration) *apierror.Error {
 
 	// The client must only get records whose leases it can settle.
 	count, fail := t.detach()
+	t.caller.chargeCommand(int64(count) * settledRecordBytes)
 	t.parts = firstRecords(t.parts, count)
 	for i := range t.parts {
 		t.countDelivered(&t.parts[i])
@@ -120,7 +122,7 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 		case <-waited:
 			waited = nil
 		case <-timeout:
-			if t.caller.readWait() > 0 { // The read quota has caused the delay, not the coordinator.
+			if t.caller.readWait() > 0 || t.caller.commandWait() > 0 { // A quota has caused the delay, not the coordinator.
 				return nil
 			}
 			return group.ErrUnreachable

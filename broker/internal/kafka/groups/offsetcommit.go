@@ -32,13 +32,14 @@ var (
 // Kafka, a commit is atomic only for each partition.
 const offsetsAtOnce = 3_000
 
-func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
-	commit(r, q, a, nil, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+func offsetCommit(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
+	sinceMs, err := paceMetadata(ctx, r, q)
+	commit(r, q, a, err, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 		if q.Version < 9 && g.HasConsumer(m.ID) {
 			return errCommitVersion
 		}
 
-		err := g.Commit(m, offsets)
+		err := g.Commit(m, g.NotOvertaken(offsets, sinceMs))
 		if m.Generation < 0 && code(err) == api.UnknownMemberID { // otherwise this code is routine
 			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" from outside was refused", errNotEmpty.Error())
 		}
@@ -47,7 +48,7 @@ func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest
 }
 
 // txnOffsetCommit is offsetCommit for offsets that count once a transaction commits.
-func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitRequest,
+func txnOffsetCommit(ctx context.Context, r *api.Request, q *kmsg.TxnOffsetCommitRequest,
 	a *kmsg.TxnOffsetCommitResponse) {
 	// The request is rewritten as an OffsetCommit, and the answer back again, so that both share their checks.
 	plain := &kmsg.OffsetCommitRequest{Group: q.Group, Generation: q.Generation, MemberID: q.MemberID,
@@ -62,7 +63,12 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 	}
 
 	var answer kmsg.OffsetCommitResponse
-	t, refusal := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
+	var t *kafkasession.Transaction
+	_, refusal := paceMetadata(ctx, r, plain)
+	if refusal == nil {
+		t, refusal = r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
+	}
+
 	commit(r, plain, &answer, refusal,
 		func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 			err := t.Commit(g, m, offsets, q.Version >= 5)
@@ -79,6 +85,20 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 			a.Topics[i].Partitions = append(a.Topics[i].Partitions, kmsg.TxnOffsetCommitResponseTopicPartition(p))
 		}
 	}
+}
+
+// paceMetadata delays a commit with much metadata, if its identity has a quota; see
+// kafkasession.PaceMetadata.
+func paceMetadata(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitRequest) (sinceMs int64, _ error) {
+	bytes := 0
+	for _, t := range q.Topics {
+		for _, p := range t.Partitions {
+			stored := min(len(text(p.Metadata)), state.KafkaMetadataBytesMax)
+			bytes += max(stored-kafkasession.FreeMetadataBytes, 0)
+		}
+	}
+
+	return kafkasession.PaceMetadata(ctx, r.Caller(), q.Group, memberRef(q.MemberID, q.InstanceID, q.Generation), bytes)
 }
 
 // commit passes the valid offsets of a request to store, unless err has refused the request already. A large commit is
