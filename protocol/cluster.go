@@ -65,6 +65,8 @@ type Cluster struct {
 	Unfenced   []string `json:"unfenced" doc:"Clusters that this one replaces, and that have not confirmed it."`
 
 	Imports []ImportStatus `json:"imports,omitempty" doc:"Topics that are being restored."`
+
+	NearLimits []string `json:"near_limits,omitempty" doc:"Limits of which 80 % or more are used, for people."`
 }
 
 func (*Cluster) Kind() Kind { return KindCluster }

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,6 +55,11 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 		// The limit is 7,812, and each of these producers counts twice.
 		metrics := webtest.Dial(t, n, "admin")
 		metrics.Do("GET", "/metrics", "").Want(200, `waxwing_limit_used_ratio{limit="kafka_producers"} 1`)
+		status, err := dial(t, n, "admin").Cluster().Status(t.Context())
+		if want := []string{"kafka_producers (100 %)"}; err != nil || !slices.Equal(status.NearLimits, want) {
+			t.Errorf("the status has the limits %q, want %q; %v", status.NearLimits, want, err)
+		}
+
 		stored, _ := n.Replica.View().Topic("t")
 		if got := n.Replica.View().NextOffset(stored.Partitions[0]); got != 1+1953 {
 			t.Errorf("the topic has %d records, want one and 1953 of producers", got)

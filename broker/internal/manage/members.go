@@ -2,10 +2,12 @@ package manage
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -14,8 +16,22 @@ import (
 func ClusterStatus(c *session.Caller, _ *protocol.ClusterStatus) (protocol.Message, *apierror.Error) {
 	status := c.Node.Replica.Members(c.Context())
 	status.Imports = importStatuses(c)
+	status.NearLimits = nearLimits(c.Node.Uses())
 
 	return status, nil
+}
+
+// nearRatio is the use of a limit from which the status names it, as the alert WaxwingLimitNear does.
+const nearRatio = 0.8
+
+func nearLimits(uses []state.Use) (list []string) {
+	for _, use := range uses {
+		if use.Ratio() >= nearRatio {
+			list = append(list, fmt.Sprintf("%s (%d %%)", use.Limit, int(100*use.Ratio())))
+		}
+	}
+
+	return list
 }
 
 // AddMember adds a node to the cluster, or changes its address.

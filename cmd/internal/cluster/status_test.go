@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -35,6 +36,8 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		{"", func() { m.Lag, m.BehindMs = 1, 3_600_000 }},
 		{"", func() { m.Lag, m.BehindMs = 50_000, 200 }},
 		{"", func() { m.Archive = &protocol.ArchiveStatus{Restorable: 1, AgeMs: 900} }},
+		{"", func() { m.LimitedGroups = "g (parked_records)" }},
+		{"", func() { info.NearLimits = []string{"certificates (81 %)"} }},
 		{"node-1 knows no leader", func() { info.Leader, m.Leader = "", "" }},
 		{"disks are lost", func() { info.Advice = "disks are lost" }},
 		{"node-2: no answer", func() { *m = client.MemberInfo{ID: m.ID, Error: strings.Repeat("no answer ", 40)} }},
@@ -60,7 +63,7 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		c.change()
 
 		var out strings.Builder
-		a := &cli.App{Stdout: &out, Flags: cli.GlobalFlags{Output: "table"}}
+		a := &cli.App{Stdout: &out, Stderr: io.Discard, Flags: cli.GlobalFlags{Output: "table"}}
 		if err := printStatus(a, info, clusterProblems(info)); err != nil {
 			t.Fatal(err)
 		}
@@ -121,5 +124,16 @@ func TestStatusShowsZonesAndWarnsOfAMajority(t *testing.T) {
 				t.Errorf("%s: want the warning %q, got:\n%s", zones, warning, got)
 			}
 		}
+	}
+}
+
+func TestTroublesOfTenantsAreWarnings(t *testing.T) {
+	info := healthyCluster()
+	info.Members[0].LimitedGroups = "g (parked_records)"
+	info.NearLimits = []string{"certificates (81 %)"}
+
+	got := strings.Join(clusterWarnings(info), "\n")
+	if !strings.Contains(got, "g (parked_records)") || !strings.Contains(got, "certificates (81 %)") {
+		t.Errorf("got the warnings %q, want the group and the limit", got)
 	}
 }

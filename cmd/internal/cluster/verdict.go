@@ -37,7 +37,8 @@ func verdict(info *client.ClusterInfo, problems []string) string {
 	return fmt.Sprintf("ok: %s; %s leads", nodes, info.Leader)
 }
 
-// clusterProblems lists everything in a status that needs an operator's attention or patience.
+// clusterProblems lists the cluster's own troubles, which need an operator's attention or patience. Runbooks wait
+// until there are none, so a tenant must not be able to cause one.
 func clusterProblems(info *client.ClusterInfo) []string {
 	problems := []string{}
 	if info.Leader == "" {
@@ -51,9 +52,6 @@ func clusterProblems(info *client.ClusterInfo) []string {
 		m.AheadMs += leadMs
 		for _, problem := range nodeProblems(&m, info.Leader != "") {
 			problems = append(problems, "node "+m.ID+": "+problem)
-		}
-		if m.LimitedGroups != "" {
-			problems = append(problems, "limits hold groups back: "+m.LimitedGroups+"; see waxwing group show NAME")
 		}
 	}
 
