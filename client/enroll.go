@@ -25,7 +25,9 @@ var ErrNoIssuer = errors.New("this node does not issue certificates; ask a node 
 // is never sent. The token names the root of the brokers: Enroll writes it to opts.CAFile, or checks that an existing
 // file has it. Afterwards Dial works with the same options.
 //
-// Each server is tried once. Errors are those of Dial, ErrNoIssuer, and ErrDenied for a token that cannot be used.
+// Brokers limit the enrolments of each address, so Enroll tries again after ErrOverloaded, until ctx ends or for ten
+// minutes. Otherwise each server is tried once. Errors are those of Dial, ErrNoIssuer, and ErrDenied for a token that
+// cannot be used.
 func Enroll(ctx context.Context, opts Options, token string) error {
 	opts, err := opts.forCertificateRequest()
 	if err != nil {
@@ -62,7 +64,9 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	}
 
 	// This creates the key, asks the servers in turn, and writes the key and the certificate.
-	err = r.holder(ctx).Enroll()
+	holder := r.holder(ctx)
+	holder.Ask = whileOverloaded(ctx, holder.Ask)
+	err = holder.Enroll()
 
 	// Roots without a certificate are of no use, and would block a later token that names another root.
 	_, certErr := os.Stat(opts.CertFile)
@@ -70,6 +74,28 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 		safefile.Remove(opts.CAFile)
 	}
 	return err
+}
+
+// enrolPatience is enough for a thousand services that start at once behind one address.
+const enrolPatience = 10 * time.Minute
+
+// askFunc is the type of renew.Holder.Ask.
+type askFunc = func(*protocol.CertRequest) (*protocol.CertIssued, error)
+
+// whileOverloaded repeats a request that was refused for its rate. Such a refusal does not use up the token.
+func whileOverloaded(ctx context.Context, ask askFunc) askFunc {
+	return func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
+		began := time.Now()
+		for wait := (backoff{}); ; {
+			answer, err := ask(m)
+			if !errors.Is(err, ErrOverloaded) || errors.Is(err, ErrDenied) || time.Since(began) > enrolPatience {
+				return answer, err
+			}
+			if !tick.Pause(ctx, wait.next()) {
+				return nil, withContextError(ctx, err)
+			}
+		}
+	}
 }
 
 // Renew replaces opts.KeyFile and opts.CertFile with a new key and a certificate for the same identity. The old

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -73,15 +74,31 @@ func TestUnusableTokens(t *testing.T) {
 		wantError(t, enroll(good.Text()[:50]), client.ErrOptions)
 		wantText(t, enroll(identity.Token{Secret: good.Secret}.Text()), "its root is not the one that the token names")
 		stolenHash := identity.Token{Secret: good.Hash(), Root: good.Root}.Text()
-		err := enroll(stolenHash)
-		wantError(t, err, client.ErrDenied)
-		for i := 0; i < 30 && errors.Is(err, client.ErrDenied); i++ {
-			err = enroll(stolenHash)
+		began := time.Now()
+		for range 30 {
+			wantError(t, enroll(stolenHash), client.ErrDenied)
+		}
+		if took := time.Since(began); took < 5*time.Second {
+			t.Errorf("30 guesses took %v, want 20 at once and then two a second", took)
 		}
 
-		wantText(t, err, "certificate requests a second")
-		time.Sleep(time.Second)
 		wantError(t, enroll(good.Text()), nil)
+	})
+}
+
+func TestManyServicesEnrolFromOneAddress(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		var services sync.WaitGroup
+		for range 60 {
+			o, token := c.service("n1"), c.token("admin", orders)
+			services.Go(func() {
+				if err := client.Enroll(t.Context(), o, token); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		services.Wait()
 	})
 }
 

@@ -24,6 +24,9 @@ func newCertEnroll(a *cli.App) *cobra.Command {
 The key never leaves this machine. The token decides the identity, and names the root certificate
 that the broker must have. NAME is only the name of the files (default: tls).
 
+A node takes two enrolments a second from one address. The command waits for its turn, for up to ten
+minutes or --timeout.
+
 A folder without contexts gets one, so with WAXWING_CONFIG_DIR=DIR commands need no flags.
 
 With --if-missing, an expired certificate is renewed, and the token is used only if that fails.
@@ -69,6 +72,9 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 			return fmt.Errorf("renew the expired certificate %s: %w", files.Cert, renewErr)
 		}
 	}
+
+	ctx, cancel := a.SlowRequest(ctx)
+	defer cancel()
 
 	if err := client.Enroll(ctx, o, token); err != nil {
 		return errors.Join(renewErr, err)
