@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -33,6 +34,8 @@ type issuingCluster struct {
 	files   map[string]identitytest.Files
 	hosts   ca.Hosts // issuer.hosts at the next start
 	ahead   sync.Map // by ID, the time.Duration by which a node's clock seems ahead; TLS does not see it
+
+	changesPerDay int // at the next start; 0 for the default
 
 	started map[string]*brokertest.Node // by start
 	latest  sync.Map                    // of launch, by ID
@@ -84,6 +87,7 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 	o := c.nodes.NodeOptions(id)
 	o.Listen.Client, o.Identity = id+":7420", identityOf(c.files[id])
 	o.Issuer = c.pki.Authority
+	o.Limits.ChangesPerDay = cmp.Or(c.changesPerDay, o.Limits.ChangesPerDay)
 	if id == "n3" {
 		o.Issuer, o.IssuingNodes = nil, []string{"n1:7420"}
 	}

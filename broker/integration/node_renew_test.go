@@ -225,3 +225,22 @@ func TestFailedRenewalsDoNotLockOut(t *testing.T) {
 		wantError(t, c.publish(service), nil)
 	})
 }
+
+func TestOnlyEarlyRenewalsAreLimited(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		c.changesPerDay = 2
+		c.stop()
+		c.start("n1")
+
+		service := c.enrolled("orders")
+		for range c.changesPerDay {
+			wantError(t, client.Renew(t.Context(), service), nil)
+		}
+		wantText(t, client.Renew(t.Context(), service), "limits.changes_per_day")
+
+		time.Sleep(45 * time.Minute)
+		wantError(t, client.Renew(t.Context(), service), nil)
+		wantText(t, client.Renew(t.Context(), service), "limits.changes_per_day")
+	})
+}

@@ -23,7 +23,8 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 	if n.options.Issuer != nil {
 		n.issuing.Store(&issuer.Config{CA: n.options.Issuer, Hosts: n.options.IssuerHosts})
 		n.issuer = issuer.New(issuer.Options{Config: n.issuing.Load, Identity: n.identity, Replica: n.store.Replica,
-			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry})
+			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry,
+			ChangesPerDay: cmp.Or(n.options.Limits, DefaultLimits()).ChangesPerDay})
 		n.run("issuer", func() error { return n.issuer.Run(background) })
 
 		if err := n.renewAtStart(ctx); err != nil {

@@ -275,6 +275,12 @@ func (v *certificateView) Recorded(c *Certificate) (Issued, bool) {
 	return Issued{}, false
 }
 
+// WasRenewed reports whether the renewal chain of a certificate has a later one.
+func (v *certificateView) WasRenewed(c *Certificate) bool {
+	l, known := btree.Get(&v.renewalChains, renewalchain.ID(c.Serial))
+	return known && l[len(l)-1].Serial != c.Serial
+}
+
 // RevokedWith returns the revocations that are added together with r. Revoking a key also revokes the serial numbers of
 // the certificates issued for it. That covers their renewals, which may have other keys.
 func (v *certificateView) RevokedWith(r *Revocation) (more []Revocation) {

@@ -20,8 +20,8 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	m *protocol.CertRequest) (*issued, *apierror.Error) {
 	// The client has no identity yet, so it is limited by its address.
 	host, _, _ := net.SplitHostPort(from.String())
-	if fail := i.addresses.allow(host); fail != nil {
-		return nil, fail
+	if !i.addresses.allow(host) {
+		return nil, tooManyRequests(host)
 	}
 
 	// The token may just have been created on another node.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
@@ -31,6 +32,8 @@ type Options struct {
 	Logger     *slog.Logger
 	Audit      *slog.Logger
 	Registerer prometheus.Registerer
+
+	ChangesPerDay int // how many renewals that are not due one identity gets in a day, and at once
 }
 
 // Issuer issues certificates. Its methods may be called by many goroutines.
@@ -39,6 +42,7 @@ type Issuer struct {
 	requests   *prometheus.CounterVec
 	addresses  *rateLimiter // limits enrolments
 	identities *rateLimiter // limits renewals
+	early      *rateLimiter // limits those that are not due
 
 	mu         sync.Mutex
 	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
@@ -47,7 +51,10 @@ type Issuer struct {
 // New builds an issuer.
 func New(o Options) *Issuer {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
-	i := &Issuer{options: o, addresses: newRateLimiter(), identities: newRateLimiter(),
+	i := &Issuer{options: o,
+		addresses:  newRateLimiter(requestsPerSecond, requestsBurst),
+		identities: newRateLimiter(requestsPerSecond, requestsBurst),
+		early:      newRateLimiter(rate.Limit(o.ChangesPerDay)/(24*3600), o.ChangesPerDay),
 		unrecorded: map[string][]*state.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},

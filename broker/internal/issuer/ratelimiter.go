@@ -22,18 +22,19 @@ type rateLimiter struct {
 	buckets [1024]*rate.Limiter
 }
 
-func newRateLimiter() *rateLimiter {
+func newRateLimiter(limit rate.Limit, burst int) *rateLimiter {
 	l := &rateLimiter{seed: maphash.MakeSeed()}
 	for i := range l.buckets {
-		l.buckets[i] = rate.NewLimiter(requestsPerSecond, requestsBurst)
+		l.buckets[i] = rate.NewLimiter(limit, burst)
 	}
 	return l
 }
 
-func (l *rateLimiter) allow(key string) *apierror.Error {
-	if l.buckets[maphash.String(l.seed, key)%uint64(len(l.buckets))].Allow() {
-		return nil
-	}
+func (l *rateLimiter) allow(key string) bool {
+	return l.buckets[maphash.String(l.seed, key)%uint64(len(l.buckets))].Allow()
+}
+
+func tooManyRequests(key string) *apierror.Error {
 	return apierror.New(protocol.CodeOverloaded,
 		fmt.Sprintf("%s sends more than %d certificate requests a second; try again later", key, requestsPerSecond))
 }

@@ -3,6 +3,7 @@ package issuer
 import (
 	"context"
 	"crypto/x509"
+	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -10,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -36,8 +38,8 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	if err != nil {
 		return nil, apierror.FromIdentity(err)
 	}
-	if fail := i.identities.allow(string(id.Principal)); fail != nil {
-		return nil, fail
+	if !i.identities.allow(string(id.Principal)) {
+		return nil, tooManyRequests(string(id.Principal))
 	}
 	if fail := i.checkClock(ctx); fail != nil {
 		return nil, fail
@@ -71,6 +73,10 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 			return nil, fail
 		}
 
+		if fail := i.countEarly(id, presented[0], &signed.command.Previous); fail != nil {
+			return nil, fail
+		}
+
 		// The majority may have been out of reach at the first check.
 		if fail := i.checkClock(ctx); fail != nil {
 			return nil, fail
@@ -81,6 +87,21 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	}
 
 	return nil, fail
+}
+
+// countEarly limits the renewals of a client that are not needed yet, because each is a line in the log of changes. A
+// certificate that was renewed before counts, too, or one that is due could be presented for ever.
+func (i *Issuer) countEarly(id identity.ID, leaf *x509.Certificate, described *state.Certificate) *apierror.Error {
+	isNeeded := renew.IsDue(leaf) || i.options.Config().changesIssuer(leaf)
+	if id.Role == identity.RoleBroker || isNeeded && !i.options.Replica.View().WasRenewed(described) {
+		return nil
+	}
+	if i.early.allow(string(id.Principal)) {
+		return nil
+	}
+
+	return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("%s has renewed too many certificates before they were due: "+
+		"limits.changes_per_day is %d; try again later", id.Principal, i.options.ChangesPerDay)).WithLimit("changes_per_day")
 }
 
 // checkNotRemoved refuses a node that was removed. For a client, node is empty.
