@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -46,6 +47,13 @@ var limitCases = []limitCase{
 	{"topics-groups", suite.Nightly, []string{"`groups`", "`group_memory`"},
 		func(s *limitSite) { s.fillGroups(s.tenant, "*.t%d.>") }},
 	{"topics-admin-groups", suite.Full, []string{"`groups`"}, func(s *limitSite) { s.fillGroups(s.admin, "a.t%d.>") }},
+	{"groups-removed", suite.Full, nil, (*limitSite).removeCostlyGroups},
+	{"groups-patterns", suite.Nightly, []string{"`topics`", "`groups`"}, func(s *limitSite) {
+		s.createLongTopics(s.limit("`topics`"))
+		s.createCostlyGroups(s.limit("`groups`"))
+	}},
+	{"groups-queue", suite.Nightly, []string{"`groups`"}, (*limitSite).fillQueue},
+	{"groups-positions", suite.Nightly, []string{"`group_bytes`"}, (*limitSite).fillPositions},
 	{"postponed", suite.Full, nil, (*limitSite).fillPostponed},
 	{"parked", suite.Nightly, []string{"parked records"}, func(s *limitSite) { s.fillParked(s.tenant) }},
 	{"parked-admin-group", suite.Full, []string{"a group's state"}, func(s *limitSite) { s.fillParked(s.admin) }},
@@ -97,6 +105,79 @@ func (s *limitSite) createTopics(n, partitions int) {
 	})
 }
 
+// padding makes a name as long as it can be, with as many segments as possible.
+var padding = strings.Repeat(".", 238)
+
+// createLongTopics makes topics that "a.tN.>" matches.
+func (s *limitSite) createLongTopics(n int) {
+	s.eachNative("tenant", n, func(c *client.Client, i int) error {
+		return errorOf(c.Topics().Create(s.ctx, fmt.Sprintf("a.t%d%sx", i, padding), client.TopicSpec{}))
+	})
+}
+
+// createCostlyGroups makes groups whose patterns no index narrows down, and that fail only at the end of each name.
+func (s *limitSite) createCostlyGroups(n int) {
+	var spec client.GroupSpec
+	for i := range 64 {
+		spec.Topics = append(spec.Topics, fmt.Sprintf("a.*%sy%d", padding, i))
+	}
+
+	s.eachNative("tenant", n, func(c *client.Client, i int) error {
+		return errorOf(c.Groups().Create(s.ctx, fmt.Sprint("a.g", i), spec, client.Latest()))
+	})
+}
+
+// removeCostlyGroups lets the neighbour and the admin work while half of the groups are removed.
+func (s *limitSite) removeCostlyGroups() {
+	const topics, removed = 3000, 100
+	s.createLongTopics(topics)
+	s.createCostlyGroups(2 * removed)
+
+	var removals sync.WaitGroup
+	defer removals.Wait()
+
+	for i := range removed {
+		c := s.connect("tenant")
+		removals.Go(func() {
+			if err := c.Groups().Delete(s.ctx, fmt.Sprint("a.g", i)); err != nil {
+				s.fail(err)
+			}
+		})
+	}
+
+	s.runSteps(3)
+}
+
+// fillQueue attaches all groups to a protected queue, and gives them one dead-letter topic.
+func (s *limitSite) fillQueue() {
+	partitions := uint32(s.limit("partitions of a topic"))
+	queue := client.TopicSpec{Queue: true, Protected: true, Partitions: partitions}
+	s.must(errorOf(s.tenant.Topics().Create(s.ctx, "a.queue", queue)))
+	s.must(errorOf(s.tenant.Topics().Create(s.ctx, "a.letters", client.TopicSpec{Partitions: partitions})))
+
+	spec := client.GroupSpec{Topics: []string{"a.queue"}, DeadLetter: "a.letters"}
+	s.eachNative("tenant", s.limit("`groups`"), func(c *client.Client, i int) error {
+		return errorOf(c.Groups().Create(s.ctx, fmt.Sprint("a.g", i), spec, client.Earliest()))
+	})
+
+	s.must(errorOf(s.tenant.Topics().Purge(s.ctx, "a.letters")))
+}
+
+// fillPositions makes groups that have a position in every partition of a topic.
+func (s *limitSite) fillPositions() {
+	const partitions, positionBytes = 1000, 400
+	s.createTopics(1, partitions)
+	for i := range uint32(partitions) {
+		s.tenant.PublishAsync(s.ctx, tenantTopic(0), limitRecord, client.ToPartition(i))
+	}
+	s.must(s.tenant.Flush(s.ctx))
+
+	spec := client.GroupSpec{Topics: []string{tenantTopic(0)}}
+	s.eachNative("tenant", s.limit("`group_bytes`")/partitions/positionBytes, func(c *client.Client, i int) error {
+		return errorOf(c.Groups().Create(s.ctx, fmt.Sprint("a.g", i), spec, client.Latest()))
+	})
+}
+
 // eachNative is each with many connections, because a node runs only a few requests of one connection at once.
 func (s *limitSite) eachNative(name string, n int, do func(c *client.Client, i int) error) {
 	clients := make([]*client.Client, min(n, 64))
@@ -120,7 +201,7 @@ func (s *limitSite) openStreams(n int, open func(c *client.Client, i int) error)
 func (s *limitSite) fitting(row string, bytes int) int { return s.limit(row) / 20 * 9 / bytes }
 
 func (s *limitSite) fillSubscriptions(pattern string) {
-	s.createTopics(s.limit("`topics`"), 1)
+	s.createLongTopics(s.limit("`topics`"))
 	s.openStreams(s.fitting("memory of subscriptions", 8<<10+300), func(c *client.Client, i int) error {
 		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: []string{fmt.Sprintf(pattern, i)}}))
 	})
@@ -142,7 +223,7 @@ func (s *limitSite) fillPartitions() {
 }
 
 func (s *limitSite) fillGroups(creator *client.Client, pattern string) {
-	s.createTopics(s.limit("`topics`"), 1)
+	s.createLongTopics(s.limit("`topics`"))
 	s.each(s.limit("`groups`")-1, func(i int) error { // The admin has already created the neighbour's group.
 		return s.createGroup(creator, fmt.Sprint("a.g", i), fmt.Sprintf(pattern, i))
 	})
