@@ -40,9 +40,9 @@ type Options struct {
 type Issuer struct {
 	options    Options
 	requests   *prometheus.CounterVec
-	addresses  *rateLimiter // limits enrolments
-	identities *rateLimiter // limits renewals
-	early      *rateLimiter // limits those that are not due
+	addresses  *rateLimiter     // limits enrolments
+	identities *rateLimiter     // limits renewals
+	early      *identityLimiter // limits those that are not due
 
 	mu         sync.Mutex
 	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
@@ -54,7 +54,7 @@ func New(o Options) *Issuer {
 	i := &Issuer{options: o,
 		addresses:  newRateLimiter(requestsPerSecond, requestsBurst),
 		identities: newRateLimiter(requestsPerSecond, requestsBurst),
-		early:      newRateLimiter(rate.Limit(o.ChangesPerDay)/(24*3600), o.ChangesPerDay),
+		early:      newIdentityLimiter(rate.Limit(o.ChangesPerDay)/(24*3600), o.ChangesPerDay),
 		unrecorded: map[string][]*state.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},

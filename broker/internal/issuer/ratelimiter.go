@@ -3,10 +3,13 @@ package issuer
 import (
 	"fmt"
 	"hash/maphash"
+	"maps"
+	"sync"
 
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -32,6 +35,39 @@ func newRateLimiter(limit rate.Limit, burst int) *rateLimiter {
 
 func (l *rateLimiter) allow(key string) bool {
 	return l.buckets[maphash.String(l.seed, key)%uint64(len(l.buckets))].Allow()
+}
+
+// identityLimiter limits requests by identity. It is for limits that recover slowly: with the shared buckets of
+// rateLimiter, one identity could keep another from renewing its certificate.
+type identityLimiter struct {
+	limit rate.Limit
+	burst int
+
+	mu      sync.Mutex
+	buckets map[identity.Principal]*rate.Limiter // Guarded by mu.
+	sweepAt int                                  // Guarded by mu. The number of buckets that triggers the next sweep.
+}
+
+func newIdentityLimiter(limit rate.Limit, burst int) *identityLimiter {
+	return &identityLimiter{limit: limit, burst: burst, buckets: map[identity.Principal]*rate.Limiter{}}
+}
+
+func (l *identityLimiter) allow(who identity.Principal) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	// A full bucket is the same as a new one, so it can go.
+	if len(l.buckets) >= l.sweepAt {
+		maps.DeleteFunc(l.buckets, func(_ identity.Principal, b *rate.Limiter) bool {
+			return b.Tokens() >= float64(l.burst)
+		})
+		l.sweepAt = 2*len(l.buckets) + 1
+	}
+
+	if l.buckets[who] == nil {
+		l.buckets[who] = rate.NewLimiter(l.limit, l.burst)
+	}
+	return l.buckets[who].Allow()
 }
 
 func tooManyRequests(key string) *apierror.Error {

@@ -96,7 +96,7 @@ func (i *Issuer) countEarly(id identity.ID, leaf *x509.Certificate, described *s
 	if id.Role == identity.RoleBroker || isNeeded && !i.options.Replica.View().WasRenewed(described) {
 		return nil
 	}
-	if i.early.allow(string(id.Principal)) {
+	if i.early.allow(id.Principal) {
 		return nil
 	}
 
