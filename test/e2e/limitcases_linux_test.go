@@ -359,9 +359,23 @@ func (s *limitSite) fillCertificates() {
 
 // fillRevocations adds one entry at a time, because each makes the nodes check the waiting commands again.
 func (s *limitSite) fillRevocations() {
-	const forSteps = 110
-	for range s.limit("`revocations`") - forSteps {
+	for range s.limit("`revocations`") {
 		s.must(s.revoke(s.ctx))
+	}
+
+	// The descendants of one thief can fill the list, so the admin must be able to revoke the next one.
+	last := client.Revocation{Identity: numberedIdentity("thief", 0)}
+	if *limitsPercent == 100 {
+		_, err := s.admin.Revocations().Add(s.ctx, last, client.RevokeOptions{})
+		if !errors.Is(err, client.ErrLimit) || !strings.Contains(err.Error(), "--descendants") {
+			s.t.Errorf("with a full list: got %v, want a refusal that advises --descendants", err)
+		}
+	}
+	s.must(errorOf(s.admin.Revocations().Add(s.ctx, last, client.RevokeOptions{Descendants: true})))
+
+	const forSteps = 110
+	for i := range forSteps {
+		s.must(s.admin.Revocations().Remove(s.ctx, client.Revocation{Identity: numberedIdentity("thief", i)}))
 	}
 }
 

@@ -148,7 +148,9 @@ func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		if fail.Code() == protocol.CodeLimit {
-			fail = fail.WithLimit("revocations")
+			const advice = "; revoke with --descendants, which may exceed the limit, or first remove entries of " +
+				"expired certificates with 'waxwing revoke rm'"
+			fail = apierror.Rejected(protocol.CodeLimit, fail.Text()+advice).WithLimit("revocations")
 		}
 		return 0, fail
 	}
