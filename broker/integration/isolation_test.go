@@ -176,6 +176,16 @@ bindings:
 	})
 }
 
+// userRecord returns a record with the header "user".
+func userRecord(user string) client.Record {
+	return client.Record{Headers: []client.Header{{Name: "user", Value: []byte(user)}}}
+}
+
+// guessOf returns the settings of a group that takes only the records of one user.
+func guessOf(name, user string) client.GroupSpec {
+	return client.GroupSpec{Topics: []string{name}, Filters: []client.HeaderFilter{{Name: "user", Value: []byte(user)}}}
+}
+
 func TestFiltersConfirmNoGuessedHeader(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
@@ -184,13 +194,10 @@ func TestFiltersConfirmNoGuessedHeader(t *testing.T) {
 		admin := q.as("admin")
 		q.must(admin.Topics().Create(ctx, "orders", client.TopicSpec{}))
 		for _, value := range []string{"ada", "bob", "bob"} {
-			headers := []client.Header{{Name: "user", Value: []byte(value)}}
-			q.must(admin.Publish(ctx, "orders", client.Record{Headers: headers}))
+			q.must(admin.Publish(ctx, "orders", userRecord(value)))
 		}
 
-		guess := client.GroupSpec{Topics: []string{"orders"},
-			Filters: []client.HeaderFilter{{Name: "user", Value: []byte("ada")}}}
-		q.must(q.as("stranger").Groups().Create(ctx, "g.guess", guess, client.Earliest()))
+		q.must(q.as("stranger").Groups().Create(ctx, "g.guess", guessOf("orders", "ada"), client.Earliest()))
 
 		// The node remembers scans, so the order of the callers matters.
 		wantLag := func(who string, want uint64) {
@@ -260,6 +267,158 @@ auto_create:`, 1))
 
 		if after := probe(1); !slices.Equal(after, before) {
 			q.Errorf("got %v with the topic, and %v without it", after, before)
+		}
+	})
+}
+
+// The admin's worker does the jobs of a group whose filter the stranger has guessed.
+func TestWorkOfAFilteredGroupConfirmsNoGuess(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		q.cluster.Leader().SetPolicy(q.T, strings.Replace(strangerMay("manage", "orders"), "[publish, subscribe, manage]",
+			"[publish, subscribe, consume, manage]", 1))
+
+		admin := q.as("admin")
+		stranger := q.as("stranger")
+		q.must(admin.Topics().Create(ctx, "orders", client.TopicSpec{Queue: true}))
+		q.must(admin.Groups().Create(ctx, "g.all", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest()))
+		q.must(stranger.Groups().Create(ctx, "g.guess", guessOf("orders", "ada"), client.Earliest()))
+		for _, user := range []string{"ada", "ada", "bob", "bob"} {
+			q.must(admin.Publish(ctx, "orders", userRecord(user)))
+		}
+
+		worker, err := admin.OpenConsumer(ctx, "g.guess", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer worker.Close()
+
+		q.must(worker.Next(ctx)) // The worker holds this job, so the ack floor stays at the start.
+		dead, err := worker.Next(ctx)
+		q.must(nil, err)
+		q.must(nil, dead.Term(ctx, "wrong"))
+		time.Sleep(5 * time.Second) // The leader settles the records that the filter leaves out.
+
+		for who, want := range map[string]uint64{"admin": 1, "stranger": 0} {
+			c := q.as(who)
+			group, err := c.Groups().Get(ctx, "g.guess")
+			q.must(nil, err)
+			queue, err := c.Topics().Get(ctx, "orders")
+			q.must(nil, err)
+			loss, err := c.Topics().PreviewPurge(ctx, "orders")
+			q.must(nil, err)
+
+			mentions := func(lines []string, text string) uint64 {
+				return uint64(strings.Count(strings.Join(lines, "\n"), text))
+			}
+
+			for figure, got := range map[string]uint64{
+				"dead jobs of the group":   group.Lag.Dead,
+				"leases":                   group.Members.InFlight,
+				"leases of the member":     group.Members.List[0].Held,
+				"dead jobs of the queue":   queue.Attached[0].Dead + queue.Attached[1].Dead,
+				"reasons to keep":          mentions(queue.Kept, "1 dead"),
+				"dead jobs in the preview": mentions(loss.Lines, "1 dead"),
+			} {
+				if got != want {
+					q.Errorf("%s: %s sees %d, want %d", figure, who, got, want)
+				}
+			}
+
+			guess := slices.IndexFunc(queue.Attached, func(g protocol.AttachedGroup) bool { return g.Name == "g.guess" })
+			pending := []uint64{group.Lag.Records, group.Positions[0].Pending, queue.Attached[guess].Pending}
+			if n := map[string]uint64{"admin": 1, "stranger": 4}[who]; !slices.Equal(pending, []uint64{n, n, n}) {
+				q.Errorf("%s sees %v pending jobs, want %d everywhere", who, pending, n)
+			}
+
+			if mentions(loss.Lines, "g.guess") == 0 {
+				q.Errorf("the preview does not warn %s of the group: %q", who, loss.Lines)
+			}
+		}
+	})
+}
+
+// A dead letter has the headers of its original, so reading it needs the right on that topic too.
+func TestFiltersConfirmNoHeaderOfADeadLetter(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		admin := q.as("admin")
+		q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
+
+		spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
+		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
+		q.reject(q.as("worker"), "secret", "g.workers")
+		q.must(q.as("stranger").Groups().Create(ctx, "g.guess", guessOf("g.letters", "ada"), client.Earliest()))
+
+		for who, want := range map[string]uint64{"admin": 0, "stranger": 1} {
+			info, err := q.as(who).Groups().Get(ctx, "g.guess")
+			if err != nil || info.Lag.Records != want {
+				q.Errorf("%s sees the lag %+v, want %d records; %v", who, info.Lag, want, err)
+			}
+		}
+	})
+}
+
+func TestExplainShowsNoQuotaOfHiddenTopics(t *testing.T) {
+	suite.Need(t, suite.Check)
+	document := `
+bindings:
+  - {identity: spiffe://test.example/client/admin, allow: [{verbs: [admin]}, {verbs: [publish], topics: [">"]}]}
+  - identity: spiffe://test.example/client/stranger
+    allow: [{verbs: [publish], topics: [">"]}]
+    deny: [{verbs: [publish], topics: ["hr.>"]}]
+quotas:
+  - {topics: "hr.>", storage: 1MiB}
+`
+
+	withAllPorts(t, brokertest.Options{Policy: document}, func(t *testing.T, n *brokertest.Node) {
+		for who, want := range map[string]int{"admin": 1, "stranger": 0} {
+			decision, err := dial(t, n, who).Policy().Explain(t.Context(), "", "publish", ">")
+			if err != nil || len(decision.Quotas) != want {
+				t.Errorf("%s sees the quotas %+v, want %d; %v", who, decision.Quotas, want, err)
+			}
+		}
+	})
+}
+
+// A taker is a member only while it holds records.
+func TestTakersRevealNoHiddenTopic(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		q.publish(1)
+		q.createGroup("stranger", "g.probe")
+		webtest.Dial(q, q.cluster.Leader(), "worker").Do("POST", "/v1/groups/g.probe/take", "").Want(200, "secret")
+
+		for who, want := range map[string]int{"admin": 1, "stranger": 0} {
+			info, err := q.as(who).Groups().Get(q.Context(), "g.probe")
+			if err != nil || len(info.Members.List) != want || info.Members.Count != uint64(want) {
+				q.Errorf("%s sees the members %+v, want %d; %v", who, info.Members, want, err)
+			}
+		}
+	})
+}
+
+func TestHiddenDeadLetterTopicHidesNoOtherRefusal(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		admin := q.as("admin")
+		stranger := q.as("stranger")
+		q.must(stranger.Topics().Create(ctx, "g.jobs", client.TopicSpec{}))
+		q.must(admin.Topics().Create(ctx, "letters", client.TopicSpec{}))
+
+		spec := client.GroupSpec{Topics: []string{"g.jobs"}, DeadLetter: "letters"}
+		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
+		q.reject(stranger, "g.jobs", "g.workers")
+
+		for reason, change := range map[string]client.TopicSpec{
+			"that you may not see": {Queue: true},
+			"compact":              {Queue: true, Compact: true},
+		} {
+			_, err := stranger.Topics().Alter(ctx, "g.jobs", change)
+			if err == nil || !strings.Contains(err.Error(), reason) || strings.Contains(err.Error(), "topic letters") {
+				q.Errorf("got %v, want a refusal with %q", err, reason)
+			}
 		}
 	})
 }

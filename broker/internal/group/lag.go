@@ -139,6 +139,12 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 		return Lag{}
 	}
 
+	// The rest of the cursor shows which records the filters have matched, and what became of them.
+	p, _ := r.view.Partition(id)
+	if len(r.Viewer.filtersFor(g, p.Topic)) < len(g.Spec.Filters) {
+		return r.measure(lagPosition{partition: id}, &state.Cursor{AckFloor: cursor.AckFloor})
+	}
+
 	at := lagPosition{partition: id, settled: cursor.SettledCount()}
 	if at.settled > 0 || len(g.Spec.Filters) > 0 || cursor.MayHaveRetries() {
 		at.group = g
@@ -150,12 +156,7 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 
 	lag := r.measure(at, cursor)
 	lag.Records += uint64(cursor.PendingReplayCount())
-
-	// Only records that the filters match can have failed.
-	p, _ := r.view.Partition(id)
-	if len(r.Viewer.filtersFor(g, p.Topic)) == len(g.Spec.Filters) {
-		lag.Retries = uint64(cursor.RetryCount())
-	}
+	lag.Retries = uint64(cursor.RetryCount())
 	return lag
 }
 

@@ -43,7 +43,8 @@ func CheckTopic(c *session.Caller, auth cluster.AuthVersion,
 }
 
 func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCheck) *apierror.Error {
-	cmd, fail := alteration(c, &protocol.TopicAlter{Name: m.Name, Spec: m.Spec, Reset: m.Reset})
+	change := &protocol.TopicAlter{Name: m.Name, Spec: m.Spec, Reset: m.Reset}
+	cmd, fail := alteration(c, change)
 	if fail != nil {
 		return fail
 	}
@@ -55,7 +56,7 @@ func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.To
 	defer release()
 
 	if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
-		return hideDeadLetterTopics(c, topic.Name(m.Name), &m.Spec, apierror.FromResult(&r))
+		return hideDeadLetterTopics(c, change, apierror.FromResult(&r))
 	}
 
 	return nil

@@ -311,9 +311,10 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 			part, _ := view.Partition(id)
 			cur, _ := view.Cursor(g.ID, id)
 			position := protocol.GroupPosition{Topic: string(t.Name), Partition: uint32(i), AckFloor: int64(cur.AckFloor),
-				End: int64(part.Next), Pending: cur.Pending(part.Next), Lost: cur.Lost, Removed: cur.Skipped.Removed}
+				End: int64(part.Next), Pending: aboveFloor(cur, part.Next), Lost: cur.Lost, Removed: cur.Skipped.Removed}
 
 			if showsWork {
+				position.Pending = cur.Pending(part.Next)
 				position.Retries = cur.Retries
 				position.Parked = uint64(cur.ParkedCount())
 				position.Replayed = uint64(cur.PendingReplayCount())

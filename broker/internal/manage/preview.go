@@ -184,6 +184,12 @@ func (p *preview) groupLine(name topic.Name, unclaimed uint64) string {
 			pending += p.lag.Native(g, id).Records + p.held(id)
 		}
 
+		// The warning must not depend on the dead records, because they show what the filters have matched.
+		if !seesWork(p.caller.Subject(), g, p.topic.Name) {
+			return fmt.Sprintf("Group %s has filters, and may not have finished: up to %d pending. To see its dead "+
+				"records, you need subscribe or consume.", name, pending)
+		}
+
 		// A replay delivers the original, so a dead letter in another topic still needs its record here.
 		parked, copied := p.died(g, p.topic)
 		dead = parked + min(copied, p.openDeadLetters(g))

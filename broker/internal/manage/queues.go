@@ -10,7 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -90,11 +92,16 @@ func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apier
 
 // hideDeadLetterTopics replaces the state machine's refusal to make a topic a queue, if that could name a dead-letter
 // topic which the caller may not see.
-func hideDeadLetterTopics(c *session.Caller, name topic.Name, change *state.Spec,
-	fail *apierror.Error) *apierror.Error {
+func hideDeadLetterTopics(c *session.Caller, m *protocol.TopicAlter, fail *apierror.Error) *apierror.Error {
+	name := topic.Name(m.Name)
 	view := c.Node.Replica.View()
 	t, exists := view.Topic(name)
-	if !exists || t.Spec.Queue || !change.Queue || fail.Code() != protocol.CodeInvalid {
+	if !exists || t.Spec.Queue || !m.Spec.Queue || fail.Code() != protocol.CodeInvalid {
+		return fail
+	}
+
+	// The state machine checks the settings first, so their refusal names no other topic.
+	if _, err := setting.Topic.Alter(&t.Spec, &m.Spec, m.Reset, format.Latest); err != nil {
 		return fail
 	}
 
@@ -234,6 +241,12 @@ func describeQueue(c *session.Caller, info *protocol.TopicInfo) {
 
 	queue := view.Queue(t)
 	groups := queue.Groups()
+
+	for i, attached := range groups {
+		if g, isNative := view.Group(topic.Name(attached.Name)); isNative && !seesWork(subject, g, t.Name) {
+			hideWork(view, g, t, &groups[i])
+		}
+	}
 
 	// The groups that make the queue keep the most records come first, because the list may be cut off.
 	slices.SortStableFunc(groups, func(a, b protocol.AttachedGroup) int {

@@ -101,7 +101,7 @@ func AlterTopic(c *session.Caller, auth cluster.AuthVersion,
 
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
-		return nil, hideDeadLetterTopics(c, topic.Name(m.Name), &m.Spec, fail)
+		return nil, hideDeadLetterTopics(c, m, fail)
 	}
 
 	reviewNow(c, topic.Name(m.Name))

@@ -51,6 +51,22 @@ func seesAllWork(subject *policy.Subject, g *state.Group) bool {
 	return mayTest && describesPatterns(subject, g)
 }
 
+// aboveFloor stands in for the pending records of a cursor if a subject may not see the group's work.
+func aboveFloor(cursor *state.Cursor, end topic.Offset) uint64 {
+	return uint64(max(end-cursor.AckFloor, 0))
+}
+
+// hideWork replaces those figures of a queue's group that depend on its filters.
+func hideWork(view *state.View, g *state.Group, queue *state.Topic, attached *protocol.AttachedGroup) {
+	attached.Dead = 0
+	attached.Pending = 0
+
+	for _, id := range queue.Partitions {
+		cursor, _ := view.Cursor(g.ID, id)
+		attached.Pending += aboveFloor(cursor, view.NextOffset(id))
+	}
+}
+
 // hideLeases removes the leases that a subject may not see. The leader's counts include them, so they are replaced by
 // counts of the listed leases.
 func hideLeases(subject *policy.Subject, g *state.Group, members *protocol.GroupMembers) {
@@ -70,6 +86,13 @@ func hideLeases(subject *policy.Subject, g *state.Group, members *protocol.Group
 	for i := range members.List {
 		members.List[i].Held = held[members.List[i].ID]
 	}
+
+	// A member without a connection is listed only because it holds records.
+	listed := len(members.List)
+	members.List = slices.DeleteFunc(members.List, func(m protocol.GroupMember) bool {
+		return m.Node == "" && m.Held == 0
+	})
+	members.Count -= uint64(listed - len(members.List))
 }
 
 // lagReader returns a reader whose results the caller may see.
