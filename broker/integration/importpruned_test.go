@@ -79,11 +79,27 @@ func TestPrunedGroupGainsNoRightOnItsDeadLetterTopic(t *testing.T) {
 }
 
 func TestPrunedGroupNeedsTheRightOnItsDeadLetterTopic(t *testing.T) {
+	for name, verbs := range map[string]string{"only publish": "publish", "only manage": "manage"} {
+		t.Run(name, func(t *testing.T) {
+			withImporter(t, 0, func(s *importScene) {
+				s.createWorkers()
+				s.node.SetPolicy(s, importRights(importVerbs, "jobs, workers")+
+					"  - {identity: "+importerID+", allow: [{verbs: ["+verbs+"], topics: [dead]}]}\n")
+
+				s.pruneAndRestore("a right on its dead-letter topic")
+			})
+		})
+	}
+}
+
+func TestPrunedGroupReturnsOnlyWithVisiblePatterns(t *testing.T) {
 	withImporter(t, 0, func(s *importScene) {
-		s.createWorkers()
+		group := groupOn("workers", "jobs")
+		group.Spec.Topics = append(group.Spec.Topics, "hr.>")
+		mustSucceed(s.T, s.node.Dial(s, "admin"), &protocol.TopicCreate{Name: "jobs"}, group)
 		s.node.SetPolicy(s, importRights(importVerbs, "jobs, workers"))
 
-		s.pruneAndRestore("a right on its dead-letter topic")
+		s.pruneAndRestore("Placed:[]")
 	})
 }
 
