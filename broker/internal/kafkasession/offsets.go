@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -97,7 +96,7 @@ const FreeMetadataBytes = 64
 // before OpenGroup, because the wait can be long. The member's heartbeats are stuck behind its commit, so its session
 // is kept alive meanwhile.
 //
-// sinceMs is the log time at which it began to wait, or 0 if it has not waited; see Group.NotOvertaken.
+// sinceMs is the log time at which it began to wait, or 0 if it has not waited; see Transaction.BeganAfter.
 func PaceMetadata(ctx context.Context, a *session.Access, group string, ref kafkagroup.MemberRef,
 	bytes int) (sinceMs int64, _ error) {
 	c, _ := session.CallerOf(a)
@@ -114,18 +113,10 @@ func PaceMetadata(ctx context.Context, a *session.Access, group string, ref kafk
 	return sinceMs, nil
 }
 
-// NotOvertaken leaves out the offsets of partitions that were committed while this commit waited in PaceMetadata. Its
-// client may have given up, and gone on over another connection. This commit then counts as the earlier one.
-func (g *Group) NotOvertaken(offsets []state.CommittedOffset, sinceMs int64) []state.CommittedOffset {
-	if sinceMs == 0 {
-		return offsets
-	}
-
-	stored, _ := g.Stored()
-	return slices.DeleteFunc(slices.Clone(offsets), func(o state.CommittedOffset) bool {
-		current, exists := stored.Offset(o.Partition)
-		return exists && current.TimeMs() > sinceMs
-	})
+// CommitTurn gives a commit that has just arrived its place among those of its identity.
+func CommitTurn(a *session.Access, group string) kafkagroup.CommitTurn {
+	c, _ := session.CallerOf(a)
+	return c.Account.Commits.Arrive(group)
 }
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is

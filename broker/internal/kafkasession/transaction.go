@@ -147,6 +147,14 @@ func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state
 	return nil
 }
 
+// BeganAfter reports whether the transaction that is open now began after a log time. Before version 5 of
+// TxnOffsetCommit, the epoch does not tell a producer's transactions apart. So a request that has waited since then
+// belongs to a transaction that its client has given up.
+func (t *Transaction) BeganAfter(timeMs int64) bool {
+	stored, exists := t.caller.Node.Replica.View().Transaction(t.ref.ID, t.ref.By.Principal)
+	return exists && stored.Phase == state.TransactionOpen && stored.ChangedMs > timeMs
+}
+
 // stagedOffsetsMax limits the offsets of one transaction. A single command commits them all, and is never refused.
 const stagedOffsetsMax = 20_000
 

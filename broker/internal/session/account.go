@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/identity"
 )
@@ -50,6 +51,8 @@ type Account struct {
 	Surveys        Budget // running measurements of all groups, for the web page; it counts them, too
 	requests       Budget // open requests of a front end that reads several at once
 	streams        Budget // open streams, and their positions
+
+	Commits kafkagroup.CommitOrder
 
 	fetched, fetchedFromStart usedTopics // partitions of queues; see NoteFetch
 }

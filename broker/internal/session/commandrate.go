@@ -22,6 +22,10 @@ const (
 	// run meanwhile, so small commands must not wait for all of a large debt. The limit on connections bounds their sum.
 	commandBytesPerSecondMin = 4 << 10
 
+	// metadataBytesPerSecondMin is the same for metadata. A consumer's heartbeats are stuck behind its commit, so one with
+	// little metadata would otherwise lose its partitions because of the debt of others.
+	metadataBytesPerSecondMin = 1 << 10
+
 	// reasonBytesMax is the most that the log keeps of a reason.
 	reasonBytesMax = 512
 
@@ -50,9 +54,11 @@ func (c *Caller) paceCommand(bytes int) *apierror.Error {
 // publish quota. It calls meanwhile several times a second while it waits.
 func (c *Caller) PaceMetadata(ctx context.Context, bytes int, meanwhile func()) *apierror.Error {
 	rate := func() uint64 { return c.rates().publish.Bytes }
+	began := time.Now()
 	patience := func() time.Duration {
 		meanwhile()
-		return math.MaxInt64
+		perSecond := max(min(rate(), metadataBytesPerSecondMin), 1)
+		return time.Duration(bytes)*time.Second/time.Duration(perSecond) - time.Since(began)
 	}
 
 	return c.pace(ctx, &c.Account.metadata, rate, bytes, patience)
@@ -92,6 +98,14 @@ func (c *Caller) pace(ctx context.Context, meter *quota.Meter, rate func() uint6
 func (c *Caller) chargeSettlement(s *protocol.Settlement, records uint32) {
 	if s.Op != protocol.SettleAck && s.Op != protocol.SettleExtend {
 		c.chargeCommand(int64(records) * int64(settledRecordBytes+min(len(s.Reason), reasonBytesMax)))
+	}
+}
+
+// chargeRedelivery counts records that come again. The leader has written the end of their last lease to the log, even
+// if the member has only let it expire.
+func (c *Caller) chargeRedelivery(run *protocol.Run) {
+	if run.Attempt > 1 {
+		c.chargeCommand(int64(run.Count) * settledRecordBytes)
 	}
 }
 

@@ -481,6 +481,7 @@ const leasedRuns = 128
 func (c *consumer) push(m *protocol.Run) {
 	c.hold(m)
 	c.countDelivered(m)
+	c.caller.chargeRedelivery(m)
 	c.runs = append(c.runs, *m)
 	if len(c.runs) == leasedRuns {
 		c.flush()

@@ -23,6 +23,8 @@ var (
 	errRemovedTopic = api.Errorf(api.UnknownTopicOrPartition,
 		"the offset may be from a removed topic of this name; commit once the new partition is assigned")
 
+	errTransactionEnded = api.Errorf(api.InvalidTxnState, "the transaction has ended while a quota delayed its offsets")
+
 	// Earlier versions cannot tell a member that its epoch is stale.
 	errCommitVersion = api.Errorf(api.UnsupportedVersion,
 		"a member of the consumer protocol must send version 9 of OffsetCommit; raise the client's Kafka version")
@@ -33,13 +35,19 @@ var (
 const offsetsAtOnce = 3_000
 
 func offsetCommit(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
-	sinceMs, err := paceMetadata(ctx, r, q)
+	turn := kafkasession.CommitTurn(r.Caller(), q.Group)
+	defer turn.End()
+
+	_, err := paceMetadata(ctx, r, q)
 	commit(r, q, a, err, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 		if q.Version < 9 && g.HasConsumer(m.ID) {
 			return errCommitVersion
 		}
 
-		err := g.Commit(m, g.NotOvertaken(offsets, sinceMs))
+		err := g.Commit(m, turn.NotOvertaken(offsets))
+		if err == nil {
+			turn.Stored(offsets)
+		}
 		if m.Generation < 0 && code(err) == api.UnknownMemberID { // otherwise this code is routine
 			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" from outside was refused", errNotEmpty.Error())
 		}
@@ -64,9 +72,12 @@ func txnOffsetCommit(ctx context.Context, r *api.Request, q *kmsg.TxnOffsetCommi
 
 	var answer kmsg.OffsetCommitResponse
 	var t *kafkasession.Transaction
-	_, refusal := paceMetadata(ctx, r, plain)
+	waitedSinceMs, refusal := paceMetadata(ctx, r, plain)
 	if refusal == nil {
 		t, refusal = r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
+	}
+	if refusal == nil && q.Version < 5 && waitedSinceMs > 0 && t.BeganAfter(waitedSinceMs) {
+		refusal = errTransactionEnded
 	}
 
 	commit(r, plain, &answer, refusal,
@@ -87,8 +98,7 @@ func txnOffsetCommit(ctx context.Context, r *api.Request, q *kmsg.TxnOffsetCommi
 	}
 }
 
-// paceMetadata delays a commit with much metadata, if its identity has a quota; see
-// kafkasession.PaceMetadata.
+// paceMetadata delays a commit with much metadata, if its identity has a quota; see kafkasession.PaceMetadata.
 func paceMetadata(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitRequest) (sinceMs int64, _ error) {
 	bytes := 0
 	for _, t := range q.Topics {
