@@ -115,3 +115,44 @@ func TestRequestsAboutASlowKafkaGroupLeaveRoomForOthers(t *testing.T) {
 		wantState("afterwards", "Stable")
 	})
 }
+
+func TestSearchesOfAnIdentityTakeTurns(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		n := brokertest.Start(t, brokertest.Options{Memory: true})
+		spec := protocol.GroupSpec{Topics: []string{"*.x"}}
+		mustSucceed(t, n.Dial(t, "admin"), &protocol.GroupCreate{Name: "g", Spec: spec})
+
+		// Holding the lock stands for a request that is searching very many topics.
+		account, _ := sessionNode(n.Broker).Accounts.Connect(greedyIdentity)
+		account.Searching.TryAcquire(1)
+
+		var requests sync.WaitGroup
+		for _, name := range []string{"greedy", "modest"} {
+			for _, request := range []protocol.Message{
+				&protocol.GroupCreate{Name: name, Spec: spec},
+				&protocol.GroupGet{Name: "g"},
+				&protocol.GroupList{Lag: true},
+				&protocol.GroupAlter{Name: "g", Spec: protocol.GroupSpec{MaxDeliver: 3}},
+				&protocol.GroupReset{Name: "g", Start: protocol.StartEarliest},
+				&protocol.Subscribe{Sub: 1, Patterns: spec.Topics},
+				&protocol.Consume{Sub: 1, Group: "g", Member: [16]byte{name[0]}, Window: 1},
+			} {
+				conn := n.Dial(t, name)
+				requests.Go(func() {
+					began := time.Now()
+					answer := conn.Request(request)
+
+					waited := time.Since(began) > time.Second
+					if waited != (name == "greedy") {
+						t.Errorf("%v of %s has waited: %t; its answer is %+v", request.Kind(), name, waited, answer)
+					}
+				})
+			}
+		}
+
+		time.Sleep(2 * time.Second)
+		account.Searching.Release(1)
+		requests.Wait()
+	})
+}

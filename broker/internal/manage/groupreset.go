@@ -60,17 +60,16 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *apierror.Error) {
 	subject := c.Subject()
 	var ids []topic.PartitionID
-	view.TopicsOf(spec, func(t *state.Topic) bool {
+	for _, t := range c.TopicsOf(view, spec) {
 		if m.Topic != "" && m.Topic != string(t.Name) || !session.MayUse(subject, t.Name) {
-			return true
+			continue
 		}
 		for i, id := range t.Partitions {
 			if !m.HasPartition || m.Partition == uint32(i) {
 				ids = append(ids, id)
 			}
 		}
-		return true
-	})
+	}
 	if len(ids) > state.PositionsMax {
 		return nil, tooManyPositions()
 	}

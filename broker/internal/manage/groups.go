@@ -103,7 +103,7 @@ func refuseDeepPatterns(c *session.Caller, name topic.Name, patterns []string) *
 
 // startPositions sets where a new group starts. The state machine fills in the first and last offsets; other positions
 // are looked up here.
-func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.GroupCreate) (fail *apierror.Error) {
+func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.GroupCreate) *apierror.Error {
 	switch m.Start {
 	case protocol.StartLatest:
 		cmd.Start = state.StartAtEnd
@@ -114,10 +114,17 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 	}
 
 	view := c.Node.Replica.View()
+	topics := c.TopicsOf(view, &cmd.Spec)
+
+	var partitions []topic.PartitionID
+	for _, t := range topics {
+		partitions = append(partitions, t.Partitions...)
+	}
+
 	matched := 0
 	var hidden []state.Position
-	starts := c.Starts(m.Start, m.Value, slices.Values(group.Partitions(view, &state.Group{Spec: cmd.Spec})))
-	view.TopicsOf(&cmd.Spec, func(t *state.Topic) bool {
+	starts := c.Starts(m.Start, m.Value, slices.Values(partitions))
+	for _, t := range topics {
 		// Topics that the caller may not see get positions too. But they are not counted and their errors are ignored,
 		// because an error would reveal that they exist. The exception is a bucket that does not answer, where another try
 		// finds the right position.
@@ -125,15 +132,14 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		if visible {
 			matched += len(t.Partitions)
 		} else if m.Start == protocol.StartOffset {
-			return true
+			continue
 		}
 
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
 			at, startFail := starts.Of(p)
 			if startFail != nil && (visible || startFail == apierror.ErrPending) {
-				fail = startFail
-				return false
+				return startFail
 			}
 
 			switch position := (state.Position{Partition: id, Offset: at}); {
@@ -144,13 +150,9 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 				hidden = append(hidden, position)
 			}
 		}
-
-		return true
-	})
+	}
 
 	switch {
-	case fail != nil:
-		return fail
 	case m.Start == protocol.StartOffset && matched != 1:
 		return apierror.Invalid("a start offset needs exactly one partition, but the group has %d", matched)
 	case len(cmd.Starts) > state.PositionsMax:
@@ -300,10 +302,11 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: max(index, view.Applied()), Created: created, Info: groupInfo(g)}
-	a.Info.Unattached = unattachedQueues(subject, view, name)
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+	c.Search(func() { a.Info.Unattached = unattachedQueues(subject, view, name) })
+
+	for _, t := range c.TopicsOf(view, &g.Spec) {
 		if !session.MayUse(subject, t.Name) {
-			return true
+			continue
 		}
 
 		showsWork := seesWork(subject, g, t.Name)
@@ -324,8 +327,10 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 			a.Info.Positions = append(a.Info.Positions, position)
 		}
 
-		return len(a.Info.Positions) < state.PositionsMax
-	})
+		if len(a.Info.Positions) >= state.PositionsMax {
+			break
+		}
+	}
 
 	// The loop stops only between topics, so the last one may have exceeded the limit.
 	a.Info.Positions = a.Info.Positions[:min(len(a.Info.Positions), state.PositionsMax)]

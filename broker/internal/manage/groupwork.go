@@ -25,9 +25,9 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 	}
 
 	consumed := map[topic.PartitionID]bool{}
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+	for _, t := range c.TopicsOf(view, &g.Spec) {
 		if !session.MayUse(subject, t.Name) {
-			return true
+			continue
 		}
 
 		// Reasons may quote records, so only a consumer sees them, and the list of scheduled records. Others get counts.
@@ -62,9 +62,7 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 				addRetry(&info.Retries, &r)
 			}
 		}
-
-		return true
-	})
+	}
 
 	for _, s := range view.FirstScheduled(consumed, protocol.GroupRecordsMax) {
 		target, _ := view.Partition(s.Target)

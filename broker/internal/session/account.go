@@ -47,6 +47,7 @@ type Account struct {
 	NewWindows     Budget // what unanswered Kafka batches may add to the identity's state.KafkaShare
 	Unpacking      Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
 	Matching       Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
+	Searching      Budget // a lock: see Caller.Search
 	LeaderRequests Budget // open requests to the leader about Kafka groups; it counts requests, not bytes
 	Surveys        Budget // running measurements of all groups, for the web page; it counts them, too
 	requests       Budget // open requests of a front end that reads several at once
@@ -150,6 +151,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		NewWindows:     Budget{max: AllNewWindows},
 		Unpacking:      Budget{max: 1},
 		Matching:       Budget{max: 1},
+		Searching:      Budget{max: 1},
 		LeaderRequests: Budget{max: leaderRequestsMax, wait: leaderRequestWait},
 		Surveys:        Budget{max: surveysMax},
 		Unsent:         newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),

@@ -41,8 +41,10 @@ func anyMayAttach(p *policy.Policy, view *state.View, identities []string, queue
 func (c *Caller) QueueRights(view *state.View, group topic.Name, spec, named *state.GroupSpec) state.QueueRights {
 	p := c.Node.Authority.Policy()
 
-	var queues []*state.Topic
-	for _, queue := range view.QueuesOf(spec) {
+	var used, queues []*state.Topic
+	c.Search(func() { used = view.QueuesOf(spec) })
+
+	for _, queue := range used {
 		switch {
 		case named != nil && state.UsesTopic(named, queue.Name):
 		case !chosenWithRight(p, view, group, queue):

@@ -188,22 +188,26 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 		patterns[i] = p.String()
 	}
 
-	view.TopicsMatching(patterns, func(t *state.Topic) bool {
-		if !s.mayRead(t.Name) {
+	// f may wait for a disk or the bucket, so it is not called during the search.
+	var topics []*state.Topic
+	s.caller.Search(func() {
+		view.TopicsMatching(patterns, func(t *state.Topic) bool {
+			topics = append(topics, t)
 			return true
+		})
+	})
+
+	for _, t := range topics {
+		if !s.mayRead(t.Name) {
+			continue
 		}
 
 		for i, id := range t.Partitions {
-			if !s.wantsPartition(uint32(i)) {
-				continue
-			}
-			if !f(cursorKey{t.Name, t.Incarnation, uint32(i)}, id) {
-				return false
+			if s.wantsPartition(uint32(i)) && !f(cursorKey{t.Name, t.Incarnation, uint32(i)}, id) {
+				return
 			}
 		}
-
-		return true
-	})
+	}
 }
 
 // mayRead reports whether the policy allows a topic, and remembers if it does not.

@@ -1,0 +1,31 @@
+package session
+
+import (
+	"context"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+)
+
+// Search runs a search of the topics when it is the turn of the caller's identity. search must not wait for anything.
+//
+// Patterns can make a search look at every topic. Hundreds of such requests at once would leave the state machine and
+// raft so little CPU time that the node loses its leadership.
+func (c *Caller) Search(search func()) {
+	// The wait cannot be cancelled, or a client could skip it by disconnecting. So it cannot fail either.
+	_ = c.Account.Searching.Acquire(context.Background(), 1)
+	defer c.Account.Searching.Release(1)
+
+	search()
+}
+
+// TopicsOf returns the topics that a group consumes, by name. It includes those that the caller may not see.
+func (c *Caller) TopicsOf(view *state.View, spec *state.GroupSpec) (topics []*state.Topic) {
+	c.Search(func() {
+		view.TopicsOf(spec, func(t *state.Topic) bool {
+			topics = append(topics, t)
+			return true
+		})
+	})
+
+	return topics
+}
