@@ -40,8 +40,11 @@ var limitsWithoutState = []string{"a record with", "the largest record", "a batc
 var limitCases = []limitCase{
 	{"empty", suite.Nightly, nil, func(*limitSite) {}},
 	{"topics-subscriptions", suite.Full, []string{"`topics`", "subscriptions and memberships"},
-		func(s *limitSite) { s.fillSubscriptions("a.t%d.>") }},
-	{"topics-wildcards", suite.Nightly, nil, func(s *limitSite) { s.fillSubscriptions("*.t%d.>") }},
+		func(s *limitSite) { s.fillSubscriptions(numbered("a.t%d.>")) }},
+	{"topics-wildcards", suite.Nightly, nil, func(s *limitSite) { s.fillSubscriptions(numbered("*.t%d.>")) }},
+	{"topics-patterns", suite.Nightly, nil, func(s *limitSite) {
+		s.fillSubscriptions(func(int) []string { return costlyPatterns() })
+	}},
 	{"partitions-subscriptions", suite.Full, []string{"`partitions`", "partitions of a topic", "partitions of a new",
 		"partitions in an identity's", "memory of subscriptions"}, (*limitSite).fillPartitions},
 	{"topics-groups", suite.Nightly, []string{"`groups`", "`group_memory`"},
@@ -115,13 +118,16 @@ func (s *limitSite) createLongTopics(n int) {
 	})
 }
 
-// createCostlyGroups makes groups whose patterns no index narrows down, and that fail only at the end of each name.
-func (s *limitSite) createCostlyGroups(n int) {
-	var spec client.GroupSpec
+// costlyPatterns returns patterns that no index narrows down, and that fail only at the end of each long name.
+func costlyPatterns() (patterns []string) {
 	for i := range 64 {
-		spec.Topics = append(spec.Topics, fmt.Sprintf("a.*%sy%d", padding, i))
+		patterns = append(patterns, fmt.Sprintf("a.*%sy%d", padding, i))
 	}
+	return patterns
+}
 
+func (s *limitSite) createCostlyGroups(n int) {
+	spec := client.GroupSpec{Topics: costlyPatterns()}
 	s.eachNative("tenant", n, func(c *client.Client, i int) error {
 		return errorOf(c.Groups().Create(s.ctx, fmt.Sprint("a.g", i), spec, client.Latest()))
 	})
@@ -200,10 +206,15 @@ func (s *limitSite) openStreams(n int, open func(c *client.Client, i int) error)
 // fitting returns how many things of a size fit into the tenant's half of a memory, with a tenth to spare.
 func (s *limitSite) fitting(row string, bytes int) int { return s.limit(row) / 20 * 9 / bytes }
 
-func (s *limitSite) fillSubscriptions(pattern string) {
+// numbered returns a function that puts a number into a pattern.
+func numbered(pattern string) func(i int) []string {
+	return func(i int) []string { return []string{fmt.Sprintf(pattern, i)} }
+}
+
+func (s *limitSite) fillSubscriptions(patterns func(i int) []string) {
 	s.createLongTopics(s.limit("`topics`"))
 	s.openStreams(s.fitting("memory of subscriptions", 8<<10+300), func(c *client.Client, i int) error {
-		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: []string{fmt.Sprintf(pattern, i)}}))
+		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: patterns(i)}))
 	})
 }
 
