@@ -13,7 +13,8 @@ import (
 // OptionsFromEnv returns the servers and certificates that the command waxwing would use. It reads WAXWING_SERVER
 // (separated by commas), WAXWING_CERT, WAXWING_KEY, WAXWING_CA, WAXWING_SERVER_NAME, WAXWING_SERVER_TRUST_DOMAIN,
 // WAXWING_KEY_MODE and WAXWING_DISCOVERY. Missing values come from the CLI context that WAXWING_CONTEXT names, or from
-// the selected one. The certificate, the key and the CA are each the name of a file, or PEM text.
+// the selected one. The certificate, the key and the CA are each the name of a file, or PEM text. If WAXWING_SERVER and
+// WAXWING_CONTEXT name different servers, it warns through slog.Default.
 //
 // If the settings name the SPIFFE Workload API, Dial fails until the program links it:
 //
@@ -43,6 +44,10 @@ func loadOptions(name string, getenv func(string) string) (Options, error) {
 	if t.Servers.Value == "" {
 		return Options{}, fmt.Errorf("%w: no servers; select a context with 'waxwing context use NAME', or set "+
 			"WAXWING_SERVER for OptionsFromEnv", ErrOptions)
+	}
+
+	if t.Warning != "" {
+		defaultLogger().Warn("waxwing: " + t.Warning)
 	}
 
 	o := Options{Servers: clientconfig.SplitServers(t.Servers.Value),

@@ -18,8 +18,9 @@ const Port = "7420"
 
 // The ranks of the origins of a value. A value that is not set has rank 0.
 const (
-	rankContext = 1 + iota
+	rankContext = 1 + iota // the current context, or that of WAXWING_CONTEXT
 	rankEnvironment
+	rankNamedContext // a context that a flag or an option names
 	rankFlag
 )
 
@@ -31,7 +32,7 @@ type Value struct {
 }
 
 // FromContext reports whether the value comes from a context, and not from a flag or the environment.
-func (v Value) FromContext() bool { return v.rank == rankContext }
+func (v Value) FromContext() bool { return v.rank == rankContext || v.rank == rankNamedContext }
 
 // File returns the value of a certificate, key or CA, unless it is PEM text.
 func (v Value) File() string {
@@ -65,11 +66,22 @@ type Target struct {
 	Renew       bool  `json:"renew,omitempty"` // the context asks for renewal, and supplies all three files
 
 	MembersFile string `json:"-"` // the cache of the addresses learned from Servers; empty if there is no folder for it
+	Warning     string `json:"-"` // says that the variables contradict each other; usually empty
 }
 
-// Resolve takes each setting from the flags, or else from the environment, or else from the named context. An empty
-// name means $WAXWING_CONTEXT, or else the current context.
+// credentialVariables together say who the client is.
+var credentialVariables = []string{"WAXWING_CERT", "WAXWING_KEY", "WAXWING_WORKLOAD_API"}
+
+// Resolve takes each setting from the flags, or else from the named context, or else from the environment. So variables
+// that were exported for one cluster do not redirect a command for another.
+//
+// An empty name means $WAXWING_CONTEXT, or else the current context. The environment comes before such a context.
 func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry) (_ *Target, err error) {
+	contextRank := rankContext
+	if name != "" {
+		contextRank = rankNamedContext
+	}
+
 	name = cmp.Or(name, getenv("WAXWING_CONTEXT"), c.Current)
 	var e Entry
 	if name != "" {
@@ -79,13 +91,19 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 	}
 
 	resolve := func(flag, flagName, env, fromContext string) Value {
+		contextHasIt := fromContext != ""
+		if slices.Contains(credentialVariables, env) {
+			contextHasIt = e.Cert != "" || e.Key != "" || e.WorkloadAPI != ""
+		}
+		contextWins := contextHasIt && contextRank > rankEnvironment
+
 		switch {
 		case flag != "":
 			return Value{flag, "flag " + flagName, rankFlag}
-		case getenv(env) != "":
+		case getenv(env) != "" && !contextWins:
 			return Value{getenv(env), "environment " + env, rankEnvironment}
 		case fromContext != "":
-			return Value{fromContext, "context " + name, rankContext}
+			return Value{fromContext, "context " + name, contextRank}
 		}
 		return Value{}
 	}
@@ -113,6 +131,11 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 		return nil, fmt.Errorf("%s: discovery %q: use %s or %s", d.Origin, d.Value, DiscoveryOn, DiscoveryOff)
 	}
 
+	if getenv("WAXWING_CONTEXT") != "" && t.Servers.rank == rankEnvironment && !e.hasServers(t.Servers.Value) {
+		t.Warning = fmt.Sprintf("WAXWING_SERVER names %s, which is used, but the context %s of WAXWING_CONTEXT has %s; "+
+			"unset one of the two", t.Servers.Value, name, strings.Join(e.Servers, ","))
+	}
+
 	// Two contexts may reach different clusters at one address, such as that of a tunnel.
 	if c.dir != "" {
 		key := sha256.Sum256([]byte(name + "\n" + strings.Join(SplitServers(t.Servers.Value), ",")))
@@ -132,8 +155,15 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, flags Entry)
 	}
 
 	// A renewal rewrites all three files. The context's consent does not cover files that were named elsewhere.
-	t.Renew = e.Renew && t.Cert.rank == rankContext && t.Key.rank == rankContext && t.CA.rank == rankContext
+	t.Renew = e.Renew && t.Cert.FromContext() && t.Key.FromContext() && t.CA.FromContext()
 	return t, nil
+}
+
+// hasServers reports whether each server of a list is one of the context's, or the context has none.
+func (e *Entry) hasServers(list string) bool {
+	own := SplitServers(strings.Join(e.Servers, ","))
+	isForeign := func(server string) bool { return !slices.Contains(own, server) }
+	return len(e.Servers) == 0 || !slices.ContainsFunc(SplitServers(list), isForeign)
 }
 
 // checkForSecrets refuses a key or token that later errors would show.

@@ -46,6 +46,32 @@ def test_arguments_win_over_variables_and_those_over_contexts(
         resolve({"context": "missing"})
 
 
+def test_a_named_context_wins_over_variables(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    named = {
+        "files": {"servers": ["dev"], "cert": "/c", "key": "/k"},
+        "keyless": {"servers": ["dev"], "cert": "/c"},
+        "agent": {"servers": ["dev"], "workload_api": "unix:///agent"},
+    }
+    (tmp_path / "contexts.json").write_text(json.dumps({"version": 1, "contexts": named}))
+    monkeypatch.setenv("WAXWING_CONFIG_DIR", str(tmp_path))
+    for variable in ("SERVER", "CERT", "KEY", "CA"):
+        monkeypatch.setenv(f"WAXWING_{variable}", "prod")
+
+    config = resolve({"context": "files"})
+    assert (config.servers, config.cert, config.key, config.ca) == ([("dev", 7420)], "/c", "/k", "prod")
+    with pytest.raises(mq.ConfigError, match="no key"):
+        resolve({"context": "keyless"})
+    with pytest.raises(mq.ConfigError, match="Workload API"):
+        resolve({"context": "agent"})
+    assert not caplog.text
+
+    monkeypatch.setenv("WAXWING_CONTEXT", "files")
+    assert resolve({}).servers == [("prod", 7420)]
+    assert "WAXWING_SERVER names prod" in caplog.text
+
+
 def test_certificates_may_be_text_and_sessions_resume(waxwing_broker: Broker, proxy: Proxy) -> None:
     cert, key, ca = (Path(waxwing_broker.env[f"WAXWING_{part}"]) for part in ("CERT", "KEY", "CA"))
     with Client(

@@ -223,7 +223,7 @@ export class Link {
   #reload(): Credentials {
     try {
       if (!this.#target) {
-        this.#target = resolveTarget(this.#options);
+        this.#target = resolveTarget(this.#options, (warning) => this.warn(warning));
         this.#servers = new Servers(this.#target.servers);
       }
       this.#credentials = loadCredentials(this.#target, this.#credentials);

@@ -22,7 +22,10 @@ export interface ClientOptions {
   trustDomain?: string | undefined;
   /** `any` accepts a key file that all users can read. Default: WAXWING_KEY_MODE, or `private`. */
   keyMode?: "private" | "any" | undefined;
-  /** A name from `waxwing context ls`. Default: WAXWING_CONTEXT, or the selected one. */
+  /**
+   * A name from `waxwing context ls`. The variables then fill in only what this context lacks. Default: WAXWING_CONTEXT,
+   * or the selected one; the variables come before such a context.
+   */
   context?: string | undefined;
   /** Whether the client also reconnects to the nodes that its cluster names. Default: WAXWING_DISCOVERY, or true. */
   discovery?: boolean | undefined;
@@ -55,13 +58,14 @@ type Setting =
 type Context = { servers?: string[] } & { [name in Setting]?: string };
 
 /** Fills in missing options from the environment and the context, and checks the result. */
-export function resolveTarget(options: ClientOptions): Target {
+export function resolveTarget(options: ClientOptions, warn: (warning: WaxwingError) => void): Target {
   // Complete options are not mixed with settings that were meant for other brokers.
   const hasCredentials =
     (options.cert || options.certFile) && (options.key || options.keyFile) && (options.ca || options.caFile);
   const complete = options.servers && hasCredentials && !options.context;
-  const env = complete ? {} : process.env;
-  const context = complete ? {} : readContext(options.context || env.WAXWING_CONTEXT);
+  const variables = complete ? {} : process.env;
+  const context = complete ? {} : readContext(options.context || variables.WAXWING_CONTEXT);
+  const env = options.context ? withoutSettingsOf(context, variables) : variables;
   const setting = (name: Setting) => env[`WAXWING_${name.toUpperCase()}`] || context[name];
 
   const servers = String(options.servers || env.WAXWING_SERVER || context.servers || "");
@@ -70,6 +74,15 @@ export function resolveTarget(options: ClientOptions): Target {
     throw optionsError("no servers; set WAXWING_SERVER, or select a context with 'waxwing context use NAME'");
   }
   if (keyMode !== "private" && keyMode !== "any") throw optionsError(`key mode "${keyMode}": use private or any`);
+
+  if (env.WAXWING_CONTEXT && env.WAXWING_SERVER && !options.servers && !hasServers(context, servers)) {
+    warn(
+      optionsError(
+        `WAXWING_SERVER names ${servers}, which is used, but the context ${env.WAXWING_CONTEXT} of WAXWING_CONTEXT ` +
+          "has other servers; unset one of the two",
+      ),
+    );
+  }
 
   const fromApi = env.WAXWING_WORKLOAD_API || (context.workload_api && !env.WAXWING_CERT);
   if (fromApi && !options.cert && !options.certFile) {
@@ -106,6 +119,25 @@ export function resolveTarget(options: ClientOptions): Target {
     keyMode,
     discovery: discoveryOf(options.discovery, setting("discovery") || "on"),
   };
+}
+
+/** Together these settings say who the client is. */
+const credentials = ["cert", "key", "workload_api"];
+
+/** Leaves out the variables for what a context has, because they may be meant for another cluster. */
+function withoutSettingsOf(context: Context, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const settings = Object.entries(context).flatMap(([name, value]) => (String(value ?? "") ? [name] : []));
+  if (settings.some((name) => credentials.includes(name))) settings.push(...credentials);
+
+  const variables = settings.map((name) => (name === "servers" ? "WAXWING_SERVER" : `WAXWING_${name.toUpperCase()}`));
+  return Object.fromEntries(Object.entries(env).filter(([name]) => !variables.includes(name)));
+}
+
+/** Reports whether each server of a list is one of the context's, or the context has none. */
+function hasServers(context: Context, list: string): boolean {
+  const namesOf = (servers: string) => servers.split(",").map((text) => nameOf(configuredServer(text)));
+  const own = String(context.servers ?? "");
+  return !own || namesOf(list).every((name) => namesOf(own).includes(name));
 }
 
 function discoveryOf(option: unknown, setting: string): boolean {

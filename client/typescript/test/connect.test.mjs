@@ -52,6 +52,13 @@ test("options come before variables, and those before the context", async (t) =>
   assert.match(await who({ WAXWING_CONTEXT: "b" }), /client\/b$/);
   assert.match(await who(envOfB), /client\/b$/);
   assert.match(await who(envOfB, a), /client\/a$/);
+  assert.match(await who({ ...envOfB, WAXWING_SERVER: "localhost:1" }, { context: "a" }), /client\/a$/);
+  assert.match(await who({ WAXWING_WORKLOAD_API: "unix:///agent" }, { context: "b" }), /client\/b$/);
+
+  const contradicting = { WAXWING_CONFIG_DIR: `${broker.dir}/a`, WAXWING_CONTEXT: "a", WAXWING_SERVER: "localhost:1" };
+  const warns = "await new Client({ onWarning: (w) => console.log(w.message) }).connect()";
+  assert.match(await program(t, contradicting, warns).line(), /WAXWING_SERVER names localhost:1/);
+
   assert.match(await who({ WAXWING_CONTEXT: "c" }), /"c" does not exist/);
   assert.match(await who({ WAXWING_DISCOVERY: "no" }), /on or off/);
   assert.match(

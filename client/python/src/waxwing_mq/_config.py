@@ -1,4 +1,4 @@
-"""Settings from arguments, the environment and the contexts of the command line, in that order."""
+"""Settings from arguments, the environment and the contexts of the command line."""
 
 import json
 import os
@@ -9,6 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
+from ._log import log
 from ._tracing import Tracing
 from ._wire import seconds
 from .errors import ConfigError
@@ -28,6 +29,7 @@ class Options(TypedDict, total=False):
     key: Pem
     ca: Pem
     context: str
+    """A name from `waxwing context ls`. The variables then fill in only what this context lacks."""
     server_name: str
     server_trust_domain: str
     key_mode: Literal["private", "any"]
@@ -57,6 +59,7 @@ class Config:
 
 
 _SECRET_MIN = 12  # No key, token or passphrase has fewer characters.
+_CREDENTIALS = {"cert", "key", "workload_api"}  # Together they say who the client is.
 _SECONDS = "timeout", "grace", "time_limit"
 
 
@@ -95,6 +98,8 @@ def resolve(options: Options) -> Config:
     complete = all(options.get(name) for name in ("servers", "cert", "key", "ca")) and not options.get("context")
     env: Mapping[str, str] = {} if complete else os.environ
     context = {} if complete else _context(options.get("context") or env.get("WAXWING_CONTEXT", ""))
+    if options.get("context"):
+        env = _without_settings_of(context, env)
 
     def setting(name: str, variable: str = "") -> Any:
         return options.get(name) or env.get(f"WAXWING_{variable or name.upper()}") or context.get(name) or ""
@@ -121,8 +126,18 @@ def resolve(options: Options) -> Config:
             raise ConfigError(f"discovery {setting('discovery')!r}: use on or off")
         discovery = setting("discovery") != "off"
 
+    addresses = _parse_servers(servers)
+    both_variables = env.get("WAXWING_CONTEXT") and env.get("WAXWING_SERVER") and not options.get("servers")
+    if both_variables and context.get("servers") and not set(addresses) <= set(_parse_servers(context["servers"])):
+        log.warning(
+            "WAXWING_SERVER names %s, which is used, but the context %s of WAXWING_CONTEXT has other servers; "
+            "unset one of the two",
+            servers,
+            env["WAXWING_CONTEXT"],
+        )
+
     return Config(
-        servers=[parse_server(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
+        servers=addresses,
         cert=setting("cert"),
         key=setting("key"),
         ca=setting("ca"),
@@ -134,6 +149,20 @@ def resolve(options: Options) -> Config:
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
         tracer=options.get("tracer"),
     )
+
+
+def _without_settings_of(context: Mapping[str, Any], env: Mapping[str, str]) -> dict[str, str]:
+    """Leaves out the variables for what a context has, because they may be meant for another cluster."""
+    settings = {name for name, value in context.items() if value}
+    if settings & _CREDENTIALS:
+        settings |= _CREDENTIALS
+
+    variables = {"WAXWING_SERVER" if name == "servers" else f"WAXWING_{name.upper()}" for name in settings}
+    return {name: value for name, value in env.items() if name not in variables}
+
+
+def _parse_servers(servers: str | Sequence[str]) -> list[Server]:
+    return [parse_server(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)]
 
 
 def parse_server(text: str, default_port: str = "7420") -> Server:
