@@ -1,7 +1,10 @@
 package integration
 
 import (
+	"fmt"
 	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,6 +36,61 @@ func TestGlobalFlagsMeanOneThing(t *testing.T) {
 
 	check(tree)
 	if checked < 100 {
+		t.Errorf("only %d flags were looked at", checked)
+	}
+}
+
+// TestNoFlagIsIgnored gives each flag of each command an empty value, and then two values. A flag that accepts either
+// must be named here.
+func TestNoFlagIsIgnored(t *testing.T) {
+	mayBeEmpty := regexp.MustCompile(`^(ack-wait|backoff|dead-letter|kafka-compression|kafka-configs|node-zone|reason|` +
+		`record-key|listen-.*|advertise-.*)$`)
+	mayRepeat := regexp.MustCompile(`^(color|output|timeout)$`)
+
+	// Only the check runs, so a command that passes it does nothing.
+	refusal := func(c *cobra.Command, args ...string) string {
+		a := &cli.App{Stderr: io.Discard, Env: func(string) string { return "" },
+			Args: slices.Concat(strings.Fields(c.CommandPath())[1:], args)}
+
+		tree := root.NewCommand(a)
+		fresh, _, err := tree.Find(a.Args)
+		if err == nil {
+			err = fresh.ParseFlags(nil) // This adds the global flags.
+		}
+		if err == nil {
+			err = tree.PersistentPreRunE(fresh, nil)
+		}
+		return fmt.Sprint(err)
+	}
+
+	checked := 0
+	var check func(*cobra.Command)
+	check = func(c *cobra.Command) {
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "bool" {
+				return
+			}
+			checked++
+
+			name := "--" + f.Name
+			empty := refusal(c, name, "")
+			if strings.Contains(empty, name+" is empty") == mayBeEmpty.MatchString(f.Name) {
+				t.Errorf("%s %s '': got %s", c.CommandPath(), name, empty)
+			}
+
+			twice := refusal(c, name, "a", name+"=b")
+			if strings.Contains(twice, "given twice") == (cli.IsList(f) || mayRepeat.MatchString(f.Name)) {
+				t.Errorf("%s %s twice: got %s", c.CommandPath(), name, twice)
+			}
+		})
+
+		for _, sub := range c.Commands() {
+			check(sub)
+		}
+	}
+
+	check(root.NewCommand(&cli.App{Env: func(string) string { return "" }}))
+	if checked < 300 {
 		t.Errorf("only %d flags were looked at", checked)
 	}
 }

@@ -176,9 +176,9 @@ func contextTarget(a *cli.App, f *runFlags) (*bench.Target, error) {
 	// A result names the servers that were measured, so no others may take their place.
 	o.DisableDiscovery = true
 
-	// Addresses in a flag or in the environment override those of the context.
+	// Addresses in a flag override those of the context.
 	name := a.Flags.Context
-	if name == "" || len(a.Flags.Servers) > 0 || a.Env("WAXWING_SERVER") != "" {
+	if name == "" || len(a.Flags.Servers) > 0 {
 		name = strings.Join(o.Servers, ",")
 	}
 

@@ -13,10 +13,15 @@ type App struct {
 
 	Interrupted <-chan struct{} // is closed by a signal to stop, which also ends a question; may be nil
 
+	Args  []string // the command line, without the name of the program
 	Flags GlobalFlags
 	Work  Work // the kind of command that is running
 
 	AsksOneNode bool // the result of the command depends on the node that answers
+	Destroys    bool // the command deletes or replaces something, so its result names the cluster
+
+	cluster        string // the result of NameCluster while WithClient runs
+	warnedOfTarget bool
 }
 
 // GlobalFlags are the flags that every command accepts. App.AddFlags describes them.

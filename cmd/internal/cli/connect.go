@@ -87,6 +87,17 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	return c, err
 }
 
+// NameCluster names the cluster of a client for people, and says which setting has selected it.
+func (a *App) NameCluster(c *client.Client) string {
+	welcome := c.Welcome()
+	name := fmt.Sprintf("cluster %s at %s", Printable(welcome.Cluster), welcome.Server)
+
+	if target, err := a.ResolveTarget(); err == nil {
+		name += " (" + target.Servers.Origin + ")"
+	}
+	return name
+}
+
 // Renews reports whether commands should renew the certificate in use, because its context asks for that.
 func (a *App) Renews() bool {
 	r, err := a.ResolveTarget()
@@ -99,6 +110,8 @@ func (a *App) ClientOptions() (client.Options, error) {
 	if err != nil {
 		return client.Options{}, err
 	}
+
+	a.warnOfTarget(target)
 
 	// The Workload API supplies the certificate, the key and the roots, so it needs no files.
 	type required struct{ what, value string }
@@ -154,6 +167,14 @@ func (a *App) ClientOptions() (client.Options, error) {
 	return o, nil
 }
 
+// warnOfTarget prints the warning of a target, unless the command has done so already.
+func (a *App) warnOfTarget(target *Target) {
+	if target.Warning != "" && !a.warnedOfTarget {
+		a.warnedOfTarget = true
+		a.Warnf("warning: %s", target.Warning)
+	}
+}
+
 // Commands warn once less than 1/expiryWarningDivisor of a certificate's lifetime is left.
 const expiryWarningDivisor = 5
 
@@ -200,10 +221,12 @@ func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Cl
 // WithConfirmation is WithClient for a change that the user must confirm first.
 func (a *App) WithConfirmation(ctx context.Context, question string,
 	f func(context.Context, *client.Client) error) error {
-	if err := a.Confirm(question); err != nil {
-		return err
-	}
-	return a.WithClient(ctx, f)
+	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		if err := a.Confirm(question); err != nil {
+			return err
+		}
+		return f(ctx, c)
+	})
 }
 
 // Connected returns the RunE of a command that has nothing to do before it connects.
@@ -220,7 +243,12 @@ func (a *App) WithDial(ctx context.Context, dial Dial, f func(context.Context, *
 		return err
 	}
 
+	a.cluster = a.NameCluster(c)
 	err = f(ctx, c)
+	if err == nil && a.Destroys {
+		a.Infof("done on %s", a.cluster)
+	}
+	a.cluster = ""
 
 	// Close cleanly even after ^C has ended ctx.
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

@@ -234,7 +234,7 @@ func (a *App) contextRemove(name string) error {
 	})
 }
 
-// ResolveTarget chooses each value: flag before environment before context.
+// ResolveTarget chooses each value; see clientconfig.Contexts.Resolve.
 func (a *App) ResolveTarget() (*Target, error) {
 	c, err := a.LoadContexts()
 	if err != nil {
@@ -253,6 +253,7 @@ func (a *App) contextShow() error {
 		return err
 	}
 
+	a.warnOfTarget(target)
 	target = target.WithoutPEM()
 	t := &Table{Head: []string{"SETTING", "VALUE", "ORIGIN"}}
 	for _, row := range []struct {

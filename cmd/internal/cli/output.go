@@ -284,8 +284,13 @@ func (a *App) ShowStakes(text string) {
 	}
 }
 
-// Confirm asks a yes/no question. The default is no.
+// Confirm asks a yes/no question. The default is no. While WithClient runs, the question names the cluster.
 func (a *App) Confirm(question string) error {
+	if a.cluster != "" {
+		question = "On " + a.cluster + ": " + question
+		a.Destroys = true
+	}
+
 	switch {
 	case a.Flags.yes:
 		return nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
@@ -39,6 +40,17 @@ func (s *Settings[S]) AddFlags(c *cobra.Command, table *setting.Table[S], usage 
 			flag.NoOptDefVal = "true"
 		}
 	}
+}
+
+// IsList reports whether a flag collects its values, and so may be repeated.
+func IsList(flag *pflag.Flag) bool {
+	switch value := flag.Value.(type) {
+	case pflag.SliceValue:
+		return true
+	case settingValue:
+		return value.Setting.Type.List()
+	}
+	return false
 }
 
 // settingValue is a pflag.Value.

@@ -55,15 +55,16 @@ Exit codes:
 		SilenceErrors: true, // cli.App.Report prints errors
 		SilenceUsage:  true,
 		Version:       a.Version,
-		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
+		PersistentPreRunE: func(c *cobra.Command, args []string) error {
 			a.Work = workOf(c)
 			a.AsksOneNode = asksOneNode(c)
+			a.Destroys = destroys(c)
 			warnOfFormat(a, c)
 
 			if err := identity.CheckGODEBUG(a.Env("GODEBUG")); err != nil {
 				return cli.UsageError("%w", err)
 			}
-			if err := checkEmptyFlags(c); err != nil {
+			if err := checkCommandLine(c, a.Args, args); err != nil {
 				return err
 			}
 			if err := a.CheckFlags(); err != nil {
@@ -115,28 +116,6 @@ Exit codes:
 	addAliases(root)
 	addCompletions(a, root)
 	return root
-}
-
-// narrowingFlags are those without which a command does more, or acts elsewhere, at another time, or as
-// somebody else.
-var narrowingFlags = []string{"all-but", "as", "at", "ca", "cert", "cluster", "context", "delay", "exec", "file", "for",
-	"from", "group", "id", "identity", "key", "last-day", "match", "old", "recipient", "serial", "server", "since", "spki",
-	"to", "topic"}
-
-// checkEmptyFlags keeps an unset variable of the shell from counting as an omitted flag.
-func checkEmptyFlags(c *cobra.Command) error {
-	for _, name := range narrowingFlags {
-		flag := c.Flags().Lookup(name)
-		if flag == nil || !flag.Changed || !strings.HasPrefix(flag.Value.Type(), "string") {
-			continue
-		}
-
-		// A list prints itself in brackets.
-		if value := strings.TrimSpace(flag.Value.String()); value == "" || value == "[]" {
-			return cli.UsageError("--%s is empty; give it a value, or omit the flag", name)
-		}
-	}
-	return nil
 }
 
 // aliases are the command names that users know from the tools of NATS (nats) and Redpanda (rpk). The key is the name

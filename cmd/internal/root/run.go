@@ -32,6 +32,7 @@ func signals() (context.Context, context.CancelFunc) {
 
 // Run runs one command line and returns its exit code.
 func Run(ctx context.Context, a *cli.App, args []string) int {
+	a.Args = args
 	a.Interrupted = ctx.Done()
 	a.WatchOutput()
 

@@ -43,6 +43,17 @@ func asksOneNode(c *cobra.Command) bool {
 	return local || slices.Contains(nodeCommands, c.CommandPath())
 }
 
+// destructiveCommands delete or replace something in a cluster, and need not ask first. Those that ask are not listed,
+// because cli.App.Confirm notices them.
+var destructiveCommands = []string{"apply", "policy apply", "topic alter", "topic unprotect", "group alter",
+	"schedule cancel", "token rm", "transaction abort", "storage erase", "cluster replace"}
+
+// destroys reports whether the result of a command must name the cluster.
+func destroys(c *cobra.Command) bool {
+	dryRun, _ := c.Flags().GetBool("dry-run") // It is false for a command without this flag.
+	return !dryRun && slices.Contains(destructiveCommands, strings.TrimPrefix(c.CommandPath(), "waxwing "))
+}
+
 // recordFormats lists the commands that know each of the formats for records.
 var recordFormats = map[string][]string{
 	"pretty": {"sub", "topic peek", "dlq peek", "req"},

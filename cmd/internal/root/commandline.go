@@ -1,0 +1,80 @@
+package root
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// The flag parser keeps only the last of several values, and a command takes an empty value for a missing one. Either
+// could make a command act elsewhere, or on more than the user meant. So both are refused for every flag, also for a
+// new one, unless it is listed here.
+var (
+	// An alias of the shell may set these, and its user may then override them.
+	overridableFlags = []string{"color", "output", "timeout"}
+
+	// For these, the empty text is a value: none, or the default.
+	clearableFlags = []string{"ack-wait", "backoff", "dead-letter", "kafka-compression", "kafka-configs", "node-zone",
+		"reason", "record-key"}
+
+	// So it is for the addresses of a node, which begin with these words. An empty one closes its port.
+	clearablePrefixes = []string{"listen-", "advertise-"}
+
+	// The second argument of these commands is the body of a record, which may be empty.
+	commandsWithBody = []string{"waxwing pub", "waxwing req", "waxwing reply"}
+)
+
+// checkCommandLine refuses a repeated flag that takes one value, and an empty flag or argument, which usually is an
+// unset variable of the shell. line is the whole command line, and args are the arguments of c in it.
+func checkCommandLine(c *cobra.Command, line, args []string) error {
+	if c.DisableFlagParsing { // The completion of the shell passes the empty word under the cursor.
+		return nil
+	}
+
+	for i, arg := range args {
+		isBody := i == 1 && slices.Contains(commandsWithBody, c.CommandPath())
+		if strings.TrimSpace(arg) == "" && !isBody {
+			return cli.UsageError("argument %d is empty; usage: %s", i+1, c.UseLine())
+		}
+	}
+
+	// Only the parser sees every value, so the line is parsed once more, without storing anything.
+	flags := pflag.NewFlagSet(c.Name(), pflag.ContinueOnError)
+	flags.AddFlagSet(c.Flags())
+
+	seen := map[string]bool{}
+	return flags.ParseAll(line, func(flag *pflag.Flag, value string) error {
+		if seen[flag.Name] && takesOneValue(flag) {
+			return cli.UsageError("--%s takes one value, but is given twice; run the command once for each", flag.Name)
+		}
+		seen[flag.Name] = true
+
+		if hasEmptyValue(flag, value) && !isClearable(flag) {
+			return cli.UsageError("--%s is empty; give it a value, or omit the flag", flag.Name)
+		}
+		return nil
+	})
+}
+
+func takesOneValue(flag *pflag.Flag) bool {
+	return !cli.IsList(flag) && flag.Value.Type() != "bool" && !slices.Contains(overridableFlags, flag.Name)
+}
+
+// hasEmptyValue also looks at each item of a list with commas.
+func hasEmptyValue(flag *pflag.Flag, value string) bool {
+	items := []string{value}
+	if flag.Value.Type() == "stringSlice" {
+		items = strings.Split(value, ",")
+	}
+
+	return slices.ContainsFunc(items, func(item string) bool { return strings.TrimSpace(item) == "" })
+}
+
+func isClearable(flag *pflag.Flag) bool {
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(flag.Name, prefix) }
+	return slices.Contains(clearableFlags, flag.Name) || slices.ContainsFunc(clearablePrefixes, hasPrefix)
+}
