@@ -42,6 +42,7 @@ func (s *Server) welcome(ctx context.Context, raw *session.PendingConn) {
 
 // greet does the TLS handshake and answers HELLO. If the client is refused, greet tells it why and returns nil.
 func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
+	ticketEpoch := s.node.Identity.TicketEpoch()
 	t := raw.Handshake(ctx)
 	if t == nil {
 		return nil
@@ -52,6 +53,7 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 		s.refuse(t, &peer, apierror.FromIdentity(err))
 		return nil
 	}
+	peer.TicketEpoch = ticketEpoch
 
 	// Register the connection before HELLO, so that it counts against the identity's limits while the client is silent.
 	c := s.newConn(t, peer)

@@ -142,7 +142,12 @@ func OverALink(r *state.Result, index uint64, err error) (uint64, error, error) 
 func (p *PeerOptions) SetVersionMax(v format.ClusterVersion) { p.versionMax = v }
 
 // TicketSecrets are the ticket keys that this node can decrypt, the newest first.
-func (r *Replica) TicketSecrets() []identity.TicketSecret { return r.network.tickets.Decrypt(r.View()) }
+func (r *Replica) TicketSecrets() (secrets []identity.TicketSecret) {
+	for _, shared := range r.network.tickets.Decrypt(r.View()) {
+		secrets = append(secrets, shared.Secret)
+	}
+	return secrets
+}
 
 // HoldChanges keeps this node, as leader, from changing members until release.
 func (r *Replica) HoldChanges() (release func()) {

@@ -66,8 +66,14 @@ func (r *Replica) Voters() (ids []string) {
 	return ids
 }
 
-// ClientAddresses returns the addresses that clients should learn: those of the voters, sorted. A fenced cluster has
-// none, and neither has a node without peers.
+// IsRevoked reports whether another node is revoked; see identity.Source.NodeRevoked. Clients check no revocations, so
+// they must not be sent there.
+func (r *Replica) IsRevoked(node string) bool {
+	return node != r.options.NodeID && r.network.links != nil && r.options.Peers.Identity.NodeRevoked(node)
+}
+
+// ClientAddresses returns the addresses that clients should learn: those of the voters that are not revoked, sorted. A
+// fenced cluster has none, and neither has a node without peers.
 func (r *Replica) ClientAddresses() (addresses []string) {
 	if r.SingleNode() || r.Fenced() != nil {
 		return nil
@@ -76,7 +82,7 @@ func (r *Replica) ClientAddresses() (addresses []string) {
 	view := r.View()
 	for _, id := range r.Voters() {
 		m, _ := view.Member(id)
-		if m.Client != "" && !m.Removed {
+		if m.Client != "" && !m.Removed && !r.IsRevoked(id) {
 			addresses = append(addresses, m.Client)
 		}
 	}

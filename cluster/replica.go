@@ -583,6 +583,10 @@ func (r *Replica) Removed() <-chan struct{} {
 // LeaderClient returns the address at which clients reach the leader, "" if it is not known.
 func (r *Replica) LeaderClient() string {
 	leader, _ := r.Leader()
+	if r.IsRevoked(leader) { // Its links are closed, but the election takes a moment.
+		return ""
+	}
+
 	m, _ := r.View().Member(leader)
 	return m.Client
 }

@@ -27,6 +27,10 @@ type Peer struct {
 	PostQuantum bool
 	Resumed     bool
 
+	// TicketEpoch is Source.TicketEpoch. A port that resumes sessions must set it to the value from before the
+	// handshake, because a client can show a forged ticket, and finish the handshake after a revocation.
+	TicketEpoch uint64
+
 	presented []*x509.Certificate
 	port      Port
 }

@@ -91,14 +91,21 @@ func (s *Source) Peer(cs tls.ConnectionState) (Peer, error) {
 func (s *Source) PeerAt(port Port, cs tls.ConnectionState) (Peer, error) {
 	p, err := s.examine(port, cs.PeerCertificates)
 	p.describe(&cs)
+	p.TicketEpoch = s.TicketEpoch()
 	return p, err
 }
 
 // Recheck applies every rule to a live connection: its certificate may have expired or been revoked, or its issuer may
-// no longer be trusted.
+// no longer be trusted. The error is a *RefusedError, or ErrResumed.
 func (s *Source) Recheck(p *Peer) error {
-	_, err := s.examine(p.port, p.presented)
-	return err
+	if _, err := s.examine(p.port, p.presented); err != nil {
+		return err
+	}
+
+	if p.Resumed && p.TicketEpoch != s.TicketEpoch() {
+		return ErrResumed
+	}
+	return nil
 }
 
 // examine applies the rules of chain, identity, role and revocation. Even with an error, the Peer has what the

@@ -112,18 +112,23 @@ type Source struct {
 	options Options
 	current atomic.Pointer[snapshot]
 
+	ticketEpoch atomic.Uint64
+
 	loading sync.Mutex // One reload at a time: the files that were read last are the ones in use.
 
 	mu      sync.Mutex
 	revoked *Revocations // Guarded by mu.
 	issuers issuers      // Guarded by mu. The map is replaced, never modified.
 
-	status         Status                     // Guarded by mu.
-	expired        []*revocationList          // Guarded by mu. The lists in the last warning.
-	warned         time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
-	watchers       map[chan struct{}]struct{} // Guarded by mu.
-	clusterSecrets []TicketSecret             // Guarded by mu. The cluster's secrets, newest first.
-	ownSecrets     []TicketSecret             // Guarded by mu. Used while the cluster has none; newest first.
+	status     Status                     // Guarded by mu.
+	expired    []*revocationList          // Guarded by mu. The lists in the last warning.
+	warned     time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
+	watchers   map[chan struct{}]struct{} // Guarded by mu.
+	shared     []SharedSecret             // Guarded by mu. The cluster's secrets, newest first.
+	leaked     []TicketSecret             // Guarded by mu. Those of shared that a revoked node knows.
+	ownSecrets []TicketSecret             // Guarded by mu. Used while the cluster has none; newest first.
+
+	nodeCerts map[string][]*x509.Certificate // Guarded by mu. See NoteNode.
 }
 
 // snapshot is one consistent set of files, revocations and ticket keys.
@@ -136,6 +141,7 @@ type snapshot struct {
 	issuers       issuers
 	refuseExpired bool
 	revoked       *Revocations
+	revokedCerts  map[string]bool // by node: whether the certificate of its last link is revoked
 
 	// Clients and brokers are verified for different usages, so they cannot share a cache.
 	clients    *chainCache
@@ -167,7 +173,8 @@ func Open(o Options) (*Source, error) {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 
-	s := &Source{options: o, revoked: &Revocations{}, issuers: newIssuers(o.Issuers)}
+	s := &Source{options: o, revoked: &Revocations{}, issuers: newIssuers(o.Issuers),
+		nodeCerts: map[string][]*x509.Certificate{}}
 	if err := s.Reload(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
@@ -289,18 +296,19 @@ func (s *Source) installLocked(snap *snapshot) {
 	snap.revoked = s.revoked
 	snap.issuers = s.issuers
 	snap.roots = snap.rootsOf(snap.files.chain)
+	snap.revokedCerts = s.revokedCertsLocked(snap)
 
-	secrets := s.clusterSecrets
-	if len(secrets) == 0 {
-		secrets = s.ownSecrets
-	}
-
+	secrets, newLeak := s.usableSecretsLocked(snap)
 	keys := snap.ticketKeys(&s.options, secrets)
 	for _, port := range []Port{ClientPort, PeerPort, WebPort, KafkaPort} {
 		snap.configs[port] = s.newConfig(snap, port, keys)
 	}
 
 	s.current.Store(snap)
+	if newLeak {
+		s.distrustSessionsLocked()
+	}
+
 	leaf, _ := snap.files.firstToExpire(&s.options)
 	s.status.NotAfter = leaf.NotAfter
 	s.status.Generation = snap.generation

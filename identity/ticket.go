@@ -4,6 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -53,14 +54,68 @@ func (s *snapshot) ticketKeys(o *Options, secrets []TicketSecret) [][32]byte {
 // ownSecretsMax is how many secrets of its own a node keeps: the current one and the previous one.
 const ownSecretsMax = 2
 
-// SetTicketSecrets sets the cluster's secrets; the first one is for new tickets. Without any, the node uses its own
-// secrets, which no other node knows.
-func (s *Source) SetTicketSecrets(secrets []TicketSecret) {
+// SharedSecret is a ticket secret of the cluster.
+type SharedSecret struct {
+	Secret TicketSecret
+	Nodes  []string // the nodes that have got a copy
+}
+
+// SetTicketSecrets sets the cluster's secrets, the newest first. The node ignores each one of which a revoked node has
+// a copy. Without any others, it uses its own secrets, which no other node knows.
+func (s *Source) SetTicketSecrets(secrets []SharedSecret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.clusterSecrets = slices.Clone(secrets)
+
+	// A new secret usually joins the previous one. It replaces that only if a node has left, which still knows it.
+	if len(s.shared) > 0 && indexOfSecret(secrets, s.shared[0].Secret) < 0 {
+		defer s.distrustSessionsLocked()
+	}
+
+	s.shared = slices.Clone(secrets)
+	s.leaked = slices.DeleteFunc(s.leaked, func(secret TicketSecret) bool { return indexOfSecret(secrets, secret) < 0 })
+
 	next := *s.current.Load()
 	s.installLocked(&next)
+}
+
+func indexOfSecret(secrets []SharedSecret, secret TicketSecret) int {
+	return slices.IndexFunc(secrets, func(shared SharedSecret) bool { return shared.Secret == secret })
+}
+
+// usableSecretsLocked returns the secrets for tickets, and whether one has just turned out to be leaked. A leaked secret
+// stays so, even if its node gets a new certificate.
+func (s *Source) usableSecretsLocked(snap *snapshot) (usable []TicketSecret, newLeak bool) {
+	for _, shared := range s.shared {
+		switch {
+		case slices.Contains(s.leaked, shared.Secret):
+		case slices.ContainsFunc(shared.Nodes, snap.nodeRevoked):
+			s.leaked = append(s.leaked, shared.Secret)
+			newLeak = true
+		default:
+			usable = append(usable, shared.Secret)
+		}
+	}
+
+	if len(usable) == 0 {
+		usable = s.ownSecrets
+	}
+	return usable, newLeak
+}
+
+// ErrResumed is the error of Recheck for a connection that may have resumed a forged session. The client can connect
+// again at once.
+var ErrResumed = errors.New("this connection has resumed a TLS session, and a node that knows the keys of session " +
+	"tickets was revoked or removed since; connect again")
+
+// TicketEpoch counts how often the node has stopped trusting the sessions that were resumed until then; see
+// Peer.TicketEpoch.
+func (s *Source) TicketEpoch() uint64 { return s.ticketEpoch.Load() }
+
+// distrustSessionsLocked has the resumed connections ended. The secrets that could have forged them must be out of use
+// already, or a handshake could begin in the new epoch with one of them.
+func (s *Source) distrustSessionsLocked() {
+	s.ticketEpoch.Add(1)
+	s.notifyLocked()
 }
 
 // rotateTickets replaces the node's own secret. Tickets of the previous one can still be resumed.

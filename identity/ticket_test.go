@@ -37,9 +37,9 @@ func TestSessionResumesWithTheSameSecret(t *testing.T) {
 		"the same": {func(_, _ *identity.Source) {}, true, ""},
 		"a day of each": {func(a, b *identity.Source) { a.RotateTickets(); b.RotateTickets(); b.RotateTickets() },
 			true, ""},
-		"a new secret there": {func(_, b *identity.Source) { b.SetTicketSecrets([]identity.TicketSecret{now, old}) },
+		"a new secret there": {func(_, b *identity.Source) { b.SetTicketSecrets(shared(now, old)) },
 			true, ""},
-		"the secret is gone": {func(_, b *identity.Source) { b.SetTicketSecrets([]identity.TicketSecret{now}) }, false,
+		"the secret is gone": {func(_, b *identity.Source) { b.SetTicketSecrets(shared(now)) }, false,
 			""},
 		"no secret": {func(_, b *identity.Source) { b.SetTicketSecrets(nil) }, false, ""},
 		"it is revoked there": {func(_, b *identity.Source) { b.SetRevocations(revokedBy(1, ordersID)) }, false,
@@ -60,8 +60,8 @@ func TestSessionResumesWithTheSameSecret(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			first, second := pki.Source("n1"), pki.Source("n2")
 			client := newResumingClient(t, pki.Client("orders").TLS())
-			first.SetTicketSecrets([]identity.TicketSecret{old})
-			second.SetTicketSecrets([]identity.TicketSecret{old})
+			first.SetTicketSecrets(shared(old))
+			second.SetTicketSecrets(shared(old))
 			client.visitTwice(first)
 			c.change(first, second)
 			if _, err := client.visit(second, identity.ClientPort, identity.ALPNClient,
@@ -76,7 +76,7 @@ func TestSessionResumesWithTheSameSecret(t *testing.T) {
 		second := pki.Source("n2")
 		client := newResumingClient(t, pki.Client("orders").TLS())
 		for _, s := range []*identity.Source{first, second} { // in another order of what each of them did before
-			s.SetTicketSecrets([]identity.TicketSecret{now, old})
+			s.SetTicketSecrets(shared(now, old))
 			s.SetRevocations(revokedBy(7, "spiffe://test.example/client/x"))
 		}
 
@@ -106,8 +106,8 @@ func TestSessionResumesWithTheSameSecret(t *testing.T) {
 			}
 
 			first, client := pki.Source("n1"), newResumingClient(t, pki.Client("orders").TLS())
-			first.SetTicketSecrets([]identity.TicketSecret{now})
-			second.SetTicketSecrets([]identity.TicketSecret{now})
+			first.SetTicketSecrets(shared(now))
+			second.SetTicketSecrets(shared(now))
 			client.visitTwice(first)
 			if _, err := client.visit(second, identity.ClientPort, identity.ALPNClient, false); err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -204,4 +204,12 @@ func TestTicketSecretIsNeverPrinted(t *testing.T) {
 			t.Errorf("it shows in\n%s", out.String())
 		}
 	}
+}
+
+// shared returns secrets of which the nodes n1 to n3 have a copy.
+func shared(secrets ...identity.TicketSecret) (list []identity.SharedSecret) {
+	for _, secret := range secrets {
+		list = append(list, identity.SharedSecret{Secret: secret, Nodes: []string{"n1", "n2", "n3"}})
+	}
+	return list
 }

@@ -25,7 +25,7 @@ import (
 
 // newNodes returns a function that starts a node which has the secret of its cluster, and has never seen a client.
 func newNodes(pki *identitytest.PKI) func() *identity.Source {
-	secrets := []identity.TicketSecret{identity.NewTicketSecret()}
+	secrets := shared(identity.NewTicketSecret())
 	return func() *identity.Source {
 		s := pki.Source("n1")
 		s.SetTicketSecrets(secrets)
@@ -111,7 +111,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 			Parent: root.Leaf, ParentKey: key, NotAfter: time.Now().Add(10 * time.Minute)})
 		cert := identitytest.Mint(t, identitytest.Odd{URIs: []string{ordersID}, Parent: issuer.Leaf,
 			ParentKey: issuer.PrivateKey.(crypto.Signer), NotAfter: time.Now().Add(time.Hour)})
-		files, secrets := pki.Save("n1", pki.Broker("n1")), []identity.TicketSecret{identity.NewTicketSecret()}
+		files, secrets := pki.Save("n1", pki.Broker("n1")), shared(identity.NewTicketSecret())
 		roots := append(pki.RootsPEM(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Leaf.Raw})...)
 		if err := os.WriteFile(files.CA, roots, 0o600); err != nil {
 			t.Fatal(err)

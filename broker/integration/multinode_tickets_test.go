@@ -2,6 +2,7 @@ package integration
 
 import (
 	"crypto/tls"
+	"net"
 	"testing"
 	"time"
 
@@ -100,4 +101,87 @@ func configWithSessions(n *brokertest.Node, name string) *tls.Config {
 	conf := n.PKI.ClientConfig(n.PKI.Client(name), identity.ALPNClient)
 	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	return conf
+}
+
+// The thief has the folder of a voter, and so the cluster's ticket secrets. It lets a source of its own seal a ticket
+// for the admin, with the list of revocations that the cluster has afterwards.
+func TestRevokedNodeForgesNoSession(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for _, how := range []string{"identity", "serial", "removal"} {
+		t.Run(how, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
+				time.Sleep(5 * time.Second) // The leader makes a key.
+				leader := s.Leader()
+				stolen, other := s.Followers()[0], s.Followers()[1]
+				secrets := *brokertest.Field[[]identity.SharedSecret](sessionNode(stolen.Broker).Identity, "shared")
+
+				forge := func() *brokertest.Raw {
+					forger := s.PKI.Source(stolen.ID)
+					forger.SetRevocations(identity.Revocations{Version: leader.Replica.View().RevocationVersion()})
+					forger.SetTicketSecrets(secrets)
+
+					conf := configWithSessions(leader, "admin")
+					takeTicket(t, forger, conf)
+					conn := other.ConnectWith(t, conf)
+					conn.Hello()
+					return conn
+				}
+
+				early := forge()
+				if !early.Welcome.Resumed {
+					t.Fatal("the test cannot forge a ticket")
+				}
+				honest := other.Dial(t, "admin")
+
+				certificate := stolen.Connect(t, s.PKI.Client("admin")).ConnectionState().PeerCertificates[0]
+				mustSucceed(t, leader.Dial(t, "admin"), map[string]protocol.Message{
+					"identity": &protocol.Revoke{Entry: protocol.Revocation{Identity: certificate.URIs[0].String()}},
+					"serial": &protocol.Revoke{Entry: protocol.Revocation{Serial: identity.SerialText(certificate.SerialNumber),
+						Issuer: certificate.Issuer.String()}},
+					"removal": &protocol.MemberRemove{Node: stolen.ID},
+				}[how])
+				s.Kill(stolen.ID)
+
+				if code := brokertest.Code(early.WaitEnd()); !code.Retryable() {
+					t.Errorf("the forged connection has ended with %v, want a code that lets honest clients retry", code)
+				}
+				mustSucceed(t, honest, &protocol.WhoAmI{})
+
+				time.Sleep(2 * time.Second)
+				if forge().Welcome.Resumed {
+					t.Error("a forged ticket is still accepted")
+				}
+
+				if keys := leader.Replica.View().TicketKeys(); len(keys) == 0 || len(keys[0].Copies) != 2 {
+					t.Errorf("the keys are %+v, want a new one for two nodes", keys)
+				}
+				if addresses := other.Replica.ClientAddresses(); len(addresses) != 2 {
+					t.Errorf("clients are sent to %v", addresses)
+				}
+
+				conf := configWithSessions(leader, "orders")
+				leader.ConnectWith(t, conf).Hello()
+				resumed := other.ConnectWith(t, conf)
+				resumed.Hello()
+				if !resumed.Welcome.Resumed {
+					t.Error("the remaining nodes share no ticket key")
+				}
+			})
+		})
+	}
+}
+
+// takeTicket lets a source put a session ticket into the cache of a client.
+func takeTicket(t *testing.T, from *identity.Source, conf *tls.Config) {
+	near, far := net.Pipe()
+	defer near.Close()
+
+	go func() {
+		defer far.Close()
+		tls.Server(far, from.ServerConfig(identity.ClientPort)).Write([]byte{0})
+	}()
+
+	if _, err := tls.Client(near, conf).Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
 }

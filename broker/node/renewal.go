@@ -134,7 +134,7 @@ func (n *Node) issuingNodes() (addresses []string) {
 	}
 
 	for _, m := range view.Members() {
-		if !m.Removed && !m.Standby && m.Client != "" && m.Node != n.options.ID {
+		if !m.Removed && !m.Standby && m.Client != "" && m.Node != n.options.ID && !replica.IsRevoked(m.Node) {
 			addresses = append(addresses, m.Client)
 		}
 	}

@@ -340,6 +340,10 @@ func (l *Links) endHandshake(raw net.Conn) {
 
 // add registers a link, unless links are refused. From then on it ends with its certificate.
 func (l *Links) add(c *Conn, accepted bool) error {
+	if c.key.Purpose != protocol.PeerFence { // That link is with a node of another cluster.
+		l.options.Identity.NoteNode(&c.peer)
+	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

@@ -235,6 +235,10 @@ func RefusedCode(e *identity.RefusedError) protocol.Code {
 
 // FromIdentity converts an error about the client's identity.
 func FromIdentity(err error) *Error {
+	if errors.Is(err, identity.ErrResumed) { // With this code, all clients connect again.
+		return &Error{code: protocol.CodeShutdown, text: err.Error()}
+	}
+
 	var refused *identity.RefusedError
 	if !errors.As(err, &refused) {
 		return &Error{code: protocol.CodeIdentity, text: err.Error()}

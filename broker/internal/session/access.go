@@ -192,11 +192,13 @@ func (a *Access) LogTimeMs() int64 { return a.caller.Node.Replica.LogTimeMs() }
 func (a *Access) Applied() uint64 { return a.caller.Node.Replica.View().Applied() }
 
 // KafkaBrokers yields the nodes that serve Kafka clients, by number, and whether this node has lost its link to them.
-// It leaves out standbys, because clients connect to every broker that they are told of.
+// It leaves out standbys and revoked nodes, because clients connect to every broker that they are told of.
 func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
-	view := a.caller.Node.Replica.View()
+	n := a.caller.Node
+	view := n.Replica.View()
+
 	for _, b := range view.KafkaBrokers() {
-		if !view.IsStandby(b.Node) && !yield(b, a.caller.Node.Lost(b.Node)) {
+		if !view.IsStandby(b.Node) && !n.Replica.IsRevoked(b.Node) && !yield(b, n.Lost(b.Node)) {
 			return
 		}
 	}

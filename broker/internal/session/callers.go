@@ -117,9 +117,15 @@ func (n *Node) WakeConcernedStreams(change *authz.Change) {
 // Recheck checks the certificate of every caller again, and ends the sessions of those that are refused now.
 func (n *Node) Recheck() {
 	for _, c := range n.Callers() {
-		if refused, ok := errors.AsType[*identity.RefusedError](n.Identity.Recheck(&c.Peer)); ok {
+		err := n.Identity.Recheck(&c.Peer)
+		refused, isRefused := errors.AsType[*identity.RefusedError](err)
+
+		switch {
+		case isRefused:
 			c.Lifetime.refuse(apierror.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
-		} else {
+		case err != nil:
+			c.Lifetime.end(apierror.FromIdentity(err))
+		default:
 			c.Lifetime.enforceRequirements() // The clock may have been set, which its timer does not notice.
 		}
 	}

@@ -90,7 +90,7 @@ func (m *Manager) Update() {
 }
 
 // Decrypt returns the secrets that this node can decrypt, the newest first.
-func (m *Manager) Decrypt(v *state.View) (secrets []identity.TicketSecret) {
+func (m *Manager) Decrypt(v *state.View) (secrets []identity.SharedSecret) {
 	for _, k := range v.TicketKeys() {
 		c, ok := k.Copy(m.options.Node.ID())
 		if !ok || c.To != m.options.Key.Public() {
@@ -102,9 +102,17 @@ func (m *Manager) Decrypt(v *state.View) (secrets []identity.TicketSecret) {
 			m.options.Logger.Error("decrypting a ticket key failed", "number", k.Number, "error", err)
 			continue
 		}
-		secrets = append(secrets, s)
+		secrets = append(secrets, identity.SharedSecret{Secret: s, Nodes: holders(&k)})
 	}
 	return secrets
+}
+
+// holders returns the nodes that have a copy of a key.
+func holders(k *state.TicketKey) (nodes []string) {
+	for _, c := range k.Copies {
+		nodes = append(nodes, c.Node)
+	}
+	return nodes
 }
 
 // ticketInfo binds a copy to its cluster, number and node: it cannot be decrypted as another one.
@@ -136,7 +144,14 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 
 	// The copies are bound to the cluster's ID, and the leader waits until its own encryption key is registered.
 	includesSelf := slices.ContainsFunc(recipients, func(r state.Member) bool { return r.Node == m.options.Node.ID() })
-	if v.ClusterID() == "" || !includesSelf || !newest.due(v, recipients, all, now, m.options.Clock.NowMs()) {
+	if v.ClusterID() == "" || !includesSelf {
+		return nil
+	}
+
+	// The nodes ignore a key of which a revoked node has a copy.
+	keys := v.TicketKeys()
+	isLeaked := len(keys) > 0 && slices.ContainsFunc(holders(&keys[0]), m.options.Identity.NodeRevoked)
+	if !isLeaked && !newest.due(v, recipients, all, now, m.options.Clock.NowMs()) {
 		return nil
 	}
 
@@ -164,12 +179,13 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 func (m *Manager) recipients(v *state.View) (list []state.Member, all bool) {
 	all = true
 	for _, s := range m.options.Node.Servers() {
-		switch m, _ := v.Member(string(s.ID)); {
-		case m.Removed, m.Standby: // with the key, a node could resume a session as any client
-		case m.EncryptionKey == state.EncryptionKey{}:
+		// With the key, a node could resume a session as any client.
+		switch member, _ := v.Member(string(s.ID)); {
+		case member.Removed, member.Standby, m.options.Identity.NodeRevoked(string(s.ID)):
+		case member.EncryptionKey == state.EncryptionKey{}:
 			all = false
 		default:
-			list = append(list, m)
+			list = append(list, member)
 		}
 	}
 
