@@ -86,9 +86,7 @@ var limitCases = []limitCase{
 			return errorOf(initLimitProducer(k, new(fmt.Sprint("a.id", i))))
 		})
 	}},
-	{"tokens", suite.Nightly, []string{"`tokens`"}, func(s *limitSite) {
-		s.each(s.limit("`tokens`"), func(i int) error { return errorOf(s.createToken(i)) })
-	}},
+	{"tokens", suite.Nightly, []string{"`tokens`"}, (*limitSite).fillTokens},
 	{"certificates", suite.Nightly, []string{"`certificates`"}, (*limitSite).fillCertificates},
 	{"revocations", suite.Nightly, []string{"`revocations`"}, (*limitSite).fillRevocations},
 	{"policy", suite.Full, []string{"[the policy]"}, (*limitSite).fillPolicy},
@@ -339,14 +337,23 @@ func (s *limitSite) fillIdempotencyKeys() {
 	})
 }
 
-func (s *limitSite) createToken(i int) (client.Token, error) {
-	return s.admin.Certificates().CreateToken(s.ctx, client.TokenSpec{Identity: numberedIdentity("device", i)})
+func (s *limitSite) fillTokens() {
+	s.each(s.limit("`tokens`"), func(i int) error {
+		return errorOf(s.admin.Certificates().CreateToken(s.ctx, client.TokenSpec{Identity: numberedIdentity("device", i)}))
+	})
 }
 
 func (s *limitSite) fillCertificates() {
 	common := s.ClientOptions("tenant", s.leader)
+	common.Servers = common.Servers[:1]
+
 	s.each(s.limit("`certificates`"), func(i int) error {
-		token, err := s.createToken(i)
+		// A token counts against its limit until it expires, even if it was used.
+		spec := client.TokenSpec{Identity: numberedIdentity("device", i), TTL: 20 * time.Second}
+		token, err := s.admin.Certificates().CreateToken(s.ctx, spec)
+		for errors.Is(err, client.ErrLimit) && tick.Pause(s.ctx, time.Second) {
+			token, err = s.admin.Certificates().CreateToken(s.ctx, spec)
+		}
 		if err != nil {
 			return err
 		}
