@@ -43,9 +43,9 @@ func TestGlobalFlagsMeanOneThing(t *testing.T) {
 // TestNoFlagIsIgnored gives each flag of each command an empty value, and then two values. A flag that accepts either
 // must be named here.
 func TestNoFlagIsIgnored(t *testing.T) {
-	mayBeEmpty := regexp.MustCompile(`^(ack-wait|backoff|dead-letter|kafka-compression|kafka-configs|node-zone|reason|` +
-		`record-key|listen-.*|advertise-.*)$`)
-	mayRepeat := regexp.MustCompile(`^(color|output|timeout)$`)
+	mayBeEmpty := regexp.MustCompile(`^(ack-wait|backoff|cluster-join|dead-letter|kafka-compression|kafka-configs|` +
+		`node-zone|reason|record-key|listen-.*|advertise-.*)$`)
+	mayRepeat := regexp.MustCompile(`^waxwing --(color|output|timeout)$`)
 
 	// Only the check runs, so a command that passes it does nothing.
 	refusal := func(c *cobra.Command, args ...string) string {
@@ -67,19 +67,23 @@ func TestNoFlagIsIgnored(t *testing.T) {
 	var check func(*cobra.Command)
 	check = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			checked++
+			name := "--" + f.Name
+
 			if f.Value.Type() == "bool" {
+				if got := refusal(c, name, name+"=false"); !strings.Contains(got, "given twice") {
+					t.Errorf("%s %s, and its opposite: got %s", c.CommandPath(), name, got)
+				}
 				return
 			}
-			checked++
 
-			name := "--" + f.Name
 			empty := refusal(c, name, "")
 			if strings.Contains(empty, name+" is empty") == mayBeEmpty.MatchString(f.Name) {
 				t.Errorf("%s %s '': got %s", c.CommandPath(), name, empty)
 			}
 
 			twice := refusal(c, name, "a", name+"=b")
-			if strings.Contains(twice, "given twice") == (cli.IsList(f) || mayRepeat.MatchString(f.Name)) {
+			if strings.Contains(twice, "given twice") == (cli.IsList(f) || mayRepeat.MatchString(c.CommandPath()+" "+name)) {
 				t.Errorf("%s %s twice: got %s", c.CommandPath(), name, twice)
 			}
 		})

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -93,8 +94,10 @@ func TestBench(t *testing.T) {
 				}
 
 				d.t = t
-				list := append([]string{s.name, "--against", against, "--duration", suite.Pick("100ms", "100ms", "1s"),
-					"--warmup", "50ms"}, s.list...)
+				list := append([]string{s.name, "--against", against, "--warmup", "50ms"}, s.list...)
+				if !slices.Contains(list, "--duration") {
+					list = append(list, "--duration", suite.Pick("100ms", "100ms", "1s"))
+				}
 				checkBench(t, d.result(list...), target, against, s.rows[target])
 				if d != three {
 					d.leavesNothing(t)

@@ -89,7 +89,10 @@ func (l *commandLine) dev(list ...string) (*launch.Process, []string) {
 	}
 	defer out.Close()
 
-	list = append([]string{"--listen", "127.0.0.1:0"}, list...) // tests run side by side
+	if !slices.Contains(list, "--listen") {
+		list = append([]string{"--listen", "127.0.0.1:0"}, list...) // tests run side by side
+	}
+
 	p := processtest.Launch(l.t, launch.Options{Args: append([]string{"dev"}, list...), Env: l.env(), Dir: l.dir,
 		Stdout: out})
 	text, err := os.ReadFile(out.Name())

@@ -62,7 +62,8 @@ func TestInterruptEndsAQuestion(t *testing.T) {
 	env := map[string]string{"WAXWING_CONFIG_DIR": t.TempDir()}
 	a := &cmdtest.App{Stdin: input, Stdout: screen, Stderr: screen, Env: func(key string) string { return env[key] }}
 
-	code := cmdtest.Run(ctx, a, []string{"topic", "detach", "jobs", "billing"})
+	reset := []string{"revoke", "reset", "--data-dir", t.TempDir(), "--node-id", "n1", "--since", "1h"}
+	code := cmdtest.Run(ctx, a, reset)
 	if code != cmdtest.ExitInterrupt {
 		t.Errorf("got exit code %d, want %d\n%s", code, cmdtest.ExitInterrupt, screen.text)
 	}

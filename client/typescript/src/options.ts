@@ -23,8 +23,8 @@ export interface ClientOptions {
   /** `any` accepts a key file that all users can read. Default: WAXWING_KEY_MODE, or `private`. */
   keyMode?: "private" | "any" | undefined;
   /**
-   * A name from `waxwing context ls`. The variables then fill in only what this context lacks. Default: WAXWING_CONTEXT,
-   * or the selected one; the variables come before such a context.
+   * A name from `waxwing context ls`. The variables then fill in only what this context lacks. Default:
+   * WAXWING_CONTEXT, or the selected one; the variables come before such a context.
    */
   context?: string | undefined;
   /** Whether the client also reconnects to the nodes that its cluster names. Default: WAXWING_DISCOVERY, or true. */

@@ -14,12 +14,12 @@ import (
 // could make a command act elsewhere, or on more than the user meant. So both are refused for every flag, also for a
 // new one, unless it is listed here.
 var (
-	// An alias of the shell may set these, and its user may then override them.
+	// An alias of the shell may set these global flags, and its user may then override them.
 	overridableFlags = []string{"color", "output", "timeout"}
 
 	// For these, the empty text is a value: none, or the default.
-	clearableFlags = []string{"ack-wait", "backoff", "dead-letter", "kafka-compression", "kafka-configs", "node-zone",
-		"reason", "record-key"}
+	clearableFlags = []string{"ack-wait", "backoff", "cluster-join", "dead-letter", "kafka-compression", "kafka-configs",
+		"node-zone", "reason", "record-key"}
 
 	// So it is for the addresses of a node, which begin with these words. An empty one closes its port.
 	clearablePrefixes = []string{"listen-", "advertise-"}
@@ -46,12 +46,12 @@ func checkCommandLine(c *cobra.Command, line, args []string) error {
 	flags := pflag.NewFlagSet(c.Name(), pflag.ContinueOnError)
 	flags.AddFlagSet(c.Flags())
 
-	seen := map[string]bool{}
+	given := map[string]string{}
 	return flags.ParseAll(line, func(flag *pflag.Flag, value string) error {
-		if seen[flag.Name] && takesOneValue(flag) {
+		if before, repeated := given[flag.Name]; repeated && !mayRepeat(c, flag, before == value) {
 			return cli.UsageError("--%s takes one value, but is given twice; run the command once for each", flag.Name)
 		}
-		seen[flag.Name] = true
+		given[flag.Name] = value
 
 		if hasEmptyValue(flag, value) && !isClearable(flag) {
 			return cli.UsageError("--%s is empty; give it a value, or omit the flag", flag.Name)
@@ -60,8 +60,12 @@ func checkCommandLine(c *cobra.Command, line, args []string) error {
 	})
 }
 
-func takesOneValue(flag *pflag.Flag) bool {
-	return !cli.IsList(flag) && flag.Value.Type() != "bool" && !slices.Contains(overridableFlags, flag.Name)
+// mayRepeat reports whether nothing is lost if a flag comes again. same says that its value is the same.
+func mayRepeat(c *cobra.Command, flag *pflag.Flag, same bool) bool {
+	isGlobal := c.Root().PersistentFlags().Lookup(flag.Name) == flag // The --output of cert issue is a folder.
+	isOverridable := isGlobal && slices.Contains(overridableFlags, flag.Name)
+
+	return isOverridable || cli.IsList(flag) || flag.Value.Type() == "bool" && same
 }
 
 // hasEmptyValue also looks at each item of a list with commas.
