@@ -142,6 +142,9 @@ type Revoked struct {
 	Omitted      uint32         `json:"omitted,omitempty" doc:"Descendants that do not fit into these lists."`
 
 	Issuer string `json:"issuer,omitempty" doc:"The entry's issuer as certificates name it, if a node knows it."`
+
+	Issued   uint32 `json:"issued" doc:"How many certificates that the cluster has issued or renewed match the entry."`
+	Identity string `json:"identity,omitempty" doc:"The identity of the first of these."`
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }

@@ -70,6 +70,16 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (renewalChains []Renewa
 	return renewalChains, tokens
 }
 
+// ChainsNamed returns the renewal chains with a certificate that an entry is about.
+func (v *View) ChainsNamed(r *Revocation) (chains []RenewalChain) {
+	for l := range v.RenewalChains("") {
+		if slices.ContainsFunc(l, func(c Issued) bool { return r.names(c.Certificate) }) {
+			chains = append(chains, l)
+		}
+	}
+	return chains
+}
+
 // names reports whether the entry is about this certificate.
 func (r *Revocation) names(c Certificate) bool {
 	switch r.Kind {

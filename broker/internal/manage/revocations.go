@@ -81,6 +81,11 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	if fail != nil {
 		return nil, fail
 	}
+
+	if chains := before.ChainsNamed(&entry); len(chains) > 0 {
+		answer.Issued = uint32(len(chains))
+		answer.Identity = chains[0][0].Principal
+	}
 	return withDescendants(answer, before, c.Node.Replica.View(), &entry, sinceMs), nil
 }
 

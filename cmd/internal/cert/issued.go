@@ -3,6 +3,7 @@ package cert
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"math/big"
 	"path/filepath"
@@ -65,9 +66,14 @@ file, or by the serial number that 'waxwing cert ls' shows. This needs the right
 With --pki, it is added to the CA's revocation list crl.pem instead, which brokers read through tls.crl.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, files []string) error {
-			number, issuer, err := serialOf(files, serial)
+			number, leaf, err := serialOf(files, serial)
 			if err != nil {
 				return cli.UsageError("cert revoke: %w", err)
+			}
+
+			issuer := ""
+			if leaf != nil {
+				issuer = leaf.Issuer.String()
 			}
 
 			if pki != "" && *how != (revokeOptions{}) {
@@ -76,6 +82,7 @@ With --pki, it is added to the CA's revocation list crl.pem instead, which broke
 				return revokeAtCA(a, pki, number, issuer)
 			}
 
+			how.leaf = leaf
 			return how.run(c.Context(), a, func(ctx context.Context, c *client.Client) (client.Revocation, error) {
 				return withIssuer(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
 			})
@@ -88,24 +95,24 @@ With --pki, it is added to the CA's revocation list crl.pem instead, which broke
 	return c
 }
 
-// serialOf returns the serial number that the arguments name, and its issuer if they name a file.
-func serialOf(files []string, serial string) (number *big.Int, issuer string, err error) {
+// serialOf returns the serial number that the arguments name, and its certificate if they name a file.
+func serialOf(files []string, serial string) (number *big.Int, leaf *x509.Certificate, err error) {
 	if (len(files) == 0) == (serial == "") {
-		return nil, "", fmt.Errorf("either a certificate file or --serial is required")
+		return nil, nil, fmt.Errorf("either a certificate file or --serial is required")
 	}
 
 	if serial != "" {
 		if number, ok := new(big.Int).SetString(protocol.SerialDigits(serial), 16); ok {
-			return number, "", nil
+			return number, nil, nil
 		}
-		return nil, "", fmt.Errorf("--serial %q is not a hexadecimal number", serial)
+		return nil, nil, fmt.Errorf("--serial %q is not a hexadecimal number", serial)
 	}
 
 	chain, err := identity.ReadCertificates(files[0])
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
-	return chain[0].SerialNumber, chain[0].Issuer.String(), nil
+	return chain[0].SerialNumber, chain[0], nil
 }
 
 func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {

@@ -2,7 +2,9 @@ package cert
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -65,6 +67,7 @@ func newRevokeAdd(a *cli.App) *cobra.Command {
 type revokeOptions struct {
 	client.RevokeOptions
 	since string
+	leaf  *x509.Certificate // the certificate to revoke, if the user has named its file
 }
 
 func addRevokeOptions(c *cobra.Command) *revokeOptions {
@@ -112,13 +115,49 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 		if err != nil {
 			return err
 		}
-		return o.report(a, &done)
+
+		reportErr := o.report(a, a.NameCluster(c), &entry, &done)
+		if suspects, all := o.suspects(&entry, &done); (len(suspects) > 0 || !all) && !done.CutsCaller {
+			warnOfDelayed(ctx, a, c, suspects, all)
+		}
+		return errors.Join(reportErr, o.checkRenewalsFound(&entry, &done))
 	})
+}
+
+// suspects returns the identities that a thief can have used, except one that is revoked as a whole. all is false
+// if nobody knows to which identity the revoked key or serial belongs.
+func (o *revokeOptions) suspects(entry *client.Revocation, r *client.Revoked) (identities []string, all bool) {
+	all = entry.Identity != "" || r.Identity != "" || o.leaf != nil
+	identities = append(identitiesOf(o.leaf), r.Identity)
+	if o.Descendants {
+		for _, c := range r.Certificates {
+			identities = append(identities, c.Identity)
+		}
+	}
+
+	return slices.DeleteFunc(identities, func(who string) bool { return who == "" || who == entry.Identity }), all
+}
+
+// checkRenewalsFound fails if the descendants of a key cannot be known. The cluster forgets the keys of expired
+// certificates, so a thief may have renewed one, and have another key now.
+func (o *revokeOptions) checkRenewalsFound(entry *client.Revocation, r *client.Revoked) error {
+	if !o.Descendants || entry.SPKI == "" || r.Issued > 0 {
+		return nil
+	}
+
+	outcome := "the key is revoked"
+	if o.DryRun {
+		outcome = "the key would be revoked"
+	}
+
+	return fmt.Errorf("%s, but the cluster knows no certificate with it, so a thief who has renewed one keeps access; "+
+		"revoke its serial with 'waxwing cert revoke FILE --descendants', or its identity with 'waxwing revoke add "+
+		"--identity ID --descendants'", outcome)
 }
 
 // report prints the effects of a revocation: who loses access and, with --descendants, the list of descendants. These
 // are the tokens and certificates that the revoked identity has authorised, directly or through others.
-func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
+func (o *revokeOptions) report(a *cli.App, cluster string, entry *client.Revocation, r *client.Revoked) error {
 	outcome := "revoked"
 	count := len(r.Certificates) + len(r.Tokens) + int(r.Omitted)
 	if o.DryRun {
@@ -126,9 +165,16 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 	}
 
 	// Any name can be revoked, so a typo would otherwise look like success.
-	if !r.Seen && count == 0 {
-		a.Warnf("%s, but no node has seen this identity or key since it started; check the spelling%s", outcome,
-			silentNodes(r.Silent))
+	result := cli.Printable(fmt.Sprintf("%s on %s: %s", outcome, cluster, describeTarget(entry)))
+	advice := "; check the spelling"
+	if o.leaf != nil { // The user has typed no name.
+		advice = ""
+	}
+
+	if matches := describeMatches(r, count); matches != "" {
+		a.Infof("%s; it matches %s", result, cli.Printable(matches))
+	} else {
+		a.Warnf("%s, but no node has seen this identity or key since it started%s%s", result, advice, silentNodes(r.Silent))
 	}
 
 	lockedOut := r.CutsNodes
@@ -141,7 +187,8 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 	}
 
 	if !o.Descendants {
-		if valid := slices.DeleteFunc(r.Certificates, func(c client.Certificate) bool { return c.Revoked }); len(valid) > 0 {
+		valid := slices.DeleteFunc(slices.Clone(r.Certificates), func(c client.Certificate) bool { return c.Revoked })
+		if len(valid) > 0 {
 			a.Infof("it has authorised %s, which this does not revoke; if it was stolen, repeat with --descendants",
 				cli.Plural(len(valid), "certificate"))
 		}
