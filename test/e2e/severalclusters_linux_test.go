@@ -18,24 +18,36 @@ type twoClusters struct {
 
 // TestSeveralClustersPage follows the page on six hosts, and makes the mistakes that it warns of.
 func TestSeveralClustersPage(t *testing.T) {
+	c := startFirstOfTwo(t)
+	c.follow(severalClustersPage, "Start the second cluster")
+	c.applyFiles()
+	c.follow(severalClustersPage, "Clients")
+
+	c.checkTopicsAreDivided()
+	c.checkWrongCluster()
+	c.checkRevokedIdentity()
+	c.checkCAsAreSeparate()
+}
+
+// TestClustersThatShareACA follows the page's last section.
+func TestClustersThatShareACA(t *testing.T) {
+	c := startFirstOfTwo(t)
+	c.startSecondUnderTheSameCA()
+
+	c.checkRenewalAfterRevocation()
+	c.checkDescendants()
+	c.checkForeignNode()
+	c.replaceCA()
+}
+
+func startFirstOfTwo(t *testing.T) twoClusters {
 	suite.Need(t, suite.Full)
 	t.Parallel()
 
 	c := twoClusters{newMachines(t, 6)}
 	c.startCluster("cluster init", "cluster init --shared-name shop.example.org")
 	c.allowAll()
-
-	c.startSecond()
-	c.applyFiles()
-
-	c.checkTopicsAreDivided()
-	c.checkWrongCluster()
-	c.checkRevokedIdentity()
-	c.checkRenewalAfterRevocation()
-	c.checkDescendants()
-	c.checkForeignNode()
-
-	c.replaceCA()
+	return c
 }
 
 // commandOf returns the beginning of a command with the certificate in a folder, at one of the clusters.
@@ -58,32 +70,24 @@ func (c twoClusters) awaitRevoked(dir, cluster string) {
 	c.admin.await(commandOf(dir, cluster) + "whoami 2>&1 | grep 'refused (revoked)'")
 }
 
-func (c twoClusters) startSecond() {
-	c.enrol("former")
-	c.admin.sh("waxwing cert revoke former/tls.crt")
+func (c twoClusters) startSecondUnderTheSameCA() {
+	c.admin.sh(`mkdir cluster/logs
+		for i in 4 5 6; do
+			waxwing cluster add-host cluster/logs n$i.example.org --id node-10$i --pki cluster/pki --alone -q
+		done
+		echo "cluster: {bootstrap_expect: 3, join: [node-104@n4.example.org:7421, node-105@n5.example.org:7421," \
+			"node-106@n6.example.org:7421]}" | tee -a cluster/logs/hosts/*/waxwing.yaml
+		for host in $(ls cluster/logs/hosts); do
+			scp -r cluster/logs/hosts/$host/* root@$host:/etc/waxwing
+			ssh root@$host 'chown -R waxwing: /etc/waxwing/tls && systemctl enable --now waxwing'
+		done
 
-	printed := c.follow(severalClustersPage, "Start the second cluster")
+		admin="--renew --cert cluster/admin/admin.crt --key cluster/admin/admin.key --ca cluster/admin/roots.crt"
+		waxwing context add logs -s n4.example.org,n5.example.org,n6.example.org $admin
+		waxwing context add shop -s n1.example.org,n2.example.org,n3.example.org $admin`)
 
-	// The new cluster knows no earlier revocation.
-	c.admin.await(commandOf("former", "logs") + "whoami")
-	c.repeatRevocations(printed[len(printed)-1])
-	c.awaitRevoked("former", "logs")
-
-	// The nodes get neither the shared name nor, later, an ID of the first cluster.
-	certificate := c.hosts[3].sh("waxwing cert inspect /etc/waxwing/tls/node-104.crt")
-	c.find(`(?m)^dns\tn4.example.org$`, certificate)
-	c.find("node-107", c.admin.sh("waxwing cluster add-host cluster/logs n7.example.org --pki cluster/pki --context logs"))
-}
-
-// repeatRevocations runs the page's command for each serial number in the output of `revoke ls`.
-func (c twoClusters) repeatRevocations(list string) {
-	command := blockWith(c.t, severalClustersPage, "--serial").script()[0]
-	for line := range strings.Lines(list) {
-		fields := strings.Split(line, "\t")
-		if fields[0] == "serial" {
-			c.operate(strings.NewReplacer("SERIAL", fields[1], "ISSUER", fields[2]).Replace(command))
-		}
-	}
+	c.admin.await("waxwing cluster status --context logs --check")
+	c.admin.sh("waxwing policy apply --context logs -f cluster/admin/policy.yaml -y")
 }
 
 func (c twoClusters) applyFiles() {
@@ -99,12 +103,8 @@ func (c twoClusters) applyFiles() {
 }
 
 func (c twoClusters) checkTopicsAreDivided() {
-	// A token works in one cluster, and its certificate in both.
-	token := c.admin.sh("waxwing token create --context shop --identity orders")
-	c.wantFailure("waxwing cert enroll --context logs --dir orders --token "+token, "the token is unknown")
-	c.admin.sh("waxwing cert enroll --context shop --dir orders --token " + token)
-	c.admin.sh(commandOf("orders", "shop") + "pub orders in-shop")
-	c.admin.sh(commandOf("orders", "logs") + "pub logs.web in-logs")
+	c.admin.sh(commandOf("orders-shop", "shop") + "pub orders in-shop")
+	c.admin.sh(commandOf("orders-logs", "logs") + "pub logs.web in-logs")
 
 	const missing = "topic logs.web does not exist"
 	c.wantFailure("waxwing group create both --context shop --topic orders --topic logs.web", missing)
@@ -124,11 +124,9 @@ func (c twoClusters) checkTopicsAreDivided() {
 func (c twoClusters) checkWrongCluster() {
 	c.wantFailure("waxwing pub orders lost --context logs", "not_found")
 	c.wantFailure("waxwing apply --context shop -f config/logs.yaml --prune -y", "orders, which is protected")
-	c.find(`(?m)^node-1\t`, c.admin.sh("WAXWING_SERVER=n1.example.org waxwing cluster members --context logs"))
 
-	// With addresses of both clusters, a client can end up at either.
-	c.admin.await("waxwing topic ls -s n1.example.org,n4.example.org | grep orders")
-	c.admin.await("waxwing topic ls -s n4.example.org,n1.example.org | grep logs.web")
+	// Exported variables do not redirect a command that names its context.
+	c.find(`n4.example.org`, c.admin.sh("WAXWING_SERVER=n1.example.org waxwing cluster members --context logs"))
 
 	// With auto_create, the wrong cluster takes the record.
 	c.admin.sh(`(cat config/policy.yaml; echo 'auto_create: [{topics: orders}]') >careless.yaml
@@ -141,13 +139,20 @@ func (c twoClusters) checkRevokedIdentity() {
 	lines := sectionOf(c.t, severalClustersPage, "Revoke in each cluster")
 
 	c.operate(lines[0])
-	c.awaitRevoked("orders", "shop")
-	c.admin.sh(commandOf("orders", "logs") + "cert renew")
-	c.admin.sh(commandOf("orders", "logs") + "pub logs.web still-open")
+	c.awaitRevoked("orders-shop", "shop")
+	c.admin.sh(commandOf("orders-logs", "logs") + "cert renew")
+	c.admin.sh(commandOf("orders-logs", "logs") + "pub logs.web still-open")
 
 	c.operate(lines[1])
-	c.awaitRevoked("orders", "logs")
-	c.wantFailure(commandOf("orders", "logs")+"cert renew", "revoked")
+	c.awaitRevoked("orders-logs", "logs")
+	c.wantFailure(commandOf("orders-logs", "logs")+"cert renew", "revoked")
+}
+
+// checkCAsAreSeparate takes a new admin of shop to logs.
+func (c twoClusters) checkCAsAreSeparate() {
+	c.enrol("admin")
+	c.admin.sh(commandOf("admin", "shop") + "policy show")
+	c.wantFailure(commandOf("admin", "logs")+"policy show", "does not trust the CA")
 }
 
 // checkRenewalAfterRevocation lets a thief renew at the cluster that has not revoked the key.
@@ -183,12 +188,17 @@ func (c twoClusters) checkDescendants() {
 	c.awaitRevoked("alice", "logs")
 	c.admin.sh(commandOf("child", "logs") + "policy show")
 
-	c.repeatRevocations(c.admin.sh("waxwing revoke ls --context shop | grep descends"))
-	c.awaitRevoked("child", "logs")
-	c.awaitRevoked("grandchild", "logs")
+	// Both lists have the child now, but neither has the grandchild.
+	c.admin.sh("waxwing cert revoke child/tls.crt --context logs")
+	c.admin.sh(commandOf("grandchild", "logs") + "policy show")
 
-	// That has found a certificate which shop still accepts, so the page asks for both directions.
-	c.admin.sh(commandOf("grandchild", "shop") + "policy show")
+	for before, after := "", "?"; before != after; {
+		c.follow(severalClustersPage, "After a theft", "TIME", "1h")
+		before, after = after, c.admin.sh("cat serials")
+	}
+
+	c.awaitRevoked("grandchild", "logs")
+	c.awaitRevoked("grandchild", "shop")
 }
 
 // checkForeignNode takes the certificate of a node of shop to logs.
