@@ -10,7 +10,7 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 CHECK   := fmt tidy vet demo test texts smoke
 FULL    := workflows style staticcheck errcheck vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
-NIGHTLY := vuln short race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
+NIGHTLY := vuln short race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
 NIGHTLY += shuffled sleepers celery-long soak-long fuzz-long
 
 # These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
@@ -241,6 +241,9 @@ s3: ## the archive and the tier against versitygw, which is compiled first, and 
 	$(GO) vet -C test/s3 .
 	.ci/step versitygw $(GO) test -C test/s3 -count=1 -v -timeout 1h .
 	@.ci/seaweedfs $(GO) test -C test/s3 -count=1 -v -timeout 1h .
+
+vault: report ## the page about Vault, with a real one and its agents; needs root
+	@.ci/vault $(TEST) -count=1 -timeout 30m -run '^TestVaultPage$$' ./test/e2e
 
 celery-long: ## jobs of an hour
 	@WAXWING_LONG_JOB_SECONDS=3600 $(MAKE) --no-print-directory celery ONLY=test_a_long_job

@@ -70,6 +70,7 @@ type NodeInfo struct {
 	NeedsIssuer                                 bool
 	RenewalError, ReloadError, PolicyWarning    string
 	LimitedGroups                               string
+	CRLProblems                                 []string
 }
 
 // nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
@@ -133,6 +134,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.ReloadError = facts.ReloadError
 		f.PolicyWarning = facts.PolicyWarning
 		f.LimitedGroups = facts.LimitedGroups
+		f.CRLProblems = facts.CRLProblems
 	}
 
 	return f

@@ -126,7 +126,8 @@ func (v validChains) latestExpiry(refuse func(*validChain) error) (end time.Time
 type trust struct {
 	roots   *x509.CertPool
 	issuers []*x509.Certificate // CAs that may have signed a trusted root or a revocation list
-	lists   []*revocationList
+	lists   []activeList
+	named   *namedPoints // gets the distribution points of verified chains; may be nil
 	usages  usageRules
 	domain  string // the trust domain in which a leaf without a SPIFFE ID would act; "" = unknown
 }
@@ -191,6 +192,7 @@ func (t *trust) newValidChain(chain []*x509.Certificate) validChain {
 		var issuer *x509.Certificate
 		if i+1 < len(chain) {
 			issuer = chain[i+1]
+			t.named.note(c, issuer)
 		} else {
 			issuer = t.issuerOf(c)
 		}

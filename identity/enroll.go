@@ -93,6 +93,8 @@ func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 	usages := clientUsages
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
+	} else {
+		presented = snap.files.complete(presented)
 	}
 
 	refuse := func(chain *validChain) error { return snap.refuseChain(id, chain) }

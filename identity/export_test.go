@@ -2,6 +2,7 @@ package identity
 
 import (
 	"crypto/x509"
+	"slices"
 	"time"
 )
 
@@ -21,10 +22,10 @@ func ParseKey(text []byte) error { _, err := parseKey("key", text); return err }
 
 // ParseCRLs reads revocation lists and says how many of the certificates that they name are of known issuers.
 func ParseCRLs(text []byte, issuers []*x509.Certificate) (int, error) {
-	lists, err := parseLists("crl", text, issuers)
+	lists, err := parseLists("crl", text)
 	named := 0
 	for _, l := range lists {
-		if l.knownSigner() != nil {
+		if slices.ContainsFunc(issuers, l.signedBy) {
 			named += len(l.serials)
 		}
 	}
@@ -40,5 +41,15 @@ func NewTicketCache() func(certs, packed string) int {
 			held += len(certs) + len(packed)
 		}
 		return max(held, len(c.deflated)*len(certs))
+	}
+}
+
+// ForgetVerified takes the signal at which Run saves the signers of lists, and reports whether there was one.
+func (s *Source) ForgetVerified() bool {
+	select {
+	case <-s.options.lists.verified:
+		return true
+	default:
+		return false
 	}
 }

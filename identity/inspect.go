@@ -112,6 +112,11 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 		return err
 	}
 
+	// A node that cannot read its own certificate completes no chain either.
+	if own, err := ReadCertificates(o.CertFile); err == nil && id.Role != RoleBroker {
+		certs = (&material{chain: own, cas: snap.files.cas}).complete(certs)
+	}
+
 	if missing := missingIntermediate(where, certs, o.provided.name(o.CAFile), snap.files.cas); missing != nil {
 		r.addError(missing)
 	} else if len(r.Errors) == before {
@@ -127,8 +132,10 @@ func (o *Options) trustFor(chain []*x509.Certificate) (_ *snapshot, err error) {
 	if o.provided, err = openProvider(context.Background(), o.Provider, o.CAFile != ""); err != nil {
 		return nil, err
 	}
+
+	o.lists = newListStore(o)
 	m := &material{chain: chain}
-	if err := errors.Join(m.readCAs(o), m.readLists(o, nil)); err != nil {
+	if err := errors.Join(m.readCAs(o), m.readLists(o)); err != nil {
 		return nil, err
 	}
 	return &snapshot{files: m, trust: m.trust(o), issuers: newIssuers(o.Issuers), refuseExpired: o.RefuseExpiredCRLs,

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 )
 
 // material is the last valid content of a node's files.
@@ -17,7 +16,9 @@ type material struct {
 	chain  []*x509.Certificate // the node's own, leaf first
 	server *tls.Certificate    // the separate certificate that clients see; nil = they see cert
 	cas    []*x509.Certificate
-	lists  []*revocationList
+	lists  []activeList
+
+	listProblems []string // why revocations cannot arrive from their sources
 
 	mayBeExpired bool // accept an expired certificate, because the node is starting and will renew it
 	anyPeriod    bool // accept a certificate that is valid at another time, because the node has no valid one to lose
@@ -52,7 +53,7 @@ func (o *Options) read(previous *material, checkIssuer func(ID, *validChain) err
 	}
 
 	// Revocation lists come last, because their signatures are checked against the CAs that were just chosen.
-	restErr := errors.Join(m.readLists(o, previous), m.readServerCert(o, previous))
+	restErr := errors.Join(m.readLists(o), m.readServerCert(o, previous))
 	if previous == nil && restErr != nil {
 		return nil, restErr
 	}
@@ -149,7 +150,7 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 // trust returns the roots, revocation lists and usage rules that chains are verified against.
 func (m *material) trust(o *Options) *trust {
 	return &trust{roots: CertPool(m.cas...), issuers: slices.Concat(m.chain[1:], m.cas), lists: m.lists,
-		usages: o.usageRules(), domain: o.TrustDomain}
+		named: o.named, usages: o.usageRules(), domain: o.TrustDomain}
 }
 
 func (o *Options) usageRules() usageRules {
@@ -192,30 +193,38 @@ func (m *material) firstToExpire(o *Options) (*x509.Certificate, string) {
 	return m.cert.Leaf, o.provided.name(o.CertFile)
 }
 
-// readLists reads the revocation lists. A list may be signed by a CA in the node's files, or by an intermediate CA that
-// a client has presented earlier. The previous lists remember those intermediates.
-func (m *material) readLists(o *Options, previous *material) error {
-	if o.CRLFile == "" {
-		return nil
+// readLists reads the file of revocation lists, and takes the lists that are then in force. The error is about that
+// file and the node's own copies. A URL that fails is only among the problems, because the node must start without its
+// CA.
+func (m *material) readLists(o *Options) error {
+	if o.CRLFile != "" {
+		text, err := readFile(o.CRLFile)
+		o.lists.offer(o.CRLFile, text, err)
 	}
 
-	issuers := m.trust(o).issuers
-	if previous != nil {
-		for _, l := range previous.lists {
-			if c := l.knownSigner(); c != nil {
-				issuers = append(issuers, c)
-			}
-		}
+	var err error
+	m.listProblems, err = o.lists.update(m.trust(o).issuers)
+	m.lists = o.lists.active()
+	return errors.Join(err, o.lists.errorOf(o.CRLFile))
+}
+
+// complete appends the node's own intermediates to a client's chain that ends at one of them. They are then verified as
+// if the client had sent them, so they do not become roots.
+func (m *material) complete(presented []*x509.Certificate) []*x509.Certificate {
+	last := presented[len(presented)-1]
+	isIssuer := func(c *x509.Certificate) bool {
+		sameKey := len(last.AuthorityKeyId) == 0 || bytes.Equal(last.AuthorityKeyId, c.SubjectKeyId)
+		return sameKey && bytes.Equal(last.RawIssuer, c.RawSubject)
+	}
+	if slices.ContainsFunc(m.cas, isIssuer) || isIssuer(last) {
+		return presented
 	}
 
-	text, err := readFile(o.CRLFile)
-	if err == nil {
-		m.lists, err = parseLists(o.CRLFile, text, issuers)
+	first := slices.IndexFunc(m.chain, isIssuer)
+	if first < 1 { // The node's leaf is no CA.
+		return presented
 	}
-	if previous != nil {
-		m.lists = keepLists(previous.lists, m.lists, err != nil)
-	}
-	return err
+	return slices.Concat(presented, m.chain[first:])
 }
 
 // hash identifies the certificate and the roots.
@@ -225,26 +234,10 @@ func (m *material) hash() [32]byte {
 	return sha256.Sum256(append(own[:], cas[:]...))
 }
 
-// trustHash identifies what chains are verified against.
-func (m *material) trustHash() (sum [32]byte) {
-	h := sha256.New()
+// rootsHash identifies the roots.
+func (m *material) rootsHash() [32]byte {
 	cas := chainKey(m.cas)
-	h.Write(cas[:])
-	for _, l := range m.lists {
-		h.Write(l.Raw)
-	}
-	h.Sum(sum[:0])
-	return sum
-}
-
-// expired returns the revocation lists that are past their next update.
-func (m *material) expired(now time.Time) (old []*revocationList) {
-	for _, l := range m.lists {
-		if !l.NextUpdate.IsZero() && now.After(l.NextUpdate) {
-			old = append(old, l)
-		}
-	}
-	return old
+	return sha256.Sum256(cas[:])
 }
 
 // sameServerCert reports whether clients would see the same chain.

@@ -20,7 +20,7 @@ func (noMetrics) Expires(time.Time, time.Duration, []time.Time) {}
 
 func (m *material) nextUpdates() (times []time.Time) {
 	for _, l := range m.lists {
-		if !l.NextUpdate.IsZero() {
+		if !l.NextUpdate.IsZero() && !l.isRetired(m.lists, time.Now()) {
 			times = append(times, l.NextUpdate)
 		}
 	}

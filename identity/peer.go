@@ -68,7 +68,8 @@ func PostQuantum(id tls.CurveID) bool {
 	return false
 }
 
-// Presented returns the certificates that the peer has sent, the leaf first. The result is read-only.
+// Presented returns the certificates that the peer has sent, the leaf first, and the intermediates that the node has
+// added. The result is read-only.
 func (p *Peer) Presented() []*x509.Certificate { return p.presented }
 
 // Chain returns Presented in DER, for Source.Revoked.

@@ -2,6 +2,8 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/asn1"
 	"errors"
@@ -11,24 +13,79 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity/renewalchain"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// revocationList is one list from tls.crl. It applies only to certificates that were signed with the same key as the
-// list, whatever the name of their issuer is. So the issuer may be an intermediate that only clients present. The list
-// is then used from the first verified chain that contains the issuer, and a forged list is never used.
+// revocationList is one list from tls.crl or tls.crl_urls. It applies only to certificates that were signed with the
+// same key as the list, whatever the name of their issuer is. So the issuer may be an intermediate that only clients
+// present. The list is then used from the first verified chain that contains the issuer, and a forged list is never
+// used.
 type revocationList struct {
 	*x509.RevocationList
-	serials map[string]struct{} // the renewalchain.ID of each revoked serial number
+	hash  [32]byte // of Raw
+	point []byte   // its issuing distribution point in DER; nil if it covers all certificates of its issuer
+	urls  []string // the names in point
 
-	mu        sync.Mutex
-	signer    *x509.Certificate     // Guarded by mu. The CA that signed the list; nil = not seen yet.
-	otherKeys map[[32]byte]struct{} // Guarded by mu. Keys of CAs that have the issuer's name, but did not sign it.
+	mu         sync.Mutex
+	signer     *x509.Certificate     // Guarded by mu. The CA that signed the list; nil = not seen yet.
+	notSigners map[[32]byte]struct{} // Guarded by mu. Hashes of CAs that have the issuer's name, but did not sign it.
+	flaw       error                 // Guarded by mu. Why the CA that the list names is not its signer.
+	verified   chan struct{}         // Guarded by mu. It gets a signal when the signer is found; may be nil.
+
+	// serials has the renewalchain.ID of each revoked serial number. It is set with signer and never changes afterwards,
+	// so a forged list takes no more memory than its text.
+	serials map[string]struct{}
 }
 
-// otherKeysMax is the size at which otherKeys is emptied.
-const otherKeysMax = 100
+// listScope says which certificates a list covers. A newer list of the same scope replaces it.
+type listScope struct {
+	key   [32]byte // of the signer
+	point string
+}
 
-// signedBy reports whether c is the issuer of the list. It remembers the answer for each key, because checking the
+// scope returns the scope of a list, if its signer is known.
+func (l *revocationList) scope() (_ listScope, verified bool) {
+	signer := l.knownSigner()
+	if signer == nil {
+		return listScope{}, false
+	}
+
+	// A CA that gets another name for the same key has other certificates under each name.
+	return listScope{SPKIHash(signer), string(l.RawIssuer) + string(l.point)}, true
+}
+
+// sameScope reports whether two lists are the same, or are known to cover the same certificates.
+func (l *revocationList) sameScope(other *revocationList) bool {
+	scope, verified := l.scope()
+	otherScope, _ := other.scope()
+	return l == other || verified && scope == otherScope
+}
+
+// compareLists orders two verified lists of one scope by their CRL numbers, and then by time (RFC 5280, section
+// 5.2.3). Among lists of the same second, the longer one counts as newer, so that none lifts a revocation by chance.
+func compareLists(a, b *revocationList) int {
+	byNumber := 0
+	if a.Number != nil && b.Number != nil {
+		byNumber = a.Number.Cmp(b.Number)
+	}
+
+	return cmp.Or(byNumber, a.ThisUpdate.Compare(b.ThisUpdate), cmp.Compare(len(a.serials), len(b.serials)),
+		a.NextUpdate.Compare(b.NextUpdate))
+}
+
+func (l *revocationList) isExpired(now time.Time) bool {
+	return !l.NextUpdate.IsZero() && now.After(l.NextUpdate)
+}
+
+// isAt reports whether a list of their issuer covers the certificates that name these distribution points.
+func (l *revocationList) isAt(urls []string) bool {
+	return len(l.urls) == 0 || slices.ContainsFunc(urls, func(url string) bool { return slices.Contains(l.urls, url) })
+}
+
+// notSignersMax is the size at which notSigners is emptied.
+const notSignersMax = 100
+
+// signedBy reports whether c is the issuer of the list. It remembers the answer for each c, because checking the
 // signature means hashing the whole list.
 func (l *revocationList) signedBy(c *x509.Certificate) bool {
 	if !bytes.Equal(l.RawIssuer, c.RawSubject) {
@@ -42,19 +99,30 @@ func (l *revocationList) signedBy(c *x509.Certificate) bool {
 		return bytes.Equal(l.signer.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
 	}
 
-	key := SPKIHash(c)
-	if _, known := l.otherKeys[key]; known {
+	// Two certificates with one key can differ in whether they may sign lists.
+	key := sha256.Sum256(c.Raw)
+	if _, known := l.notSigners[key]; known {
 		return false
 	}
-	if l.CheckSignatureFrom(c) == nil {
+
+	err := l.CheckSignatureFrom(c)
+	if err == nil {
 		l.signer = c
+		l.flaw = nil
+		l.serials = serialsOf(l.Raw)
+		tick.Wake(l.verified)
 		return true
 	}
 
-	if l.otherKeys == nil || len(l.otherKeys) >= otherKeysMax {
-		l.otherKeys = map[[32]byte]struct{}{}
+	// The name alone proves nothing, because another CA may have the same one.
+	if len(c.SubjectKeyId) > 0 && bytes.Equal(c.SubjectKeyId, l.AuthorityKeyId) {
+		l.flaw = fmt.Errorf("its signature does not match the key that it names, or that CA may sign no lists: %w", err)
 	}
-	l.otherKeys[key] = struct{}{}
+
+	if l.notSigners == nil || len(l.notSigners) >= notSignersMax {
+		l.notSigners = map[[32]byte]struct{}{}
+	}
+	l.notSigners[key] = struct{}{}
 	return false
 }
 
@@ -65,36 +133,74 @@ func (l *revocationList) knownSigner() *x509.Certificate {
 	return l.signer
 }
 
-// lookUp reports whether a certificate is on a list of its issuer. end is the earliest next update of the issuer's
-// lists, or zero if there are none.
-func lookUp(lists []*revocationList, c, issuer *x509.Certificate) (listed bool, end time.Time) {
+// reportTo sets the channel that gets a signal when the signer is found.
+func (l *revocationList) reportTo(verified chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.verified = verified
+}
+
+// knownFlaw returns why the list can never count, or nil if that is not known.
+func (l *revocationList) knownFlaw() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.flaw
+}
+
+// lookUp reports whether a certificate is on a list of its issuer. end is when the issuer's lists are out of date, or
+// zero for never.
+//
+// Each list that still has a source must be current. One without a source will never be renewed, so it must not lock
+// everybody out: it counts for end only if the issuer has nothing better.
+func lookUp(lists []activeList, c, issuer *x509.Certificate) (listed bool, end time.Time) {
 	if issuer == nil {
 		return false, end
 	}
 
+	var ends, endsOfGone []time.Time
 	for _, l := range lists {
 		if !l.signedBy(issuer) {
 			continue
 		}
+
 		_, on := l.serials[renewalchain.ID(SerialText(c.SerialNumber))]
 		listed = listed || on
-		end = earlier(end, l.NextUpdate)
+
+		if l.gone {
+			endsOfGone = append(endsOfGone, l.NextUpdate)
+		} else {
+			ends = append(ends, l.NextUpdate)
+		}
 	}
 
+	if len(ends) == 0 && len(endsOfGone) > 0 && !slices.ContainsFunc(endsOfGone, time.Time.IsZero) {
+		return listed, slices.MaxFunc(endsOfGone, time.Time.Compare)
+	}
+
+	for _, next := range ends {
+		end = earlier(end, next)
+	}
 	return listed, end
 }
 
+// listsMax is how many lists one file or URL can have.
+const listsMax = 256
+
 // parseLists reads the revocation lists of a file, PEM or DER. It returns the valid ones, and an error that names the
-// others.
-func parseLists(where string, text []byte, issuers []*x509.Certificate) (lists []*revocationList, err error) {
+// others. It checks no signature.
+func parseLists(where string, text []byte) (lists []*revocationList, err error) {
 	ders, damage := pemBlocks(where, text, "X509 CRL")
 	if len(ders) == 0 && damage == nil {
 		ders = [][]byte{text} // no PEM, so take the file for one list in DER
 	}
 
+	if len(ders) > listsMax {
+		return nil, fmt.Errorf("%s: there are %d revocation lists; at most %d are allowed", where, len(ders), listsMax)
+	}
+
 	errs := []error{damage}
 	for i, der := range ders {
-		l, err := parseList(der, issuers)
+		l, err := parseList(der)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: revocation list %d: %w", where, i+1, err))
 			continue
@@ -105,77 +211,78 @@ func parseLists(where string, text []byte, issuers []*x509.Certificate) (lists [
 	return lists, errors.Join(errs...)
 }
 
-// oidDelta is the extension that marks a delta CRL, which only lists changes since another list.
-var oidDelta = asn1.ObjectIdentifier{2, 5, 29, 27}
+// Extensions of a list (RFC 5280, section 5.2).
+var (
+	oidDelta        = asn1.ObjectIdentifier{2, 5, 29, 27} // marks a list that only has the changes since another one
+	oidIssuingPoint = asn1.ObjectIdentifier{2, 5, 29, 28}
+)
 
-// parseList parses one list in DER, and indexes its serial numbers.
-func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error) {
+// Limits of the fields that are printed, which takes long for a large number.
+const (
+	listNumberBitsMax  = 160 // RFC 5280, section 5.2.3
+	listIssuerBytesMax = 4096
+)
+
+// parseList parses one list in DER.
+func parseList(der []byte) (*revocationList, error) {
 	parsed, err := x509.ParseRevocationList(der)
 	if err != nil {
 		return nil, err
+	}
+	if len(parsed.RawIssuer) > listIssuerBytesMax || parsed.Number != nil && parsed.Number.BitLen() > listNumberBitsMax {
+		return nil, errors.New("its number or the name of its issuer is too long")
 	}
 	if a := parsed.SignatureAlgorithm; a == x509.SHA1WithRSA || a == x509.ECDSAWithSHA1 {
 		return nil, fmt.Errorf("from %s: it is signed with SHA-1; sign it with SHA-256",
 			parsed.Issuer)
 	}
 
-	// Taking a delta CRL for a complete list would forget the earlier revocations.
+	l := &revocationList{RevocationList: parsed, hash: sha256.Sum256(parsed.Raw)}
 	for _, e := range parsed.Extensions {
-		if e.Id.Equal(oidDelta) {
-			return nil, fmt.Errorf("from %s: it is a delta CRL; provide the complete list",
-				parsed.Issuer)
+		switch {
+		case e.Id.Equal(oidDelta): // Taking it for a complete list would forget the earlier revocations.
+			return nil, fmt.Errorf("from %s: it is a delta CRL; provide the complete list", parsed.Issuer)
+		case e.Id.Equal(oidIssuingPoint):
+			l.point = e.Value
+			l.urls = urlsOfPoint(e.Value)
 		}
 	}
 
-	l := &revocationList{RevocationList: parsed, serials: make(map[string]struct{},
-		len(parsed.RevokedCertificateEntries))}
-	for _, e := range parsed.RevokedCertificateEntries {
-		l.serials[renewalchain.ID(SerialText(e.SerialNumber))] = struct{}{}
-	}
-
-	l.RevokedCertificateEntries = nil // frees memory; only serials is used from here on
-	return l, l.checkSignature(issuers)
+	// This frees memory; serialsOf reads the entries again.
+	l.RevokedCertificateEntries = nil
+	//lint:ignore SA1019 package x509 fills this field, too
+	l.RevokedCertificates = nil
+	return l, nil
 }
 
-// checkSignature looks for the list's issuer among the known ones. It is an error if the issuer's key did not sign the
-// list, but not if the issuer is unknown.
-func (l *revocationList) checkSignature(issuers []*x509.Certificate) error {
-	if slices.ContainsFunc(issuers, l.signedBy) {
+// serialsOf indexes the serial numbers of a list that parseList has accepted.
+func serialsOf(der []byte) map[string]struct{} {
+	parsed, _ := x509.ParseRevocationList(der) // It was parsed before.
+
+	serials := make(map[string]struct{}, len(parsed.RevokedCertificateEntries))
+	for _, e := range parsed.RevokedCertificateEntries {
+		serials[renewalchain.ID(SerialText(e.SerialNumber))] = struct{}{}
+	}
+	return serials
+}
+
+// urlsOfPoint returns the URLs in an IssuingDistributionPoint. They only decide about a warning, so one that cannot be
+// parsed has none.
+func urlsOfPoint(der []byte) (urls []string) {
+	var point struct {
+		Name struct {
+			FullName []asn1.RawValue `asn1:"optional,tag:0"`
+		} `asn1:"optional,tag:0"`
+	}
+	if _, err := asn1.Unmarshal(der, &point); err != nil {
 		return nil
 	}
 
-	// The name alone proves nothing, because another CA may have the same one.
-	for _, c := range issuers {
-		sameName := bytes.Equal(c.RawSubject, l.RawIssuer)
-		sameKeyID := len(c.SubjectKeyId) > 0 && bytes.Equal(c.SubjectKeyId, l.AuthorityKeyId)
-		if sameName && sameKeyID {
-			return fmt.Errorf("from %s: its signature does not match the key that it names", l.Issuer)
+	const tagOfURL = 6
+	for _, name := range point.Name.FullName {
+		if name.Tag == tagOfURL {
+			urls = append(urls, string(name.Bytes))
 		}
 	}
-	return nil
-}
-
-// keepLists returns the lists to use after the file was reloaded. If the file has a damaged list, or one whose
-// signature cannot be checked yet, each previous list stays in use until one from the same issuer replaces it. So a bad
-// file cannot lift a revocation.
-func keepLists(before, loaded []*revocationList, damaged bool) []*revocationList {
-	if !damaged && !slices.ContainsFunc(loaded, func(l *revocationList) bool { return l.knownSigner() == nil }) {
-		return loaded
-	}
-
-	kept := slices.Clone(loaded)
-	for _, old := range before {
-		if !slices.ContainsFunc(loaded, old.replacedBy) {
-			kept = append(kept, old)
-		}
-	}
-	return kept
-}
-
-// replacedBy reports whether another list has the same issuer. If the issuer is unknown, it compares the names.
-func (l *revocationList) replacedBy(by *revocationList) bool {
-	if signer := l.knownSigner(); signer != nil {
-		return by.signedBy(signer)
-	}
-	return bytes.Equal(l.RawIssuer, by.RawIssuer)
+	return urls
 }

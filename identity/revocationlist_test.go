@@ -3,10 +3,12 @@ package identity_test
 import (
 	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
 	"math/big"
 	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,11 +20,29 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 )
 
+// listNumber makes each list of the tests newer than the one before.
+var listNumber atomic.Int64
+
 // list signs a revocation list, PEM, that is current for a time.
 func (a *authority) list(life time.Duration, revoked ...*x509.Certificate) []byte {
 	a.t.Helper()
-	l := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-time.Hour),
+	return a.listAt("", life, revoked...)
+}
+
+// listAt is list with an issuing distribution point, unless url is empty.
+func (a *authority) listAt(url string, life time.Duration, revoked ...*x509.Certificate) []byte {
+	a.t.Helper()
+	l := &x509.RevocationList{Number: big.NewInt(listNumber.Add(1)), ThisUpdate: time.Now().Add(-time.Hour),
 		NextUpdate: time.Now().Add(life)}
+
+	if url != "" {
+		point := append([]byte{0x86, byte(len(url))}, url...)
+		for _, tag := range []byte{0xa0, 0xa0, 0x30} { // fullName, distributionPoint, SEQUENCE
+			point = append([]byte{tag, byte(len(point))}, point...)
+		}
+		l.ExtraExtensions = []pkix.Extension{{Id: []int{2, 5, 29, 28}, Critical: true, Value: point}}
+	}
+
 	for _, c := range revoked {
 		l.RevokedCertificateEntries = append(l.RevokedCertificateEntries,
 			x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: time.Now()})

@@ -39,6 +39,13 @@ func (s *Source) newConfig(snap *snapshot, port Port, ticketKeys [][32]byte) *tl
 		SessionTicketsDisabled: port != ClientPort,
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
+
+	// crypto/tls knows only the intermediates that a client sends. So it may also end a chain at one of the node's own.
+	// That only lets the client reach verify, which completes the chain and requires a root.
+	if port != PeerPort {
+		c.ClientCAs = CertPool(snap.trust.issuers...)
+	}
+
 	if port != PeerPort && snap.files.server != nil {
 		c.Certificates[0] = *snap.files.server
 	}
@@ -116,6 +123,10 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 		return Peer{}, &RefusedError{Reason: ReasonNone, Detail: "no certificate was presented"}
 	}
 
+	if port != PeerPort {
+		presented = snap.files.complete(presented)
+	}
+
 	leaf := presented[0]
 	p := Peer{Leaf: leaf, presented: presented, port: port}
 	id, identityErr := identify(leaf, s.options.TrustDomain, s.options.Rules)
@@ -164,7 +175,7 @@ func (s *snapshot) refuseChain(id ID, chain *validChain) error {
 	if s.refuseExpired && id.Role != RoleBroker && !chain.listsEnd.IsZero() && time.Now().After(chain.listsEnd) {
 		return &RefusedError{Reason: ReasonOldCRL,
 			Detail: "the revocation list of its issuer is out of date since " +
-				chain.listsEnd.UTC().Format(time.RFC3339) + "; install a new list on the broker (tls.crl)"}
+				chain.listsEnd.UTC().Format(time.RFC3339) + "; install a new list on the broker (tls.crl or tls.crl_urls)"}
 	}
 	return s.issuers.check(id, chain)
 }

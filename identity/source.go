@@ -83,7 +83,6 @@ type Options struct {
 	KeyFile     string
 	CAFile      string   // roots that clients and peers must lead to, PEM
 	AnyKeyMode  bool     // accept a key file that every user of the machine can read
-	CRLFile     string   // "" = none
 	Rules       []Rule   // for certificates without a SPIFFE ID, in order
 	Issuers     []Issuer // identities that each issuer may certify; empty = all
 
@@ -95,6 +94,14 @@ type Options struct {
 
 	Provider Provider // in place of CertFile, KeyFile and CAFile
 	provided *providerState
+
+	// The sources of revocation lists. Package crlfetch fetches the URLs. The lists in force are kept in CRLDir, which
+	// is created when it is needed. All three may be empty.
+	CRLFile string
+	CRLURLs []string
+	CRLDir  string
+	lists   *listStore
+	named   *namedPoints
 
 	RefuseExpiredCRLs bool // refuse clients while a revocation list of their issuer is past its next update
 
@@ -114,19 +121,22 @@ type Source struct {
 
 	ticketEpoch atomic.Uint64
 
-	loading sync.Mutex // One reload at a time: the files that were read last are the ones in use.
+	loading sync.Mutex // One reload at a time: the files that were read last are the ones in use. It guards options.lists.
 
 	mu      sync.Mutex
 	revoked *Revocations // Guarded by mu.
 	issuers issuers      // Guarded by mu. The map is replaced, never modified.
 
-	status     Status                     // Guarded by mu.
-	expired    []*revocationList          // Guarded by mu. The lists in the last warning.
-	warned     time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
-	watchers   map[chan struct{}]struct{} // Guarded by mu.
-	shared     []SharedSecret             // Guarded by mu. The cluster's secrets, newest first.
-	leaked     []TicketSecret             // Guarded by mu. Those of shared that a revoked node knows.
-	ownSecrets []TicketSecret             // Guarded by mu. Used while the cluster has none; newest first.
+	status       Status                     // Guarded by mu.
+	expired      []*revocationList          // Guarded by mu. The stale lists at the last reload.
+	listURLs     []string                   // Guarded by mu.
+	listProblems []string                   // Guarded by mu. Those of the last reload.
+	warnedOf     []string                   // Guarded by mu. The last result of ListProblems that was logged.
+	warned       time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
+	watchers     map[chan struct{}]struct{} // Guarded by mu.
+	shared       []SharedSecret             // Guarded by mu. The cluster's secrets, newest first.
+	leaked       []TicketSecret             // Guarded by mu. Those of shared that a revoked node knows.
+	ownSecrets   []TicketSecret             // Guarded by mu. Used while the cluster has none; newest first.
 
 	nodeCerts map[string][]*x509.Certificate // Guarded by mu. See NoteNode.
 }
@@ -136,7 +146,6 @@ type snapshot struct {
 	files         *material
 	self          ID
 	trust         *trust
-	trustHash     [32]byte
 	roots         []*x509.Certificate // the trusted roots of the node's own certificate
 	issuers       issuers
 	refuseExpired bool
@@ -173,7 +182,10 @@ func Open(o Options) (*Source, error) {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 
-	s := &Source{options: o, revoked: &Revocations{}, issuers: newIssuers(o.Issuers),
+	o.lists = newListStore(&o)
+	o.named = &namedPoints{points: map[string]*namedPoint{}}
+
+	s := &Source{options: o, listURLs: o.CRLURLs, revoked: &Revocations{}, issuers: newIssuers(o.Issuers),
 		nodeCerts: map[string][]*x509.Certificate{}}
 	if err := s.Reload(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
@@ -217,20 +229,22 @@ func (s *Source) Reload() error {
 	}
 
 	// A revocation list expires without any change to its file, so check that after every reload.
+	s.listProblems = files.listProblems
 	defer s.checkListsLocked()
 
 	// Most reloads find nothing new. Keeping the snapshot keeps its caches, and spares connections a recheck.
 	next := s.snapshotOf(files)
-	if old != nil && before.hash() == files.hash() && old.trustHash == next.trustHash && files.sameServerCert(before) {
+	sameTrust := old != nil && before.rootsHash() == files.rootsHash() && slices.Equal(before.lists, files.lists)
+	if sameTrust && before.hash() == files.hash() && files.sameServerCert(before) {
 		return err
 	}
 
-	// Only new roots or revocation lists invalidate session tickets; a renewed certificate does not. The generation is
+	// Only new roots invalidate session tickets; a renewed certificate does not. The generation is
 	// loaded again because SetRevocations may have raised it while the files were read.
 	if old != nil {
 		next.generation = s.current.Load().generation
 	}
-	if old == nil || old.trustHash != next.trustHash {
+	if old == nil || before.rootsHash() != files.rootsHash() {
 		s.nextGenerationLocked(next)
 	}
 
@@ -239,9 +253,9 @@ func (s *Source) Reload() error {
 	s.status.LoadedAt = time.Now()
 
 	for _, l := range files.lists {
-		if l.knownSigner() == nil {
+		if l.knownSigner() == nil && !l.gone {
 			s.options.Logger.Warn("the issuer of a revocation list is not known yet: the list counts once a client presents it",
-				"file", s.options.CRLFile, "issuer", l.Issuer.String())
+				"issuer", Printable(l.Issuer.String(), problemBytesMax))
 		}
 	}
 	return err
@@ -250,25 +264,71 @@ func (s *Source) Reload() error {
 // snapshotOf makes a snapshot of files. installLocked completes it.
 func (s *Source) snapshotOf(files *material) *snapshot {
 	self, _ := identify(files.cert.Leaf, s.options.TrustDomain, s.options.Rules) // read has checked it
-	return &snapshot{files: files, self: self, trust: files.trust(&s.options), trustHash: files.trustHash(),
+	return &snapshot{files: files, self: self, trust: files.trust(&s.options),
 		refuseExpired: s.options.RefuseExpiredCRLs, clients: &chainCache{}, brokers: &chainCache{}}
 }
 
-// checkListsLocked warns about expired revocation lists and has live connections rechecked, whenever the set of expired
-// lists has changed.
+// checkListsLocked logs each new problem of the revocation lists, and has live connections rechecked whenever the set
+// of stale lists has changed.
 func (s *Source) checkListsLocked() {
-	old := s.current.Load().files.expired(time.Now())
-	if slices.Equal(old, s.expired) {
-		return
+	problems := s.listProblemsLocked()
+	for _, problem := range problems {
+		if !slices.Contains(s.warnedOf, problem) {
+			s.options.Logger.Warn("revocations of a CA may not arrive", "problem", problem)
+		}
+	}
+	s.warnedOf = problems
+
+	if old := stale(s.current.Load().files.lists, time.Now()); !slices.Equal(old, s.expired) {
+		s.expired = old
+		s.notifyLocked()
+	}
+}
+
+// ListURLs returns the URLs from which revocation lists are to be fetched. The result is read-only.
+func (s *Source) ListURLs() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.listURLs
+}
+
+// SetListURLs replaces Options.CRLURLs. The lists from a URL that is left out stay in force.
+func (s *Source) SetListURLs(urls []string) {
+	s.loading.Lock()
+	s.options.lists.setSources(s.options.CRLFile, urls)
+	s.loading.Unlock()
+
+	s.mu.Lock()
+	s.listURLs = urls
+	s.mu.Unlock()
+
+	_ = s.Reload() // Run reports what is wrong with the files.
+}
+
+// OfferLists takes the body at one of the ListURLs, PEM or DER, or the error of fetching it. That must match
+// fs.ErrNotExist if the server has nothing there. Newer lists are in force when it returns.
+func (s *Source) OfferLists(url string, text []byte, err error) {
+	s.loading.Lock()
+	changed := s.options.lists.offer(url, text, err)
+	s.loading.Unlock()
+
+	if changed {
+		_ = s.Reload() // Run reports what is wrong with the files.
+	}
+}
+
+// RootsWithSystem returns the roots of this machine and those of the node. They are for the servers of revocation
+// lists, which need little trust, because the lists are signed.
+func (s *Source) RootsWithSystem() *x509.CertPool {
+	pool, err := x509.SystemCertPool()
+	if err != nil {
+		pool = x509.NewCertPool()
 	}
 
-	s.expired = old
-	for _, l := range old {
-		s.options.Logger.Warn("a revocation list is past its next update: get a new one from its issuer", "file",
-			s.options.CRLFile,
-			"issuer", l.Issuer.String(), "next_update", l.NextUpdate, "clients_refused", s.options.RefuseExpiredCRLs)
+	for _, c := range s.current.Load().files.cas {
+		pool.AddCert(c)
 	}
-	s.notifyLocked()
+	return pool
 }
 
 // SetRevocations replaces the replicated revocation list. The caller must not change r afterwards, and its version must

@@ -34,9 +34,10 @@ const ticketPurpose = "waxwing/1 compressed session tickets"
 
 // ticketKeys derives one ticket key from each secret and from the settings by which clients are verified. A change of
 // the revocations, the roots or the identity rules changes the keys, so earlier tickets need a full handshake. Nodes
-// with the same secrets and settings resume each other's sessions.
+// with the same secrets and settings resume each other's sessions. The lists of CAs are left out, because each node has
+// its own; verify applies them to a resumed session too.
 func (s *snapshot) ticketKeys(o *Options, secrets []TicketSecret) [][32]byte {
-	text := fmt.Appendf(nil, "%s\n%s\n%x\n%d\n", ticketPurpose, o.TrustDomain, s.trustHash, s.revoked.Version)
+	text := fmt.Appendf(nil, "%s\n%s\n%x\n%d\n", ticketPurpose, o.TrustDomain, s.files.rootsHash(), s.revoked.Version)
 	for _, r := range o.Rules {
 		text = fmt.Appendf(text, "%q %q %q\n", r.From, r.Match, r.Node)
 	}
@@ -82,8 +83,8 @@ func indexOfSecret(secrets []SharedSecret, secret TicketSecret) int {
 	return slices.IndexFunc(secrets, func(shared SharedSecret) bool { return shared.Secret == secret })
 }
 
-// usableSecretsLocked returns the secrets for tickets, and whether one has just turned out to be leaked. A leaked secret
-// stays so, even if its node gets a new certificate.
+// usableSecretsLocked returns the secrets for tickets, and whether one has just turned out to be leaked. A leaked
+// secret stays so, even if its node gets a new certificate.
 func (s *Source) usableSecretsLocked(snap *snapshot) (usable []TicketSecret, newLeak bool) {
 	for _, shared := range s.shared {
 		switch {

@@ -47,9 +47,22 @@ func (s *Source) Run(ctx context.Context) error {
 	defer others.Wait()
 
 	others.Go(func() { s.followClock(ctx, report) })
+	others.Go(func() { s.saveSigners(ctx, report) })
 	others.Go(func() { o.provided.follow(ctx, s.Reload, report) })
 	follow(ctx, files, unwatched, rotate.C, s.rotateTickets, func() { report(s.Reload()) })
 	return nil
+}
+
+// saveSigners reloads whenever a handshake has verified a revocation list, which saves that list with its signer.
+func (s *Source) saveSigners(ctx context.Context, report func(error)) {
+	for {
+		select {
+		case <-s.options.lists.verified:
+			report(s.Reload())
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // followClock reads the files again and has all connections rechecked whenever the wall clock is set. Their timers

@@ -171,6 +171,8 @@ type NodeFigures struct {
 	SlowDisk bool  `json:"slow_disk,omitempty" doc:"Such writes have taken 100 ms or more, for ten seconds."`
 
 	Zone string `json:"zone,omitempty" doc:"Its setting node.zone."`
+
+	CRLProblems []string `json:"crl_problems,omitempty" doc:"Why the revocations of a CA cannot reach it."`
 }
 
 // TierStatus says where the records of tiered topics are, as one node sees it.

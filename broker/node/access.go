@@ -48,5 +48,8 @@ func (n *Node) Reload() error {
 	return n.identity.Reload()
 }
 
+// SetCRLURLs replaces the URLs from which the node fetches revocation lists.
+func (n *Node) SetCRLURLs(urls []string) { n.identity.SetListURLs(urls) }
+
 // SetIssuers replaces the list of which issuers may certify which identities.
 func (n *Node) SetIssuers(list []identity.Issuer) error { return n.identity.SetIssuers(list) }

@@ -98,6 +98,7 @@ func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 	info.NeedsIssuer = n.options.renews() && n.options.Issuer == nil
 	info.RenewalError = n.renewalProblem()
 	info.ReloadError = n.reloadErr.get()
+	info.CRLProblems = n.identity.ListProblems()
 	info.PolicyWarning = n.policyWarning.get()
 	if server := n.serving.Load(); server != nil {
 		info.LimitedGroups = server.LimitedGroups()

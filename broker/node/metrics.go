@@ -38,4 +38,8 @@ func (n *Node) registerMetrics(background context.Context) {
 	}
 	failing("waxwing_certificate_renewal_failing", "1 while nothing would renew the node's certificate.", n.renewalProblem)
 	failing("waxwing_reload_failing", "1 if the last reload has failed.", n.reloadErr.get)
+
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_crl_problems",
+		Help: "Reasons why the revocations of a CA cannot arrive."},
+		func() float64 { return float64(len(n.identity.ListProblems())) })
 }

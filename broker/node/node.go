@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/crlfetch"
 	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -129,6 +131,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	n.cancel = cancel
 	if o.Source == nil { // A Source comes from a test, and its files are not watched.
 		n.run("certificates", func() error { return n.identity.Run(background) })
+		n.work.Go(func() { crlfetch.Run(background, n.identity) })
 	}
 
 	n.registerMetrics(background)
@@ -197,6 +200,7 @@ func (n *Node) openIdentity() (err error) {
 	o.Issues = n.options.Issuer != nil
 	o.Renews = n.options.renews()
 	o.Waits = true
+	o.CRLDir = filepath.Join(n.options.DataDir, "crl")
 
 	// A bad file is a mistake in the options. The agent behind a provider may only be late, so a restart can help.
 	n.identity, err = identity.Open(o)

@@ -192,8 +192,11 @@ func TestBrokenSetups(t *testing.T) {
 			f := c.stranger.ClientFiles("orders")
 			s.cert, s.key = f.Cert, f.Key
 		}, "tls", "use a certificate of the broker's CA"},
-		{"the intermediate is missing", func(s *setup) { c.odd(s, identitytest.Odd{URIs: []string{name}}, 1) }, "tls",
-			"append the certificate of the intermediate CA"},
+		{"the intermediate is missing", func(s *setup) { // The broker would add one from its own chain.
+			stranger := *c
+			stranger.pki = c.stranger
+			stranger.odd(s, identitytest.Odd{URIs: []string{name}}, 1)
+		}, "tls", "append the certificate of the intermediate CA"},
 		{"the broker's intermediate is missing", func(s *setup) {
 			s.server = c.tls(pki.Broker("n1"), func(conf *tls.Config) {
 				conf.Certificates[0].Certificate = conf.Certificates[0].Certificate[:1]

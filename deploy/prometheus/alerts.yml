@@ -316,16 +316,16 @@ groups:
             file and the fault, and so does `waxwing config check FILE`. Often the key does not match the certificate,
             or the broker may not read it.
 
-      - alert: WaxwingRevocationListExpired
-        expr: waxwing_tls_expired_crls > 0
+      - alert: WaxwingRevocationsCannotArrive
+        expr: waxwing_tls_crl_problems > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses an expired revocation list"
+          summary: "{{ $labels.instance }} may accept certificates that your CA has revoked"
           description: >-
-            The node does not know recent revocations of your CA and, depending on its settings, refuses clients. Put a
-            current list into the file of `tls.crl`, and repair the job that fetches it. For Waxwing's own CA, `waxwing
-            pki crl DIR` writes one.
+            A revocation list is missing, expired or ignored, or its URL fails. With `tls.crl_expired: refuse`, an
+            expired list also locks clients out. `waxwing cluster status` and the node's log name the list. For
+            Waxwing's own CA, `waxwing pki crl DIR` writes a new one.
 
       - alert: WaxwingAuditLinesLost
         expr: increase(waxwing_audit_lines_total{result="lost"}[15m]) > 0

@@ -345,16 +345,16 @@ tests:
           - {labels: '{alertname="WaxwingNothingRenewsCertificate", job="waxwing", instance="a"}', value: 1}
           - {labels: '{alertname="WaxwingReloadFailed", job="waxwing", instance="b"}', value: 1}
 
-  - name: a revocation list has expired
+  - name: revocations cannot arrive
     interval: 1m
     input_series:
-      - {series: 'waxwing_tls_expired_crls{job="waxwing", instance="a"}', values: 1x10}
-      - {series: 'waxwing_tls_expired_crls{job="waxwing", instance="b"}', values: 0x10}
+      - {series: 'waxwing_tls_crl_problems{job="waxwing", instance="a"}', values: 1x10}
+      - {series: 'waxwing_tls_crl_problems{job="waxwing", instance="b"}', values: 0x10}
     promql_expr_test:
       - expr: *firing
         eval_time: 6m
         exp_samples:
-          - {labels: '{alertname="WaxwingRevocationListExpired", job="waxwing", instance="a"}', value: 1}
+          - {labels: '{alertname="WaxwingRevocationsCannotArrive", job="waxwing", instance="a"}', value: 1}
 
   - name: audit lines are lost
     interval: 1m

@@ -45,7 +45,7 @@ var layers = [][]string{
 	{"protocol", "identity", "protocol/snapshot"},
 	{"identity/renew", "identity/tlsmetrics", "broker/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
 		"protocol/position", "protocol/idempotency",
-		"identity/accept"},
+		"identity/accept", "identity/crlfetch"},
 	{"protocol/setting"},
 
 	// The state and its storage.

@@ -47,6 +47,7 @@ var testedCommands = []struct {
 	{"docs/guides/web-page.md", `^waxwing ui$`, "TestUI"},
 	{"docs/reference/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/operations/certificates.md", `^\$ `, "TestCertificatePage"},
+	{"docs/operations/vault.md", `^\$ `, "TestVaultPage"},
 	{"docs/operations/enrolment.md", `^\$ `, "TestEnrolmentPage"},
 	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks and TestAdminGetsBackIn"},
@@ -364,7 +365,10 @@ func (c *pageCommands) readmeStep(line string) string {
 			c.t.FailNow() // it would wait for a message forever
 		}
 		command, _, _ := strings.Cut(line, "#")
-		return c.step(command + " --from earliest -n 1")
+		if !strings.Contains(command, "--from") {
+			command += " --from earliest"
+		}
+		return c.step(command + " -n 1")
 	}
 
 	return c.step(line)

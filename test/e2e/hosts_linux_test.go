@@ -91,6 +91,7 @@ exec nsenter --net="$spaces/net" --mount="$spaces/mnt" --pid="$spaces/pid" sh -c
 	"journalctl": "cat /run/log",
 	"systemctl": `for name; do :; done
 unit=/usr/lib/systemd/system/$(echo "$name" | sed 's/@.*/@/').service
+test -f "$unit" || unit=/etc/systemd/system/$name.service
 test -f "$unit"
 value() { sed -n "s/%i/${name#*@}/g; s/^$1=//p" "$unit"; }
 active() { ! flock -n "/run/$name.lock" true; }

@@ -30,8 +30,9 @@ last entry that it has applied to the newest one. CLOCK_MS is how far its clock 
 the time on which a majority of the nodes agrees.
 
 ZONE is a node's setting node.zone. If the voters are in several zones, a warning names any zone
-without which they have no majority. Other warnings name groups that a limit holds back, and limits
-of which 80 % are used. Warnings do not change the exit code.
+without which they have no majority. Other warnings name groups that a limit holds back, limits of
+which 80 % are used, and revocation lists that cannot arrive.
+Warnings do not change the exit code.
 
 --wide has more columns, and sends the verdict and the problems to standard error.
 TO_FETCH is the size of the segments that a node must fetch to catch up.
@@ -106,6 +107,9 @@ func clusterWarnings(info *client.ClusterInfo) (warnings []string) {
 	for _, m := range info.Members {
 		if m.PolicyWarning != "" {
 			warnings = append(warnings, "node "+m.ID+": "+m.PolicyWarning)
+		}
+		for _, problem := range m.CRLProblems {
+			warnings = append(warnings, "node "+m.ID+": "+problem)
 		}
 		if m.LimitedGroups != "" {
 			warnings = append(warnings, "limits hold groups back: "+m.LimitedGroups+"; see waxwing group show NAME")

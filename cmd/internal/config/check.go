@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/crlfetch"
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -233,6 +234,22 @@ func ParseNode(s string) (cluster.Node, error) {
 	return cluster.Node{ID: id, Address: address}, nil
 }
 
+func (c *configChecker) revocationLists() {
+	c.oneOf("tls.crl_expired", c.config.CRLExpired, CRLAccept, CRLRefuse)
+	if strings.Contains(c.config.TLSCRL, "://") {
+		c.problem("tls.crl", "it takes a file; put a URL into the list tls.crl_urls")
+	}
+
+	if len(c.config.CRLURLs) > crlfetch.URLsMax {
+		c.problem("tls.crl_urls", "it has %d URLs; at most %d are allowed", len(c.config.CRLURLs), crlfetch.URLsMax)
+	}
+	for i, url := range c.config.CRLURLs {
+		if err := crlfetch.CheckURL(url); err != nil {
+			c.problem("tls.crl_urls", "item %d: %v", i+1, err)
+		}
+	}
+}
+
 // identity checks the rules that map certificates to identities, the issuers, and the sections tls and kafka.
 func (c *configChecker) identity() {
 	for i, r := range c.config.Rules {
@@ -266,7 +283,7 @@ func (c *configChecker) identity() {
 		c.problem("kafka.transaction_timeout_max", "%q: it must be a duration from 1s to 12h", c.config.TransactionMax)
 	}
 
-	c.oneOf("tls.crl_expired", c.config.CRLExpired, CRLAccept, CRLRefuse)
+	c.revocationLists()
 
 	if identity.CheckTrustDomain(c.config.TrustDomain) != nil {
 		return // the method names has reported it, and it would make every issuer look wrong

@@ -102,7 +102,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 func (c *Config) Identity() identity.Options {
 	return identity.Options{Node: c.NodeID, TrustDomain: c.TrustDomain, CertFile: c.TLSCert, KeyFile: c.TLSKey,
 		AnyKeyMode: c.KeyMode == cli.KeyModeAny, CAFile: c.TLSCA, CRLFile: c.TLSCRL, Provider: workload.API(c.WorkloadAPI),
-		RefuseExpiredCRLs: c.CRLExpired == CRLRefuse, Rules: c.Rules, Issuers: c.Issuers, Renews: c.renews(),
+		CRLURLs: c.CRLURLs, RefuseExpiredCRLs: c.CRLExpired == CRLRefuse,
+		Rules: c.Rules, Issuers: c.Issuers, Renews: c.renews(),
 		ServerCertFile: c.TLSServerCert, ServerKeyFile: c.TLSServerKey, ClientUsageOptional: c.ClientUsage == UsageOptional}
 }
 

@@ -45,6 +45,7 @@ type Config struct {
 	ClientUsage      string
 	TLSCA            string
 	TLSCRL           string
+	CRLURLs          []string
 	WorkloadAPI      string
 	KeyMode          string
 	Renewal          string

@@ -8,6 +8,7 @@ import (
 
 // reloadable lists the keys that a running node reloads at SIGHUP, besides identity.issuers.
 var reloadable = []string{"log.level", "issuer.file", "issuer.passphrase_file", "issuer.hosts", "encryption.key_file",
+	"tls.crl_urls",
 	"encryption.key_command"}
 
 // NeedRestart compares c, with which the node has started, with next. It returns the changed keys that SIGHUP does not

@@ -106,6 +106,9 @@ func (c *Config) securitySettings() []setting {
 		{key: "tls.crl", text: &c.TLSCRL, example: "/etc/waxwing/crl.pem",
 			doc: "Revocation lists of the roots and of the issuers below them, PEM or DER. Like the certificates, they are " +
 				"reloaded when the file changes."},
+		{key: "tls.crl_urls", list: &c.CRLURLs, example: "[http://vault.example.org:8200/v1/pki/issuer/first/crl/der]",
+			doc: "URLs of further revocation lists, which the node fetches every 30 s. It keeps the newest list of each " +
+				"issuer in the folder crl of its data folder."},
 		{key: "tls.crl_expired", text: &c.CRLExpired, defaultText: CRLAccept,
 			doc: "Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its " +
 				"next update)."},

@@ -35,7 +35,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Use:   "serve -c FILE",
 		Short: "Run a configured broker",
 		Long: `Run a broker until SIGTERM or ^C. A second signal kills it. SIGHUP reloads certificates, revocation
-lists, identity.issuers, issuer.file, issuer.hosts, the encryption keys and the log level, and
+lists and their URLs, identity.issuers, issuer.file, issuer.hosts, the encryption keys and the log level, and
 reopens the audit log. Other changes need a restart, and the log names them.
 
 Every key of the configuration file can also be set by an environment variable or a flag. Flags
@@ -262,6 +262,8 @@ func onSignal(ctx context.Context, s os.Signal, handle func()) {
 
 // reloadConfig applies the settings that can change while a node runs.
 func reloadConfig(ctx context.Context, n *node.Node, level *slog.LevelVar, keys *keyLoader, c *config.Config) error {
+	n.SetCRLURLs(c.CRLURLs)
+
 	listErr := n.SetIssuers(c.Issuers) // first, because the list may have to allow the new CA
 	authority, err := c.Issuer(n.Issuer())
 	if err == nil {

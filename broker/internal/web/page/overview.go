@@ -164,6 +164,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "No renewal"
 	case f.ReloadError != "":
 		return "Reload failed"
+	case len(f.CRLProblems) > 0:
+		return "CRL problem"
 	case f.PolicyWarning != "":
 		return "Policy not applied"
 	case f.Tier != nil && f.Tier.Error != "":

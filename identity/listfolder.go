@@ -1,0 +1,231 @@
+package identity
+
+import (
+	"crypto/sha256"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
+)
+
+// listFolder keeps revocation lists through restarts, one in each file. The empty name keeps nothing.
+//
+//	Issuer: "CN=Example Issuing"           These lines are for people.
+//	Number: 7
+//	Issued: 2027-01-02T10:00:00Z
+//	Source: "http://vault:8200/..."        Only this one is read again.
+//	-----BEGIN X509 CRL----- ...
+//	-----BEGIN CERTIFICATE----- ...        The signer, once it is known.
+//
+// The folder is the truth: the operator drops a list by removing its file, and can add one from another node.
+type listFolder string
+
+// load returns the lists that have a file, and those of known that were never saved. It reads only the files that are
+// new or have changed.
+func (f listFolder) load(known []*keptList) (lists []*keptList, _ error) {
+	if f == "" {
+		return known, nil
+	}
+
+	files, err := f.files()
+	if err != nil {
+		return known, err
+	}
+
+	for _, l := range known {
+		i := slices.IndexFunc(files, l.isIn)
+		if i >= 0 {
+			files = slices.Delete(files, i, i+1)
+		}
+		if i >= 0 || l.file == nil {
+			lists = append(lists, l)
+		}
+	}
+
+	var errs []error
+	for _, file := range files {
+		l, err := f.read(file)
+		if err == nil {
+			lists = append(lists, l)
+			continue
+		}
+
+		// A file that is being copied, or was damaged, must not lift what it had.
+		errs = append(errs, fmt.Errorf("%w; copy the file from another node, or remove it to drop its revocations", err))
+		if i := slices.IndexFunc(known, func(l *keptList) bool { return l.fileName() == file.Name() }); i >= 0 {
+			lists = append(lists, known[i])
+		}
+	}
+
+	return lists, errors.Join(errs...)
+}
+
+// files returns the files of the lists, the oldest first.
+func (f listFolder) files() (files []fs.FileInfo, _ error) {
+	entries, err := os.ReadDir(string(f))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+
+	for _, entry := range entries {
+		info, err := entry.Info()
+		switch {
+		case errors.Is(err, fs.ErrNotExist) || !strings.HasSuffix(entry.Name(), ".pem"):
+		case err != nil:
+			return nil, err
+		default:
+			files = append(files, info)
+		}
+	}
+
+	slices.SortStableFunc(files, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
+	return files, nil
+}
+
+// fileName returns the name of the list's file, or "".
+func (l *keptList) fileName() string {
+	if l.file == nil {
+		return ""
+	}
+	return l.file.Name()
+}
+
+// isIn reports whether a file is that of the list, and has not changed.
+func (l *keptList) isIn(file fs.FileInfo) bool {
+	return l.fileName() == file.Name() && l.file.Size() == file.Size() && l.file.ModTime().Equal(file.ModTime())
+}
+
+var sourceLine = regexp.MustCompile(`(?m)^Source: (".*")$`)
+
+func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
+	// The file is larger than its source, so the limit of readFile does not apply.
+	path := filepath.Join(string(f), file.Name())
+	text, err := safefile.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	lists, err := parseLists(path, text)
+	if err != nil {
+		return nil, err
+	}
+	if len(lists) != 1 {
+		return nil, fmt.Errorf("%s: the file has %d revocation lists instead of one", path, len(lists))
+	}
+
+	l := &keptList{revocationList: lists[0], file: file}
+	if line := sourceLine.FindSubmatch(text); line != nil {
+		l.source, _ = strconv.Unquote(string(line[1])) // An unknown source counts as one that is gone.
+	}
+
+	if !strings.Contains(string(text), "\n-----BEGIN CERTIFICATE-----") {
+		return l, nil
+	}
+
+	signers, err := ParseCertificates(path, text)
+	if err == nil && !l.signedBy(signers[0]) {
+		err = fmt.Errorf("%s: the certificate in the file has not signed its list", path)
+	}
+	return l, err
+}
+
+// save writes the lists that are new, or whose signer is. Only if that succeeds does it remove the files of the earlier
+// lists that are no longer kept.
+func (f listFolder) save(kept, earlier []*keptList) error {
+	if f == "" {
+		return nil
+	}
+
+	var obsolete []string
+	for _, l := range earlier {
+		obsolete = append(obsolete, l.fileName())
+	}
+
+	for _, l := range kept {
+		if err := f.write(l); err != nil {
+			return err
+		}
+	}
+
+	for _, file := range obsolete {
+		if file == "" || slices.ContainsFunc(kept, func(l *keptList) bool { return l.fileName() == file }) {
+			continue
+		}
+		if err := safefile.Remove(filepath.Join(string(f), file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (f listFolder) write(l *keptList) error {
+	// The name comes first. If the signer becomes known in between, the next call writes the file again.
+	file := fileOf(l.revocationList)
+	if file == l.fileName() && !l.dirty {
+		return nil
+	}
+
+	// Anybody can choose the name, which must not look like the border of a PEM block.
+	issuer := dashes.ReplaceAllString(l.Issuer.String(), "-")
+
+	text := fmt.Appendf(nil, "Issuer: %q\nNumber: %v\nIssued: %s\nSource: %q\n", issuer, l.Number,
+		l.ThisUpdate.UTC().Format(time.RFC3339), l.source)
+	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})...)
+	if signer := l.knownSigner(); signer != nil {
+		text = append(text, CertificatesPEM(signer)...)
+	}
+
+	if err := safefile.MkdirAll(string(f), 0o700); err != nil {
+		return err
+	}
+
+	path := filepath.Join(string(f), file)
+	if err := durable.ReplaceFile(path, text); err != nil {
+		return err
+	}
+
+	info, err := os.Lstat(path)
+	if err != nil {
+		return err
+	}
+
+	l.file = info
+	l.dirty = false
+	return durable.SyncDir(filepath.Dir(string(f))) // The folder itself may be new.
+}
+
+// path returns the file of a list, for messages.
+func (f listFolder) path(l *revocationList) string { return filepath.Join(string(f), fileOf(l)) }
+
+var (
+	dashes            = regexp.MustCompile(`-+`)
+	unusualCharacters = regexp.MustCompile(`[^a-z0-9]+`)
+)
+
+// fileOf names the file of a list. A verified list has the name of its scope, so a newer one replaces it atomically.
+func fileOf(l *revocationList) string {
+	issuer := unusualCharacters.ReplaceAllString(strings.ToLower(l.Issuer.CommonName), "-")
+	issuer = strings.Trim(issuer[:min(len(issuer), 40)], "-")
+	if issuer == "" {
+		issuer = "ca"
+	}
+
+	scope, verified := l.scope()
+	if !verified {
+		return fmt.Sprintf("%s-unverified-%x.pem", issuer, l.hash[:8])
+	}
+
+	hash := sha256.Sum256(append(scope.key[:], scope.point...))
+	return fmt.Sprintf("%s-%x.pem", issuer, hash[:8])
+}

@@ -1,0 +1,101 @@
+package identity
+
+import (
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// ListProblems says why revocations of a CA cannot arrive, in sentences for the operator. It is empty if all is well.
+// It does not wait for a disk or the network.
+func (s *Source) ListProblems() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.listProblemsLocked()
+}
+
+func (s *Source) listProblemsLocked() []string {
+	files := s.current.Load().files
+	now := time.Now()
+	problems := slices.Clone(s.listProblems)
+
+	for _, l := range stale(files.lists, now) {
+		problems = append(problems, fmt.Sprintf("the revocation list of %s is past its next update since %s; get a new "+
+			"one from its issuer, or remove %s if that CA is no longer used", l.Issuer,
+			l.NextUpdate.UTC().Format(time.RFC3339), listFolder(s.options.CRLDir).path(l)))
+	}
+
+	problems = append(problems, s.options.named.withoutList(files.lists, now)...)
+
+	// Anybody on the way to a URL can choose the names in a list, and their number.
+	problems = problems[:min(len(problems), problemsMax)]
+	for i := range problems {
+		problems[i] = Printable(problems[i], problemBytesMax)
+	}
+	return problems
+}
+
+// Limits of ListProblems.
+const (
+	problemsMax     = 8
+	problemBytesMax = 600
+)
+
+// namedPoints remembers the distribution points that verified certificates name (RFC 5280, section 4.2.1.13). Nothing
+// is ever fetched from them, because whoever gets a certificate could then make the node send requests.
+type namedPoints struct {
+	mu     sync.Mutex
+	points map[string]*namedPoint // Guarded by mu. The keys are the issuer's key and the URLs.
+}
+
+// namedPoint is where an issuer publishes the revocations of some certificates.
+type namedPoint struct {
+	issuer *x509.Certificate
+	urls   []string
+	until  time.Time // when the last of these certificates expires
+}
+
+// namedPointsMax limits namedPoints. A CA may have very many points, and a few are enough for a warning.
+const namedPointsMax = 256
+
+// note remembers the distribution points of a certificate.
+func (n *namedPoints) note(c, issuer *x509.Certificate) {
+	if n == nil || len(c.CRLDistributionPoints) == 0 {
+		return
+	}
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	key := string(issuer.RawSubjectPublicKeyInfo) + strings.Join(c.CRLDistributionPoints, " ")
+	if n.points[key] == nil && len(n.points) < namedPointsMax {
+		n.points[key] = &namedPoint{issuer: issuer, urls: c.CRLDistributionPoints}
+	}
+	if point := n.points[key]; point != nil && c.NotAfter.After(point.until) {
+		point.until = c.NotAfter
+	}
+}
+
+// withoutList describes the points of valid certificates for which there is no list.
+func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems []string) {
+	n.mu.Lock()
+	maps.DeleteFunc(n.points, func(_ string, point *namedPoint) bool { return now.After(point.until) })
+	points := slices.Collect(maps.Values(n.points))
+	n.mu.Unlock()
+
+	for _, point := range points {
+		covers := func(l activeList) bool { return l.isAt(point.urls) && l.signedBy(point.issuer) }
+		if !slices.ContainsFunc(lists, covers) {
+			problems = append(problems, fmt.Sprintf("certificates of %s name the distribution point %s, but the node has "+
+				"no list for it, so it accepts those that the CA has revoked; add the URL to tls.crl_urls",
+				point.issuer.Subject, point.urls[0]))
+		}
+	}
+
+	slices.Sort(problems)
+	return problems
+}

@@ -1,0 +1,307 @@
+package identity
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Limits of the lists of unknown issuers that are kept after their source has stopped offering them.
+const (
+	unverifiedMax      = 16
+	unverifiedBytesMax = 16 << 20
+)
+
+// listStore decides which revocation lists are in force. Whoever controls a file or a URL can withhold a list, or offer
+// an old one. So the store keeps the newest verified list of each listScope, until the operator removes its file.
+//
+// Source.loading guards it.
+type listStore struct {
+	folder  listFolder
+	sources map[string]*listSource // by the name of the file, or the URL
+	kept    []*keptList            // in the order of their arrival
+	log     *slog.Logger
+
+	// verified gets a signal when a handshake has verified a list. Its signer must be saved before a crash loses it.
+	verified chan struct{}
+}
+
+// listSource is the result of reading a file or URL the last time.
+type listSource struct {
+	text  [32]byte // the hash of what was read
+	lists []*revocationList
+	err   error
+
+	// complete says that lists has all that the source offers. That is unknown before the first read, and in an outage.
+	complete bool
+}
+
+// keptList is a list in force.
+type keptList struct {
+	*revocationList
+	source string // the file or URL that offers its scope; "" if none does any more
+
+	file  fs.FileInfo // its file in the folder, as it was read or written; nil until then
+	dirty bool        // source has changed since
+}
+
+// activeList is a list in one snapshot.
+type activeList struct {
+	*revocationList
+	gone bool // No source offers a list of its scope any more, so no newer one will come.
+}
+
+func newListStore(o *Options) *listStore {
+	s := &listStore{folder: listFolder(o.CRLDir), sources: map[string]*listSource{},
+		log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), verified: make(chan struct{}, 1)}
+	s.setSources(o.CRLFile, o.CRLURLs)
+	return s
+}
+
+// setSources adds new sources, and forgets those that are not named.
+func (s *listStore) setSources(file string, urls []string) {
+	next := map[string]*listSource{}
+	for _, name := range append([]string{file}, urls...) {
+		if name != "" {
+			next[name] = cmp.Or(s.sources[name], &listSource{})
+		}
+	}
+
+	s.sources = next
+}
+
+// offer takes the content of a source, or the error of reading it. It reports whether that differs from the last time.
+func (s *listStore) offer(name string, text []byte, err error) (changed bool) {
+	last := s.sources[name]
+	if last == nil { // The source was removed from the configuration during the request.
+		return false
+	}
+
+	if err != nil {
+		s.sources[name] = &listSource{err: err, complete: errors.Is(err, fs.ErrNotExist)}
+		return fmt.Sprint(err) != fmt.Sprint(last.err)
+	}
+
+	next := &listSource{text: sha256.Sum256(text)}
+	if next.text == last.text {
+		return false
+	}
+
+	next.lists, next.err = parseLists(name, text)
+	next.complete = next.err == nil
+	s.sources[name] = next
+	return true
+}
+
+// update puts the offered lists in force if they are newer, and saves them. issuers are the CAs in the node's files.
+// The error is about files in the folder that cannot be read.
+func (s *listStore) update(issuers []*x509.Certificate) (problems []string, err error) {
+	loaded, err := s.folder.load(s.kept)
+	for _, l := range s.kept {
+		if !slices.Contains(loaded, l) {
+			s.log.Warn("the file of a revocation list was removed or replaced", "file", l.file.Name())
+		}
+	}
+
+	s.kept = slices.Clone(loaded)
+	s.addOffered()
+
+	// A client may have presented the signer of an earlier list.
+	for _, l := range s.kept {
+		if signer := l.knownSigner(); signer != nil {
+			issuers = append(slices.Clip(issuers), signer)
+		}
+	}
+	for _, l := range s.kept {
+		_ = slices.ContainsFunc(issuers, l.signedBy) // The list remembers its signer.
+		l.reportTo(s.verified)
+	}
+
+	s.dropReplaced()
+	s.noteSources()
+	s.dropUnverified()
+
+	if saveErr := s.folder.save(s.kept, loaded); saveErr != nil {
+		problems = append(problems, "a revocation list is in force, but would not survive a restart: "+saveErr.Error())
+	}
+	if err != nil {
+		problems = append(problems, err.Error())
+	}
+
+	return append(problems, s.sourceProblems()...), err
+}
+
+// addOffered adds the lists of all sources to kept.
+func (s *listStore) addOffered() {
+	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
+		lists := s.sources[name].lists
+		for i, l := range lists {
+			same := slices.IndexFunc(s.kept, func(k *keptList) bool { return k.hash == l.hash })
+			if same < 0 {
+				s.kept = append(s.kept, &keptList{revocationList: l, source: name})
+			} else {
+				lists[i] = s.kept[same].revocationList // That one may know its signer already.
+			}
+		}
+	}
+}
+
+// dropReplaced leaves only the newest verified list of each scope. A list that is not verified replaces nothing.
+func (s *listStore) dropReplaced() {
+	// A handshake can verify a list at any moment, so each scope is asked for only once.
+	scopes := map[*keptList]listScope{}
+	newest := map[listScope]*keptList{}
+
+	for _, l := range s.kept {
+		scope, verified := l.scope()
+		if !verified {
+			continue
+		}
+
+		scopes[l] = scope
+		if newest[scope] == nil || compareLists(l.revocationList, newest[scope].revocationList) > 0 {
+			newest[scope] = l
+		}
+	}
+
+	s.kept = slices.DeleteFunc(s.kept, func(l *keptList) bool {
+		scope, verified := scopes[l]
+		return verified && newest[scope] != l
+	})
+}
+
+// noteSources finds the source of each list. A list keeps a source that fails, because it may return. But once it has
+// none, a failure does not give it one again.
+func (s *listStore) noteSources() {
+	for _, l := range s.kept {
+		name := l.source
+		if source := s.sources[name]; source == nil || source.complete && !slices.ContainsFunc(source.lists, l.sameScope) {
+			name = ""
+		}
+
+		for _, other := range slices.Sorted(maps.Keys(s.sources)) {
+			if name == "" && slices.ContainsFunc(s.sources[other].lists, l.sameScope) {
+				name = other
+			}
+		}
+
+		l.dirty = l.dirty || name != l.source
+		l.source = name
+	}
+}
+
+// dropUnverified limits the lists of unknown issuers that no source offers. Anybody can make such a list, so a new one
+// does not push out one that is still current. It only takes the place of an expired list in the same issuer's name.
+func (s *listStore) dropUnverified() {
+	var waiting []*keptList
+	bytes := 0
+
+	for _, l := range s.kept {
+		if l.knownSigner() == nil && !s.offers(l.revocationList) {
+			waiting = append(waiting, l)
+			bytes += len(l.Raw)
+		}
+	}
+
+	for len(waiting) > unverifiedMax || bytes > unverifiedBytesMax {
+		last := len(waiting) - 1
+		i := slices.IndexFunc(waiting, func(l *keptList) bool {
+			return l.isExpired(time.Now()) && slices.Equal(l.RawIssuer, waiting[last].RawIssuer)
+		})
+		if i < 0 {
+			i = last
+		}
+
+		dropped := waiting[i]
+		waiting = slices.Delete(waiting, i, i+1)
+		bytes -= len(dropped.Raw)
+
+		s.kept = slices.DeleteFunc(s.kept, func(l *keptList) bool { return l == dropped })
+		s.log.Warn("too many revocation lists have an unknown issuer, so one that no source offers is dropped",
+			"issuer", Printable(dropped.Issuer.String(), problemBytesMax))
+	}
+}
+
+// offers reports whether any source has a list.
+func (s *listStore) offers(l *revocationList) bool {
+	for _, source := range s.sources {
+		if slices.Contains(source.lists, l) {
+			return true
+		}
+	}
+	return false
+}
+
+// active returns the lists in force.
+func (s *listStore) active() (lists []activeList) {
+	for _, l := range s.kept {
+		lists = append(lists, activeList{l.revocationList, l.source == ""})
+	}
+	return lists
+}
+
+// sourceProblems says which sources fail, and which of their lists do not count.
+func (s *listStore) sourceProblems() (problems []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
+		if err := s.errorOf(name); err != nil {
+			problems = append(problems, "revocations cannot arrive: "+err.Error())
+		}
+
+		for _, l := range s.sources[name].lists {
+			isNewer := func(k *keptList) bool {
+				return k.revocationList != l && k.sameScope(l) && compareLists(k.revocationList, l) > 0
+			}
+			if slices.ContainsFunc(s.kept, isNewer) {
+				problems = append(problems, fmt.Sprintf("%s has an older revocation list of %s than the node, which "+
+					"ignores it; get a current list, or remove %s to go back", name, l.Issuer, s.folder.path(l)))
+			}
+		}
+	}
+
+	return problems
+}
+
+// errorOf returns why a source cannot be read, or why one of its lists can never count.
+func (s *listStore) errorOf(name string) error {
+	source := s.sources[name]
+	if source == nil {
+		return nil
+	}
+
+	errs := []error{source.err}
+	for _, l := range source.lists {
+		if flaw := l.knownFlaw(); flaw != nil {
+			errs = append(errs, fmt.Errorf("%s: the revocation list of %s: %w", name, l.Issuer, flaw))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// stale returns the lists that are past their next update, and that a newer one should have replaced.
+func stale(lists []activeList, now time.Time) (old []*revocationList) {
+	for _, l := range lists {
+		if l.isExpired(now) && !l.isRetired(lists, now) {
+			old = append(old, l.revocationList)
+		}
+	}
+	return old
+}
+
+// isRetired reports whether nobody needs a newer list in place of this one. Its revocations still count.
+func (l activeList) isRetired(all []activeList, now time.Time) bool {
+	signer := l.knownSigner()
+	if !l.gone || signer == nil || now.After(signer.NotAfter) {
+		return l.gone
+	}
+
+	return slices.ContainsFunc(all, func(other activeList) bool {
+		return other.revocationList != l.revocationList && other.signedBy(signer) && !other.isExpired(now)
+	})
+}

@@ -1,0 +1,324 @@
+package identity_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
+)
+
+const listURL = "http://ca.example/crl"
+
+// listScene has a node, and an issuing CA that only clients present. Its client bad gets revoked.
+type listScene struct {
+	*testing.T
+	root, issuing *authority
+	good, bad     tls.Certificate
+	options       identity.Options
+	source        *identity.Source
+}
+
+// withEachSource runs a test with a file and with a URL as the source of lists.
+func withEachSource(t *testing.T, test func(s *listScene)) {
+	for _, kind := range []string{"file", "URL"} {
+		t.Run(kind, func(t *testing.T) {
+			s := &listScene{T: t, root: authorityOf(t, "root", nil, nil, nil)}
+			s.issuing = authorityOf(t, "issuing", s.root, nil, nil)
+			s.good = s.issuing.leaf(identitytest.Odd{}, s.issuing)
+			s.bad = s.issuing.leaf(identitytest.Odd{}, s.issuing)
+
+			s.options = filesBelow(t, s.root, s.root.list(time.Hour))
+			s.options.CRLDir = filepath.Join(t.TempDir(), "crl")
+			s.options.RefuseExpiredCRLs = true
+			if kind == "URL" {
+				s.options.CRLFile = ""
+				s.options.CRLURLs = []string{listURL}
+			}
+
+			s.restart()
+			test(s)
+		})
+	}
+}
+
+func (s *listScene) restart() { s.source = opened(s.T, s.options) }
+
+// offer replaces the content of the source.
+func (s *listScene) offer(text []byte) {
+	if s.options.CRLFile != "" {
+		rewrite(s.T, s.options.CRLFile, text)
+	}
+
+	s.source.OfferLists(listURL, text, nil)
+	s.source.Reload() // The problems repeat its error.
+}
+
+// want checks both clients. Then it reloads, as the node does once a minute.
+func (s *listScene) want(when string, good, bad identity.Reason) {
+	s.Helper()
+	_, err := presentTo(s.source, &s.good)
+	refusedFor(s.T, when+", the good client", err, good)
+	_, err = presentTo(s.source, &s.bad)
+	refusedFor(s.T, when+", the revoked client", err, bad)
+
+	s.source.Reload()
+}
+
+// wantProblem checks that there is a problem with a text, or none at all.
+func (s *listScene) wantProblem(text string) {
+	s.Helper()
+	got := strings.Join(s.source.ListProblems(), "\n")
+	if !strings.Contains(got, text) || text == "" && got != "" {
+		s.Errorf("the problems are %q, want %q", got, text)
+	}
+}
+
+func (s *listScene) files(pattern string) []string {
+	names, _ := filepath.Glob(filepath.Join(s.options.CRLDir, pattern))
+	return names
+}
+
+func TestOlderListLiftsNoRevocation(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		older := s.issuing.list(time.Hour)
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+		s.want("at first", "", identity.ReasonRevoked)
+		s.wantProblem("")
+
+		s.offer(older)
+		s.want("with an older list", "", identity.ReasonRevoked)
+		s.wantProblem("older revocation list")
+
+		s.restart()
+		s.offer(older)
+		s.wantProblem("older revocation list") // The node knows the signer before any client has come.
+		s.want("after a restart", "", identity.ReasonRevoked)
+
+		s.offer(s.issuing.list(time.Hour))
+		s.want("with a newer list", "", "")
+		s.wantProblem("")
+	})
+}
+
+func TestListOutlivesItsSourceUntilItIsDropped(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+		s.want("at first", "", identity.ReasonRevoked)
+
+		// The CA has a new intermediate of the same name, and its URL has only that one's list.
+		s.offer(authorityOf(s.T, "issuing", s.root, nil, nil).list(time.Hour))
+		s.want("with the list of a new intermediate", "", identity.ReasonRevoked)
+
+		s.options.CRLFile = ""
+		s.options.CRLURLs = nil
+		s.restart()
+		s.want("without any source", "", identity.ReasonRevoked)
+
+		for _, file := range s.files("issuing-*") {
+			if err := os.Remove(file); err != nil {
+				s.Fatal(err)
+			}
+		}
+		s.source.Reload()
+		s.want("after the operator has dropped it", "", "")
+	})
+}
+
+func TestListCanBeCopiedFromAnotherNode(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour))
+		s.want("at first", "", "")
+
+		file := s.files("issuing-*")[0]
+		rewrite(s.T, file, append(s.issuing.list(time.Hour, s.bad.Leaf), pemOf("CERTIFICATE", s.issuing.cert.Raw)...))
+		s.source.Reload()
+		s.want("with the copy", "", identity.ReasonRevoked)
+
+		rewrite(s.T, file, nil)
+		s.source.Reload()
+		s.want("during another copy", "", identity.ReasonRevoked)
+	})
+}
+
+func TestSignerIsSavedAsSoonAsAClientPresentsIt(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+		s.source.ForgetVerified()
+
+		presentTo(s.source, &s.good)
+		if !s.source.ForgetVerified() {
+			s.Error("nothing makes the node save the list before its next poll")
+		}
+	})
+}
+
+func TestIntermediateThatMaySignNoListsSwitchesNoneOff(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		earlier := authorityOf(s.T, "issuing", s.root, s.issuing.key, func(c *x509.Certificate) {
+			c.KeyUsage = x509.KeyUsageCertSign
+		})
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+
+		thief := s.bad
+		thief.Certificate = [][]byte{s.bad.Certificate[0], earlier.cert.Raw}
+		presentTo(s.source, &thief)
+		s.want("after the earlier intermediate", "", identity.ReasonRevoked)
+	})
+}
+
+func TestDamagedCopyOfAListStopsTheStart(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+		s.want("at first", "", identity.ReasonRevoked)
+
+		file := s.files("issuing-*")[0]
+		rewrite(s.T, file, []byte("nothing"))
+		if _, err := identity.Open(s.options); err == nil || !strings.Contains(err.Error(), file) {
+			s.Errorf("got %v, want an error that names the file", err)
+		}
+	})
+}
+
+func TestExpiredListWithoutSourceLocksNobodyOut(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		old := s.issuing.listAt("http://old/crl", -time.Minute, s.bad.Leaf)
+		current := s.issuing.listAt("http://new/crl", time.Hour)
+
+		s.offer(append(old, current...))
+		s.want("while both are offered", identity.ReasonOldCRL, identity.ReasonRevoked)
+		s.wantProblem("past its next update")
+
+		s.offer(current)
+		s.want("after the point has moved", "", identity.ReasonRevoked)
+		s.wantProblem("")
+
+		s.offer([]byte("<html>"))
+		s.want("while the source fails", "", identity.ReasonRevoked)
+
+		s.offer(current)
+		s.restart()
+		s.want("after a restart", "", identity.ReasonRevoked)
+
+		s.offer(s.issuing.listAt("http://new/crl", -time.Minute))
+		s.want("without a current list", identity.ReasonOldCRL, identity.ReasonRevoked)
+	})
+}
+
+func TestOutageOfAURLIsNotItsEnd(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		const second = "http://ca.example/second"
+		s.source.SetListURLs([]string{listURL, second})
+		s.offer(s.issuing.listAt("http://first/crl", time.Hour))
+		s.source.OfferLists(second, s.issuing.listAt(second, -time.Minute, s.bad.Leaf), nil)
+		s.want("at first", identity.ReasonOldCRL, identity.ReasonRevoked)
+
+		s.source.OfferLists(second, nil, errors.New("connection refused"))
+		s.want("in an outage", identity.ReasonOldCRL, identity.ReasonRevoked)
+		s.wantProblem("connection refused")
+
+		s.source.OfferLists(second, nil, fs.ErrNotExist)
+		s.want("when the server has no such list", "", identity.ReasonRevoked)
+	})
+}
+
+func TestUnverifiedListsAreBoundedAndReplaceNothing(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf)) // No client has presented this issuer yet.
+
+		for i := range 40 {
+			// The last name could pass for a block of the file in which the list is kept.
+			name := []string{"issuing", fmt.Sprint("other ", i), "---------BEGIN CERTIFICATE---------"}[i%3]
+			s.offer(authorityOf(s.T, name, nil, nil, nil).list(time.Hour, s.good.Leaf))
+		}
+		if count := len(s.files("*unverified*")); count != 17 {
+			s.Errorf("%d lists are kept, want 16 and the one that is offered", count)
+		}
+
+		s.restart()
+		s.want("after forged lists and a restart", "", identity.ReasonRevoked)
+	})
+}
+
+func TestListThatCanNeverCountIsReported(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer([]byte("<html>"))
+		s.wantProblem("revocations cannot arrive")
+
+		s.offer(authorityOf(s.T, strings.Repeat("x", 5000), nil, nil, nil).list(time.Hour))
+		s.wantProblem("too long")
+
+		// This list has the name and the key ID of the issuer, but another key has signed it.
+		forger := authorityOf(s.T, "issuing", nil, nil, nil)
+		forger.cert.SubjectKeyId = s.issuing.cert.SubjectKeyId
+		s.offer(forger.list(time.Hour, s.good.Leaf))
+		s.want("with a wrong signature", "", "")
+		s.wantProblem("its signature does not match")
+	})
+}
+
+func TestDistributionPointWithoutListIsReported(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		const point = "http://ca.example/second"
+		named := identitytest.Odd{Change: func(c *x509.Certificate) { c.CRLDistributionPoints = []string{point} }}
+		s.good = s.issuing.leaf(named, s.issuing)
+
+		s.want("without a list", "", "")
+		s.wantProblem("distribution point " + point)
+
+		s.offer(s.issuing.listAt("http://ca.example/first", time.Hour))
+		s.wantProblem("distribution point " + point)
+
+		s.offer(s.issuing.listAt(point, time.Hour))
+		s.wantProblem("")
+	})
+}
+
+func TestChainIsCompletedFromTheNodesIntermediates(t *testing.T) {
+	root := authorityOf(t, "root", nil, nil, nil)
+	middle := authorityOf(t, "middle", root, nil, nil)
+	issuing := authorityOf(t, "issuing", middle, nil, nil)
+
+	o := filesBelow(t, issuing, root.list(time.Hour))
+	own, err := os.ReadFile(o.CertFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rewrite(t, o.CertFile, append(own, pemOf("CERTIFICATE", issuing.cert.Raw, middle.cert.Raw)...))
+	rewrite(t, o.CAFile, pemOf("CERTIFICATE", root.cert.Raw))
+
+	for _, cert := range []tls.Certificate{issuing.leaf(identitytest.Odd{}), issuing.leaf(identitytest.Odd{}, issuing)} {
+		what := fmt.Sprint("a chain of ", len(cert.Certificate))
+		source := opened(t, o)
+
+		for _, port := range []identity.Port{identity.ClientPort, identity.WebPort} {
+			_, err := presentAt(t, source, port, &cert)
+			refusedFor(t, what, err, "")
+		}
+
+		// If the intermediates were roots, revoking what is above them would change nothing.
+		for _, above := range []*authority{issuing, middle, root} {
+			source.SetRevocations(revokedKeys(above.cert))
+			_, err := presentTo(source, &cert)
+			refusedFor(t, what+" below the revoked "+above.cert.Subject.CommonName, err, identity.ReasonRevoked)
+		}
+	}
+
+	impostor := authorityOf(t, "issuing", nil, nil, nil).leaf(identitytest.Odd{})
+	if _, err := presentTo(opened(t, o), &impostor); err == nil {
+		t.Error("a leaf of another CA with the same name was accepted")
+	}
+
+	node := issuing.leaf(identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n2"}, Usages: bothUsages})
+	if _, err := presentAt(t, opened(t, o), identity.PeerPort, &node); err == nil {
+		t.Error("a node without its intermediates was accepted")
+	}
+}
