@@ -37,7 +37,7 @@ func (a *authority) listAt(url string, life time.Duration, revoked ...*x509.Cert
 
 	if url != "" {
 		point := append([]byte{0x86, byte(len(url))}, url...)
-		for _, tag := range []byte{0xa0, 0xa0, 0x30} { // fullName, distributionPoint, SEQUENCE
+		for _, tag := range []byte{0xa0, 0xa0, 0x30} { // the name, the point and the sequence around them
 			point = append([]byte{tag, byte(len(point))}, point...)
 		}
 		l.ExtraExtensions = []pkix.Extension{{Id: []int{2, 5, 29, 28}, Critical: true, Value: point}}

@@ -2,4 +2,6 @@
 // identity.Source. It is a package of its own so that clients do not link net/http.
 //
 // It trusts no server: the Source verifies the signature of each list, and keeps the newest.
+//
+// This package is not part of the promised API, and may change in any release.
 package crlfetch

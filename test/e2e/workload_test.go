@@ -48,7 +48,7 @@ tls: {workload_api: %q}`, ofNode.Address)
 	}{
 		{"agent", "", nil, "client/from-agent"},
 		{"files", "", agent, "client/from-agent"},
-		{"files", ofClient.Address, nil, "client/from-agent"},
+		{"files", ofClient.Address, nil, "client/from-file"}, // A named context comes before the environment.
 		{"agent", ofClient.Address, files, "client/from-file"},
 		{"agent", "", []string{"--ca", f.CA}, "do not set them as well"},
 	} {
