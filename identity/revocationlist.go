@@ -250,7 +250,6 @@ func parseList(der []byte) (*revocationList, error) {
 
 	// This frees memory; serialsOf reads the entries again.
 	l.RevokedCertificateEntries = nil
-	//lint:ignore SA1019 package x509 fills this field, too
 	l.RevokedCertificates = nil
 	return l, nil
 }
