@@ -325,7 +325,7 @@ func TestBrokersOfACluster(t *testing.T) {
 		c.Stop(second.ID)
 		wantClosed(t, k, time.Minute)
 		k = kafkatest.Dial(t, last, "a")
-		k.Send(&kmsg.MetadataRequest{})
+		k.Send(&kmsg.MetadataRequest{Version: 9}) // After version 0, the node waits a second.
 		wantClosed(t, k, time.Second)
 	})
 }
