@@ -62,7 +62,18 @@ const refusalCheckTimeout = 2 * time.Second
 // If the state of this node refuses it, Refuses first waits for everything that was acknowledged before the call. When
 // in doubt, or if auth is out of date, it leaves the answer to Submit. A client cannot cut the wait short by leaving.
 func (r *Replica) Refuses(auth AuthVersion, cmd []byte) (state.Result, bool) {
-	if _, refused := r.fsm.machine.Try(cmd, r.LogTimeMs()); !refused {
+	return r.RefusesInTurn(func(dryRun func()) { dryRun() }, auth, cmd)
+}
+
+// RefusesInTurn is Refuses, but passes each dry run to inTurn, which must call it and may wait before. The node makes
+// one dry run at a time, so a client with many commands would otherwise hold up all others.
+func (r *Replica) RefusesInTurn(inTurn func(dryRun func()), auth AuthVersion, cmd []byte) (state.Result, bool) {
+	var result state.Result
+	var refused bool
+	dryRun := func() { result, refused = r.fsm.machine.Try(cmd, r.LogTimeMs()) }
+
+	inTurn(dryRun)
+	if !refused {
 		return state.Result{}, false
 	}
 
@@ -78,7 +89,8 @@ func (r *Replica) Refuses(auth AuthVersion, cmd []byte) (state.Result, bool) {
 		return state.Result{}, false
 	}
 
-	return r.fsm.machine.Try(cmd, r.LogTimeMs())
+	inTurn(dryRun)
+	return result, refused
 }
 
 // SubmitUnlessRefused is SubmitAndWait, but keeps a command that is certain to fail out of the log. It then returns

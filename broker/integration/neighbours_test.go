@@ -121,16 +121,21 @@ func TestSearchesOfAnIdentityTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true})
 		spec := protocol.GroupSpec{Topics: []string{"*.x"}}
-		mustSucceed(t, n.Dial(t, "admin"), &protocol.GroupCreate{Name: "g", Spec: spec})
+		for _, name := range []string{"g", "old-greedy", "old-modest"} {
+			mustSucceed(t, n.Dial(t, "admin"), &protocol.GroupCreate{Name: name, Spec: spec})
+		}
 
 		// Holding the lock stands for a request that is searching very many topics.
 		account, _ := sessionNode(n.Broker).Accounts.Connect(greedyIdentity)
 		account.Searching.TryAcquire(1)
+		release := sync.OnceFunc(func() { account.Searching.Release(1) })
+		defer release() // After a failure, the node could not stop otherwise.
 
 		var requests sync.WaitGroup
 		for _, name := range []string{"greedy", "modest"} {
 			for _, request := range []protocol.Message{
 				&protocol.GroupCreate{Name: name, Spec: spec},
+				&protocol.GroupDelete{Name: "old-" + name},
 				&protocol.GroupGet{Name: "g"},
 				&protocol.GroupList{Lag: true},
 				&protocol.GroupAlter{Name: "g", Spec: protocol.GroupSpec{MaxDeliver: 3}},
@@ -151,8 +156,11 @@ func TestSearchesOfAnIdentityTakeTurns(t *testing.T) {
 			}
 		}
 
+		// A cheap command needs no turn.
+		mustSucceed(t, n.Dial(t, "greedy"), &protocol.TopicCreate{Name: "cheap"})
+
 		time.Sleep(2 * time.Second)
-		account.Searching.Release(1)
+		release()
 		requests.Wait()
 	})
 }

@@ -18,6 +18,9 @@ type Machine struct {
 	dryRun   bool                 // This machine is a throwaway copy for one call of Try.
 	mu       sync.Mutex           // held by Apply and Adopt, so that Try can read parts and usage
 
+	// trying lets one dry run at a time wait for mu. Otherwise Apply would wait for all of them, before each entry.
+	trying sync.Mutex
+
 	kafkaRoom atomic.Int64 // see KafkaRoom
 
 	// Owned by Apply.

@@ -7,6 +7,9 @@ func (m *Machine) Try(cmd []byte, nowMs int64) (_ Result, refused bool) {
 		return Result{}, false
 	}
 
+	m.trying.Lock()
+	defer m.trying.Unlock()
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 

@@ -55,7 +55,7 @@ func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.To
 	}
 	defer release()
 
-	if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
+	if r, refused := c.Refuses(auth, cmd); refused {
 		return hideDeadLetterTopics(c, change, apierror.FromResult(&r))
 	}
 

@@ -24,7 +24,12 @@ func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64,
 		return state.Result{}, 0, fail
 	}
 
-	r, index, err := c.Node.Replica.SubmitUnlessRefused(c.ctx, auth, cmd)
+	var index uint64 // A command that is certain to fail gets none, because it stays out of the log.
+	var err error
+	r, refused := c.Refuses(auth, cmd)
+	if !refused {
+		r, index, err = c.Node.Replica.SubmitAndWait(c.ctx, auth, cmd)
+	}
 	release()
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
 		return r, index, apierror.From(c.Node.Logger, err)

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
@@ -16,6 +17,16 @@ func (c *Caller) Search(search func()) {
 	defer c.Account.Searching.Release(1)
 
 	search()
+}
+
+// Refuses is cluster.Replica.Refuses. The dry run of a costly command waits for the turn of the identity.
+func (c *Caller) Refuses(auth cluster.AuthVersion, cmd []byte) (state.Result, bool) {
+	// Commits must not wait behind searches. Nor must a revocation, because the thief may have the admin's identity.
+	if !state.IsCostly(cmd) {
+		return c.Node.Replica.Refuses(auth, cmd)
+	}
+
+	return c.Node.Replica.RefusesInTurn(c.Search, auth, cmd)
 }
 
 // TopicsOf returns the topics that a group consumes, by name. It includes those that the caller may not see.
