@@ -41,6 +41,9 @@ type listSource struct {
 
 	// complete says that lists has all that the source offers. That is unknown before the first read, and in an outage.
 	complete bool
+
+	// beforeOutage are its last lists, while it cannot be read. They stay, but the operator can still drop them.
+	beforeOutage []*revocationList
 }
 
 // keptList is a list in force.
@@ -85,7 +88,14 @@ func (s *listStore) offer(name string, text []byte, err error) (changed bool) {
 	}
 
 	if err != nil {
-		s.sources[name] = &listSource{err: err, complete: errors.Is(err, fs.ErrNotExist)}
+		failed := &listSource{err: err, complete: errors.Is(err, fs.ErrNotExist)}
+
+		// In an outage, its newest lists must not be dropped as if the source had withdrawn them.
+		if !failed.complete {
+			failed.beforeOutage = slices.Concat(last.lists, last.beforeOutage)
+		}
+
+		s.sources[name] = failed
 		return fmt.Sprint(err) != fmt.Sprint(last.err)
 	}
 
@@ -229,10 +239,10 @@ func (s *listStore) dropUnverified() {
 	}
 }
 
-// offers reports whether any source has a list.
+// offers reports whether any source has a list, or had it before its outage.
 func (s *listStore) offers(l *revocationList) bool {
 	for _, source := range s.sources {
-		if slices.Contains(source.lists, l) {
+		if slices.Contains(source.lists, l) || slices.Contains(source.beforeOutage, l) {
 			return true
 		}
 	}

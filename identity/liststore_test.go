@@ -248,6 +248,21 @@ func TestUnverifiedListsAreBoundedAndReplaceNothing(t *testing.T) {
 	})
 }
 
+func TestOutageKeepsTheNewestUnverifiedList(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		const second = "http://ca.example/second"
+		s.source.SetListURLs([]string{second})
+		for range 20 {
+			s.source.OfferLists(second, s.issuing.list(time.Hour), nil)
+		}
+		s.source.OfferLists(second, s.issuing.list(time.Hour, s.bad.Leaf), nil)
+
+		s.source.OfferLists(second, nil, errors.New("status 503"))
+		s.source.OfferLists(second, nil, errors.New("connection refused"))
+		s.want("in an outage", "", identity.ReasonRevoked)
+	})
+}
+
 func TestListThatCanNeverCountIsReported(t *testing.T) {
 	withEachSource(t, func(s *listScene) {
 		s.offer([]byte("<html>"))
