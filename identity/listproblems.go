@@ -80,7 +80,7 @@ func (n *namedPoints) note(c, issuer *x509.Certificate) {
 	}
 }
 
-// withoutList describes the points of valid certificates for which there is no list.
+// withoutList describes the points of valid certificates for which no source has a list.
 func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems []string) {
 	n.mu.Lock()
 	maps.DeleteFunc(n.points, func(_ string, point *namedPoint) bool { return now.After(point.until) })
@@ -89,7 +89,15 @@ func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems [
 
 	for _, point := range points {
 		covers := func(l activeList) bool { return l.isAt(point.urls) && l.signedBy(point.issuer) }
-		if !slices.ContainsFunc(lists, covers) {
+		isRenewed := func(l activeList) bool { return covers(l) && !l.gone }
+
+		switch {
+		case slices.ContainsFunc(lists, isRenewed):
+		case slices.ContainsFunc(lists, covers):
+			problems = append(problems, fmt.Sprintf("certificates of %s are still valid, but no source offers their "+
+				"list any more, so new revocations cannot arrive; add the URL of that issuer to tls.crl_urls",
+				point.issuer.Subject))
+		default:
 			problems = append(problems, fmt.Sprintf("certificates of %s name the distribution point %s, but the node has "+
 				"no list for it, so it accepts those that the CA has revoked; add the URL to tls.crl_urls",
 				point.issuer.Subject, point.urls[0]))

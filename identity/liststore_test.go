@@ -294,6 +294,10 @@ func TestDistributionPointWithoutListIsReported(t *testing.T) {
 
 		s.offer(s.issuing.listAt(point, time.Hour))
 		s.wantProblem("")
+
+		// The CA has a new intermediate, and the source has only that one's list.
+		s.offer(authorityOf(s.T, "next", s.root, nil, nil).listAt(point, time.Hour))
+		s.wantProblem("no source offers their list")
 	})
 }
 
