@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"iter"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -20,12 +21,55 @@ func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 			}
 		}
 
-		yieldName := func(name topic.Name, _ []byte) bool { return yield(name) }
-		more := protocolType == ConsumerProtocol && eachTopic(m.Assignment, true, yieldName)
-		for _, p := range m.Protocols {
-			more = more && eachTopic(p.Metadata, false, yieldName)
-		}
+		m.eachEntry(protocolType, func(text, _ []byte) bool {
+			name, valid := validName(text)
+			return !valid || yield(name)
+		})
 	}
+}
+
+// NameCount returns an upper bound of the names that Topics yields, with all repeats. It reads none of them.
+func (m *KafkaMember) NameCount(protocolType string) int {
+	count := len(m.Subscribed)
+	if protocolType != ConsumerProtocol {
+		return count
+	}
+
+	count += entryCount(m.Assignment)
+	for _, p := range m.Protocols {
+		count += entryCount(p.Metadata)
+	}
+	return count
+}
+
+// namesTopic reports whether Topics yields a name. It allocates nothing, because it runs for the members of all groups.
+func (m *KafkaMember) namesTopic(protocolType string, name topic.Name) bool {
+	if slices.Contains(m.Subscribed, name) {
+		return true
+	}
+
+	found := !m.eachEntry(protocolType, func(text, _ []byte) bool { return string(text) != string(name) })
+	return found && topic.IsName(string(name))
+}
+
+// eachEntry yields the entries of a classic consumer's assignment and subscriptions. It returns false if yield does.
+func (m *KafkaMember) eachEntry(protocolType string, yield func(name, indexes []byte) bool) bool {
+	if protocolType != ConsumerProtocol {
+		return true
+	}
+
+	more := eachTopic(m.Assignment, true, yield)
+	for _, p := range m.Protocols {
+		more = more && eachTopic(p.Metadata, false, yield)
+	}
+	return more
+}
+
+func validName(text []byte) (name topic.Name, valid bool) {
+	if !topic.IsName(string(text)) {
+		return "", false
+	}
+	return topic.Name(text), true
 }
 
 // Partitions yields the topic and index of each partition that a member has, also of those that it is giving up. A
@@ -43,8 +87,9 @@ func (m *KafkaMember) Partitions(v *View, protocolType string) iter.Seq2[topic.N
 			}
 		}
 
-		eachTopic(m.Assignment, true, func(name topic.Name, indexes []byte) bool {
-			for ; len(indexes) >= 4; indexes = indexes[4:] {
+		eachTopic(m.Assignment, true, func(text, indexes []byte) bool {
+			name, valid := validName(text)
+			for ; valid && len(indexes) >= 4; indexes = indexes[4:] {
 				if !yield(name, binary.BigEndian.Uint32(indexes)) {
 					return false
 				}
@@ -54,12 +99,26 @@ func (m *KafkaMember) Partitions(v *View, protocolType string) iter.Seq2[topic.N
 	}
 }
 
-// eachTopic yields the valid topic names in a consumer's subscription or assignment, up to the first malformed field.
-// It returns false if yield does. All versions of both formats begin alike, and only assignments have partitions. The
-// numbers below are sizes in bytes; integers are big-endian:
+// topicListHeadBytes is the size of the version and the count; see eachTopic.
+const topicListHeadBytes = 6
+
+// entryCount returns how many entries eachTopic yields at most.
+func entryCount(b []byte) int {
+	if len(b) < topicListHeadBytes {
+		return 0
+	}
+
+	const entryBytesMin = 2
+	declared := int(int32(binary.BigEndian.Uint32(b[2:])))
+	return min(max(declared, 0), (len(b)-topicListHeadBytes)/entryBytesMin)
+}
+
+// eachTopic yields the entries of a consumer's subscription or assignment, up to the first malformed field. A name may
+// be invalid. It returns false if yield does. All versions of both formats begin alike, and only assignments have
+// partitions. The numbers below are sizes in bytes; integers are big-endian:
 //
 //	version 2 | count 4 | count times: length 2, name, [count 4, count times: partition 4]
-func eachTopic(b []byte, partitions bool, yield func(name topic.Name, indexes []byte) bool) bool {
+func eachTopic(b []byte, partitions bool, yield func(name, indexes []byte) bool) bool {
 	// The bytes come from a client, so take returns a short field instead of reading past the end.
 	take := func(n uint64) (field []byte) {
 		n = min(n, uint64(len(b)))
@@ -67,12 +126,9 @@ func eachTopic(b []byte, partitions bool, yield func(name topic.Name, indexes []
 		return field
 	}
 
-	if len(b) < 6 {
-		return true
-	}
+	count := entryCount(b)
+	take(topicListHeadBytes)
 
-	take(2) // the version
-	count := int32(binary.BigEndian.Uint32(take(4)))
 	for ; count > 0 && len(b) >= 2; count-- {
 		nameBytes := binary.BigEndian.Uint16(take(2))
 		name := take(uint64(nameBytes))
@@ -83,7 +139,7 @@ func eachTopic(b []byte, partitions bool, yield func(name topic.Name, indexes []
 			indexes = take(4 * uint64(partitionCount))
 		}
 
-		if topic.IsName(string(name)) && !yield(topic.Name(name), indexes) {
+		if !yield(name, indexes) {
 			return false
 		}
 	}

@@ -149,10 +149,8 @@ func (v *View) kafkaTopics(g *KafkaGroup) []topic.Name {
 // because the members can have millions of names.
 func (v *View) namesTopic(g *KafkaGroup, name topic.Name) bool {
 	for i := range g.Members {
-		for subscribed := range g.Members[i].Topics(g.ProtocolType) {
-			if subscribed == name {
-				return true
-			}
+		if g.Members[i].namesTopic(g.ProtocolType, name) {
+			return true
 		}
 	}
 

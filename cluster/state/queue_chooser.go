@@ -75,11 +75,8 @@ func (v *queueView) kafkaChoosers(g *KafkaGroup, queue *Topic) (list []string, a
 	}
 
 	for i := range g.Members {
-		for name := range g.Members[i].Topics(g.ProtocolType) {
-			if name == queue.Name {
-				list = append(list, g.Members[i].Principal)
-				break
-			}
+		if g.Members[i].namesTopic(g.ProtocolType, queue.Name) {
+			list = append(list, g.Members[i].Principal)
 		}
 	}
 

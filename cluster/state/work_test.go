@@ -160,3 +160,43 @@ func BenchmarkCostlyGroups(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkLeavingKafkaGroup measures how long the state machine takes to store a group with as many topic names as
+// brokers allow, and then to store that it is empty. Each name displaces another one among those that it remembers.
+func BenchmarkLeavingKafkaGroup(b *testing.B) {
+	const count, block = 200_000, 10_000
+	names := make([]string, count)
+	for i := range names {
+		names[i] = fmt.Sprintf("a.%02d.%04d", (count-i-1)/block, i*7919%block)
+	}
+
+	generation := func(members ...state.KafkaMember) []byte {
+		return state.Encode(&state.SetGeneration{Group: "g", By: "p",
+			KafkaGeneration: state.KafkaGeneration{Generation: 1, ProtocolType: state.ConsumerProtocol, Members: members}})
+	}
+	join, leave := generation(subscriptionOf(names)), generation()
+
+	l := newLog(b, state.Limits{})
+	l.want(state.StatusOK, finalize)
+	for b.Loop() {
+		if r := l.apply(join, leave); r[1].Status != state.StatusOK {
+			b.Fatalf("got %+v", r)
+		}
+	}
+}
+
+// The end of an import looks for its topic in the members of all groups.
+func TestFindingATopicInKafkaMembersIsCheap(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	l.want(state.StatusOK, finalize)
+
+	members := []state.KafkaMember{subscriptionOf(append(slices.Repeat([]string{"other"}, 1000), "wanted"))}
+	l.want(state.StatusOK, state.Encode(&state.SetGeneration{Group: "g", By: "p",
+		KafkaGeneration: state.KafkaGeneration{Generation: 1, ProtocolType: state.ConsumerProtocol, Members: members}}))
+
+	var groups []topic.Name
+	got := testing.AllocsPerRun(3, func() { groups = l.m.View().MatchingGroups("wanted") })
+	if got > 50 || len(groups) != 1 {
+		t.Errorf("found the groups %v with %v allocations, want g with few", groups, got)
+	}
+}
