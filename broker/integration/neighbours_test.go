@@ -7,11 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -161,6 +164,63 @@ func TestSearchesOfAnIdentityTakeTurns(t *testing.T) {
 
 		time.Sleep(2 * time.Second)
 		release()
+		requests.Wait()
+	})
+}
+
+// The members of a Kafka group can name many topics, so the requests that look at these names are searches, too.
+func TestRequestsAboutKafkaMembersTakeTurns(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
+		member := kafkatest.Dial(t, n, "greedy")
+		kafkatest.Do[*kmsg.ConsumerGroupHeartbeatResponse](member, kafkatest.JoiningHeartbeat("new", "m", "", "t"))
+
+		join := kafkatest.ClassicJoin("classic", "t")
+		joined := kafkatest.Do[*kmsg.JoinGroupResponse](member, join)
+		syncing := &kmsg.SyncGroupRequest{Group: "classic", MemberID: joined.MemberID, Generation: joined.Generation}
+		if answer := kafkatest.Do[*kmsg.SyncGroupResponse](member, syncing); answer.ErrorCode != 0 {
+			t.Fatalf("the sync has failed: %+v", answer)
+		}
+
+		account, _ := sessionNode(n.Broker).Accounts.Connect(greedyIdentity)
+		account.Searching.TryAcquire(1)
+
+		var requests sync.WaitGroup
+		wantTurn := func(kind, name string, request func()) {
+			requests.Go(func() {
+				began := time.Now()
+				request()
+
+				waited := time.Since(began) > time.Second
+				if waited != (name == "greedy") {
+					t.Errorf("%s of %s has waited: %t", kind, name, waited)
+				}
+			})
+		}
+
+		for _, name := range []string{"greedy", "modest"} {
+			// The first of two steps is answered at once.
+			firstStep := kafkatest.ClassicJoin(name, "t")
+			firstStep.Version = 4
+
+			for _, request := range []kmsg.Request{
+				firstStep,
+				syncing,
+				&kmsg.OffsetDeleteRequest{Group: "classic"},
+				&kmsg.DescribeGroupsRequest{Groups: []string{"classic"}},
+				&kmsg.ConsumerGroupDescribeRequest{Groups: []string{"new"}},
+			} {
+				conn := kafkatest.Dial(t, n, name)
+				wantTurn(kmsg.NameForKey(request.Key()), name, func() { kafkatest.Do[kmsg.Response](conn, request) })
+			}
+
+			conn := n.Dial(t, name)
+			wantTurn("GROUP_GET", name, func() { conn.Request(&protocol.GroupGet{Name: "classic"}) })
+		}
+
+		time.Sleep(2 * time.Second)
+		account.Searching.Release(1)
 		requests.Wait()
 	})
 }

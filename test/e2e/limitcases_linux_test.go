@@ -73,6 +73,7 @@ var limitCases = []limitCase{
 	{"kafka-members", suite.Nightly, []string{"members of a Kafka group"}, func(s *limitSite) {
 		s.fillKafkaMembers(1, s.limit("members of a Kafka group"))
 	}},
+	{"kafka-names", suite.Full, []string{"topic names in"}, (*limitSite).fillKafkaNames},
 	{"kafka-offsets", suite.Nightly, []string{"`group_bytes`"}, (*limitSite).fillKafkaOffsets},
 	{"producers", suite.Nightly, []string{"remembered producers", "producers of one identity"}, func(s *limitSite) {
 		s.fillProducers(s.limit("producers of one identity"), 1)
@@ -488,6 +489,61 @@ func (s *limitSite) fillKafkaMembers(groups, membersEach int) {
 
 	// Groups notice new topics within one interval of heartbeats.
 	tick.Pause(s.ctx, 6*time.Second)
+}
+
+// fillKafkaNames gives classic members as many short topic names as the tenant may have. The neighbour and the admin
+// work while many requests look at these names. The members then leave, and join again.
+func (s *limitSite) fillKafkaNames() {
+	const nameBytes = 50
+	perMember := s.limit("topic names in")
+	identityBytes := min(s.limit("memory of Kafka's members")/2, limitPart(32<<20))
+	groups := identityBytes / nameBytes / (2 * perMember) // Each member is assigned as many names again.
+
+	// The order is descending, so that each name displaces another one among the first.
+	names := make([]string, perMember)
+	for i := range names {
+		names[i] = fmt.Sprintf("a.%06d", len(names)-i)
+	}
+	var assignment kmsg.ConsumerMemberAssignment
+	for _, name := range names {
+		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name + "x"})
+	}
+
+	members := make([]string, groups)
+	join := func(k *kafkatest.Client, i int) error {
+		q := kafkatest.ClassicJoin(fmt.Sprint("a.g", i), names...)
+		joined, err := tryKafka(k, q, func(a *kmsg.JoinGroupResponse) int16 { return a.ErrorCode })
+		if err != nil {
+			return err
+		}
+
+		members[i] = joined.MemberID
+		own := kmsg.SyncGroupRequestGroupAssignment{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}
+		syncing := &kmsg.SyncGroupRequest{Group: q.Group, MemberID: joined.MemberID, Generation: joined.Generation,
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{own}}
+		return errorOf(tryKafka(k, syncing, func(a *kmsg.SyncGroupResponse) int16 { return a.ErrorCode }))
+	}
+	s.eachKafka(groups, join)
+
+	var requests sync.WaitGroup
+	for range 32 {
+		k, c := s.dialKafka(), s.connect("tenant")
+		requests.Go(func() {
+			q := &kmsg.OffsetDeleteRequest{Group: "a.g0"}
+			_, deleteErr := tryKafka(k, q, func(a *kmsg.OffsetDeleteResponse) int16 { return a.ErrorCode })
+			if err := errors.Join(deleteErr, errorOf(c.Groups().Get(s.ctx, "a.g0"))); err != nil {
+				s.fail(err)
+			}
+		})
+	}
+	s.runSteps(3)
+	requests.Wait()
+
+	s.eachKafka(groups, func(k *kafkatest.Client, i int) error {
+		q := &kmsg.LeaveGroupRequest{Group: fmt.Sprint("a.g", i), MemberID: members[i]}
+		return errorOf(tryKafka(k, q, func(a *kmsg.LeaveGroupResponse) int16 { return a.ErrorCode }))
+	})
+	s.eachKafka(groups, join)
 }
 
 func (s *limitSite) fillKafkaOffsets() {

@@ -69,7 +69,7 @@ func (g *consumerGroup) reload() {
 	}
 
 	for _, info := range stored.Members {
-		m := g.newMember(info)
+		m := g.newMember(info, state.ConsumerProtocol)
 		m.revokingSince = time.Now()
 		if old := known[m.ID]; old != nil {
 			m.expires = old.expires

@@ -44,7 +44,8 @@ type group struct {
 	heldVersion  uint64    // the View.Generation at which the members' heldTopics were last checked
 	checkedMs    int64     // the log time of that check
 
-	lastJoiner string // the identity of the last classic join, which pays for the writes that follow
+	lastJoiner    string         // the identity of the last classic join, which pays for the writes that follow
+	departedBytes map[string]int // by identity; see chargeDeparted
 
 	createdMs   map[topic.Name]int64 // of the topics that classic members hold, as this leader last saw them
 	allHeldSeen bool                 // createdMs has every topic that they hold.
@@ -112,6 +113,7 @@ func (g *group) settle(ctx context.Context) error {
 	}
 
 	g.advance(ctx)
+	g.chargeDeparted()
 	return nil
 }
 
@@ -132,7 +134,7 @@ func (g *group) load() {
 	g.protocolType = stored.ProtocolType
 	g.protocol = stored.Protocol
 	for _, info := range stored.Members {
-		m := g.newMember(info)
+		m := g.newMember(info, stored.ProtocolType)
 		m.held = heldTopics{assignment: info.Assignment, newestMs: stored.ChangedMs}
 		g.phase = Stable
 		g.members = append(g.members, m)
@@ -141,6 +143,7 @@ func (g *group) load() {
 
 func (g *group) end() {
 	g.remove(ErrNotCoordinator, func(*member) bool { return true })
+	g.setDepartedBytes(nil)
 	if g.consumers != nil {
 		g.consumers.releasePartitionBytes(nil)
 	}
@@ -258,7 +261,7 @@ func (g *group) removeDenied(allChains bool) {
 // leaves the member's target. It counts here if the member does not give it up soon.
 func (g *group) topicsOf(m *member) iter.Seq[topic.Name] {
 	if !m.revoking() || time.Since(m.revokingSince) < recheckEvery {
-		return m.Topics(g.protocolType)
+		return m.Topics(m.protocolType)
 	}
 
 	view := g.coordinator.replica.View()

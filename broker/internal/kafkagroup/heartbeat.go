@@ -188,11 +188,11 @@ func (g *consumerGroup) acceptJoin(h *heartbeat) (*member, error) {
 
 	info := h.applyTo(state.KafkaMember{ID: h.ID, InstanceID: h.InstanceID, Principal: h.Principal, Host: h.Host})
 	info.ClientID = strings.Clone(codec.CutText(h.ClientID, state.KafkaNameBytesMax))
-	if err := g.checkRoom(&info, old); err != nil {
+	if err := g.checkRoom(&info, state.ConsumerProtocol, old); err != nil {
 		return nil, err
 	}
 
-	m := g.newMember(info)
+	m := g.newMember(info, state.ConsumerProtocol)
 	m.regexSince = time.Now()
 	m.unsaved = true
 	g.members = append(g.members, m)
@@ -263,7 +263,7 @@ func (g *consumerGroup) change(m *member, info state.KafkaMember) error {
 	if keepsTarget && sameTimeouts && m.Rack == info.Rack && slices.Equal(m.Chain, info.Chain) {
 		return nil
 	}
-	if err := g.checkRoom(&info, m); err != nil {
+	if err := g.checkRoom(&info, state.ConsumerProtocol, m); err != nil {
 		return err
 	}
 	if !g.coordinator.rewrites.allows(&info) {

@@ -43,7 +43,7 @@ type Join struct {
 
 // Join waits until all members have joined. With ErrMemberIDRequired, the result has the member id.
 func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Membership, error) {
-	if err := j.check(); err != nil {
+	if err := j.Check(); err != nil {
 		return Membership{}, err
 	}
 	if err := c.AwaitJoin(ctx, j.Principal); err != nil {
@@ -81,6 +81,9 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 		return err
 	}
 
+	if m != nil {
+		j.Assignment = m.Assignment
+	}
 	if err := g.admit(ctx, &j, m); err != nil {
 		return err
 	}
@@ -88,7 +91,7 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 	switch {
 	case m == nil && j.TwoSteps && j.InstanceID == "":
 		// This is the first of two steps. The member causes no rebalance until it returns with its id.
-		g.pending = append(g.pending, g.newMember(j.KafkaMember))
+		g.pending = append(g.pending, g.newMember(j.KafkaMember, j.ProtocolType))
 		waiting <- answer{Membership{MemberID: j.ID}, ErrMemberIDRequired}
 	case !slices.Contains(g.members, m):
 		// The member is new, or was pending.
@@ -109,7 +112,7 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 	if len(g.members) > 0 && j.ProtocolType != g.protocolType || !slices.ContainsFunc(j.Protocols, common) {
 		return ErrProtocol
 	}
-	if err := g.checkRoom(&j.KafkaMember, old); err != nil {
+	if err := g.checkRoom(&j.KafkaMember, j.ProtocolType, old); err != nil {
 		return err
 	}
 	if _, exists := g.stored(); exists {
@@ -125,7 +128,7 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 
 // add adds a member, and starts a rebalance.
 func (g *group) add(j *Join, waiting chan answer) {
-	m := g.newMember(j.KafkaMember)
+	m := g.newMember(j.KafkaMember, j.ProtocolType)
 	g.members = append(g.members, m)
 	g.protocolType = j.ProtocolType
 
@@ -149,7 +152,6 @@ func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
 	j.InstanceID = m.InstanceID
-	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
 
 	if same && (g.phase == CompletingRebalance || g.phase == Stable && m != g.members[0]) {
@@ -169,7 +171,6 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 	leaderID := g.members[0].ID
 
 	m.reply(answer{Membership{MemberID: m.ID}, ErrFencedInstance})
-	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
 
 	keepsAssignment := g.phase == Stable && supported && g.vote() == g.protocol && j.SameInput(before, now)

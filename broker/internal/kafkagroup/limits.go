@@ -26,7 +26,15 @@ const (
 	groupBytesMax      = 10 << 20 // the members of a group
 	generationBytesMax = 15 << 20 // the same with their assignments, which must fit into one command
 	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without classic assignments
+
+	// Checks of permissions, descriptions and the state machine look at each topic name of a member, however short it
+	// is. So a member counts with at least nameBytesMin for each, and the limits above also bound that work.
+	nameBytesMin   = 50
+	memberNamesMax = 100_000 // in all protocols of a classic member together
 )
+
+// namesHint ends the errors about bytes, which would otherwise puzzle a user whose topics have short names.
+var namesHint = fmt.Sprintf("; each topic that a member names counts as %d bytes or more", nameBytesMin)
 
 // memory counts the bytes of each identity's members. The replicated state has a limit of its own, but a member is
 // stored there only after a rebalance.
@@ -72,7 +80,7 @@ func (m *memory) checkRoom(principal string, bytes int, running bool) error {
 
 	limit = min(limit, identityBytesMax)
 	if m.byIdentity[principal]+bytes > limit {
-		return limitReached(max(limit, 0), "bytes for the members of an identity")
+		return limitReached(max(limit, 0), "bytes for the members of an identity"+namesHint)
 	}
 	return nil
 }
@@ -82,8 +90,8 @@ func limitReached(limit int, what string) error {
 		fmt.Sprintf("limit reached: at most %d %s", limit, what)).WithLimit("kafka_members")
 }
 
-// check refuses a join that no group accepts.
-func (j *Join) check() error {
+// Check refuses a join that no group accepts.
+func (j *Join) Check() error {
 	switch timeout := millis(j.SessionTimeoutMs); {
 	case timeout < sessionTimeoutMin || timeout > sessionTimeoutMax:
 		return ErrSessionTimeout
@@ -93,6 +101,8 @@ func (j *Join) check() error {
 		return limitReached(state.KafkaProtocolsMax, "protocols of a member")
 	case j.MetadataBytes() > state.KafkaMemberBytesMax:
 		return limitReached(state.KafkaMemberBytesMax, "bytes of metadata of a member")
+	case j.NameCount(j.ProtocolType) > memberNamesMax:
+		return limitReached(memberNamesMax, "subscribed topics of a member, counted once for each of its assignors")
 	case len(j.Chain) > state.KafkaChainBytesMax:
 		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
 	case invalidName(j.InstanceID) || invalidName(j.ProtocolType) ||
@@ -128,16 +138,18 @@ func invalidName(name string) bool {
 }
 
 // countedBytes is the memory that counts against a member's identity. For its partitions, see chargePartitions.
-func countedBytes(info state.KafkaMember) int {
+func countedBytes(info state.KafkaMember, protocolType string) int {
+	forNames := info.NameCount(protocolType) * nameBytesMin
+
 	info.Assignment = nil
 	info.Owned = nil
 
-	return info.Bytes()
+	return max(info.Bytes(), forNames)
 }
 
 // checkRoom checks that a member fits in place of old, which is nil for a new member.
-func (g *group) checkRoom(info *state.KafkaMember, old *member) error {
-	growth := countedBytes(*info)
+func (g *group) checkRoom(info *state.KafkaMember, protocolType string, old *member) error {
+	growth := countedBytes(*info, protocolType)
 	if old != nil {
 		growth -= old.bytes
 	} else if len(g.members)+len(g.pending) >= state.KafkaMembersMax {
@@ -147,9 +159,51 @@ func (g *group) checkRoom(info *state.KafkaMember, old *member) error {
 	return g.checkGrowth(info.Principal, growth, false)
 }
 
+// checkRoomForAssignments checks that the members fit with their next assignments. next has them in the same order.
+func (g *group) checkRoomForAssignments(next []state.KafkaMember) error {
+	total := 0
+	byIdentity := map[string]int{}
+	for i, m := range g.members {
+		growth := countedBytes(next[i], g.protocolType) - m.bytes
+		total += growth
+		byIdentity[m.Principal] += growth
+	}
+
+	if err := g.checkGroupGrowth(total); err != nil {
+		return err
+	}
+
+	for principal, growth := range byIdentity {
+		// The new generation replaces the stored one, so the identity stops paying for its departed members.
+		growth -= g.departedBytes[principal]
+		if growth <= 0 {
+			continue
+		}
+		if err := g.coordinator.memory.checkRoom(principal, growth, true); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
 // checkGrowth checks that a member of an identity may use this many more bytes. One that does not grow always fits.
 // running is as in memory.checkRoom.
 func (g *group) checkGrowth(principal string, bytes int, running bool) error {
+	if err := g.checkGroupGrowth(bytes); err != nil {
+		return err
+	}
+
+	// A member that takes the place of a departed one costs its identity nothing new.
+	bytes -= g.departedBytes[principal]
+	if bytes <= 0 {
+		return nil
+	}
+
+	return g.coordinator.memory.checkRoom(principal, bytes, running)
+}
+
+func (g *group) checkGroupGrowth(bytes int) error {
 	if bytes <= 0 {
 		return nil
 	}
@@ -159,8 +213,38 @@ func (g *group) checkGrowth(principal string, bytes int, running bool) error {
 		used += m.bytes + m.matchedBytes
 	}
 	if used+bytes > groupBytesMax {
-		return limitReached(groupBytesMax, "bytes for the members of a group")
+		return limitReached(groupBytesMax, "bytes for the members of a group"+namesHint)
 	}
 
-	return g.coordinator.memory.checkRoom(principal, bytes, running)
+	return nil
+}
+
+// chargeDeparted makes each identity pay for what it has in the stored generation, beyond its present members. Classic
+// members that have left or shrunk stay there until the rebalance ends, which one slow member can delay for long.
+func (g *group) chargeDeparted() {
+	var departed map[string]int
+	if stored, exists := g.stored(); exists && g.rebalancing() {
+		departed = map[string]int{}
+		for _, info := range stored.Members {
+			departed[info.Principal] += countedBytes(info, stored.ProtocolType)
+		}
+		for _, m := range slices.Concat(g.members, g.pending) {
+			departed[m.Principal] = max(departed[m.Principal]-m.bytes, 0)
+		}
+	}
+
+	g.setDepartedBytes(departed)
+}
+
+func (g *group) setDepartedBytes(next map[string]int) {
+	for principal, bytes := range next {
+		g.coordinator.memory.add(principal, bytes-g.departedBytes[principal])
+	}
+	for principal, bytes := range g.departedBytes {
+		if _, stays := next[principal]; !stays {
+			g.coordinator.memory.add(principal, -bytes)
+		}
+	}
+
+	g.departedBytes = next
 }

@@ -33,6 +33,8 @@ type answer struct {
 
 type member struct {
 	state.KafkaMember
+	protocolType string // that of the group, unless the member is pending
+
 	bytes   int         // the memory that is counted against its identity
 	checked bool        // whether its Chain was checked against the revocations
 	expires time.Time   // the end of its session; ignored while the member waits
@@ -47,20 +49,25 @@ type member struct {
 	regexSince   time.Time // when it chose its expression; zero if that was loaded with the member
 }
 
-func (g *group) newMember(info state.KafkaMember) *member {
-	m := &member{}
+func (g *group) newMember(info state.KafkaMember, protocolType string) *member {
+	m := &member{protocolType: protocolType}
 	g.update(m, info)
 	return m
 }
 
 // update replaces what is known about a member.
 func (g *group) update(m *member, info state.KafkaMember) {
-	bytes := countedBytes(info)
-	g.coordinator.memory.add(info.Principal, bytes-m.bytes)
 	m.KafkaMember = info
-	m.bytes = bytes
 	m.checked = false
 	m.renew()
+	g.recount(m)
+}
+
+// recount charges a member's identity for its present size.
+func (g *group) recount(m *member) {
+	bytes := countedBytes(m.KafkaMember, m.protocolType)
+	g.coordinator.memory.add(m.Principal, bytes-m.bytes)
+	m.bytes = bytes
 }
 
 func (m *member) renew() { m.expires = time.Now().Add(millis(m.SessionTimeoutMs)) }
@@ -147,7 +154,7 @@ func (g *group) current(ref MemberRef) (*member, error) {
 	// The member has a new certificate. Remember that one, so that revoking the old one does not remove the member.
 	if info := m.KafkaMember; !slices.Equal(info.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
 		info.Chain = ref.Chain
-		if g.checkRoom(&info, m) == nil {
+		if g.checkRoom(&info, m.protocolType, m) == nil {
 			g.update(m, info)
 		}
 	}

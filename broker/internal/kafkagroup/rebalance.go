@@ -197,6 +197,9 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	if next.Bytes() > generationBytesMax {
 		return limitReached(generationBytesMax, "bytes for the members and assignments of a group")
 	}
+	if err := g.checkRoomForAssignments(next.Members); err != nil {
+		return err
+	}
 
 	view := g.coordinator.replica.View() // A topic that is replaced during the write must count as replaced.
 	if err := g.store(ctx, next, s.Principal); err != nil {
@@ -206,6 +209,7 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	g.phase = Stable
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(s.Assignments[m.ID])
+		g.recount(m)
 		m.held = m.held.after(m.Assignment, view, g.checkedMs)
 		m.reply(g.answerFor(m))
 	}

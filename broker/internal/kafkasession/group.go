@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"net"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -115,21 +116,19 @@ func (g *Group) withIdentity(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 
 // Join makes the caller a member; see kafkagroup.Coordinator.Join.
 func (g *Group) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
-	for name := range j.KafkaMember.Topics(j.ProtocolType) {
-		if fail := g.notDenied(name); fail != nil {
-			return kafkagroup.Membership{}, fail
-		}
-	}
-
-	// A rebalance can take minutes, during which the queues must already keep their records.
-	if fail := g.attach(j.KafkaMember.Topics(j.ProtocolType), true); fail != nil {
-		return kafkagroup.Membership{}, fail
-	}
-
 	j.Principal = string(g.caller.Peer.Principal)
 	j.Chain = g.caller.Peer.Chain()
 	j.Created = g.auditCreation
 	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
+	if err := j.Check(); err != nil {
+		return g.afterWaiting(kafkagroup.Membership{}, err)
+	}
+
+	// A rebalance can take minutes, during which the queues must already keep their records.
+	if fail := g.useTopics(j.KafkaMember.Topics(j.ProtocolType)); fail != nil {
+		return kafkagroup.Membership{}, fail
+	}
+
 	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
 }
 
@@ -138,21 +137,42 @@ func (g *Group) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Members
 	s.MemberRef = g.withIdentity(s.MemberRef)
 	m, err := g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
 
-	// Another member computes the assignment, so it can have topics that Join has not checked.
+	// Another member computes the assignment, so it can have topics that Join has not checked. Also, a queue may have
+	// appeared during the rebalance.
 	assigned := (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType)
-	for name := range assigned {
-		if fail := g.notDenied(name); fail != nil {
-			return kafkagroup.Membership{}, fail
-		}
-	}
-
-	// A queue may have appeared during the rebalance.
-	if fail := g.attach(assigned, true); fail != nil {
+	if fail := g.useTopics(assigned); fail != nil {
 		return kafkagroup.Membership{}, fail
 	}
 
 	return m, err
 }
+
+// useTopics checks that no deny rule keeps a member from its topics, and attaches the group to the queues among them.
+func (g *Group) useTopics(names iter.Seq[topic.Name]) *apierror.Error {
+	var fail *apierror.Error
+	var queues []topic.Name
+
+	g.InTurn(func() {
+		view := g.caller.Node.Replica.View()
+		for name := range names {
+			if fail = g.notDenied(name); fail != nil {
+				return
+			}
+			if t, exists := view.Topic(name); exists && t.Spec.Queue {
+				queues = append(queues, t.Name)
+			}
+		}
+	})
+
+	if fail != nil {
+		return fail
+	}
+	return g.attach(slices.Values(queues), true)
+}
+
+// InTurn runs work that looks at the topic names of members, as session.Caller.Search does. They can have 200,000
+// names, however small the request is. work must not wait for anything.
+func (g *Group) InTurn(work func()) { g.caller.Search(work) }
 
 // afterWaiting checks the right again, because a rebalance can take minutes.
 func (g *Group) afterWaiting(m kafkagroup.Membership, err error) (kafkagroup.Membership, error) {

@@ -78,7 +78,6 @@ func kafkaGroupTopics(subject *policy.Subject, view *state.View, g *state.KafkaG
 func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view)}
-	a.Info.Unattached = unattachedQueues(subject, view, g.Name)
 	a.Info.Members = protocol.GroupMembers{Known: true, Count: uint64(len(g.Members))}
 	for p, o := range kafkasession.VisibleOffsets(subject, view, view.KafkaPositions(g)) {
 		if len(a.Info.Positions) == state.PositionsMax {

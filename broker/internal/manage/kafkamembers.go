@@ -11,7 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// addKafkaMembers adds what lists leave out: the stored members with their partitions, and the state of the group.
+// addKafkaMembers adds what lists leave out: the stored members with their partitions, the queues to which the group is
+// not attached, and its state.
 func addKafkaMembers(c *session.Caller, view *state.View, g *state.KafkaGroup, info *protocol.GroupInfo) {
 	members := g.Members[:min(len(g.Members), protocol.GroupMembersMax)]
 	for _, m := range members {
@@ -21,7 +22,10 @@ func addKafkaMembers(c *session.Caller, view *state.View, g *state.KafkaGroup, i
 	}
 
 	kafka := info.KafkaInfo
-	kafka.Assignments, kafka.More = visibleAssignments(c.Subject(), view, g.ProtocolType, members)
+	c.Search(func() {
+		info.Unattached = unattachedQueues(c.Subject(), view, g.Name)
+		kafka.Assignments, kafka.More = visibleAssignments(c.Subject(), view, g.ProtocolType, members)
+	})
 
 	if err := c.Account.LeaderRequests.Acquire(c.Context(), 1); err != nil {
 		return // The state stays unknown, as when the leader does not answer.

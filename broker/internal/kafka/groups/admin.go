@@ -46,8 +46,8 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 		size.add(d.Bytes())
 		if size.tooLarge() {
 			answer.ErrorCode = explain(r, errAnswerSize)
-		} else {
-			answer.Members = describeMembers(r.Caller(), &d)
+		} else if err == nil {
+			g.InTurn(func() { answer.Members = describeMembers(r.Caller(), &d) })
 		}
 		a.Groups = append(a.Groups, answer)
 	}

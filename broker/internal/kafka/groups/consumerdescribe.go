@@ -100,11 +100,13 @@ func (c *consumerDescriber) member(g *kafkasession.Group, m *state.KafkaMember,
 	}
 
 	subject := c.caller.Subject()
-	for _, name := range m.Subscribed {
-		if session.MayUse(subject, name) {
-			answer.SubscribedTopics = append(answer.SubscribedTopics, string(name))
+	g.InTurn(func() {
+		for _, name := range m.Subscribed {
+			if session.MayUse(subject, name) {
+				answer.SubscribedTopics = append(answer.SubscribedTopics, string(name))
+			}
 		}
-	}
+	})
 
 	// An expression can spell out the names of hidden topics, and cannot be filtered.
 	if m.Principal == string(c.caller.Peer.Principal) || subject.Has(policy.Admin).Allow {

@@ -23,7 +23,7 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 	var used map[topic.Name]bool
 	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	if err == nil {
-		used, err = usedTopics(g)
+		used, err = usedTopics(g, q.Topics)
 	}
 
 	a.ErrorCode = explain(r, err)
@@ -59,8 +59,8 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 	}
 }
 
-// usedTopics returns the topics of a group's members. Only those of consumers are known.
-func usedTopics(g *kafkasession.Group) (map[topic.Name]bool, error) {
+// usedTopics returns for each requested topic whether a member of the group uses it.
+func usedTopics(g *kafkasession.Group, requested []kmsg.OffsetDeleteRequestTopic) (map[topic.Name]bool, error) {
 	d, err := g.Describe()
 	switch {
 	case err != nil:
@@ -72,16 +72,27 @@ func usedTopics(g *kafkasession.Group) (map[topic.Name]bool, error) {
 	}
 
 	used := map[topic.Name]bool{}
-	for _, m := range d.Members {
-		for name := range m.Topics(d.ProtocolType) {
+	for _, t := range requested {
+		used[topic.Name(t.Topic)] = false
+	}
+	note := func(name topic.Name) {
+		if _, isRequested := used[name]; isRequested {
 			used[name] = true
 		}
-
-		// The coordinator has matched the regular expressions already, and has given each partition to some member.
-		for _, t := range g.ByTopic(append(ownedIDs(&m), d.Targets[m.ID]...)) {
-			used[t.Name] = true
-		}
 	}
+
+	g.InTurn(func() {
+		for _, m := range d.Members {
+			for name := range m.Topics(d.ProtocolType) {
+				note(name)
+			}
+
+			// The coordinator has matched the regular expressions already, and has given each partition to some member.
+			for _, t := range g.ByTopic(append(ownedIDs(&m), d.Targets[m.ID]...)) {
+				note(t.Name)
+			}
+		}
+	})
 
 	return used, nil
 }
