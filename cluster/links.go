@@ -72,8 +72,13 @@ func (r *Replica) IsRevoked(node string) bool {
 	return node != r.options.NodeID && r.network.links != nil && r.options.Peers.Identity.NodeRevoked(node)
 }
 
-// ClientAddresses returns the addresses that clients should learn: those of the voters that are not revoked, sorted. A
-// fenced cluster has none, and neither has a node without peers.
+// IsTrusted reports whether clients may be sent to a node; see identity.Source.NodeTrusted.
+func (r *Replica) IsTrusted(node string) bool {
+	return node == r.options.NodeID || r.network.links == nil || r.options.Peers.Identity.NodeTrusted(node)
+}
+
+// ClientAddresses returns the addresses that clients should learn: those of the trusted voters, sorted. A fenced
+// cluster has none, and neither has a node without peers.
 func (r *Replica) ClientAddresses() (addresses []string) {
 	if r.SingleNode() || r.Fenced() != nil {
 		return nil
@@ -82,7 +87,7 @@ func (r *Replica) ClientAddresses() (addresses []string) {
 	view := r.View()
 	for _, id := range r.Voters() {
 		m, _ := view.Member(id)
-		if m.Client != "" && !m.Removed && !r.IsRevoked(id) {
+		if m.Client != "" && !m.Removed && r.IsTrusted(id) {
 			addresses = append(addresses, m.Client)
 		}
 	}

@@ -167,7 +167,8 @@ func TestTicketKeysLostKey(t *testing.T) {
 	})
 }
 
-// TestTicketKeysOneDown: a node that is down when a key is made has its copy when it is back.
+// TestTicketKeysOneDown: a node that the leader has not seen since its start gets no copy of a key, because it may be
+// revoked. When it is back, the leader makes a key for all.
 func TestTicketKeysOneDown(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -196,8 +197,13 @@ func TestTicketKeysOneDown(t *testing.T) {
 
 		f.start(down)
 		f.ready(f.ids...)
-		if got := f.nodes[down].Replica.TicketSecrets(); len(got) == 0 || got[0] != made[0] {
-			t.Errorf("it opens %d keys, or another one", len(got))
+		if got := f.nodes[down].Replica.TicketSecrets(); slices.Contains(got, made[0]) {
+			t.Error("it opens the key that was made while it was down")
+		}
+
+		time.Sleep(15 * time.Second)
+		if shared := f.secrets(); shared[0] == made[0] {
+			t.Error("no new key")
 		}
 	})
 }
@@ -234,8 +240,8 @@ func TestTicketKeysBadKey(t *testing.T) {
 		if m, _ := n.Replica.View().Member(down); m.EncryptionKey != noPoint {
 			t.Fatal("the key was replaced: the test proves nothing")
 		}
-		if now := n.Replica.View().TicketNumber(); now != number {
-			t.Errorf("%d keys were made for it", now-number)
+		if now := n.Replica.View().TicketNumber(); now != number+1 {
+			t.Errorf("%d keys were made, want one that leaves it out", now-number)
 		}
 	})
 }

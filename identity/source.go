@@ -150,7 +150,7 @@ type snapshot struct {
 	issuers       issuers
 	refuseExpired bool
 	revoked       *Revocations
-	revokedCerts  map[string]bool // by node: whether the certificate of its last link is revoked
+	certStates    map[string]certState // by node
 
 	// Clients and brokers are verified for different usages, so they cannot share a cache.
 	clients    *chainCache
@@ -356,7 +356,7 @@ func (s *Source) installLocked(snap *snapshot) {
 	snap.revoked = s.revoked
 	snap.issuers = s.issuers
 	snap.roots = snap.rootsOf(snap.files.chain)
-	snap.revokedCerts = s.revokedCertsLocked(snap)
+	snap.certStates = s.certStatesLocked(snap)
 
 	secrets, newLeak := s.usableSecretsLocked(snap)
 	keys := snap.ticketKeys(&s.options, secrets)

@@ -61,13 +61,13 @@ type SharedSecret struct {
 	Nodes  []string // the nodes that have got a copy
 }
 
-// SetTicketSecrets sets the cluster's secrets, the newest first. The node ignores each one of which a revoked node has
-// a copy. Without any others, it uses its own secrets, which no other node knows.
+// SetTicketSecrets sets the cluster's secrets, the newest first. The node uses a secret only while it trusts all nodes
+// that have a copy; see NodeTrusted. Without such a secret, it uses its own, which no other node knows.
 func (s *Source) SetTicketSecrets(secrets []SharedSecret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// A new secret usually joins the previous one. It replaces that only if a node has left, which still knows it.
+	// A new secret usually joins the previous one. It replaces that only if a node that knows it is left out.
 	if len(s.shared) > 0 && indexOfSecret(secrets, s.shared[0].Secret) < 0 {
 		defer s.distrustSessionsLocked()
 	}
@@ -86,12 +86,15 @@ func indexOfSecret(secrets []SharedSecret, secret TicketSecret) int {
 // usableSecretsLocked returns the secrets for tickets, and whether one has just turned out to be leaked. A leaked
 // secret stays so, even if its node gets a new certificate.
 func (s *Source) usableSecretsLocked(snap *snapshot) (usable []TicketSecret, newLeak bool) {
+	isUntrusted := func(node string) bool { return !snap.nodeTrusted(node) }
+
 	for _, shared := range s.shared {
 		switch {
 		case slices.Contains(s.leaked, shared.Secret):
 		case slices.ContainsFunc(shared.Nodes, snap.nodeRevoked):
 			s.leaked = append(s.leaked, shared.Secret)
 			newLeak = true
+		case slices.ContainsFunc(shared.Nodes, isUntrusted): // The secret is usable once that node has opened a link.
 		default:
 			usable = append(usable, shared.Secret)
 		}

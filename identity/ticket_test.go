@@ -209,7 +209,7 @@ func TestTicketSecretIsNeverPrinted(t *testing.T) {
 // shared returns secrets of which the nodes n1 to n3 have a copy.
 func shared(secrets ...identity.TicketSecret) (list []identity.SharedSecret) {
 	for _, secret := range secrets {
-		list = append(list, identity.SharedSecret{Secret: secret, Nodes: []string{"n1", "n2", "n3"}})
+		list = append(list, identity.SharedSecret{Secret: secret})
 	}
 	return list
 }

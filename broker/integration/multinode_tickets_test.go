@@ -103,8 +103,7 @@ func configWithSessions(n *brokertest.Node, name string) *tls.Config {
 	return conf
 }
 
-// The thief has the folder of a voter, and so the cluster's ticket secrets. It lets a source of its own seal a ticket
-// for the admin, with the list of revocations that the cluster has afterwards.
+// The thief has the folder of a voter, and so the cluster's ticket secrets.
 func TestRevokedNodeForgesNoSession(t *testing.T) {
 	suite.Need(t, suite.Check)
 	for _, how := range []string{"identity", "serial", "removal"} {
@@ -113,21 +112,9 @@ func TestRevokedNodeForgesNoSession(t *testing.T) {
 				time.Sleep(5 * time.Second) // The leader makes a key.
 				leader := s.Leader()
 				stolen, other := s.Followers()[0], s.Followers()[1]
-				secrets := *brokertest.Field[[]identity.SharedSecret](sessionNode(stolen.Broker).Identity, "shared")
+				secrets := stealSecrets(stolen)
 
-				forge := func() *brokertest.Raw {
-					forger := s.PKI.Source(stolen.ID)
-					forger.SetRevocations(identity.Revocations{Version: leader.Replica.View().RevocationVersion()})
-					forger.SetTicketSecrets(secrets)
-
-					conf := configWithSessions(leader, "admin")
-					takeTicket(t, forger, conf)
-					conn := other.ConnectWith(t, conf)
-					conn.Hello()
-					return conn
-				}
-
-				early := forge()
+				early := forgeSession(t, other, secrets)
 				if !early.Welcome.Resumed {
 					t.Fatal("the test cannot forge a ticket")
 				}
@@ -148,7 +135,7 @@ func TestRevokedNodeForgesNoSession(t *testing.T) {
 				mustSucceed(t, honest, &protocol.WhoAmI{})
 
 				time.Sleep(2 * time.Second)
-				if forge().Welcome.Resumed {
+				if forgeSession(t, other, secrets).Welcome.Resumed {
 					t.Error("a forged ticket is still accepted")
 				}
 
@@ -169,6 +156,106 @@ func TestRevokedNodeForgesNoSession(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node knows the certificates of the others only from its links, so it knows none when it starts.
+func TestRevokedNodeStaysOutAfterRestarts(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for _, when := range []string{"before the restart", "after the restart"} {
+		t.Run("revoked "+when, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
+				time.Sleep(5 * time.Second) // The leader makes a key.
+				stolen := s.Nodes["n3"]
+				secrets := stealSecrets(stolen)
+
+				certificate := stolen.Connect(t, s.PKI.Client("admin")).ConnectionState().PeerCertificates[0]
+				serial := identity.SerialText(certificate.SerialNumber)
+				entry := protocol.Revocation{Serial: serial, Issuer: certificate.Issuer.String()}
+
+				restart := func(ids ...string) {
+					for _, id := range ids {
+						s.Kill(id)
+					}
+					s.Start(ids...)
+				}
+
+				expect := func(moment string, trusted int) {
+					t.Helper()
+					for id, n := range s.Nodes {
+						if forgeSession(t, n, secrets).Welcome.Resumed {
+							t.Errorf("%s: %s accepts a forged ticket", moment, id)
+						}
+						if addresses := n.Replica.ClientAddresses(); len(addresses) != trusted {
+							t.Errorf("%s: %s sends clients to %v, want %d nodes", moment, id, addresses, trusted)
+						}
+					}
+				}
+
+				expectSharedKey := func(moment string, trusted int) {
+					t.Helper()
+					time.Sleep(15 * time.Second) // The leader makes a key.
+					expect(moment, trusted)
+
+					if copies := s.Leader().Replica.View().TicketKeys()[0].Copies; len(copies) != trusted {
+						t.Errorf("%s: %d nodes have the newest key, want %d", moment, len(copies), trusted)
+					}
+
+					conf := configWithSessions(s.Leader(), "orders")
+					s.Leader().ConnectWith(t, conf).Hello()
+					for id, n := range s.Nodes {
+						conn := n.ConnectWith(t, conf)
+						conn.Hello()
+						if !conn.Welcome.Resumed {
+							t.Errorf("%s: %s does not resume a session of the leader", moment, id)
+						}
+					}
+				}
+
+				s.Stop("n3")
+				if when == "after the restart" {
+					restart("n1", "n2")
+				}
+
+				time.Sleep(3 * time.Second) // The others may need a new leader.
+				mustSucceed(t, s.Leader().Dial(t, "admin"), &protocol.Revoke{Entry: entry})
+				time.Sleep(2 * time.Second)
+
+				restart("n1", "n2")
+				expect("at the start", 2)
+				expectSharedKey("without the node", 2)
+
+				// Each start in this test has a new certificate. The thief still has the old secrets.
+				s.Start("n3")
+				expectSharedKey("with a new certificate", 3)
+
+				restart("n1", "n2", "n3")
+				expectSharedKey("after a restart of all nodes", 3)
+			})
+		})
+	}
+}
+
+// stealSecrets returns the ticket secrets of a node, without the names of the nodes that share them.
+func stealSecrets(n *brokertest.Node) (secrets []identity.SharedSecret) {
+	for _, shared := range *brokertest.Field[[]identity.SharedSecret](sessionNode(n.Broker).Identity, "shared") {
+		secrets = append(secrets, identity.SharedSecret{Secret: shared.Secret})
+	}
+	return secrets
+}
+
+// forgeSession connects to a node with a ticket for the admin. A source of the thief makes that ticket from the secrets
+// and the version of the node's revocations.
+func forgeSession(t *testing.T, n *brokertest.Node, secrets []identity.SharedSecret) *brokertest.Raw {
+	forger := n.PKI.Source("thief")
+	forger.SetRevocations(identity.Revocations{Version: n.Replica.View().RevocationVersion()})
+	forger.SetTicketSecrets(secrets)
+
+	conf := configWithSessions(n, "admin")
+	takeTicket(t, forger, conf)
+
+	conn := n.ConnectWith(t, conf)
+	conn.Hello()
+	return conn
 }
 
 // takeTicket lets a source put a session ticket into the cache of a client.

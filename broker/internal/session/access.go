@@ -198,7 +198,13 @@ func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
 	view := n.Replica.View()
 
 	for _, b := range view.KafkaBrokers() {
-		if !view.IsStandby(b.Node) && !n.Replica.IsRevoked(b.Node) && !yield(b, n.Lost(b.Node)) {
+		if view.IsStandby(b.Node) || n.Replica.IsRevoked(b.Node) {
+			continue
+		}
+
+		// Clients do not get the address of a lost node, but it still counts as a replica.
+		lost := n.Lost(b.Node) || !n.Replica.IsTrusted(b.Node)
+		if !yield(b, lost) {
 			return
 		}
 	}

@@ -28,3 +28,6 @@ func Due(now, made, seen time.Time) bool {
 	looked := newestKey{number: 1, since: seen}
 	return looked.due(m.View(), m.View().Members(), true, now, now.UnixMilli())
 }
+
+// Fits reports whether a key is for the right nodes.
+var Fits = fits

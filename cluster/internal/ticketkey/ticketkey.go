@@ -20,7 +20,7 @@ import (
 const (
 	keyInterval = 12 * time.Hour // how often a new key is made; each decrypts tickets for state.TicketKeyTTL
 
-	// retryInterval is the time between two keys that are made because a node could not decrypt the newest. A new key
+	// retryInterval is the time between two keys that are made because the newest is for the wrong nodes. A new key
 	// waits this long for nodes whose encryption key is not known yet.
 	retryInterval = 10 * time.Second
 )
@@ -89,11 +89,12 @@ func (m *Manager) Update() {
 		len(secrets))
 }
 
-// Decrypt returns the secrets that this node can decrypt, the newest first.
+// Decrypt returns the secrets that this node can decrypt, the newest first. It leaves out withdrawn ones.
 func (m *Manager) Decrypt(v *state.View) (secrets []identity.SharedSecret) {
-	for _, k := range v.TicketKeys() {
+	keys := v.TicketKeys()
+	for i, k := range keys {
 		c, ok := k.Copy(m.options.Node.ID())
-		if !ok || c.To != m.options.Key.Public() {
+		if !ok || c.To != m.options.Key.Public() || isWithdrawn(&k, keys[:i]) {
 			continue
 		}
 
@@ -105,6 +106,19 @@ func (m *Manager) Decrypt(v *state.View) (secrets []identity.SharedSecret) {
 		secrets = append(secrets, identity.SharedSecret{Secret: s, Nodes: holders(&k)})
 	}
 	return secrets
+}
+
+// isWithdrawn reports whether a newer key leaves out a node that has a copy of k. The leader did not trust that node
+// then, so a thief may have k. Unlike a node's memory, this lasts through restarts and a new certificate of that node.
+func isWithdrawn(k *state.TicketKey, newer []state.TicketKey) bool {
+	for _, next := range newer {
+		for _, node := range holders(k) {
+			if _, ok := next.Copy(node); !ok {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // holders returns the nodes that have a copy of a key.
@@ -124,7 +138,7 @@ func ticketInfo(cluster string, number uint64, node string) []byte {
 type newestKey struct {
 	number      uint64
 	since       time.Time // when this node saw it first: the key also ages by this, in case log time was wrong
-	wantedSince time.Time // since when a new key is wanted because a node has none; zero otherwise
+	wantedSince time.Time // since when a new key is wanted for other nodes; zero otherwise
 }
 
 // renew proposes a new ticket key if one is due and this node leads. The secret is encrypted for each node separately,
@@ -148,7 +162,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 		return nil
 	}
 
-	// The nodes ignore a key of which a revoked node has a copy.
+	// The nodes ignore a key of which a revoked node has a copy, so its replacement does not wait.
 	keys := v.TicketKeys()
 	isLeaked := len(keys) > 0 && slices.ContainsFunc(holders(&keys[0]), m.options.Identity.NodeRevoked)
 	if !isLeaked && !newest.due(v, recipients, all, now, m.options.Clock.NowMs()) {
@@ -181,10 +195,10 @@ func (m *Manager) recipients(v *state.View) (list []state.Member, all bool) {
 	for _, s := range m.options.Node.Servers() {
 		// With the key, a node could resume a session as any client.
 		switch member, _ := v.Member(string(s.ID)); {
-		case member.Removed, member.Standby, m.options.Identity.NodeRevoked(string(s.ID)):
+		case member.Removed, member.Standby:
 		case member.EncryptionKey == state.EncryptionKey{}:
 			all = false
-		default:
+		case m.options.Identity.NodeTrusted(member.Node):
 			list = append(list, member)
 		}
 	}
@@ -193,17 +207,19 @@ func (m *Manager) recipients(v *state.View) (list []state.Member, all bool) {
 	return list[:min(len(list), state.TicketCopiesMax)], all
 }
 
-// due reports whether a new key must be made now: there is none, the newest is too old, or a node has no copy of it.
+// due reports whether a new key must be made now: there is none, or the newest is too old or for the wrong nodes.
 func (k *newestKey) due(v *state.View, recipients []state.Member, all bool, now time.Time, logMs int64) bool {
 	keys := v.TicketKeys()
 	if len(keys) > 0 {
 		if now.Sub(k.since) >= keyInterval || logMs-keys[0].AtMs >= keyInterval.Milliseconds() {
 			return true
 		}
-		if !slices.ContainsFunc(recipients, func(r state.Member) bool { return lacks(&keys[0], r) }) {
+		if fits(&keys[0], recipients) {
 			k.wantedSince = time.Time{}
 			return false
 		}
+
+		// After a start, this also gives the other nodes time to open a link, so that the key can stay.
 		if now.Sub(k.since) < retryInterval {
 			return false
 		}
@@ -214,6 +230,17 @@ func (k *newestKey) due(v *state.View, recipients []state.Member, all bool, now 
 		k.wantedSince = now
 	}
 	return all || now.Sub(k.wantedSince) >= retryInterval
+}
+
+// fits reports whether the recipients have a copy of a key, and no other node has one.
+func fits(k *state.TicketKey, recipients []state.Member) bool {
+	for _, node := range holders(k) {
+		if !slices.ContainsFunc(recipients, func(r state.Member) bool { return r.Node == node }) {
+			return false
+		}
+	}
+
+	return !slices.ContainsFunc(recipients, func(r state.Member) bool { return lacks(k, r) })
 }
 
 // lacks says whether a node could have a copy of a key and has none.

@@ -1,10 +1,12 @@
 package ticketkey_test
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/ticketkey"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
 // TestTicketKeyByAge: in normal operation a key is replaced by its age, also if the clock was far ahead when it was
@@ -24,5 +26,13 @@ func TestTicketKeyByAge(t *testing.T) {
 		if got := ticketkey.Due(now, now.Add(-c.made), now.Add(-c.seen)); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
+	}
+}
+
+// A new key would not help such a node, so the leader would make keys without end.
+func TestNodeWithAnUnusableEncryptionKeyNeedsNoCopy(t *testing.T) {
+	noPoint := state.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
+	if !ticketkey.Fits(&state.TicketKey{}, []state.Member{{Node: "n1", EncryptionKey: noPoint}}) {
+		t.Error("a new key is wanted")
 	}
 }
