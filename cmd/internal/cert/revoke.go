@@ -166,15 +166,11 @@ func (o *revokeOptions) report(a *cli.App, cluster string, entry *client.Revocat
 
 	// Any name can be revoked, so a typo would otherwise look like success.
 	result := cli.Printable(fmt.Sprintf("%s on %s: %s", outcome, cluster, describeTarget(entry)))
-	advice := "; check the spelling"
-	if o.leaf != nil { // The user has typed no name.
-		advice = ""
-	}
-
 	if matches := describeMatches(r, count); matches != "" {
 		a.Infof("%s; it matches %s", result, cli.Printable(matches))
 	} else {
-		a.Warnf("%s, but no node has seen this identity or key since it started%s%s", result, advice, silentNodes(r.Silent))
+		a.Warnf("%s, but no node has seen this identity or key since it started%s%s", result,
+			o.adviceIfUnseen(entry), silentNodes(r.Silent))
 	}
 
 	lockedOut := r.CutsNodes
@@ -212,6 +208,20 @@ func (o *revokeOptions) report(a *cli.App, cluster string, entry *client.Revocat
 		a.Infof("%d of them are not listed here; see: waxwing cert ls", r.Omitted)
 	}
 	return a.Print(r, t)
+}
+
+// adviceIfUnseen says how to check a target that the cluster does not know.
+func (o *revokeOptions) adviceIfUnseen(entry *client.Revocation) string {
+	switch {
+	case o.leaf != nil: // The user has typed nothing.
+		return ""
+	case entry.Identity != "":
+		return "; check the spelling"
+	}
+
+	// A key or serial is copied, and usually right. But the cluster forgets those of expired certificates.
+	return "; that is normal for a certificate that is not in use or has expired; to be sure, compare it with " +
+		"'waxwing cert inspect FILE'"
 }
 
 func silentNodes(list []string) string {
