@@ -22,28 +22,38 @@ import (
 //		o.Provider = workload.API(o.Provider.String())
 //	}
 //
-// Errors match ErrOptions.
-func OptionsFromEnv() (Options, error) { return loadOptions("", os.Getenv) }
+// It is an error if a variable that names the servers or a file is set but empty. So is an empty WAXWING_CONTEXT
+// without WAXWING_SERVER. Errors match ErrOptions.
+func OptionsFromEnv() (Options, error) { return loadOptions("") }
 
-// OptionsFromContext returns the servers and certificates of a CLI context (see "waxwing context ls"); "" is the
-// selected one. It is like OptionsFromEnv, but the only variable that it reads is WAXWING_CONFIG_DIR.
+// OptionsFromContext returns the servers and certificates of a CLI context (see "waxwing context ls"). The variables of
+// OptionsFromEnv fill in only what the context lacks; certificate, key and Workload API count as one setting. The name
+// must not be empty. For the selected context, use OptionsFromEnv.
 func OptionsFromContext(name string) (Options, error) {
-	return loadOptions(name, func(string) string { return "" })
+	if name == "" {
+		return Options{}, fmt.Errorf("%w: the name of the context is empty; for the selected one, use OptionsFromEnv",
+			ErrOptions)
+	}
+	return loadOptions(name)
 }
 
-func loadOptions(name string, getenv func(string) string) (Options, error) {
+func loadOptions(name string) (Options, error) {
+	if err := clientconfig.CheckVariables(os.Environ()); err != nil {
+		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+
 	contexts, err := clientconfig.Load(os.Getenv)
 	if err != nil {
 		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
 	}
 
-	t, err := contexts.Resolve(name, getenv, clientconfig.Entry{})
+	t, err := contexts.Resolve(name, os.Getenv, clientconfig.Entry{})
 	if err != nil {
 		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
 	}
 	if t.Servers.Value == "" {
 		return Options{}, fmt.Errorf("%w: no servers; select a context with 'waxwing context use NAME', or set "+
-			"WAXWING_SERVER for OptionsFromEnv", ErrOptions)
+			"WAXWING_SERVER", ErrOptions)
 	}
 
 	if t.Warning != "" {

@@ -72,6 +72,29 @@ type Target struct {
 // credentialVariables together say who the client is.
 var credentialVariables = []string{"WAXWING_CERT", "WAXWING_KEY", "WAXWING_WORKLOAD_API"}
 
+// targetVariables say which cluster a client reaches, and as whom.
+var targetVariables = []string{"WAXWING_CONFIG_DIR", "WAXWING_SERVER", "WAXWING_CERT", "WAXWING_KEY", "WAXWING_CA",
+	"WAXWING_WORKLOAD_API"}
+
+// CheckVariables refuses an environment, in the form of os.Environ, in which a variable that names the target, or one
+// of the others, is set but empty. The selected context would count in its place, and may be that of another cluster.
+func CheckVariables(environ []string, others ...string) error {
+	names := slices.Concat(targetVariables, others)
+
+	// Next to a server, an empty context cannot lead elsewhere. Test fixtures set it to hide the user's context.
+	namesServer := func(variable string) bool { return strings.HasPrefix(variable, "WAXWING_SERVER=") }
+	if !slices.ContainsFunc(environ, namesServer) {
+		names = append(names, "WAXWING_CONTEXT")
+	}
+
+	for _, name := range names {
+		if slices.Contains(environ, name+"=") {
+			return fmt.Errorf("the variable %s is empty; give it a value, or unset it", name)
+		}
+	}
+	return nil
+}
+
 // Resolve takes each setting from the flags, or else from the named context, or else from the environment. So variables
 // that were exported for one cluster do not redirect a command for another.
 //

@@ -72,7 +72,7 @@ func (m *machines) operateOn(hosts []*machine, lines []string) {
 }
 
 // operate runs a line of a page on the admin's machine, and returns all that it prints. The line must succeed at once,
-// unless its comment tells the reader to repeat it. An exported variable stays set.
+// unless its comment tells the reader to repeat it. What it exports or unsets stays so.
 func (m *machines) operate(line string) string {
 	m.t.Helper()
 	run := m.admin.sh
@@ -84,7 +84,7 @@ func (m *machines) operate(line string) string {
 	out := run("exec 2>&1; " + line)
 	m.t.Logf("$ %s (%v)\n%.2000s", line, time.Since(began).Round(time.Millisecond), out)
 
-	if strings.HasPrefix(line, "export ") {
+	if strings.HasPrefix(line, "export ") || strings.HasPrefix(line, "unset ") {
 		m.admin.prelude += line + "\n"
 	}
 	return out

@@ -175,7 +175,7 @@ func TestArchiveRunbook(t *testing.T) {
 	rehearsal := s.awaitArchive().ID
 	s.hosts[3].kill()
 
-	s.operate("export WAXWING_SERVER=")
+	s.operate("unset WAXWING_SERVER")
 	objects := "find " + bucketDir + " -type f -path '*" + rehearsal + "*'"
 	s.admin.sh(objects + " -exec touch -d '3 days ago' {} +")
 	s.find(`deleted [1-9]\d* objects`, s.follow(page, "Leftover folders", "CLUSTER", rehearsal)[0])

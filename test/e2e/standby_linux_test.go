@@ -108,7 +108,7 @@ func TestStandbyPage(t *testing.T) {
 	})
 	j.verify(nil, j.end())
 
-	s.operate("export WAXWING_SERVER=")
+	s.operate("unset WAXWING_SERVER")
 	wantRecords(s.admin.sh("waxwing sub orders --from earliest --stop-at-end"), shared)
 	s.admin.sh("waxwing cert renew")
 	n4.sh("test ! -e /etc/waxwing/tls/issuer.pem")

@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import msgpack
 import pytest
@@ -70,6 +71,19 @@ def test_a_named_context_wins_over_variables(
     monkeypatch.setenv("WAXWING_CONTEXT", "files")
     assert resolve({}).servers == [("prod", 7420)]
     assert "WAXWING_SERVER names prod" in caplog.text
+
+
+@pytest.mark.parametrize("name", ["context", "servers", "cert", "key", "ca"])
+def test_an_empty_target_is_an_error(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    options: Any = {name: ""}
+    with pytest.raises(mq.ConfigError, match=f"{name} is empty"):
+        resolve(options)
+
+    variable = "WAXWING_SERVER" if name == "servers" else f"WAXWING_{name.upper()}"
+    monkeypatch.delenv("WAXWING_SERVER", raising=False)
+    monkeypatch.setenv(variable, "")
+    with pytest.raises(mq.ConfigError, match=f"{variable} is empty"):
+        resolve({})
 
 
 def test_certificates_may_be_text_and_sessions_resume(waxwing_broker: Broker, proxy: Proxy) -> None:

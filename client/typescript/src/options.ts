@@ -59,11 +59,18 @@ type Context = { servers?: string[] } & { [name in Setting]?: string };
 
 /** Fills in missing options from the environment and the context, and checks the result. */
 export function resolveTarget(options: ClientOptions, warn: (warning: WaxwingError) => void): Target {
+  checkNotEmpty(options, targetOptions);
+
   // Complete options are not mixed with settings that were meant for other brokers.
   const hasCredentials =
     (options.cert || options.certFile) && (options.key || options.keyFile) && (options.ca || options.caFile);
   const complete = options.servers && hasCredentials && !options.context;
   const variables = complete ? {} : process.env;
+  checkNotEmpty(variables, targetVariables);
+
+  // Next to a server, an empty context cannot lead elsewhere.
+  if (!variables.WAXWING_SERVER) checkNotEmpty(variables, ["WAXWING_CONTEXT"]);
+
   const context = complete ? {} : readContext(options.context || variables.WAXWING_CONTEXT);
   const env = options.context ? withoutSettingsOf(context, variables) : variables;
   const setting = (name: Setting) => env[`WAXWING_${name.toUpperCase()}`] || context[name];
@@ -119,6 +126,19 @@ export function resolveTarget(options: ClientOptions, warn: (warning: WaxwingErr
     keyMode,
     discovery: discoveryOf(options.discovery, setting("discovery") || "on"),
   };
+}
+
+/** These say which cluster the client reaches, and as whom. */
+const targetOptions = ["context", "servers", "cert", "key", "ca", "certFile", "keyFile", "caFile"];
+const targetVariables = ["CONFIG_DIR", "SERVER", "CERT", "KEY", "CA", "WORKLOAD_API"].map((name) => `WAXWING_${name}`);
+
+/** In place of an empty setting, a variable or the selected context would count, which may name another cluster. */
+function checkNotEmpty(settings: object, names: string[]): void {
+  for (const [name, value] of Object.entries(settings)) {
+    if (names.includes(name) && value?.length === 0) {
+      throw optionsError(`${name} is empty; give it a value, or do not set it`);
+    }
+  }
 }
 
 /** Together these settings say who the client is. */

@@ -59,6 +59,12 @@ test("options come before variables, and those before the context", async (t) =>
   const warns = "await new Client({ onWarning: (w) => console.log(w.message) }).connect()";
   assert.match(await program(t, contradicting, warns).line(), /WAXWING_SERVER names localhost:1/);
 
+  assert.match(await who({}, { context: "" }), /context is empty/);
+  assert.match(await who({}, { servers: [] }), /servers is empty/);
+  assert.match(await who({}, { keyFile: "" }), /keyFile is empty/);
+  assert.match(await who({ WAXWING_CONTEXT: "" }), /WAXWING_CONTEXT is empty/);
+  assert.match(await who({ WAXWING_SERVER: "" }), /WAXWING_SERVER is empty/);
+
   assert.match(await who({ WAXWING_CONTEXT: "c" }), /"c" does not exist/);
   assert.match(await who({ WAXWING_DISCOVERY: "no" }), /on or off/);
   assert.match(

@@ -8,6 +8,7 @@ type App struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Env            func(string) string
+	Environ        []string       // as os.Environ; unlike Env, it tells an empty variable from an unset one
 	HangUp         func()         // closes all sockets before Exit; nil leaves that to the kernel
 	Exit           func(code int) // ends the process at once, for fatal errors only
 

@@ -82,3 +82,8 @@ func isClearable(flag *pflag.Flag) bool {
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(flag.Name, prefix) }
 	return slices.Contains(clearableFlags, flag.Name) || slices.ContainsFunc(clearablePrefixes, hasPrefix)
 }
+
+// protectingVariables each turn on a protection. If an empty one counted as unset, data would be written as plain text,
+// or revoked clients would get in, and nothing would say so.
+var protectingVariables = []string{"WAXWING_ENCRYPTION_KEY_FILE", "WAXWING_ENCRYPTION_KEY_COMMAND",
+	"WAXWING_ARCHIVE_RECIPIENTS", "WAXWING_TLS_CRL", "WAXWING_TLS_CRL_URLS"}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/client/clientconfig"
 	"github.com/waxwing-mq/waxwing/cmd/internal/about"
 	"github.com/waxwing-mq/waxwing/cmd/internal/apply"
 	"github.com/waxwing-mq/waxwing/cmd/internal/audit"
@@ -66,6 +67,9 @@ Exit codes:
 			}
 			if err := checkCommandLine(c, a.Args, args); err != nil {
 				return err
+			}
+			if err := clientconfig.CheckVariables(a.Environ, protectingVariables...); err != nil {
+				return cli.UsageError("%w", err)
 			}
 			if err := a.CheckFlags(); err != nil {
 				return err

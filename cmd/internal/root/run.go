@@ -18,7 +18,7 @@ func Main(linkedVersion string, exit func(code int)) int {
 	context.AfterFunc(ctx, stop) // restores the default handling, so a second signal kills the process
 
 	a := &cli.App{Version: programVersion(linkedVersion), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Env: os.Getenv, HangUp: serve.CloseSockets, Exit: exit}
+		Env: os.Getenv, Environ: os.Environ(), HangUp: serve.CloseSockets, Exit: exit}
 	return Run(ctx, a, os.Args[1:])
 }
 

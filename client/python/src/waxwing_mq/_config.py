@@ -60,6 +60,8 @@ class Config:
 
 _SECRET_MIN = 12  # No key, token or passphrase has fewer characters.
 _CREDENTIALS = {"cert", "key", "workload_api"}  # Together they say who the client is.
+_TARGET_OPTIONS = "context", "servers", "cert", "key", "ca"
+_TARGET_VARIABLES = [f"WAXWING_{name}" for name in ("CONFIG_DIR", "SERVER", "CERT", "KEY", "CA", "WORKLOAD_API")]
 _SECONDS = "timeout", "grace", "time_limit"
 
 
@@ -94,9 +96,15 @@ def _may_be_secret(value: Pem) -> bool:
 
 def resolve(options: Options) -> Config:
     """Fills in missing options from the environment and the context, and checks the result."""
+    _check_not_empty(options, _TARGET_OPTIONS)
+
     # Complete arguments are not mixed with settings that were meant for other brokers.
     complete = all(options.get(name) for name in ("servers", "cert", "key", "ca")) and not options.get("context")
     env: Mapping[str, str] = {} if complete else os.environ
+    _check_not_empty(env, _TARGET_VARIABLES)
+    if "WAXWING_SERVER" not in env:  # Next to a server, an empty context cannot lead elsewhere.
+        _check_not_empty(env, ["WAXWING_CONTEXT"])
+
     context = {} if complete else _context(options.get("context") or env.get("WAXWING_CONTEXT", ""))
     if options.get("context"):
         env = _without_settings_of(context, env)
@@ -149,6 +157,13 @@ def resolve(options: Options) -> Config:
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
         tracer=options.get("tracer"),
     )
+
+
+def _check_not_empty(settings: Mapping[str, Any], names: Sequence[str]) -> None:
+    """In place of an empty setting, a variable or the selected context would count, which may name another cluster."""
+    for name in names:
+        if settings.get(name) is not None and not settings[name]:
+            raise ConfigError(f"{name} is empty; give it a value, or do not set it")
 
 
 def _without_settings_of(context: Mapping[str, Any], env: Mapping[str, str]) -> dict[str, str]:
