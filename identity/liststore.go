@@ -41,9 +41,6 @@ type listSource struct {
 
 	// complete says that lists has all that the source offers. That is unknown before the first read, and in an outage.
 	complete bool
-
-	// beforeOutage are its last lists, while it cannot be read. They stay, but the operator can still drop them.
-	beforeOutage []*revocationList
 }
 
 // keptList is a list in force.
@@ -88,14 +85,7 @@ func (s *listStore) offer(name string, text []byte, err error) (changed bool) {
 	}
 
 	if err != nil {
-		failed := &listSource{err: err, complete: errors.Is(err, fs.ErrNotExist)}
-
-		// In an outage, its newest lists must not be dropped as if the source had withdrawn them.
-		if !failed.complete {
-			failed.beforeOutage = slices.Concat(last.lists, last.beforeOutage)
-		}
-
-		s.sources[name] = failed
+		s.sources[name] = &listSource{err: err, complete: errors.Is(err, fs.ErrNotExist)}
 		return fmt.Sprint(err) != fmt.Sprint(last.err)
 	}
 
@@ -207,28 +197,21 @@ func (s *listStore) noteSources() {
 	}
 }
 
-// dropUnverified limits the lists of unknown issuers that no source offers. Anybody can make such a list, so a new one
-// does not push out one that is still current. It only takes the place of an expired list in the same issuer's name.
+// dropUnverified limits the lists of unknown issuers that no source offers.
 func (s *listStore) dropUnverified() {
 	var waiting []*keptList
 	bytes := 0
 
 	for _, l := range s.kept {
-		if l.knownSigner() == nil && !s.offers(l.revocationList) {
+		if l.knownSigner() == nil && !s.mayOffer(l) {
 			waiting = append(waiting, l)
 			bytes += len(l.Raw)
 		}
 	}
 
+	outdated := outdatedAmong(waiting)
 	for len(waiting) > unverifiedMax || bytes > unverifiedBytesMax {
-		last := len(waiting) - 1
-		i := slices.IndexFunc(waiting, func(l *keptList) bool {
-			return l.isExpired(time.Now()) && slices.Equal(l.RawIssuer, waiting[last].RawIssuer)
-		})
-		if i < 0 {
-			i = last
-		}
-
+		i := nextToDrop(waiting, outdated)
 		dropped := waiting[i]
 		waiting = slices.Delete(waiting, i, i+1)
 		bytes -= len(dropped.Raw)
@@ -239,14 +222,52 @@ func (s *listStore) dropUnverified() {
 	}
 }
 
-// offers reports whether any source has a list, or had it before its outage.
-func (s *listStore) offers(l *revocationList) bool {
-	for _, source := range s.sources {
-		if slices.Contains(source.lists, l) || slices.Contains(source.beforeOutage, l) {
+// mayOffer reports whether a source has a list, or has delivered no list at all since it had this one.
+func (s *listStore) mayOffer(l *keptList) bool {
+	for name, source := range s.sources {
+		if slices.Contains(source.lists, l.revocationList) || name == l.source && len(source.lists) == 0 {
 			return true
 		}
 	}
 	return false
+}
+
+// outdatedAmong returns the unverified lists for which another one claims to be newer, and to have the same scope.
+func outdatedAmong(lists []*keptList) map[*keptList]bool {
+	type claim struct{ issuer, keyID, point string }
+	newest := map[claim]*keptList{}
+	outdated := map[*keptList]bool{}
+
+	for _, l := range lists {
+		scope := claim{string(l.RawIssuer), string(l.AuthorityKeyId), string(l.point)}
+
+		switch other := newest[scope]; {
+		case other == nil:
+			newest[scope] = l
+		case compareLists(l.revocationList, other.revocationList) > 0:
+			newest[scope] = l
+			outdated[other] = true
+		default:
+			outdated[l] = true
+		}
+	}
+
+	return outdated
+}
+
+// nextToDrop returns the index of the unverified list that is needed least. waiting is in the order of arrival.
+//
+// Outdated lists go first, so that the newest list of a CA stays. But anybody can forge a list that claims to be newer.
+// So the lists in the earlier half stay until they expire, whatever arrives after them.
+func nextToDrop(waiting []*keptList, outdated map[*keptList]bool) int {
+	now := time.Now()
+	for i, l := range waiting {
+		if outdated[l] && (l.isExpired(now) || i >= len(waiting)/2) {
+			return i
+		}
+	}
+
+	return len(waiting) - 1
 }
 
 // active returns the lists in force.

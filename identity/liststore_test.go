@@ -248,18 +248,61 @@ func TestUnverifiedListsAreBoundedAndReplaceNothing(t *testing.T) {
 	})
 }
 
-func TestOutageKeepsTheNewestUnverifiedList(t *testing.T) {
-	withEachSource(t, func(s *listScene) {
-		const second = "http://ca.example/second"
-		s.source.SetListURLs([]string{second})
-		for range 20 {
-			s.source.OfferLists(second, s.issuing.list(time.Hour), nil)
-		}
-		s.source.OfferLists(second, s.issuing.list(time.Hour, s.bad.Leaf), nil)
+func TestNewestUnverifiedListStays(t *testing.T) {
+	for name, event := range map[string]func(s *listScene, older []byte){
+		"an older list":        func(s *listScene, older []byte) { s.offer(older) },
+		"an unreadable answer": func(s *listScene, _ []byte) { s.offer([]byte("<html>")) },
+		"a restart":            func(s *listScene, _ []byte) { s.restart() },
+		"an outage":            func(s *listScene, _ []byte) { s.source.OfferLists(listURL, nil, errors.New("503")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachSource(t, func(s *listScene) {
+				older := s.issuing.list(time.Hour)
+				for range 20 {
+					s.offer(s.issuing.list(time.Hour))
+				}
+				s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
 
-		s.source.OfferLists(second, nil, errors.New("status 503"))
-		s.source.OfferLists(second, nil, errors.New("connection refused"))
-		s.want("in an outage", "", identity.ReasonRevoked)
+				event(s, older)
+				s.want("after "+name, "", identity.ReasonRevoked)
+			})
+		})
+	}
+}
+
+func TestFailingSourceKeepsTheListsOfManyUnknownIssuers(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		var text []byte
+		for i := range 20 {
+			text = append(text, authorityOf(s.T, fmt.Sprint("other ", i), s.root, nil, nil).list(time.Hour)...)
+		}
+		s.offer(text)
+
+		s.restart()
+		s.offer([]byte("<html>"))
+		if count := len(s.files("other-*")); count != 20 {
+			s.Errorf("%d lists are kept, want all 20", count)
+		}
+	})
+}
+
+func TestForgedListsThatClaimToBeNewerPushNoEarlyListOut(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+
+		forger := authorityOf(s.T, "issuing", nil, nil, nil)
+		forger.cert.SubjectKeyId = s.issuing.cert.SubjectKeyId
+
+		// The damage makes each answer a failure, which must not lift the limit.
+		damage := pemOf("X509 CRL", []byte("nothing"))
+		for range 20 {
+			s.offer(append(forger.list(time.Hour), damage...))
+		}
+		if count := len(s.files("*unverified*")); count != 17 {
+			s.Errorf("%d lists are kept, want 16 and the one that is offered", count)
+		}
+
+		s.want("after forged lists", "", identity.ReasonRevoked)
 	})
 }
 

@@ -22,9 +22,10 @@ import (
 // used.
 type revocationList struct {
 	*x509.RevocationList
-	hash  [32]byte // of Raw
-	point []byte   // its issuing distribution point in DER; nil if it covers all certificates of its issuer
-	urls  []string // the names in point
+	hash    [32]byte // of Raw
+	point   []byte   // its issuing distribution point in DER; nil if it covers all certificates of its issuer
+	urls    []string // the names in point
+	entries int      // how many certificates it revokes
 
 	mu         sync.Mutex
 	signer     *x509.Certificate     // Guarded by mu. The CA that signed the list; nil = not seen yet.
@@ -61,15 +62,15 @@ func (l *revocationList) sameScope(other *revocationList) bool {
 	return l == other || verified && scope == otherScope
 }
 
-// compareLists orders two verified lists of one scope by their CRL numbers, and then by time (RFC 5280, section
-// 5.2.3). Among lists of the same second, the longer one counts as newer, so that none lifts a revocation by chance.
+// compareLists orders two lists of one scope by their CRL numbers, and then by time (RFC 5280, section 5.2.3).
+// Among lists of the same second, the longer one counts as newer, so that none lifts a revocation by chance.
 func compareLists(a, b *revocationList) int {
 	byNumber := 0
 	if a.Number != nil && b.Number != nil {
 		byNumber = a.Number.Cmp(b.Number)
 	}
 
-	return cmp.Or(byNumber, a.ThisUpdate.Compare(b.ThisUpdate), cmp.Compare(len(a.serials), len(b.serials)),
+	return cmp.Or(byNumber, a.ThisUpdate.Compare(b.ThisUpdate), cmp.Compare(a.entries, b.entries),
 		a.NextUpdate.Compare(b.NextUpdate))
 }
 
@@ -237,7 +238,8 @@ func parseList(der []byte) (*revocationList, error) {
 			parsed.Issuer)
 	}
 
-	l := &revocationList{RevocationList: parsed, hash: sha256.Sum256(parsed.Raw)}
+	l := &revocationList{RevocationList: parsed, hash: sha256.Sum256(parsed.Raw),
+		entries: len(parsed.RevokedCertificateEntries)}
 	for _, e := range parsed.Extensions {
 		switch {
 		case e.Id.Equal(oidDelta): // Taking it for a complete list would forget the earlier revocations.
