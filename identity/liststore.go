@@ -278,6 +278,17 @@ func (s *listStore) active() (lists []activeList) {
 	return lists
 }
 
+// intermediates returns the known signers of the lists in force, besides roots.
+func (s *listStore) intermediates() (signers []*x509.Certificate) {
+	for _, l := range s.kept {
+		signer := l.knownSigner()
+		if signer != nil && !namesIssuer(signer, signer) && !slices.ContainsFunc(signers, signer.Equal) {
+			signers = append(signers, signer)
+		}
+	}
+	return signers
+}
+
 // sourceProblems says which sources fail, and which of their lists do not count.
 func (s *listStore) sourceProblems() (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.sources)) {

@@ -384,3 +384,42 @@ func TestChainIsCompletedFromTheNodesIntermediates(t *testing.T) {
 		t.Error("a node without its intermediates was accepted")
 	}
 }
+
+func TestChainIsCompletedFromTheSignersOfKeptLists(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+		s.want("with whole chains", "", identity.ReasonRevoked)
+
+		s.good.Certificate = s.good.Certificate[:1]
+		s.bad.Certificate = s.bad.Certificate[:1]
+		s.want("with only the leaves", "", identity.ReasonRevoked)
+
+		s.restart()
+		s.want("after a restart", "", identity.ReasonRevoked)
+
+		node := s.issuing.leaf(identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n2"}, Usages: bothUsages})
+		if _, err := presentAt(s.T, s.source, identity.PeerPort, &node); err == nil {
+			s.Error("a node without its intermediate was accepted")
+		}
+
+		s.offer(s.root.list(time.Hour, s.issuing.cert))
+		s.want("after the root has revoked the signer", identity.ReasonRevoked, identity.ReasonRevoked)
+	})
+}
+
+func TestSignerOfAKeptListIsNoRoot(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		s.offer(append(s.root.list(time.Hour), s.issuing.list(time.Hour)...))
+		s.want("at first", "", "")
+
+		other := filesBelow(s.T, authorityOf(s.T, "other", nil, nil, nil), nil)
+		other.CRLDir = s.options.CRLDir
+		source := opened(s.T, other)
+
+		for _, cert := range []tls.Certificate{s.good, s.issuing.leaf(identitytest.Odd{}), s.root.leaf(identitytest.Odd{})} {
+			if _, err := presentTo(source, &cert); err == nil {
+				s.Errorf("a client of %s was accepted, although its root is no longer trusted", cert.Leaf.Issuer)
+			}
+		}
+	})
+}

@@ -18,7 +18,8 @@ type material struct {
 	cas    []*x509.Certificate
 	lists  []activeList
 
-	listProblems []string // why revocations cannot arrive from their sources
+	signers      []*x509.Certificate // the intermediates that have signed lists
+	listProblems []string            // why revocations cannot arrive from their sources
 
 	mayBeExpired bool // accept an expired certificate, because the node is starting and will renew it
 	anyPeriod    bool // accept a certificate that is valid at another time, because the node has no valid one to lose
@@ -205,26 +206,38 @@ func (m *material) readLists(o *Options) error {
 	var err error
 	m.listProblems, err = o.lists.update(m.trust(o).issuers)
 	m.lists = o.lists.active()
+	m.signers = o.lists.intermediates()
 	return errors.Join(err, o.lists.errorOf(o.CRLFile))
 }
 
-// complete appends the node's own intermediates to a client's chain that ends at one of them. They are then verified as
-// if the client had sent them, so they do not become roots.
+// complete appends the intermediates that a client's chain lacks: the node's own, and the signers of its revocation
+// lists. They are then verified as if the client had sent them, so they do not become roots.
 func (m *material) complete(presented []*x509.Certificate) []*x509.Certificate {
 	last := presented[len(presented)-1]
-	isIssuer := func(c *x509.Certificate) bool {
-		sameKey := len(last.AuthorityKeyId) == 0 || bytes.Equal(last.AuthorityKeyId, c.SubjectKeyId)
-		return sameKey && bytes.Equal(last.RawIssuer, c.RawSubject)
-	}
-	if slices.ContainsFunc(m.cas, isIssuer) || isIssuer(last) {
+	issuedLast := func(c *x509.Certificate) bool { return namesIssuer(last, c) }
+	if slices.ContainsFunc(m.cas, issuedLast) || issuedLast(last) {
 		return presented
 	}
 
-	first := slices.IndexFunc(m.chain, isIssuer)
-	if first < 1 { // The node's leaf is no CA.
-		return presented
+	known := slices.Concat(m.chain[1:], m.signers)
+	chain := slices.Clip(presented)
+
+	// An intermediate that is appended may lack its own issuer, so the loop visits it too.
+	for i := len(presented) - 1; i < len(chain); i++ {
+		for _, c := range known {
+			if namesIssuer(chain[i], c) && !slices.ContainsFunc(chain, c.Equal) {
+				chain = append(chain, c)
+			}
+		}
 	}
-	return slices.Concat(presented, m.chain[first:])
+
+	return chain
+}
+
+// namesIssuer reports whether a certificate names a CA as its issuer. It checks no signature.
+func namesIssuer(c, issuer *x509.Certificate) bool {
+	sameKey := len(c.AuthorityKeyId) == 0 || bytes.Equal(c.AuthorityKeyId, issuer.SubjectKeyId)
+	return sameKey && bytes.Equal(c.RawIssuer, issuer.RawSubject)
 }
 
 // hash identifies the certificate and the roots.

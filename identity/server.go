@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -40,10 +41,10 @@ func (s *Source) newConfig(snap *snapshot, port Port, ticketKeys [][32]byte) *tl
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
 
-	// crypto/tls knows only the intermediates that a client sends. So it may also end a chain at one of the node's own.
+	// crypto/tls knows only the intermediates that a client sends. So it may also end a chain at one that the node has.
 	// That only lets the client reach verify, which completes the chain and requires a root.
 	if port != PeerPort {
-		c.ClientCAs = CertPool(snap.trust.issuers...)
+		c.ClientCAs = CertPool(slices.Concat(snap.trust.issuers, snap.files.signers)...)
 	}
 
 	if port != PeerPort && snap.files.server != nil {

@@ -234,7 +234,8 @@ func (s *Source) Reload() error {
 
 	// Most reloads find nothing new. Keeping the snapshot keeps its caches, and spares connections a recheck.
 	next := s.snapshotOf(files)
-	sameTrust := old != nil && before.rootsHash() == files.rootsHash() && slices.Equal(before.lists, files.lists)
+	sameTrust := old != nil && before.rootsHash() == files.rootsHash() && slices.Equal(before.lists, files.lists) &&
+		slices.Equal(before.signers, files.signers)
 	if sameTrust && before.hash() == files.hash() && files.sameServerCert(before) {
 		return err
 	}
