@@ -188,6 +188,30 @@ func TestDamagedCopyOfAListStopsTheStart(t *testing.T) {
 	})
 }
 
+func TestMissingFileStopsOnlyANodeWithoutLists(t *testing.T) {
+	root := authorityOf(t, "root", nil, nil, nil)
+	s := &listScene{T: t, good: root.leaf(identitytest.Odd{}), bad: root.leaf(identitytest.Odd{})}
+	s.options = filesBelow(t, root, root.list(time.Hour, s.bad.Leaf))
+	s.options.CRLDir = t.TempDir()
+	s.restart()
+
+	if err := os.Remove(s.options.CRLFile); err != nil {
+		t.Fatal(err)
+	}
+
+	// The first start notes that the list has lost its source, which must not stop the second.
+	for range 2 {
+		s.restart()
+		s.want("without the file", "", identity.ReasonRevoked)
+		s.wantProblem(s.options.CRLFile)
+	}
+
+	s.options.CRLDir = t.TempDir()
+	if _, err := identity.Open(s.options); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a node without lists got %v, want an error about the missing file", err)
+	}
+}
+
 func TestExpiredListWithoutSourceLocksNobodyOut(t *testing.T) {
 	withEachSource(t, func(s *listScene) {
 		old := s.issuing.listAt("http://old/crl", -time.Minute, s.bad.Leaf)

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 )
 
@@ -207,7 +208,13 @@ func (m *material) readLists(o *Options) error {
 	m.listProblems, err = o.lists.update(m.trust(o).issuers)
 	m.lists = o.lists.active()
 	m.signers = o.lists.intermediates()
-	return errors.Join(err, o.lists.errorOf(o.CRLFile))
+
+	// A node that has kept lists can do without the file, so its absence is only among the problems too.
+	fileErr := o.lists.errorOf(o.CRLFile)
+	if errors.Is(fileErr, fs.ErrNotExist) && len(m.lists) > 0 {
+		return err
+	}
+	return errors.Join(err, fileErr)
 }
 
 // complete appends the intermediates that a client's chain lacks: the node's own, and the signers of its revocation
