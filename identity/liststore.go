@@ -27,7 +27,7 @@ type listStore struct {
 	folder  listFolder
 	sources map[string]*listSource // by the name of the file, or the URL
 	kept    []*keptList            // in the order of their arrival
-	log     *slog.Logger
+	log     listLog
 
 	// verified gets a signal when a handshake has verified a list. Its signer must be saved before a crash loses it.
 	verified chan struct{}
@@ -60,7 +60,7 @@ type activeList struct {
 
 func newListStore(o *Options) *listStore {
 	s := &listStore{folder: listFolder(o.CRLDir), sources: map[string]*listSource{},
-		log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), verified: make(chan struct{}, 1)}
+		log: listLog{logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}, verified: make(chan struct{}, 1)}
 	s.setSources(o.CRLFile, o.CRLURLs)
 	return s
 }
@@ -106,7 +106,8 @@ func (s *listStore) update(issuers []*x509.Certificate) (problems []string, err 
 	loaded, err := s.folder.load(s.kept)
 	for _, l := range s.kept {
 		if !slices.Contains(loaded, l) {
-			s.log.Warn("the file of a revocation list was removed or replaced", "file", l.file.Name())
+			// Only the operator causes this, and a server must not be able to hide it.
+			s.log.logger.Warn("the file of a revocation list was removed or replaced", "file", l.file.Name())
 		}
 	}
 
@@ -209,6 +210,7 @@ func (s *listStore) dropUnverified() {
 		}
 	}
 
+	before := len(waiting)
 	outdated := outdatedAmong(waiting)
 	for len(waiting) > unverifiedMax || bytes > unverifiedBytesMax {
 		i := nextToDrop(waiting, outdated)
@@ -217,8 +219,11 @@ func (s *listStore) dropUnverified() {
 		bytes -= len(dropped.Raw)
 
 		s.kept = slices.DeleteFunc(s.kept, func(l *keptList) bool { return l == dropped })
-		s.log.Warn("too many revocation lists have an unknown issuer, so one that no source offers is dropped",
-			"issuer", Printable(dropped.Issuer.String(), problemBytesMax))
+	}
+
+	if len(waiting) < before {
+		s.log.warn("too many revocation lists have an unknown issuer, so some that no source offers are dropped",
+			"dropped", before-len(waiting))
 	}
 }
 
@@ -324,6 +329,16 @@ func (s *listStore) errorOf(name string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// offeredUnverified returns the lists that have a source, but whose signer is unknown.
+func offeredUnverified(lists []activeList) (waiting []activeList) {
+	for _, l := range lists {
+		if !l.gone && l.knownSigner() == nil {
+			waiting = append(waiting, l)
+		}
+	}
+	return waiting
 }
 
 // stale returns the lists that are past their next update, and that a newer one should have replaced.

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -327,6 +329,35 @@ func TestForgedListsThatClaimToBeNewerPushNoEarlyListOut(t *testing.T) {
 		}
 
 		s.want("after forged lists", "", identity.ReasonRevoked)
+	})
+}
+
+func TestHostileServerCannotFloodTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		o := filesBelow(t, authorityOf(t, "root", nil, nil, nil), nil)
+		o.CRLURLs = []string{listURL}
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		source := opened(t, o)
+
+		for round := range 40 {
+			var text []byte
+			for i := range 20 {
+				text = append(text, authorityOf(t, fmt.Sprint(round, " ", i), nil, nil, nil).list(-time.Minute)...)
+			}
+			source.OfferLists(listURL, text, nil)
+		}
+		source.OfferLists(listURL, nil, errors.New("the last failure"))
+
+		if lines := strings.Count(log.String(), "\n"); lines > 31 {
+			t.Errorf("the log has %d lines, want at most 30 and one about the limit", lines)
+		}
+
+		time.Sleep(time.Hour)
+		source.Reload()
+		if !strings.Contains(log.String(), "the last failure") {
+			t.Error("a problem that outlasts the limit was never logged")
+		}
 	})
 }
 

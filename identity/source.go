@@ -131,7 +131,7 @@ type Source struct {
 	expired      []*revocationList          // Guarded by mu. The stale lists at the last reload.
 	listURLs     []string                   // Guarded by mu.
 	listProblems []string                   // Guarded by mu. Those of the last reload.
-	warnedOf     []string                   // Guarded by mu. The last result of ListProblems that was logged.
+	warnedOf     []string                   // Guarded by mu. The current ListProblems that were logged.
 	warned       time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
 	watchers     map[chan struct{}]struct{} // Guarded by mu.
 	shared       []SharedSecret             // Guarded by mu. The cluster's secrets, newest first.
@@ -253,11 +253,10 @@ func (s *Source) Reload() error {
 	s.notifyLocked() // has the open connections checked again
 	s.status.LoadedAt = time.Now()
 
-	for _, l := range files.lists {
-		if l.knownSigner() == nil && !l.gone {
-			s.options.Logger.Warn("the issuer of a revocation list is not known yet: the list counts once a client presents it",
-				"issuer", Printable(l.Issuer.String(), problemBytesMax))
-		}
+	if waiting := offeredUnverified(files.lists); len(waiting) > 0 {
+		s.options.lists.log.warn(
+			"the issuer of a revocation list is not known yet: the list counts once a client presents it",
+			"issuer", Printable(waiting[0].Issuer.String(), problemBytesMax), "lists", len(waiting))
 	}
 	return err
 }
@@ -272,13 +271,18 @@ func (s *Source) snapshotOf(files *material) *snapshot {
 // checkListsLocked logs each new problem of the revocation lists, and has live connections rechecked whenever the set
 // of stale lists has changed.
 func (s *Source) checkListsLocked() {
-	problems := s.listProblemsLocked()
-	for _, problem := range problems {
-		if !slices.Contains(s.warnedOf, problem) {
-			s.options.Logger.Warn("revocations of a CA may not arrive", "problem", problem)
+	// A problem that the limit keeps out of the log is tried again at the next reload.
+	var logged []string
+	for _, problem := range s.listProblemsLocked() {
+		isLogged := slices.Contains(s.warnedOf, problem)
+		if !isLogged {
+			isLogged = s.options.lists.log.warn("revocations of a CA may not arrive", "problem", problem)
+		}
+		if isLogged {
+			logged = append(logged, problem)
 		}
 	}
-	s.warnedOf = problems
+	s.warnedOf = logged
 
 	if old := stale(s.current.Load().files.lists, time.Now()); !slices.Equal(old, s.expired) {
 		s.expired = old
