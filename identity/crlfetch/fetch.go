@@ -72,6 +72,9 @@ func fetchAll(ctx context.Context, source *identity.Source) {
 		MaxResponseHeaderBytes: headerBytesMax,
 	}}
 
+	// A redirect would let the server choose where the node sends requests, such as to a host behind the firewall.
+	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+
 	var requests sync.WaitGroup
 	defer requests.Wait()
 
@@ -103,6 +106,10 @@ func fetch(ctx context.Context, client *http.Client, address string) ([]byte, er
 	case http.StatusOK:
 	case http.StatusNotFound, http.StatusGone, http.StatusNoContent:
 		return nil, fmt.Errorf("%s: %w (status %d); correct tls.crl_urls", address, fs.ErrNotExist, answer.StatusCode)
+	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect,
+		http.StatusPermanentRedirect:
+		return nil, fmt.Errorf("%s: the node follows no redirect (status %d); put the final URL into tls.crl_urls",
+			address, answer.StatusCode)
 	default:
 		return nil, fmt.Errorf("%s: the server answers with status %d", address, answer.StatusCode)
 	}

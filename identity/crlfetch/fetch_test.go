@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
 
 func TestFetchTellsAMissingListFromAnOutage(t *testing.T) {
@@ -35,6 +37,24 @@ func TestFetchTellsAMissingListFromAnOutage(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, fs.ErrNotExist) != (path == "/missing") {
 			t.Errorf("%s: got %v, want an error with %q", path, err, want)
 		}
+	}
+}
+
+func TestRedirectIsReportedAndNotFollowed(t *testing.T) {
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("the node asked a URL that is not configured")
+	}))
+	defer other.Close()
+
+	server := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusFound))
+	defer server.Close()
+
+	source := identitytest.New(t).Source("n1")
+	source.SetListURLs([]string{server.URL})
+	fetchAll(t.Context(), source)
+
+	if got := strings.Join(source.ListProblems(), "\n"); !strings.Contains(got, "follows no redirect") {
+		t.Errorf("the problems are %q, want the redirect", got)
 	}
 }
 
