@@ -29,6 +29,16 @@ func (s *Source) listProblemsLocked() []string {
 			l.NextUpdate.UTC().Format(time.RFC3339), listFolder(s.options.CRLDir).path(l)))
 	}
 
+	// The list of an unrelated CA looks like that of an issuer whose first client is still to come. That is normal beside
+	// a list that counts, as when an intermediate is replaced.
+	counts := func(l activeList) bool { return !l.gone && l.knownSigner() != nil }
+	waiting := offeredUnverified(files.lists)
+	if len(waiting) > 0 && !slices.ContainsFunc(files.lists, counts) {
+		problems = append(problems, fmt.Sprintf("no source has a revocation list that counts: neither the node's files "+
+			"nor a client has shown the CA %s; if it issues none of your certificates, correct tls.crl or tls.crl_urls",
+			waiting[0].Issuer))
+	}
+
 	problems = append(problems, s.options.named.withoutList(files.lists, now)...)
 
 	// Anybody on the way to a URL can choose the names in a list, and their number.

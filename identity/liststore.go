@@ -43,6 +43,9 @@ type listSource struct {
 	complete bool
 }
 
+// isUnread reports whether no attempt to read the source has ended yet.
+func (s *listSource) isUnread() bool { return !s.complete && s.err == nil }
+
 // keptList is a list in force.
 type keptList struct {
 	*revocationList
@@ -299,6 +302,12 @@ func (s *listStore) sourceProblems() (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
 		if err := s.errorOf(name); err != nil {
 			problems = append(problems, "revocations cannot arrive: "+err.Error())
+		}
+
+		// After a restart, the list that was kept covers the time until the first answer.
+		isFromSource := func(l *keptList) bool { return l.source == name }
+		if s.sources[name].isUnread() && !slices.ContainsFunc(s.kept, isFromSource) {
+			problems = append(problems, name+" has not been fetched yet, so the node may accept certificates that it revokes")
 		}
 
 		for _, l := range s.sources[name].lists {

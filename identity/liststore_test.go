@@ -378,6 +378,35 @@ func TestListThatCanNeverCountIsReported(t *testing.T) {
 	})
 }
 
+func TestOnlyListOfAnUnrelatedCAIsReported(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		unrelated := authorityOf(s.T, "unrelated", nil, nil, nil).list(time.Hour)
+		s.offer(unrelated)
+		s.want("with an unrelated list", "", "")
+		s.wantProblem("CN=unrelated")
+
+		// Beside a list that counts, it could be that of a new intermediate whose first client is still to come.
+		s.offer(append(unrelated, s.root.list(time.Hour)...))
+		s.wantProblem("")
+	})
+}
+
+func TestURLIsReportedUntilItsFirstFetch(t *testing.T) {
+	root := authorityOf(t, "root", nil, nil, nil)
+	s := &listScene{T: t, options: filesBelow(t, root, nil)}
+	s.options.CRLURLs = []string{listURL}
+	s.options.CRLDir = t.TempDir()
+
+	s.restart()
+	s.wantProblem(listURL + " has not been fetched yet")
+
+	s.offer(root.list(time.Hour))
+	s.wantProblem("")
+
+	s.restart()
+	s.wantProblem("")
+}
+
 func TestDistributionPointWithoutListIsReported(t *testing.T) {
 	withEachSource(t, func(s *listScene) {
 		const point = "http://ca.example/second"

@@ -297,6 +297,16 @@ func (s *Source) ListURLs() []string {
 	return s.listURLs
 }
 
+// HasKeptLists reports whether the node has a revocation list besides those in Options.CRLFile. A new node has none.
+func (s *Source) HasKeptLists() bool {
+	s.loading.Lock()
+	defer s.loading.Unlock()
+
+	return slices.ContainsFunc(s.options.lists.kept, func(l *keptList) bool {
+		return l.source == "" || l.source != s.options.CRLFile
+	})
+}
+
 // SetListURLs replaces Options.CRLURLs. The lists from a URL that is left out stay in force.
 func (s *Source) SetListURLs(urls []string) {
 	s.loading.Lock()

@@ -131,13 +131,15 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	n.cancel = cancel
 	if o.Source == nil { // A Source comes from a test, and its files are not watched.
 		n.run("certificates", func() error { return n.identity.Run(background) })
-		n.work.Go(func() { crlfetch.Run(background, n.identity) })
 	}
 
 	n.registerMetrics(background)
 	n.serveHTTPS(background) // Health and metrics must answer during the replay, which may take long.
 
-	// The other ports stay closed during this wait, so that clients go to the next node at once.
+	// The other ports stay closed during these waits, so that clients go to the next node at once.
+	if err := n.startFetchingCRLs(ctx, background); err != nil {
+		return nil, err
+	}
 	if err := n.awaitCertificate(ctx); err != nil {
 		return nil, err
 	}
@@ -208,6 +210,23 @@ func (n *Node) openIdentity() (err error) {
 		return optionsError{err}
 	}
 	return err
+}
+
+// startFetchingCRLs starts to fetch tls.crl_urls. On a new node, it waits until each URL has answered or failed.
+func (n *Node) startFetchingCRLs(ctx, background context.Context) error {
+	if n.options.Source != nil { // A Source comes from a test, which offers the lists itself.
+		return nil
+	}
+
+	ready := make(chan struct{})
+	n.work.Go(func() { crlfetch.Run(background, n.identity, ready) })
+
+	select {
+	case <-ready:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the lists of tls.crl_urls: %w", context.Cause(ctx))
+	}
 }
 
 // listen opens the ports besides HTTPS. It runs early, so that an address in use is reported before a long replay.
