@@ -44,8 +44,16 @@ func TestVaultPage(t *testing.T) {
 	s.awaitWarning("")
 
 	s.revokeStolen()
-	s.replaceIntermediate()
+
+	steps := sectionOf(t, vaultPage, "Replace the intermediate")
+	if len(steps) != 6 {
+		t.Fatalf("the page replaces the intermediate in %d steps, want 6", len(steps))
+	}
+
+	s.replaceIntermediate(steps[:3])
+	s.removeFirstIssuer(steps[3], steps[4])
 	s.stopVault()
+	s.dropFirstList(steps[5])
 }
 
 func (s *vaultSite) startVault() {
@@ -127,10 +135,13 @@ func (s *vaultSite) revokeStolen() {
 	s.wantTraffic()
 }
 
-// replaceIntermediate also waits for the renewals of all hosts, and then removes the first issuer too early.
-func (s *vaultSite) replaceIntermediate() {
+// replaceIntermediate also waits for the renewals of all hosts.
+func (s *vaultSite) replaceIntermediate(steps []string) {
+	s.admin.sh("openssl x509 -in admin.pem >admin-leaf.crt")
 	s.admin.sh("for role in node-1 node-2 node-3 orders; do vault patch pki/roles/$role ttl=720h; done")
-	s.follow(vaultPage, "Replace the intermediate")
+	for _, step := range steps {
+		s.operate(step)
+	}
 
 	s.service.await("waxwing cert inspect /var/lib/vault-agent/tls.pem | grep 'Issuing 2'")
 	s.status("the renewals", func(c *client.ClusterInfo) bool {
@@ -144,8 +155,18 @@ func (s *vaultSite) replaceIntermediate() {
 	s.awaitWarning("")
 	s.wantTraffic()
 
-	s.admin.sh("vault delete pki/issuer/first")
+	// The nodes now have the first intermediate only as the signer of its list.
+	s.admin.sh("waxwing whoami --cert admin-leaf.crt --key admin.pem")
+}
+
+// removeFirstIssuer does so too early, and deletes the issuer before its URL, so that both warnings appear.
+func (s *vaultSite) removeFirstIssuer(removeURL, deleteIssuer string) {
+	s.operate(deleteIssuer)
 	s.awaitWarning("issuer/first")
+	s.wantRefused(s.admin.sh)
+
+	s.operate(removeURL)
+	s.awaitWarning("certificates of CN=Example Issuing 1 are still valid, but no source offers their list")
 	s.wantRefused(s.admin.sh)
 }
 
@@ -161,8 +182,14 @@ func (s *vaultSite) stopVault() {
 	s.wantTraffic()
 	s.awaitWarning("issuer/second")
 	s.find("warning: node node-1: revocations cannot arrive", s.admin.sh("waxwing cluster status 2>&1"))
+}
 
-	// The operator drops the first issuer's list on one node, without a client certificate.
-	s.hosts[0].sh("rm /var/lib/waxwing/crl/example-issuing-1-*.pem; systemctl reload waxwing")
-	s.admin.await(asThief + "whoami --discovery off -s n1.example.org")
+// dropFirstList also comes too early, so the stolen certificate shows that the list is gone.
+func (s *vaultSite) dropFirstList(step string) {
+	s.operate(step)
+	for _, host := range s.hosts[:3] {
+		s.admin.await(asThief + "whoami --discovery off -s " + host.name)
+	}
+
+	s.wantTraffic()
 }
