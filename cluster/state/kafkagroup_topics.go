@@ -28,18 +28,18 @@ func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 	}
 }
 
-// NameCount returns an upper bound of the names that Topics yields, with all repeats. It reads none of them.
-func (m *KafkaMember) NameCount(protocolType string) int {
-	count := len(m.Subscribed)
+// NameCounts returns upper bounds of the names that Topics yields for the subscriptions and for the assignment, with
+// all repeats. It reads none of them.
+func (m *KafkaMember) NameCounts(protocolType string) (subscribed, assigned int) {
+	subscribed = len(m.Subscribed)
 	if protocolType != ConsumerProtocol {
-		return count
+		return subscribed, 0
 	}
 
-	count += entryCount(m.Assignment)
 	for _, p := range m.Protocols {
-		count += entryCount(p.Metadata)
+		subscribed += entryCount(p.Metadata)
 	}
-	return count
+	return subscribed, entryCount(m.Assignment)
 }
 
 // namesTopic reports whether Topics yields a name. It allocates nothing, because it runs for the members of all groups.

@@ -164,7 +164,7 @@ func BenchmarkCostlyGroups(b *testing.B) {
 // BenchmarkLeavingKafkaGroup measures how long the state machine takes to store a group with as many topic names as
 // brokers allow, and then to store that it is empty. Each name displaces another one among those that it remembers.
 func BenchmarkLeavingKafkaGroup(b *testing.B) {
-	const count, block = 200_000, 10_000
+	const count, block = 400_000, 10_000
 	names := make([]string, count)
 	for i := range names {
 		names[i] = fmt.Sprintf("a.%02d.%04d", (count-i-1)/block, i*7919%block)

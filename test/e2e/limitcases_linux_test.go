@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -74,6 +75,7 @@ var limitCases = []limitCase{
 		s.fillKafkaMembers(1, s.limit("members of a Kafka group"))
 	}},
 	{"kafka-names", suite.Full, []string{"topic names in"}, (*limitSite).fillKafkaNames},
+	{"kafka-unread", suite.Full, nil, (*limitSite).leaveKafkaAnswersUnread},
 	{"kafka-offsets", suite.Nightly, []string{"`group_bytes`"}, (*limitSite).fillKafkaOffsets},
 	{"producers", suite.Nightly, []string{"remembered producers", "producers of one identity"}, func(s *limitSite) {
 		s.fillProducers(s.limit("producers of one identity"), 1)
@@ -497,7 +499,7 @@ func (s *limitSite) fillKafkaNames() {
 	const nameBytes = 50
 	perMember := s.limit("topic names in")
 	identityBytes := min(s.limit("memory of Kafka's members")/2, limitPart(32<<20))
-	groups := identityBytes / nameBytes / (2 * perMember) // Each member is assigned as many names again.
+	groups := identityBytes / nameBytes / perMember
 
 	// The order is descending, so that each name displaces another one among the first.
 	names := make([]string, perMember)
@@ -544,6 +546,70 @@ func (s *limitSite) fillKafkaNames() {
 		return errorOf(tryKafka(k, q, func(a *kmsg.LeaveGroupResponse) int16 { return a.ErrorCode }))
 	})
 	s.eachKafka(groups, join)
+}
+
+// leaveKafkaAnswersUnread sends each of three requests on many connections at once, and reads no answer: a large join
+// that must wait for its turn, and a small join and a small sync with large answers.
+func (s *limitSite) leaveKafkaAnswersUnread() {
+	const largeBytes = 4<<20 - 100
+	joinCode := func(a *kmsg.JoinGroupResponse) int16 { return a.ErrorCode }
+	k := s.dialKafka()
+
+	stranger := kafkatest.ClassicJoin("a.g", slices.Repeat([]string{"a." + strings.Repeat("x", 37)}, 100_000)...)
+	stranger.MemberID = "unknown"
+	s.floodKafka(stranger)
+
+	// The group leader is small. Until it assigns, each of its joins gets the metadata of the other member.
+	join := kafkatest.ClassicJoin("a.g", "a.t")
+	join.RebalanceTimeoutMillis = join.SessionTimeoutMillis
+	joined, err := tryKafka(k, join, joinCode)
+	s.must(err)
+	join.MemberID = joined.MemberID
+
+	large := kafkatest.ClassicJoin("a.g")
+	large.Protocols[0].Metadata = make([]byte, largeBytes)
+	s.must(s.dialKafka().Send(large))
+	for len(joined.Members) < 2 && tick.Pause(s.ctx, 100*time.Millisecond) {
+		joined, err = tryKafka(k, join, joinCode)
+		s.must(err)
+	}
+	s.floodKafka(join)
+
+	// The names make each sync wait for its turn.
+	var assignment kmsg.ConsumerMemberAssignment
+	for range 80_000 {
+		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: strings.Repeat("a", 45)})
+	}
+	own := kmsg.SyncGroupRequestGroupAssignment{MemberID: join.MemberID, MemberAssignment: assignment.AppendTo(nil)}
+	syncing := &kmsg.SyncGroupRequest{Group: join.Group, MemberID: join.MemberID, Generation: joined.Generation,
+		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{own}}
+	s.must(errorOf(tryKafka(k, syncing, func(a *kmsg.SyncGroupResponse) int16 { return a.ErrorCode })))
+
+	syncing.GroupAssignment = nil
+	s.floodKafka(syncing)
+}
+
+// floodKafka sends a request on many connections, and lets the neighbour and the admin work meanwhile.
+func (s *limitSite) floodKafka(q kmsg.Request) {
+	clients := make([]*kafkatest.Client, limitPart(400))
+	for i := range clients {
+		clients[i] = s.dialKafka()
+	}
+
+	var writes sync.WaitGroup
+	defer writes.Wait()
+
+	frame := kafkatest.Frame(q, 1)
+	for _, k := range clients {
+		defer k.Conn.NetConn().Close()
+		writes.Go(func() { _, _ = k.Conn.Write(frame) }) // The node need not read it before the connection closes.
+	}
+
+	const seconds = 6
+	for range seconds {
+		tick.Pause(s.ctx, time.Second)
+		s.runSteps(1)
+	}
 }
 
 func (s *limitSite) fillKafkaOffsets() {

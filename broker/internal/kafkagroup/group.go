@@ -135,7 +135,9 @@ func (g *group) load() {
 	g.protocol = stored.Protocol
 	for _, info := range stored.Members {
 		m := g.newMember(info, stored.ProtocolType)
-		m.held = heldTopics{assignment: info.Assignment, newestMs: stored.ChangedMs}
+		if stored.ProtocolType == state.ConsumerProtocol {
+			m.held = heldTopics{assignment: info.Assignment, newestMs: stored.ChangedMs}
+		}
 		g.phase = Stable
 		g.members = append(g.members, m)
 	}

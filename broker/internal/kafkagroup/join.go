@@ -39,6 +39,10 @@ type Join struct {
 
 	// Created is called if the join creates the group. It must not block.
 	Created func()
+
+	// Counted is called once the member counts against its identity, and before Join waits for the others. Until then,
+	// the caller must account for the memory of the protocols. It may be nil.
+	Counted func()
 }
 
 // Join waits until all members have joined. With ErrMemberIDRequired, the result has the member id.
@@ -56,6 +60,10 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 	waiting := make(chan answer, 1)
 	if err := c.do(name, func(ctx context.Context, g *group) error { return g.join(ctx, j, waiting) }); err != nil {
 		return Membership{}, err
+	}
+
+	if j.Counted != nil {
+		j.Counted()
 	}
 	return c.await(ctx, name, waiting)
 }
@@ -81,9 +89,6 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 		return err
 	}
 
-	if m != nil {
-		j.Assignment = m.Assignment
-	}
 	if err := g.admit(ctx, &j, m); err != nil {
 		return err
 	}
@@ -152,6 +157,7 @@ func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
 	j.InstanceID = m.InstanceID
+	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
 
 	if same && (g.phase == CompletingRebalance || g.phase == Stable && m != g.members[0]) {
@@ -171,17 +177,19 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 	leaderID := g.members[0].ID
 
 	m.reply(answer{Membership{MemberID: m.ID}, ErrFencedInstance})
+	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
 
+	next := g.snapshot()
 	keepsAssignment := g.phase == Stable && supported && g.vote() == g.protocol && j.SameInput(before, now)
-	if !keepsAssignment {
+	if !keepsAssignment || checkAssignedNames(&next) != nil {
 		g.rebalance("a static member has changed")
 		m.wait(waiting)
 		return nil
 	}
 
 	// The state machine checks the member id of each commit, so the new id must be in the log first.
-	if err := g.store(ctx, g.snapshot(), j.Principal); err != nil {
+	if err := g.store(ctx, next, j.Principal); err != nil {
 		return err
 	}
 

@@ -28,13 +28,14 @@ const (
 	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without classic assignments
 
 	// Checks of permissions, descriptions and the state machine look at each topic name of a member, however short it
-	// is. So a member counts with at least nameBytesMin for each, and the limits above also bound that work.
+	// is. So a member counts with at least nameBytesMin for each that it subscribes to, and the limits above also
+	// bound that work.
 	nameBytesMin   = 50
 	memberNamesMax = 100_000 // in all protocols of a classic member together
 )
 
 // namesHint ends the errors about bytes, which would otherwise puzzle a user whose topics have short names.
-var namesHint = fmt.Sprintf("; each topic that a member names counts as %d bytes or more", nameBytesMin)
+var namesHint = fmt.Sprintf("; each subscribed topic counts as %d bytes or more", nameBytesMin)
 
 // memory counts the bytes of each identity's members. The replicated state has a limit of its own, but a member is
 // stored there only after a rebalance.
@@ -92,6 +93,8 @@ func limitReached(limit int, what string) error {
 
 // Check refuses a join that no group accepts.
 func (j *Join) Check() error {
+	subscribed, _ := j.NameCounts(j.ProtocolType)
+
 	switch timeout := millis(j.SessionTimeoutMs); {
 	case timeout < sessionTimeoutMin || timeout > sessionTimeoutMax:
 		return ErrSessionTimeout
@@ -101,7 +104,7 @@ func (j *Join) Check() error {
 		return limitReached(state.KafkaProtocolsMax, "protocols of a member")
 	case j.MetadataBytes() > state.KafkaMemberBytesMax:
 		return limitReached(state.KafkaMemberBytesMax, "bytes of metadata of a member")
-	case j.NameCount(j.ProtocolType) > memberNamesMax:
+	case subscribed > memberNamesMax:
 		return limitReached(memberNamesMax, "subscribed topics of a member, counted once for each of its assignors")
 	case len(j.Chain) > state.KafkaChainBytesMax:
 		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
@@ -139,12 +142,12 @@ func invalidName(name string) bool {
 
 // countedBytes is the memory that counts against a member's identity. For its partitions, see chargePartitions.
 func countedBytes(info state.KafkaMember, protocolType string) int {
-	forNames := info.NameCount(protocolType) * nameBytesMin
+	subscribed, _ := info.NameCounts(protocolType)
 
 	info.Assignment = nil
 	info.Owned = nil
 
-	return max(info.Bytes(), forNames)
+	return max(info.Bytes(), subscribed*nameBytesMin)
 }
 
 // checkRoom checks that a member fits in place of old, which is nil for a new member.
@@ -159,51 +162,25 @@ func (g *group) checkRoom(info *state.KafkaMember, protocolType string, old *mem
 	return g.checkGrowth(info.Principal, growth, false)
 }
 
-// checkRoomForAssignments checks that the members fit with their next assignments. next has them in the same order.
-func (g *group) checkRoomForAssignments(next []state.KafkaMember) error {
-	total := 0
-	byIdentity := map[string]int{}
-	for i, m := range g.members {
-		growth := countedBytes(next[i], g.protocolType) - m.bytes
-		total += growth
-		byIdentity[m.Principal] += growth
+// checkAssignedNames checks that the assignments of a generation have no more names than its members have paid for.
+// That always holds if they get only topics that they subscribe to, so a group that has room for its members can work.
+func checkAssignedNames(next *state.KafkaGeneration) error {
+	paid, used := 0, 0
+	for _, m := range next.Members {
+		_, assigned := m.NameCounts(next.ProtocolType)
+		paid += countedBytes(m, next.ProtocolType) / nameBytesMin
+		used += assigned
 	}
 
-	if err := g.checkGroupGrowth(total); err != nil {
-		return err
+	if used > paid {
+		return limitReached(paid, "topics in the assignments of this group; assign only subscribed topics")
 	}
-
-	for principal, growth := range byIdentity {
-		// The new generation replaces the stored one, so the identity stops paying for its departed members.
-		growth -= g.departedBytes[principal]
-		if growth <= 0 {
-			continue
-		}
-		if err := g.coordinator.memory.checkRoom(principal, growth, true); err != nil {
-			return err
-		}
-	}
-
 	return nil
 }
 
 // checkGrowth checks that a member of an identity may use this many more bytes. One that does not grow always fits.
 // running is as in memory.checkRoom.
 func (g *group) checkGrowth(principal string, bytes int, running bool) error {
-	if err := g.checkGroupGrowth(bytes); err != nil {
-		return err
-	}
-
-	// A member that takes the place of a departed one costs its identity nothing new.
-	bytes -= g.departedBytes[principal]
-	if bytes <= 0 {
-		return nil
-	}
-
-	return g.coordinator.memory.checkRoom(principal, bytes, running)
-}
-
-func (g *group) checkGroupGrowth(bytes int) error {
 	if bytes <= 0 {
 		return nil
 	}
@@ -216,7 +193,12 @@ func (g *group) checkGroupGrowth(bytes int) error {
 		return limitReached(groupBytesMax, "bytes for the members of a group"+namesHint)
 	}
 
-	return nil
+	// A member that takes the place of a departed one costs its identity nothing new.
+	bytes -= g.departedBytes[principal]
+	if bytes <= 0 {
+		return nil
+	}
+	return g.coordinator.memory.checkRoom(principal, bytes, running)
 }
 
 // chargeDeparted makes each identity pay for what it has in the stored generation, beyond its present members. Classic

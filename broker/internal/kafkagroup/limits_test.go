@@ -95,29 +95,28 @@ func (c *consumer) assign(assignment []byte) error {
 	return c.send(func(ctx context.Context) (kafkagroup.Membership, error) { return c.f.Sync(ctx, "g", s) })
 }
 
-func TestNamesInAssignmentsAreLimited(t *testing.T) {
+func TestAssignmentsHaveRoomForTheSubscribedNames(t *testing.T) {
 	inBubble(t, func(f *fixture) {
-		a, b := f.stable("", "")
+		a, b := f.stable("", "b")
+		large := []state.KafkaProtocol{{Name: "range", Metadata: shortNames(100_000)}}
+		a.Protocols = large
+		b.Protocols = large
+
 		rebalance := func(names int) error {
 			f.want(a.join(), errWaiting)
 			f.want(errors.Join(b.join(), a.poll()), nil)
 			return a.assign(shortAssignment(names))
 		}
 
-		if err := rebalance(110_000); !isLimit(err) {
-			f.Fatalf("too many names for a group: got %v, want a limit", err)
+		if err := rebalance(100_001); !isLimit(err) {
+			f.Fatalf("more names than the members subscribe to: got %v, want a limit", err)
 		}
 		f.want(rebalance(100_000), nil)
 
-		if got := f.pendingMembers(20, "consumer", shortNames(100_000)); got != 4 {
-			f.Errorf("beside the assignments, the identity has got %d large members, want 4", got)
-		}
-
-		// A member keeps its assignment while it joins again, so that must still count.
-		b.Protocols = []state.KafkaProtocol{{Name: "range", Metadata: shortNames(20_000)}}
-		if err := b.join(); !isLimit(err) {
-			f.Errorf("a subscription on top of the assignment: got %v, want a limit", err)
-		}
+		// A static member must not keep names for which it no longer pays.
+		smaller := f.consumer("b", "range")
+		smaller.SameInput = func(_, _ []byte) bool { return true }
+		f.want(smaller.join(), errWaiting)
 	})
 }
 

@@ -57,17 +57,12 @@ func (g *group) newMember(info state.KafkaMember, protocolType string) *member {
 
 // update replaces what is known about a member.
 func (g *group) update(m *member, info state.KafkaMember) {
+	bytes := countedBytes(info, m.protocolType)
+	g.coordinator.memory.add(info.Principal, bytes-m.bytes)
 	m.KafkaMember = info
+	m.bytes = bytes
 	m.checked = false
 	m.renew()
-	g.recount(m)
-}
-
-// recount charges a member's identity for its present size.
-func (g *group) recount(m *member) {
-	bytes := countedBytes(m.KafkaMember, m.protocolType)
-	g.coordinator.memory.add(m.Principal, bytes-m.bytes)
-	m.bytes = bytes
 }
 
 func (m *member) renew() { m.expires = time.Now().Add(millis(m.SessionTimeoutMs)) }

@@ -197,7 +197,7 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	if next.Bytes() > generationBytesMax {
 		return limitReached(generationBytesMax, "bytes for the members and assignments of a group")
 	}
-	if err := g.checkRoomForAssignments(next.Members); err != nil {
+	if err := checkAssignedNames(&next); err != nil {
 		return err
 	}
 
@@ -209,8 +209,9 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	g.phase = Stable
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(s.Assignments[m.ID])
-		g.recount(m)
-		m.held = m.held.after(m.Assignment, view, g.checkedMs)
+		if g.protocolType == state.ConsumerProtocol { // The assignments of other protocols only look like names.
+			m.held = m.held.after(m.Assignment, view, g.checkedMs)
+		}
 		m.reply(g.answerFor(m))
 	}
 	g.noteHeldTopics(view)

@@ -170,7 +170,7 @@ func (g *Group) useTopics(names iter.Seq[topic.Name]) *apierror.Error {
 	return g.attach(slices.Values(queues), true)
 }
 
-// InTurn runs work that looks at the topic names of members, as session.Caller.Search does. They can have 200,000
+// InTurn runs work that looks at the topic names of members, as session.Caller.Search does. They can have 400,000
 // names, however small the request is. work must not wait for anything.
 func (g *Group) InTurn(work func()) { g.caller.Search(work) }
 

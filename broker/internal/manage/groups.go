@@ -173,9 +173,7 @@ func tooManyPositions() *apierror.Error {
 func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
 	if g, ok := view.KafkaGroup(topic.Name(q.Name)); ok {
-		answer := kafkaGroupAnswer(c, view, g)
-		addKafkaMembers(c, view, g, &answer.Info)
-		return answer, nil
+		return describeKafkaGroup(c, view, g), nil
 	}
 
 	m, fail := measureGroup(c, topic.Name(q.Name))

@@ -11,28 +11,44 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// addKafkaMembers adds what lists leave out: the stored members with their partitions, the queues to which the group is
-// not attached, and its state.
-func addKafkaMembers(c *session.Caller, view *state.View, g *state.KafkaGroup, info *protocol.GroupInfo) {
+// describeKafkaGroup is kafkaGroupAnswer with what lists leave out: the stored members with their partitions, the
+// queues to which the group is not attached, and its state.
+func describeKafkaGroup(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
 	members := g.Members[:min(len(g.Members), protocol.GroupMembersMax)]
+
+	// The search comes first, so that a request holds no answer while it waits for its turn.
+	var unattached []string
+	var assignments []protocol.KafkaAssignment
+	var more bool
+	c.Search(func() {
+		unattached = unattachedQueues(c.Subject(), view, g.Name)
+		assignments, more = visibleAssignments(c.Subject(), view, g.ProtocolType, members)
+	})
+
+	answer := kafkaGroupAnswer(c, view, g)
+	info := &answer.Info
+	info.Unattached = unattached
+	info.KafkaInfo.Assignments = assignments
+	info.KafkaInfo.More = more
+
 	for _, m := range members {
 		revoking := slices.ContainsFunc(m.Owned, func(p state.OwnedPartition) bool { return p.Revoking })
 		info.Members.List = append(info.Members.List, protocol.GroupMember{ID: m.ID, Identity: m.Principal,
 			InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host, Away: m.Away, Revoking: revoking})
 	}
 
-	kafka := info.KafkaInfo
-	c.Search(func() {
-		info.Unattached = unattachedQueues(c.Subject(), view, g.Name)
-		kafka.Assignments, kafka.More = visibleAssignments(c.Subject(), view, g.ProtocolType, members)
-	})
+	addKafkaStatus(c, g.Name, info.KafkaInfo)
+	return answer
+}
 
+// addKafkaStatus adds what only the leader knows.
+func addKafkaStatus(c *session.Caller, name topic.Name, kafka *protocol.KafkaGroupInfo) {
 	if err := c.Account.LeaderRequests.Acquire(c.Context(), 1); err != nil {
 		return // The state stays unknown, as when the leader does not answer.
 	}
 	defer c.Account.LeaderRequests.Release(1)
 
-	status := c.Node.Groups.KafkaStatus(c.Context(), g.Name)
+	status := c.Node.Groups.KafkaStatus(c.Context(), name)
 	if status != nil {
 		kafka.State = status.State
 		kafka.Waiting = status.Waiting

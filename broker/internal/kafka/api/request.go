@@ -119,6 +119,17 @@ func (r *Request) ReserveEntries(n int) (err error) {
 	return in.AwaitRoom()
 }
 
+// ReserveAnswer waits until a large answer may be encoded. Call it if the answer only points to shared data, and the
+// handler has waited: the identity had room when the request was read, but so had any number of others.
+func (r *Request) ReserveAnswer(bytes int) error {
+	if bytes <= freeBytes {
+		return nil
+	}
+
+	// An answer that exceeds the budget takes all of it, and so is encoded alone.
+	return r.ReserveEntries(min(bytes/EntryBytes, r.EntriesMax()-r.entries))
+}
+
 // Padded reports whether the request is larger than it needs to be for this many partitions, even if each is in a topic
 // of its own.
 func (r *Request) Padded(partitions int) bool {

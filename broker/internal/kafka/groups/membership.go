@@ -27,9 +27,9 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 		j := joinOf(r, q)
 
 		// The other members may need this request's memory in order to join. So drop the fields that are large or point into
-		// the frame, and release the reservation. The group accounts for its own copy of the metadata.
+		// the frame, and release the reservation as soon as the group accounts for its copy of the metadata.
 		*q = kmsg.JoinGroupRequest{MemberID: q.MemberID}
-		r.Release()
+		j.Counted = r.Release
 		m, err = g.Join(ctx, j)
 	}
 
@@ -44,6 +44,10 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 	a.Protocol = &m.Protocol
 	a.LeaderID = m.LeaderID
 	a.SkipAssignment = m.Assigned
+	if r.ReserveAnswer(m.Bytes()) != nil {
+		return // The session has ended.
+	}
+
 	for _, member := range m.Members {
 		metadata, _ := member.Metadata(m.Protocol)
 		a.Members = append(a.Members, kmsg.JoinGroupResponseMember{MemberID: member.ID,
@@ -87,6 +91,10 @@ func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a 
 
 	m, err := g.Sync(ctx, s)
 	a.ErrorCode = explain(r, err)
+	if r.ReserveAnswer(len(m.Assignment)) != nil {
+		return // The session has ended.
+	}
+
 	a.MemberAssignment = m.Assignment
 	a.ProtocolType, a.Protocol = nullable(m.ProtocolType), nullable(m.Protocol)
 }
