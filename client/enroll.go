@@ -136,7 +136,7 @@ func (o Options) renewal(ctx context.Context) (*renew.Holder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := certificateRequest{opts: &o, config: source.RenewalConfig}
+	r := certificateRequest{opts: &o, config: source.RenewalConfig, verified: o.VerifyIssuer}
 	return r.holder(ctx), nil
 }
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"net"
@@ -70,6 +71,9 @@ type Options struct {
 	Renew bool
 	// CheckCAInterval is how often a client with Renew calls CheckCA. Default: one minute.
 	CheckCAInterval time.Duration
+	// VerifyIssuer is called with the verified chain of a broker, its leaf first, before Renew or CheckCA asks it. An
+	// error refuses that broker. Its answer can add roots to CAFile, so check any revocations that you know here.
+	VerifyIssuer func(chain []*x509.Certificate) error
 
 	// WithoutQuorum makes a node accept the client even while it has no leader. Then it answers Cluster.Status, and
 	// refuses everything else; see ErrNoQuorum.

@@ -68,3 +68,14 @@ func (s *snapshot) certStateOf(node string, presented []*x509.Certificate) certS
 	}
 	return certUnknown
 }
+
+// CheckNode applies the rules of the peer port to the chain that a node has presented on another port. If r is not nil,
+// the node must also pass with these revocations in place of the current ones.
+func (s *Source) CheckNode(presented []*x509.Certificate, r *Revocations) error {
+	p, err := s.examine(PeerPort, presented)
+	if err == nil && r != nil && s.WouldRefuse(*r, &p) {
+		return &RefusedError{Reason: ReasonRevoked, Identity: string(p.Principal),
+			Detail: "the identity or its certificate is revoked"}
+	}
+	return err
+}

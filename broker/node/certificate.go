@@ -123,6 +123,10 @@ func (n *Node) renewCertificate(ctx context.Context) error {
 	} else {
 		err = n.askIssuingNodes(func(o client.Options) error { return client.Renew(ctx, o) })
 	}
+
+	if errors.Is(err, renew.ErrNewRoots) { // The certificate is new. followCA stores the roots once there is a leader.
+		err = nil
+	}
 	return n.afterRenewal(err == nil, err)
 }
 
@@ -137,6 +141,9 @@ func (n *Node) followCA(ctx context.Context) error {
 		renewed, err = client.CheckCA(ctx, o)
 		return err
 	})
+	if errors.Is(err, renew.ErrNewRoots) {
+		err = authz.ErrNoQuorum
+	}
 	return n.afterRenewal(renewed, err)
 }
 
@@ -164,17 +171,6 @@ func (n *Node) atOwnIssuer(ctx context.Context) *renew.Holder {
 			}
 			return answer, nil
 		}}
-}
-
-// atIssuingNode returns the client options with which the node renews its certificate at another node.
-func (n *Node) atIssuingNode(address string) client.Options {
-	own := &n.options.Identity
-	o := client.Options{Servers: []string{address}, CertFile: own.CertFile, KeyFile: own.KeyFile,
-		CAFile: own.CAFile, AnyKeyMode: own.AnyKeyMode}
-	if n.options.Peers != nil {
-		o.Dialer = n.options.Peers.Dial
-	}
-	return o
 }
 
 // authority returns the policy and the revocation list in force; nil before clients are served.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,8 +11,10 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/renew"
@@ -106,10 +109,17 @@ func isInconclusive(err error) bool {
 
 // askIssuingNodes calls ask for one node after the other, until it succeeds.
 func (n *Node) askIssuingNodes(ask func(client.Options) error) error {
+	view := n.newestView()
+	o, err := n.renewalOptions(view)
+	if err != nil {
+		return err
+	}
+
 	var errs []error
-	for _, address := range n.issuingNodes() {
-		err := ask(n.atIssuingNode(address))
-		if err == nil || errors.Is(err, renew.ErrBusy) {
+	for _, address := range n.issuingNodes(view) {
+		o.Servers = []string{address}
+		err := ask(o)
+		if err == nil || errors.Is(err, renew.ErrBusy) || errors.Is(err, renew.ErrNewRoots) {
 			return err
 		}
 		errs = append(errs, err)
@@ -119,22 +129,52 @@ func (n *Node) askIssuingNodes(ask func(client.Options) error) error {
 		errors.Join(errs...))
 }
 
-// issuingNodes returns the client addresses of the nodes that may issue. The members come first, because the hosts of
-// Options.IssuingNodes may all have been replaced.
-func (n *Node) issuingNodes() (addresses []string) {
+// newestView returns the state with all revocations and removals that are on this node's disk. A node that has started
+// with an expired certificate has no leader, and so has not applied its log.
+func (n *Node) newestView() *state.View {
 	replica := n.store.Replica
-	view := replica.View()
-
-	// A node that has started with an expired certificate has no leader, and so has not applied its log.
 	if !replica.Status().Ready {
 		preview, err := cluster.PreviewRevocations(replica)
 		if err == nil {
-			view = preview
+			return preview
 		}
 	}
 
+	return replica.View()
+}
+
+// renewalOptions returns the client options, without a server, with which the node renews its certificate elsewhere.
+//
+// An answer can bring new roots, and so decides who is admin. Therefore the node asks no revoked node. Unless a leader
+// has just confirmed its revocations, it may not know of one, so it then takes no roots at all.
+func (n *Node) renewalOptions(view *state.View) (client.Options, error) {
+	own := &n.options.Identity
+	o := client.Options{CertFile: own.CertFile, KeyFile: own.KeyFile, AnyKeyMode: own.AnyKeyMode}
+	if n.options.Peers != nil {
+		o.Dialer = n.options.Peers.Dial
+	}
+
+	var onDisk *identity.Revocations
+	if a := n.authority(); a != nil && a.Valid() {
+		o.CAFile = own.CAFile
+	} else {
+		roots, err := identity.ReadCertificates(own.CAFile)
+		if err != nil {
+			return o, err
+		}
+		o.CAPEM = identity.CertificatesPEM(roots...) // A client cannot change these.
+		onDisk = new(authz.RevocationsOf(n.store.Replica.Revocations(view)))
+	}
+
+	o.VerifyIssuer = func(chain []*x509.Certificate) error { return n.identity.CheckNode(chain, onDisk) }
+	return o, nil
+}
+
+// issuingNodes returns the client addresses of the nodes that may issue. The members come first, because the hosts of
+// Options.IssuingNodes may all have been replaced.
+func (n *Node) issuingNodes(view *state.View) (addresses []string) {
 	for _, m := range view.Members() {
-		if !m.Removed && !m.Standby && m.Client != "" && m.Node != n.options.ID && !replica.IsRevoked(m.Node) {
+		if !m.Removed && !m.Standby && m.Client != "" && m.Node != n.options.ID && !n.store.Replica.IsRevoked(m.Node) {
 			addresses = append(addresses, m.Client)
 		}
 	}

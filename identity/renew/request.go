@@ -22,6 +22,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
+// ErrNewRoots says that the brokers have roots that Holder.CAPEM lacks.
+var ErrNewRoots = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
+
 // Holder gets certificates from an issuing node, and stores the roots that come with each answer.
 type Holder struct {
 	Files  Files
@@ -96,7 +99,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	case len(h.CAPEM) == 0:
 		err = updateRoots(h.CAFile, roots, answer.Retired, h.awaitCopy)
 	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
-		err = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
+		err = ErrNewRoots
 	}
 
 	if err != nil {

@@ -114,6 +114,11 @@ type revocations struct {
 	list    identity.Revocations
 }
 
+// RevocationsOf converts a list that is not in force.
+func RevocationsOf(entries state.RevocationList) identity.Revocations {
+	return new(Authority).revocationsOf(entries)
+}
+
 // revocationsOf converts a list. It starts from the one in force, so that it costs only by their difference.
 func (a *Authority) revocationsOf(entries state.RevocationList) identity.Revocations {
 	inForce := cmp.Or(a.revocations.Load(), &revocations{})
