@@ -87,8 +87,10 @@ func CheckVariables(environ []string, others ...string) error {
 		names = append(names, "WAXWING_CONTEXT")
 	}
 
-	for _, name := range names {
-		if slices.Contains(environ, name+"=") {
+	for _, variable := range environ {
+		// A list such as "$A,$B" is empty, too, if its parts are.
+		name, value, _ := strings.Cut(variable, "=")
+		if slices.Contains(names, name) && strings.Trim(value, ", ") == "" {
 			return fmt.Errorf("the variable %s is empty; give it a value, or unset it", name)
 		}
 	}
