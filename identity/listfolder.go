@@ -136,6 +136,8 @@ func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 	if err == nil && !l.signedBy(signers[0]) {
 		err = fmt.Errorf("%s: the certificate in the file has not signed its list", path)
 	}
+
+	l.savedSigner = l.knownSigner()
 	return l, err
 }
 
@@ -172,7 +174,8 @@ func (f listFolder) save(kept, earlier []*keptList) error {
 func (f listFolder) write(l *keptList) error {
 	// The name comes first. If the signer becomes known in between, the next call writes the file again.
 	file := fileOf(l.revocationList)
-	if file == l.fileName() && !l.dirty {
+	signer := l.knownSigner()
+	if file == l.fileName() && !l.dirty && signer == l.savedSigner {
 		return nil
 	}
 
@@ -182,7 +185,7 @@ func (f listFolder) write(l *keptList) error {
 	text := fmt.Appendf(nil, "Issuer: %q\nNumber: %v\nIssued: %s\nSource: %q\n", issuer, l.Number,
 		l.ThisUpdate.UTC().Format(time.RFC3339), l.source)
 	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})...)
-	if signer := l.knownSigner(); signer != nil {
+	if signer != nil {
 		text = append(text, CertificatesPEM(signer)...)
 	}
 
@@ -202,6 +205,7 @@ func (f listFolder) write(l *keptList) error {
 
 	l.file = info
 	l.dirty = false
+	l.savedSigner = signer
 	return durable.SyncDir(filepath.Dir(string(f))) // The folder itself may be new.
 }
 

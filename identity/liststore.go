@@ -53,6 +53,8 @@ type keptList struct {
 
 	file  fs.FileInfo // its file in the folder, as it was read or written; nil until then
 	dirty bool        // source has changed since
+
+	savedSigner *x509.Certificate // the one in that file
 }
 
 // activeList is a list in one snapshot.
@@ -297,6 +299,10 @@ func (s *listStore) intermediates() (signers []*x509.Certificate) {
 	return signers
 }
 
+func (s *listStore) keepsListFrom(source string) bool {
+	return slices.ContainsFunc(s.kept, func(l *keptList) bool { return l.source == source })
+}
+
 // sourceProblems says which sources fail, and which of their lists do not count.
 func (s *listStore) sourceProblems() (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
@@ -305,8 +311,7 @@ func (s *listStore) sourceProblems() (problems []string) {
 		}
 
 		// After a restart, the list that was kept covers the time until the first answer.
-		isFromSource := func(l *keptList) bool { return l.source == name }
-		if s.sources[name].isUnread() && !slices.ContainsFunc(s.kept, isFromSource) {
+		if s.sources[name].isUnread() && !s.keepsListFrom(name) {
 			problems = append(problems, name+" has not been fetched yet, so the node may accept certificates that it revokes")
 		}
 

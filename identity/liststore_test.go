@@ -212,6 +212,14 @@ func TestMissingFileStopsOnlyANodeWithoutLists(t *testing.T) {
 	if _, err := identity.Open(s.options); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a node without lists got %v, want an error about the missing file", err)
 	}
+
+	// A list that cannot be verified revokes nobody, so it is no reason to start either.
+	unrelated := filesBelow(t, root, authorityOf(t, "unrelated", nil, nil, nil).list(time.Hour))
+	unrelated.CRLDir = s.options.CRLDir
+	opened(t, unrelated)
+	if _, err := identity.Open(s.options); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a node with only an unverified list got %v, want an error about the missing file", err)
+	}
 }
 
 func TestExpiredListWithoutSourceLocksNobodyOut(t *testing.T) {
@@ -505,5 +513,29 @@ func TestSignerOfAKeptListIsNoRoot(t *testing.T) {
 				s.Errorf("a client of %s was accepted, although its root is no longer trusted", cert.Leaf.Issuer)
 			}
 		}
+	})
+}
+
+func TestSignerOfAKeptListFollowsItsNewCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root := authorityOf(t, "root", nil, nil, nil)
+		soon := func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Minute) }
+		first := authorityOf(t, "issuing", root, nil, soon)
+		second := authorityOf(t, "issuing", root, first.key, nil)
+
+		s := &listScene{T: t, options: filesBelow(t, root, first.list(time.Hour))}
+		s.options.CRLDir = t.TempDir()
+		s.restart()
+
+		for _, signer := range []*authority{first, second} {
+			s.good = signer.leaf(identitytest.Odd{}, signer)
+			s.bad = s.good
+			s.want("with whole chains", "", "")
+		}
+
+		time.Sleep(2 * time.Minute)
+		s.restart()
+		s.good = second.leaf(identitytest.Odd{})
+		s.want("with only the leaf, after the first certificate has expired", "", "")
 	})
 }

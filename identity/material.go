@@ -209,9 +209,10 @@ func (m *material) readLists(o *Options) error {
 	m.lists = o.lists.active()
 	m.signers = o.lists.intermediates()
 
-	// A node that has kept lists can do without the file, so its absence is only among the problems too.
+	// A node that has kept a list that counts can do without the file, so its absence is only among the problems too.
 	fileErr := o.lists.errorOf(o.CRLFile)
-	if errors.Is(fileErr, fs.ErrNotExist) && len(m.lists) > 0 {
+	isVerified := func(l activeList) bool { return l.knownSigner() != nil }
+	if errors.Is(fileErr, fs.ErrNotExist) && slices.ContainsFunc(m.lists, isVerified) {
 		return err
 	}
 	return errors.Join(err, fileErr)

@@ -97,7 +97,14 @@ func (l *revocationList) signedBy(c *x509.Certificate) bool {
 	defer l.mu.Unlock()
 
 	if l.signer != nil {
-		return bytes.Equal(l.signer.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
+		sameKey := bytes.Equal(l.signer.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
+
+		// The signer completes the chains of clients, so a CA that was certified again replaces its old certificate.
+		if sameKey && c.NotAfter.After(l.signer.NotAfter) && c.KeyUsage == l.signer.KeyUsage {
+			l.signer = c
+			tick.Wake(l.verified)
+		}
+		return sameKey
 	}
 
 	// Two certificates with one key can differ in whether they may sign lists.

@@ -297,14 +297,19 @@ func (s *Source) ListURLs() []string {
 	return s.listURLs
 }
 
-// HasKeptLists reports whether the node has a revocation list besides those in Options.CRLFile. A new node has none.
-func (s *Source) HasKeptLists() bool {
+// HasListsOfAllURLs reports whether the node has kept a revocation list from each of the ListURLs. A new node has none.
+func (s *Source) HasListsOfAllURLs() bool {
+	urls := s.ListURLs()
+
 	s.loading.Lock()
 	defer s.loading.Unlock()
 
-	return slices.ContainsFunc(s.options.lists.kept, func(l *keptList) bool {
-		return l.source == "" || l.source != s.options.CRLFile
-	})
+	for _, address := range urls {
+		if !s.options.lists.keepsListFrom(address) {
+			return false
+		}
+	}
+	return true
 }
 
 // SetListURLs replaces Options.CRLURLs. The lists from a URL that is left out stay in force.

@@ -38,22 +38,30 @@ func TestOnlyANewNodeWaitsForItsRevocationLists(t *testing.T) {
 	o := nodes.NodeOptions("n1")
 	o.Source = nil
 	o.Identity = identityOf(nodes.PKI.Save("own", nodes.PKI.Broker("n1")))
-	o.Identity.CRLURLs = []string{server.URL}
 
-	for _, start := range []string{"the first start", "a restart while the CA hangs"} {
+	for _, start := range []struct {
+		name, path string
+		hangs      bool
+		ended      int32
+	}{
+		{"the first start", "/a", false, 1},
+		{"a start with a new URL", "/b", false, 2},
+		{"a restart while the CA hangs", "/b", true, 2},
+	} {
+		hangs.Store(start.hangs)
+		o.Identity.CRLURLs = []string{server.URL + start.path}
 		o.NewListener = func(network, address string) (net.Listener, error) {
-			if got := ended.Load(); got != 1 {
-				t.Errorf("at %s, a port was opened after %d requests had ended, want 1", start, got)
+			if got := ended.Load(); got != start.ended {
+				t.Errorf("at %s, a port was opened after %d requests had ended, want %d", start.name, got, start.ended)
 			}
 			return net.Listen(network, address)
 		}
 
 		n, err := nodes.Open(t.Context(), o)
 		if err != nil {
-			t.Fatalf("%s: %v", start, err)
+			t.Fatalf("%s: %v", start.name, err)
 		}
 
 		wantError(t, n.Stop(), nil)
-		hangs.Store(true)
 	}
 }

@@ -43,14 +43,14 @@ func CheckURL(text string) error {
 
 // Run fetches the URLs of a source at once, and then twice a minute, until ctx ends. The source reports the failures.
 //
-// It closes ready when the node may admit clients. A node that has kept lists need not wait for its CA. Any other would
-// admit revoked clients, so it waits until each URL has answered or failed.
+// It closes ready when the node may admit clients. A node that has kept a list from each URL need not wait for its CA.
+// Any other would admit revoked clients, so it waits until each URL has answered or failed.
 func Run(ctx context.Context, source *identity.Source, ready chan<- struct{}) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 
 	markReady := sync.OnceFunc(func() { close(ready) })
-	if source.HasKeptLists() {
+	if source.HasListsOfAllURLs() {
 		markReady()
 	}
 
