@@ -20,7 +20,10 @@ type logFiles struct {
 	types.VFS
 	reserve *Reserve
 	fail    func(error)
-	newest  string // path of the last file that was opened for writing; raft-wal opens one at a time
+
+	// The last file that was opened for writing; raft-wal opens one at a time.
+	newest     *writableFile
+	newestPath string
 }
 
 // Create creates the next file and allocates its space.
@@ -66,9 +69,9 @@ func (f *logFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 
 // writable makes w the newest file.
 func (f *logFiles) writable(w types.WritableFile, path string) *writableFile {
-	previous := f.newest
-	f.newest = path
-	return &writableFile{WritableFile: w, previous: previous}
+	f.newest = &writableFile{WritableFile: w, previous: f.newestPath}
+	f.newestPath = path
+	return f.newest
 }
 
 // readableFile and writableFile distinguish a disk that cannot be read from a damaged log.

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"io"
 	"reflect"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 type segmentFile struct {
 	files filer
 	info  types.SegmentInfo
+	file  io.ReaderAt // the writer's, which closes it
 
 	// raft-wal calls Append, Sealed and ForceSeal one at a time, but GetLog and LastIndex at any time.
 	mu     sync.RWMutex        // held during reads on purpose: the writer's file is closed when nobody reads it
@@ -83,7 +85,17 @@ func (f *segmentFile) Sealed() (bool, uint64, error) { return f.writer.Sealed() 
 func (f *segmentFile) GetLog(index uint64) (*types.PooledBuffer, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.writer.GetLog(index)
+
+	w, isOpen := f.writer.(*segment.Writer)
+	if !isOpen {
+		return f.writer.GetLog(index)
+	}
+
+	offset, err := w.OffsetForFrame(index)
+	if err != nil {
+		return nil, err
+	}
+	return readEntry(f.file, offset)
 }
 
 // LastIndex implements types.SegmentWriter.

@@ -32,11 +32,31 @@ func (e *fullTailError) Error() string {
 	return fmt.Sprintf("the file that begins at entry %d is full, and the next one is not listed", e.info.BaseIndex)
 }
 
-// filer is raft-wal's, except that it notices a last file that is full, and frees the memory of full files
-// (segment.go).
+// filer is raft-wal's, except that it notices a last file that is full, frees the memory of full files (segment.go),
+// and reads no more than an entry (entryreader.go).
 type filer struct {
 	types.SegmentFiler
+	dir  string
+	disk *logFiles
 	next *nextAppend
+}
+
+// Open implements types.SegmentFiler.
+func (f filer) Open(info types.SegmentInfo) (types.SegmentReader, error) {
+	// raft-wal checks the header of the file.
+	checked, err := f.SegmentFiler.Open(info)
+	if err != nil {
+		return nil, err
+	}
+	if err := checked.Close(); err != nil {
+		return nil, err
+	}
+
+	file, err := f.disk.OpenReader(f.dir, segment.FileName(info))
+	if err != nil {
+		return nil, err
+	}
+	return fullFileReader{file, info}, nil
 }
 
 // Create implements types.SegmentFiler.
@@ -45,7 +65,7 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &segmentFile{files: f, info: info, writer: w}, nil
+	return &segmentFile{files: f, info: info, file: f.disk.newest, writer: w}, nil
 }
 
 // RecoverTail implements types.SegmentFiler. It returns a *fullTailError if the last file is full.
@@ -62,16 +82,17 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
-	return &segmentFile{files: f, info: info, writer: w}, nil
+	return &segmentFile{files: f, info: info, file: f.disk.newest, writer: w}, nil
 }
 
 // openWAL opens raft-wal, and completes a rotation that a crash interrupted.
 func openWAL(o *Options, next *nextAppend, writes *PendingWrites) (*wal.WAL, error) {
 	meta := &MetaStore{reserve: o.Reserve, writes: writes}
 	files := &logFiles{VFS: fs.New(), reserve: o.Reserve, fail: o.OnFatal}
+	segments := filer{SegmentFiler: segment.NewFiler(o.Dir, files), dir: o.Dir, disk: files, next: next}
 	open := func() (*wal.WAL, error) {
 		return wal.Open(o.Dir, wal.WithLogger(HCLogger(o.Logger)), wal.WithMetaStore(meta),
-			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(filer{segment.NewFiler(o.Dir, files), next}))
+			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(segments))
 	}
 
 	w, err := open()
