@@ -49,7 +49,8 @@ type Options struct {
 	QueueBytes int // limit for queued commands, beyond which Propose waits (64 MiB)
 
 	// AppendEntries bounds raft's memory. raft sends and caches this many entries at a time, and reads about twice as many
-	// ahead of the state machine. 0 means AppendEntriesDefault, with no limit on reading ahead.
+	// ahead of the state machine. A request can have more if they are small. 0 means AppendEntriesDefault, with no limit
+	// on reading ahead.
 	AppendEntries int
 	CleanerKeys   int // keys that one pass of compaction remembers (CleanerKeysDefault)
 

@@ -55,18 +55,58 @@ func (n *Node) LastApplicable(index uint64) uint64 {
 	return 0
 }
 
-// Advance turns a full request of this leader into the request for the following entries. It reports false and changes
-// nothing if there are none, or they cannot be read.
-func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
-	r := n.Running()
-	size := len(request.Entries)
+// raft limits a request only by its number of entries, which must be low so that the largest ones fit into memory. A
+// follower syncs each request, so with small entries it would fall behind. Their requests are filled up to this size.
+const fillBytes = 256 << 10
 
-	// raft gives Entries the capacity MaxAppendEntries. A request that is not full has reached the end of the log.
-	if r == nil || size == 0 || size < cap(request.Entries) {
+// Fill adds the following entries to a full request of this leader, as far as they fit into fillBytes. raft reads from
+// the request where to continue.
+func (n *Node) Fill(request *raft.AppendEntriesRequest) {
+	r := n.Running()
+	if r == nil || !isFull(request) {
+		return
+	}
+
+	entries := request.Entries
+	bytes := 0
+	for _, l := range entries {
+		bytes += len(l.Data)
+	}
+
+	for index := entries[len(entries)-1].Index + 1; bytes < fillBytes && index <= r.LastIndex(); index++ {
+		l := new(raft.Log)
+		if n.logs.GetLog(index, l) != nil {
+			break
+		}
+
+		// A large entry waits for the next request, so that a follower without room for it still gets the small ones.
+		bytes += len(l.Data)
+		if bytes <= fillBytes {
+			entries = append(entries, l)
+		}
+	}
+
+	// Leadership is checked after the reads: a deposed leader may have read the entries of its successor.
+	if n.Leads(request.Term) {
+		request.Entries = slices.Clip(entries)
+	}
+}
+
+// isFull reports whether entries may follow those of a request. raft gives Entries the capacity MaxAppendEntries, so a
+// request with room has reached the end of the log.
+func isFull(request *raft.AppendEntriesRequest) bool {
+	return len(request.Entries) > 0 && len(request.Entries) == cap(request.Entries)
+}
+
+// Advance turns a full request of this leader into the request for the following entries, of at most size entries.
+// It reports false and changes nothing if there are none, or they cannot be read.
+func (n *Node) Advance(request *raft.AppendEntriesRequest, size int) bool {
+	r := n.Running()
+	if r == nil || !isFull(request) {
 		return false
 	}
 
-	previous := request.Entries[size-1]
+	previous := request.Entries[len(request.Entries)-1]
 	commit := r.CommitIndex()
 	entries := make([]*raft.Log, 0, size)
 	for index := previous.Index + 1; index <= r.LastIndex() && len(entries) < size; index++ {

@@ -97,13 +97,16 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.App
 		return nil, errNear
 	}
 
+	node := p.t.options.Node
+	size := cap(request.Entries) // raft's own limit, which a filled request exceeds
 	for {
+		p.t.fill(request)
 		last, err := p.send(request, distance)
 		if err != nil {
 			p.fail(err)
 			return nil, err
 		}
-		if n := p.t.options.Node; n == nil || !n.Advance(request) {
+		if node == nil || !node.Advance(request, size) {
 			return last, nil
 		}
 	}

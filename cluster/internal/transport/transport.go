@@ -120,6 +120,7 @@ func (t *Transport) Progress() *Progress { return t.progress }
 // AppendEntries sends entries, the commit index, or a heartbeat: part by part, until one of them fails.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) (err error) {
+	t.fill(request)
 	for part := range parts(request) {
 		end := t.begin(id, to, part)
 		err = t.exchange(id, part, answer, func() error { return t.NetworkTransport.AppendEntries(id, to, part, answer) })
@@ -129,6 +130,12 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 		}
 	}
 	return err
+}
+
+func (t *Transport) fill(request *raft.AppendEntriesRequest) {
+	if t.options.Node != nil {
+		t.options.Node.Fill(request)
+	}
 }
 
 // parts splits a request into parts of about partBytes, and yields each with the size of its entries. raft limits only
