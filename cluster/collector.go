@@ -10,7 +10,7 @@ import (
 type collector struct {
 	replica *Replica
 
-	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full, slow *prometheus.Desc
+	leads, term, applyLag, lag, leaderContact, peerContact, peerLag, clockAhead, unerased, full, slow *prometheus.Desc
 
 	archiveAge, archiveGap, archiveFailing, oldKeys, removedKeys, unfenced *prometheus.Desc
 
@@ -37,7 +37,9 @@ func newCollector(replica *Replica) *collector {
 		full: prometheus.NewDesc("waxwing_storage_full", "1 while the disk is below its guard, and no more can be freed: "+
 			"this node does not lead if another can, and alone it refuses publishes.", nil, nil),
 		slow: prometheus.NewDesc("waxwing_storage_slow",
-			"1 while the writes of the raft log have taken 100 ms or more, for ten seconds.", nil, nil),
+			"1 while the writes of the raft log have taken 100 ms or more, for ten seconds or most of a minute.", nil, nil),
+		lag: prometheus.NewDesc("waxwing_raft_lag_seconds",
+			"How long the oldest committed entry that this node has not applied has waited; 0 if there is none.", nil, nil),
 		unerased: prometheus.NewDesc("waxwing_storage_unerased_seconds",
 			"Time since the oldest deletion or expiry whose records may still be on this node's disk.", nil, nil),
 		oldKeys: prometheus.NewDesc("waxwing_encryption_old_keys",
@@ -67,7 +69,7 @@ func newCollector(replica *Replica) *collector {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.leads, c.term, c.applyLag, c.leaderContact, c.peerContact, c.peerLag,
+	for _, d := range []*prometheus.Desc{c.leads, c.term, c.applyLag, c.lag, c.leaderContact, c.peerContact, c.peerLag,
 		c.clockAhead, c.unerased, c.full, c.archiveAge, c.archiveGap, c.archiveFailing, c.oldKeys, c.removedKeys,
 		c.slow, c.unfenced, c.tierBytes, c.tierLocal, c.tierBacklog, c.tierFailing, c.tierFailures, c.tierDown, c.tierUp} {
 		ch <- d
@@ -91,7 +93,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.term, float64(status.Term))
 	gauge(c.leads, float64(oneIf(leads)))
 	gauge(c.full, float64(oneIf(replica.reclaimer.Full())))
-	gauge(c.slow, float64(oneIf(replica.node.Appends().Latency().IsSlow())))
+	gauge(c.slow, float64(oneIf(replica.node.Appends().Latency().SlowWrite() > 0)))
+	gauge(c.lag, replica.reads.Lag().Seconds())
 
 	old, removed := replica.oldKeys()
 	gauge(c.oldKeys, float64(old))

@@ -244,7 +244,7 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	r.transferer = &leadership.Transferer{Node: r.node, Control: n.control, Progress: n.progress, Logger: log}
 	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: r.node, Transferer: r.transferer,
 		Control: n.control, Lock: r.changes, Disk: r.disk, Applied: r.fsm.applied, Logger: log,
-		WrongClock: func() bool { return r.clocks.Isolates() }})
+		WrongClock: func() bool { return r.clocks.Isolates() }, Lag: func() time.Duration { return r.reads.Lag() }})
 	n.silence = &leadership.SilenceReporter{Node: r.node, Progress: n.progress, Logger: log}
 	n.divergence = divergence.New(divergence.Options{Node: r.node, Links: n.links, View: r.View, History: &r.fsm.history,
 		Conflicts: r.metrics.conflicts, Logger: log, Outvoted: r.onOutvoted})

@@ -353,7 +353,8 @@ func (r *Replica) Run(ctx context.Context) error {
 
 	start := startup{options: &r.options, single: r.SingleNode(), node: r.node, fsm: r.fsm, propose: r.ProposeAndWait,
 		timeSync: r.timeSync, canRepair: r.installer.CanFetch(), opened: r.opened, failed: make(chan error, 1),
-		directory: r.network.directory, resetPolicy: r.resetPolicy, resetRevocations: r.resetRevocations}
+		directory: r.network.directory, resetPolicy: r.resetPolicy, resetRevocations: r.resetRevocations,
+		reads: r.reads}
 	wg.Go(func() {
 		if err := r.node.Run(ctx, start.onBarrierError); err != nil {
 			r.fail(err)
@@ -597,6 +598,10 @@ func (r *Replica) Stalled() bool { return r.network.links != nil && r.stall.isSt
 // IsSlowFollower reports whether this node's disk is slow, and clearly slower than the leader's. Its readers would fall
 // further and further behind.
 func (r *Replica) IsSlowFollower() bool { return r.network.health.IsSlowFollower() }
+
+// IsLagging reports whether this voter is far behind a leader that is not, whatever the cause. Its clients would get
+// old data or none, so they should use another node. The node measures its lag only while ConfirmAuthVersion is called.
+func (r *Replica) IsLagging() bool { return r.network.health.IsLagging() }
 
 // TransferLeadership makes another node lead, if this one does and there are others. It returns once this node knows
 // the new leader, and gives up after 3 s or when ctx ends. Meanwhile this node continues to serve.

@@ -299,3 +299,25 @@ func TestIdleLinkToARestartedNodeCausesNoAdvice(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderThatIsSlowForMostOfAMinuteYields(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for _, c := range []struct {
+		slowOf12 time.Duration
+		yields   bool
+	}{{8 * time.Second, true}, {2 * time.Second, false}} {
+		withSlowDisks(t, func(t *testing.T, s slowDisks) {
+			for range 6 {
+				s.delay(2*time.Second, "n1")
+				time.Sleep(c.slowOf12)
+				s.delay(0, "n1")
+				time.Sleep(12*time.Second - c.slowOf12)
+			}
+
+			yielded, named := !s.nodes["n1"].leads(), s.namedSlow() == "n1"
+			if yielded != c.yields || named != c.yields {
+				t.Errorf("slow for %v of 12 s: n1 has yielded: %t; the status names it: %t", c.slowOf12, yielded, named)
+			}
+		})
+	}
+}

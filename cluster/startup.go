@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/membership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/readindex"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
@@ -23,6 +24,7 @@ type startup struct {
 	node      *raftnode.Node
 	fsm       *fsm
 	propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	reads     *readindex.Finder
 	timeSync  *logtime.Synchronizer
 	directory *membership.Directory // nil on a single node
 	canRepair bool                  // other nodes have the records that are missing here
@@ -31,7 +33,7 @@ type startup struct {
 
 	resetRevocations, resetPolicy func(context.Context) (done bool, err error)
 
-	goal uint64 // the entry that a follower must apply: the first commit index that it has learned
+	goal uint64 // the entry that a follower must apply: the first read index that it has learned
 }
 
 // run waits until there is a leader, everything that was committed before is applied, and the cluster has an ID, which
@@ -76,7 +78,7 @@ func (s *startup) onBarrierError(err error) {
 }
 
 // isReplayed says whether everything that was committed before is applied.
-func (s *startup) isReplayed(context.Context) (bool, error) {
+func (s *startup) isReplayed(ctx context.Context) (bool, error) {
 	l := s.node.Leader().Get()
 	if l.Self {
 		return l.Ready, nil
@@ -84,9 +86,23 @@ func (s *startup) isReplayed(context.Context) (bool, error) {
 
 	// The goal is fixed once. Under load, a follower might never reach a commit index that keeps growing.
 	if s.goal == 0 && l.ID != "" {
-		s.goal = s.node.LastApplicable(s.node.CommitIndex())
+		s.goal = s.findGoal(ctx)
 	}
 	return s.goal > 0 && s.fsm.applied() >= s.goal, nil
+}
+
+// findGoal asks the leader how far the log is committed, and returns 0 if it gets no answer. raft's commit index on
+// this node would not do, because it ends at the last entry that has arrived.
+func (s *startup) findGoal(ctx context.Context) uint64 {
+	if s.options.Peers == nil { // Only tests connect several nodes without links.
+		return s.node.LastApplicable(s.node.CommitIndex())
+	}
+
+	point, err := s.reads.Get(ctx)
+	if err != nil {
+		return 0
+	}
+	return point.Index
 }
 
 // checkCoverage checks that the message store has every record that the state names.

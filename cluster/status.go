@@ -91,7 +91,8 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 
 	latency := r.node.Appends().Latency()
 	f.AppendUs = latency.Worst.Microseconds()
-	f.SlowDisk = latency.IsSlow()
+	f.SlowDisk = latency.SlowWrite() > 0
+	f.LagMs = r.reads.Lag().Milliseconds()
 
 	f.Archive = r.archiver.Status()
 	f.ArchiveSettings = r.archiver.SettingsID()

@@ -168,12 +168,17 @@ type NodeFigures struct {
 	BreakingLinks string `json:"breaking_links,omitempty" doc:"Which of its links to other nodes keep breaking, and why."`
 
 	AppendUs int64 `json:"append_us,omitempty" doc:"Microseconds for a write of its raft log, at their recent worst."`
-	SlowDisk bool  `json:"slow_disk,omitempty" doc:"Such writes have taken 100 ms or more, for ten seconds."`
+	SlowDisk bool  `json:"slow_disk,omitempty" doc:"Such writes have taken 100 ms or more, for long."`
 
 	Zone string `json:"zone,omitempty" doc:"Its setting node.zone."`
 
 	CRLProblems []string `json:"crl_problems,omitempty" doc:"Why the revocations of a CA cannot reach it."`
+
+	LagMs int64 `json:"lag_ms,omitempty" doc:"How long its oldest committed entry has waited to be applied."`
 }
+
+// NodeLagMax is the NodeFigures.LagMs from which a node counts as behind.
+const NodeLagMax = 8 * time.Second
 
 // TierStatus says where the records of tiered topics are, as one node sees it.
 type TierStatus struct {

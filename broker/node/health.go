@@ -54,6 +54,9 @@ func (n *Node) replicaError() error {
 		return nil
 	case store.Replica.IsSlowFollower():
 		return errors.New("the disk is much slower than the leader's, so other nodes serve the clients; check the disk")
+	case store.Replica.IsLagging() && status.Ready && status.Stuck == nil:
+		return errors.New("the node is far behind the leader, so other nodes serve the clients; check its disk and its " +
+			"network")
 	case status.Leader == "" && advice != "":
 		return errors.New("no leader: " + advice)
 	case status.Leader == "" && status.Last == 0:

@@ -93,6 +93,17 @@ groups:
             With tiered topics, first see in `waxwing cluster status` why their records do not move. Publishing resumes
             by itself.
 
+      - alert: WaxwingNodeBehind
+        expr: waxwing_raft_lag_seconds >= 8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} behind the leader"
+          description: >-
+            A voter has sent its clients to other nodes. A standby gives its readers old data, and would lose that much
+            in a failover. `waxwing cluster status` names a full or slow disk; otherwise check the network from the
+            leader. The node recovers by itself once it has caught up.
+
       - alert: WaxwingDiskSlow
         expr: histogram_quantile(0.99, rate(waxwing_raft_append_seconds_bucket[5m])) > 0.1
         for: 15m

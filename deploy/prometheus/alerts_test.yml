@@ -114,6 +114,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingDiskSlow", job="waxwing", instance="a"}', value: 1}
 
+  - name: a node stays behind; one catches up, and one is a little behind all the time
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_lag_seconds{job="waxwing", instance="a"}', values: 0 50x5}
+      - {series: 'waxwing_raft_lag_seconds{job="waxwing", instance="b"}', values: 0 50 20 0x3}
+      - {series: 'waxwing_raft_lag_seconds{job="waxwing", instance="c"}', values: 3x6}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="WaxwingNodeBehind", job="waxwing", instance="a"}', value: 1}
+
   - name: a disk stays very slow, and another one recovers
     interval: 1m
     input_series:

@@ -153,16 +153,16 @@ func (a *Authority) Run(ctx context.Context) {
 		a.CatchUp()
 
 		// Without a confirmation, the clients of all protocols move to another node, and load balancers drop this one.
-		if a.Started() && a.options.Replica.IsSlowFollower() {
+		// The node keeps asking, because the answers tell it how far it is behind.
+		sheds := a.options.Replica.IsLagging() || a.Started() && a.options.Replica.IsSlowFollower()
+		if sheds {
 			a.Expire()
-			timer.Reset(confirmRetry)
-			continue
 		}
 
 		// A confirmation counts from the time of the question. An answer that was delayed, or a pause of this process, must
 		// not make old versions look recent.
 		asked := time.Now()
-		if err := a.options.Replica.ConfirmAuthVersion(ctx, a.Version()); err != nil {
+		if err := a.options.Replica.ConfirmAuthVersion(ctx, a.Version()); err != nil || sheds {
 			timer.Reset(confirmRetry)
 			continue
 		}

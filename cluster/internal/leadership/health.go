@@ -34,6 +34,7 @@ type HealthOptions struct {
 	Lock       Lock
 	Disk       func() protocol.NodeFull // describes this node's disk
 	Applied    func() uint64            // the last entry that the state machine has applied
+	Lag        func() time.Duration     // how long committed entries have waited on this node
 	WrongClock func() bool              // whether this node refuses a voter because its own clock is wrong
 	Logger     *slog.Logger
 }
@@ -46,6 +47,7 @@ type HealthMonitor struct {
 	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil
 
 	slowFollower atomic.Bool // see IsSlowFollower
+	lagging      atomic.Bool // see IsLagging
 
 	mu    sync.Mutex
 	disks map[string]protocol.NodeFull // Guarded by mu. What the nodes have last reported.
@@ -95,6 +97,7 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 	var slow slowDisk
 	for range tick.Every(ctx, healthInterval) {
 		h.compareDisks(ctx, &slow)
+		h.compareLags(ctx)
 
 		node := h.options.Node
 		disk := h.options.Disk()

@@ -42,8 +42,12 @@ func (h *HealthMonitor) compareDisks(ctx context.Context, s *slowDisk) {
 	own := node.Appends().Latency()
 	current := node.Leader().Get()
 
+	// Every write waits for the leader's disk. A follower that is slow only at times catches up in between, and
+	// compareLags notices if it does not.
+	slow := own.IsSlow() || current.Self && own.SlowWrite() > 0
+
 	// A standby is there for the readers near it, and they expect it to be behind.
-	slow := own.IsSlow() && raftnode.Contains(node.Voters(), node.ID())
+	slow = slow && raftnode.Contains(node.Voters(), node.ID())
 	if !slow || current.Self {
 		h.setSlowFollower(false)
 	}
@@ -80,7 +84,7 @@ func (h *HealthMonitor) yieldToFaster(ctx context.Context, s *slowDisk, own raft
 		return
 	}
 
-	why := fmt.Sprintf("its disk is slow: a write takes %v", own.Best.Round(time.Millisecond))
+	why := fmt.Sprintf("its disk is slow: a write takes %v", own.SlowWrite().Round(time.Millisecond))
 	transferred := h.transfer(ctx, faster, why)
 
 	// Trouble from long ago does not lengthen the pause.
@@ -126,5 +130,5 @@ func (h *HealthMonitor) isFaster(ctx context.Context, other raft.Server, own raf
 	}
 
 	worst := time.Duration(state.Figures.AppendUs) * time.Microsecond
-	return worst > 0 && fasterFactor*worst <= own.Best
+	return worst > 0 && fasterFactor*worst <= own.SlowWrite()
 }

@@ -19,6 +19,12 @@ const (
 	latencySpan   = 10 * time.Second // A Latency covers at least this much time.
 	latencyAgeMax = 10 * time.Minute // Older appends are forgotten.
 
+	// A disk is mostly slow if slow appends have taken mostlySlowMin of the last mostlySlowSpan. It is well
+	// again once its appends have been quick for recoveryMin.
+	mostlySlowSpan = time.Minute
+	mostlySlowMin  = 36 * time.Second
+	recoveryMin    = 5 * time.Second
+
 	// timePerMiB is deducted for the size of an append, so that bulk writes do not make a disk look slow.
 	timePerMiB = 20 * time.Millisecond
 )
@@ -27,10 +33,21 @@ const (
 // and in the worst. Both are 0 if there were too few appends.
 type Latency struct {
 	Best, Worst time.Duration
+
+	// Mostly is the mean of the slow appends, if these have taken most of the last minute. Otherwise it is 0.
+	Mostly time.Duration
 }
 
 // IsSlow reports whether the disk was slow all the time. One slow append does not make it so.
 func (l Latency) IsSlow() bool { return l.Best >= SlowAppend }
+
+// SlowWrite returns how long an append takes on a disk that is slow all or most of the time. For others it returns 0.
+func (l Latency) SlowWrite() time.Duration {
+	if l.IsSlow() {
+		return l.Best
+	}
+	return l.Mostly
+}
 
 // Timed measures the appends to a raft log. It is safe for concurrent use.
 type Timed struct {
@@ -40,6 +57,7 @@ type Timed struct {
 	periods []period  // Guarded by mu. The oldest comes first, and the last may not be over.
 	running int       // Guarded by mu. The appends that have not returned.
 	lastEnd time.Time // Guarded by mu. When the last append returned.
+	slowEnd time.Time // Guarded by mu. When the last slow one returned.
 }
 
 // period sums the appends that have ended within latencyPeriod after the first of them.
@@ -47,6 +65,10 @@ type period struct {
 	start time.Time
 	total time.Duration
 	count int
+
+	// The same for the slow appends alone. Many quick ones would hide them in the mean.
+	slowTotal time.Duration
+	slowCount int
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
@@ -114,6 +136,11 @@ func (t *Timed) note(took time.Duration) {
 	current := &t.periods[len(t.periods)-1]
 	current.total += max(took, time.Microsecond) // 0 would mean that nothing is known.
 	current.count++
+	if took >= SlowAppend {
+		current.slowTotal += took
+		current.slowCount++
+		t.slowEnd = time.Now()
+	}
 }
 
 func (p period) mean() time.Duration { return p.total / time.Duration(p.count) }
@@ -145,8 +172,26 @@ func (t *Timed) Latency() Latency {
 
 		means = append(means, p.mean())
 		if newest.Sub(p.start) >= latencySpan {
-			return Latency{Best: slices.Min(means), Worst: slices.Max(means)}
+			return Latency{Best: slices.Min(means), Worst: slices.Max(means), Mostly: t.mostlyLocked()}
 		}
 	}
 	return Latency{}
+}
+
+// mostlyLocked returns Latency.Mostly.
+func (t *Timed) mostlyLocked() time.Duration {
+	var total time.Duration
+	count := 0
+	for _, p := range t.periods {
+		if time.Since(p.start) <= mostlySlowSpan {
+			total += p.slowTotal
+			count += p.slowCount
+		}
+	}
+
+	recovered := t.lastEnd.Sub(t.slowEnd) >= recoveryMin
+	if total < mostlySlowMin || recovered {
+		return 0
+	}
+	return total / time.Duration(count)
 }

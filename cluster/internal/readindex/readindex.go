@@ -53,11 +53,12 @@ type Finder struct {
 	confirm  *Batcher // on the leader
 	link     atomic.Pointer[leaderLink]
 	searches *prometheus.CounterVec // by result
+	lag      lagMeter
 }
 
 // New makes a finder. Run keeps it going.
 func New(o Options) *Finder {
-	f := &Finder{options: o}
+	f := &Finder{options: o, lag: lagMeter{applied: o.Applied}}
 	f.searches = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{Name: "waxwing_read_index_total",
 		Help: "Searches for the index of linearizable reads, by result. Many reads share one."}, []string{"result"})
 	for _, result := range []string{"found", "failed"} {
@@ -84,15 +85,21 @@ func (f *Finder) Run(ctx context.Context) {
 // majority it fails within 10 s, with ErrUnconfirmed.
 func (f *Finder) Get(ctx context.Context) (Point, error) { return f.find.Get(ctx) }
 
+// Lag returns how long this node has known of a committed entry that it has not applied, or 0 if it knows of none. It
+// learns of such entries through Get, so the true time can be longer by the interval between two calls.
+func (f *Finder) Lag() time.Duration { return f.lag.lag() }
+
 // findPoint makes one search and counts it.
 func (f *Finder) findPoint(ctx context.Context) (Point, error) {
 	point, err := f.askUntilKnown(ctx)
-	result := "found"
 	if err != nil {
-		result = "failed"
+		f.searches.WithLabelValues("failed").Inc()
+		return point, err
 	}
-	f.searches.WithLabelValues(result).Inc()
-	return point, err
+
+	f.searches.WithLabelValues("found").Inc()
+	f.lag.note(point.Index)
+	return point, nil
 }
 
 // askUntilKnown asks the current leader, and tries again until there is an answer.

@@ -46,6 +46,8 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		{"no contact", func() { m.ContactMs = 60_000 }},
 		{"left to copy", func() { m.ToFetch = 1 }},
 		{"does not vote", func() { m.Role = client.MemberLearner }},
+		{"", func() { m.Lag, m.LagMs = 50_000, 2000 }},
+		{"50s behind", func() { m.Lag, m.LagMs = 500, 50_000 }},
 		{"50000 entries behind", func() { m.Lag, m.BehindMs = 50_000, 60_000 }},
 		{"by 600h", func() { m.AheadMs = -600 * 3_600_000 }},
 		{"expired", func() { m.CertUntil = time.UnixMilli(1) }},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Beyond these limits, a figure is a problem.
@@ -123,7 +124,10 @@ func nodeProblems(m *client.MemberInfo, clusterHasLeader bool) (problems []strin
 		add("it is catching up, and has %v of segments left to copy", cli.Bytes(m.ToFetchBytes))
 	case m.Role == client.MemberLearner:
 		add("it is catching up, and does not vote yet")
+	case milliseconds(m.LagMs) >= protocol.NodeLagMax:
+		add("it is %v behind; if this lasts, check its disk and its network", milliseconds(m.LagMs).Round(time.Second))
 	case m.Lag > lagMax && milliseconds(m.BehindMs) > behindMax:
+		// A node that has just started has not measured its lag for long, and one of an older release never does.
 		// One figure alone proves nothing: load raises the first, and the first write after a pause the second.
 		add("it is %d entries behind; if this lasts, check its disk and its network", m.Lag)
 	}

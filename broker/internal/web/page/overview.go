@@ -170,7 +170,7 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "Policy not applied"
 	case f.Tier != nil && f.Tier.Error != "":
 		return "Tier fails"
-	case f.ToFetch > 0 || f.Lag > behindEntries:
+	case f.ToFetch > 0 || f.Lag > behindEntries || f.LagMs >= protocol.NodeLagMax.Milliseconds():
 		return "Catching up"
 	}
 	return ""
