@@ -21,6 +21,12 @@ import (
 // ErrNoIssuer means that a broker has no issuing key.
 var ErrNoIssuer = errors.New("this node does not issue certificates; ask a node with the setting issuer.file")
 
+// referralError is ErrNoIssuer from a broker that has named the voters.
+type referralError struct{ voters *protocol.Members }
+
+func (*referralError) Error() string { return ErrNoIssuer.Error() }
+func (*referralError) Unwrap() error { return ErrNoIssuer }
+
 // Enroll exchanges a token for a certificate, and writes opts.KeyFile and opts.CertFile. The key is created here and
 // is never sent. The token names the root of the brokers: Enroll writes it to opts.CAFile, or checks that an existing
 // file has it. Afterwards Dial works with the same options.
@@ -108,7 +114,8 @@ func whileOverloaded(ctx context.Context, ask askFunc) askFunc {
 // If the new certificate shows that the clocks of the broker and of this machine disagree, Renew keeps the old one and
 // returns an error, unless the old one is about to stop working.
 //
-// Each server is tried once. Errors are those of Dial, and ErrNoIssuer.
+// Each server is tried once. One without the issuing key names the voters, and Renew asks those, unless
+// opts.DisableDiscovery is set. Errors are those of Dial, and ErrNoIssuer.
 func Renew(ctx context.Context, opts Options) error {
 	h, err := opts.renewal(ctx)
 	if err != nil {
@@ -235,12 +242,45 @@ func (r *certificateRequest) askAny(ctx context.Context, m *protocol.CertRequest
 		ctx, cancel := splitDeadline(ctx, share)
 		defer cancel()
 
-		return r.ask(ctx, a, m)
+		answer, err := r.ask(ctx, a, m)
+		if referral, ok := errors.AsType[*referralError](err); ok {
+			return r.askVoters(ctx, a, m, referral.voters, err)
+		}
+		return answer, err
 	}
 
 	all := search[protocol.CertIssued]{opts: r.opts, configured: r.opts.Servers, learned: r.opts.learned(), try: try,
 		discard: func(*protocol.CertIssued) {}, endsAtRefusal: true}
 	return all.run(ctx)
+}
+
+// askVoters sends the request to the voters that the server of an attempt has named. refusal is that attempt's error.
+//
+// The voters count as learned addresses, so each must prove that it is a broker of the same cluster. They are not
+// remembered, and their own referrals are not followed.
+func (r *certificateRequest) askVoters(ctx context.Context, a *attempt, m *protocol.CertRequest,
+	voters *protocol.Members, refusal error) (*protocol.CertIssued, error) {
+	if r.opts.DisableDiscovery || voters.Cluster == "" || a.checkCluster(voters.Cluster) != nil {
+		return nil, refusal
+	}
+
+	// The configured servers have attempts of their own.
+	named := newMemberList(voters, r.opts.Servers).shuffled()
+	if len(named.Addresses) == 0 {
+		return nil, refusal
+	}
+
+	// The server has issued nothing. The voters may all be silent, so the other servers must not wait for them.
+	a.releaseTurn()
+
+	try := func(ctx context.Context, a *attempt) (*protocol.CertIssued, error) { return r.ask(ctx, a, m) }
+	all := search[protocol.CertIssued]{opts: r.opts, learned: named, try: try, discard: func(*protocol.CertIssued) {},
+		turn: a.turn}
+	answer, err := all.run(ctx)
+	if err != nil {
+		return nil, errors.Join(refusal, err)
+	}
+	return answer, nil
 }
 
 // ask sends the request to one address of a server, over a connection of its own.
@@ -281,10 +321,11 @@ func (r *certificateRequest) ask(ctx context.Context, a *attempt,
 	return nil, &ConnectError{Server: server, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
 }
 
-// exchange makes the TLS handshake, sends the request, and reads its one answer.
+// exchange makes the TLS handshake, sends the request, and reads its answer.
 func (r *certificateRequest) exchange(ctx context.Context, a *attempt, conn *tls.Conn,
 	request *protocol.CertRequest) (protocol.Message, error) {
-	// Enrolment and renewal have their own ALPN protocols, which a node without an issuing key does not offer.
+	// Enrolment and renewal have their own ALPN protocols. A node without an issuing key does not offer that of
+	// enrolment, and an older one offers neither.
 	err := conn.Handshake()
 	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
 		return nil, ErrNoIssuer
@@ -303,7 +344,24 @@ func (r *certificateRequest) exchange(ctx context.Context, a *attempt, conn *tls
 		return nil, err
 	}
 
-	body, err := protocol.NewFrameReader(conn, identity.HandshakeBytesMax).Next()
+	frames := protocol.NewFrameReader(conn, identity.HandshakeBytesMax)
+	answer, err := readAnswer(frames)
+	if err != nil {
+		return nil, err
+	}
+
+	// A node without the issuing key names the voters after its refusal. If they do not arrive, the refusal stands.
+	if refused, ok := answer.(*protocol.Refused); ok && refused.Code == protocol.CodeNotFound {
+		next, _ := readAnswer(frames)
+		if voters, ok := next.(*protocol.Members); ok {
+			return nil, &referralError{voters}
+		}
+	}
+	return answer, nil
+}
+
+func readAnswer(frames *protocol.FrameReader) (protocol.Message, error) {
+	body, err := frames.Next()
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,24 @@ type memberList struct {
 	Addresses []string `json:"addresses"`
 }
 
+func newMemberList(said *protocol.Members, configured []string) memberList {
+	list := memberList{Cluster: said.Cluster}
+	for _, address := range said.Addresses {
+		host, _, _ := net.SplitHostPort(address)
+		if host != "" && !slices.Contains(configured, address) {
+			list.Addresses = append(list.Addresses, address)
+		}
+	}
+	return list
+}
+
+// shuffled returns a copy in random order, so that the clients of a lost node spread over the others.
+func (l memberList) shuffled() memberList {
+	addresses := slices.Clone(l.Addresses)
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	return memberList{l.Cluster, addresses}
+}
+
 func (m *MemberCache) get() memberList {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -70,13 +88,7 @@ func (m *MemberCache) update(said *protocol.Members, configured []string) error 
 		return nil
 	}
 
-	m.list = memberList{Cluster: said.Cluster}
-	for _, address := range said.Addresses {
-		host, _, _ := net.SplitHostPort(address)
-		if host != "" && !slices.Contains(configured, address) {
-			m.list.Addresses = append(m.list.Addresses, address)
-		}
-	}
+	m.list = newMemberList(said, configured)
 
 	sameAddresses := slices.Equal(old.Addresses, m.list.Addresses)
 	if m.File == "" || sameAddresses && (old.Cluster == said.Cluster || len(old.Addresses) == 0) {
@@ -123,16 +135,13 @@ func (o *Options) learn(said *protocol.Members) {
 	}
 }
 
-// learned returns the learned addresses in random order, so that the clients of a lost node spread over the others.
+// learned returns the learned addresses in random order.
 func (o *Options) learned() memberList {
 	if o.DisableDiscovery {
 		return memberList{}
 	}
 
-	list := o.MemberCache.get()
-	addresses := slices.Clone(list.Addresses)
-	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
-	return memberList{list.Cluster, addresses}
+	return o.MemberCache.get().shuffled()
 }
 
 // onMembers handles a list that has come over s. Only the main session speaks for the cluster that the client uses.

@@ -52,6 +52,14 @@ func (a *attempt) takeTurn(ctx context.Context) error {
 	}
 }
 
+// releaseTurn lets the next attempt send, if this one has the turn.
+func (a *attempt) releaseTurn() {
+	if a.hasTurn {
+		a.hasTurn = false
+		<-a.turn
+	}
+}
+
 // checkCluster refuses a learned address at which another cluster answers.
 func (a *attempt) checkCluster(cluster string) error {
 	if a.isLearned() && cluster != a.cluster {
@@ -75,15 +83,17 @@ type search[T any] struct {
 
 	endsAtRefusal bool // after a permanent refusal of one configured server, the others are not asked
 
-	turn    chan struct{}
-	refused atomic.Bool // a configured server has refused the client permanently
+	turn    chan struct{} // set by run, unless the search is part of an attempt of another search
+	refused atomic.Bool   // a configured server has refused the client permanently
 }
 
 var errNotUsed = errors.New("not used, because a configured server has refused the client")
 
 // run returns the first success, or an error once every server has failed.
 func (s *search[T]) run(ctx context.Context) (*T, error) {
-	s.turn = make(chan struct{}, 1)
+	if s.turn == nil {
+		s.turn = make(chan struct{}, 1)
+	}
 
 	ends := func(err error) bool {
 		return endsSearch(err) || s.endsAtRefusal && isPermanent(err) && s.refused.Load()
@@ -122,8 +132,8 @@ func (s *search[T]) tryServer(ctx context.Context, server, cluster string) (*T, 
 		r.add(attemptDelay, func(ctx context.Context) (*T, error) {
 			a := &attempt{server: server, address: address, cluster: cluster, turn: s.turn}
 			result, err := s.tryAddress(ctx, a)
-			if a.hasTurn && !endsSearch(err) {
-				<-s.turn
+			if !endsSearch(err) {
+				a.releaseTurn()
 			}
 			return result, err
 		})

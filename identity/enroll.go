@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 )
 
-// The ALPN protocols in which an issuing node takes a certificate request on its client port.
+// The ALPN protocols in which a node takes a certificate request on its client port.
 const (
 	ALPNEnroll = "waxwing-enroll/1" // without a client certificate; the request has a token
 	ALPNRenew  = "waxwing-renew/1"  // with the certificate to renew

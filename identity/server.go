@@ -19,8 +19,9 @@ var (
 func (s *Source) ServerConfig(port Port) *tls.Config {
 	outer := s.current.Load().configs[port].Clone()
 	outer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if port == ClientPort && s.options.Issues {
-			if alpn := hello.SupportedProtos; len(alpn) == 1 && IsCertificateRequest(alpn[0]) {
+		// A node that does not issue takes renewals, too, so that it can name the voters. It is never sent a token.
+		if alpn := hello.SupportedProtos; port == ClientPort && len(alpn) == 1 {
+			if alpn[0] == ALPNRenew || alpn[0] == ALPNEnroll && s.options.Issues {
 				return s.current.Load().requestConfig(alpn[0]), nil
 			}
 		}

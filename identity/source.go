@@ -105,7 +105,7 @@ type Options struct {
 
 	RefuseExpiredCRLs bool // refuse clients while a revocation list of their issuer is past its next update
 
-	Issues bool // the client port also speaks ALPNEnroll and ALPNRenew
+	Issues bool // the client port also speaks ALPNEnroll
 	Renews bool // the node renews its certificate, so Open accepts one that has expired within RenewalGrace
 	Waits  bool // the node waits for CheckPeriod, so Open accepts certificates that are valid at another time
 

@@ -150,6 +150,7 @@ func (n *Node) newestView() *state.View {
 func (n *Node) renewalOptions(view *state.View) (client.Options, error) {
 	own := &n.options.Identity
 	o := client.Options{CertFile: own.CertFile, KeyFile: own.KeyFile, AnyKeyMode: own.AnyKeyMode}
+	o.DisableDiscovery = true // The node knows the voters itself.
 	if n.options.Peers != nil {
 		o.Dialer = n.options.Peers.Dial
 	}

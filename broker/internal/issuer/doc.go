@@ -8,4 +8,6 @@
 // certificate is renewed if nothing on this node's disk revokes it, and is recorded later. Clients must wait.
 //
 // A node whose clock disagrees with the majority signs nothing.
+//
+// A node without the issuing key answers a renewal with the addresses of the voters; see Referrer.
 package issuer

@@ -54,13 +54,23 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	reply(conn, i.answer(m, signed.chain), nil)
 }
 
-// reply sends the one answer of a connection. It ignores errors, since the connection ends anyway.
+// reply sends the one answer of a connection.
 func reply(conn *tls.Conn, answer protocol.Message, fail *apierror.Error) {
 	if fail != nil {
 		answer = &protocol.Refused{Code: fail.Code(), Text: fail.Text()}
 	}
+	send(conn, answer)
+}
+
+// send writes the last frames of a connection. It ignores errors, since the connection ends anyway.
+func send(conn *tls.Conn, messages ...protocol.Message) {
+	var frames []byte
+	for _, m := range messages {
+		frames = protocol.AppendFrame(frames, m, 0)
+	}
+
 	conn.SetDeadline(time.Now().Add(answerTimeout))
-	conn.Write(protocol.AppendFrame(nil, answer, 0))
+	conn.Write(frames)
 	conn.CloseWrite()
 	identity.Drain(conn) // Closing with unread bytes would reset the connection, and could discard the answer.
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
@@ -63,9 +64,13 @@ func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 	n := c.node
 	t, err := c.Conn.Handshake(ctx, n.Identity.ServerConfig(c.port))
 
-	// A client that enrolls or renews gets no session. The issuer serves it, and frees its slot in the limiter.
+	// A client that enrolls or renews gets no session. Serving it frees its slot in the limiter.
 	if err == nil && identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
-		n.Issuer.Serve(ctx, t, c.Release)
+		if n.Issuer != nil {
+			n.Issuer.Serve(ctx, t, c.Release)
+		} else {
+			issuer.Referrer{Identity: n.Identity, Replica: n.Replica, Authority: n.Authority}.Serve(t, c.Release)
+		}
 		return nil
 	}
 
