@@ -70,7 +70,7 @@ type NodeInfo struct {
 	NeedsIssuer                                 bool
 	RenewalError, ReloadError, PolicyWarning    string
 	LimitedGroups                               string
-	CRLProblems                                 []string
+	CRLProblems, Settings                       []string
 }
 
 // nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
@@ -136,6 +136,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.PolicyWarning = facts.PolicyWarning
 		f.LimitedGroups = facts.LimitedGroups
 		f.CRLProblems = facts.CRLProblems
+		f.Settings = facts.Settings
 	}
 
 	return f

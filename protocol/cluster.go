@@ -175,6 +175,8 @@ type NodeFigures struct {
 	CRLProblems []string `json:"crl_problems,omitempty" doc:"Why the revocations of a CA cannot reach it."`
 
 	LagMs int64 `json:"lag_ms,omitempty" doc:"How long its oldest committed entry has waited to be applied."`
+
+	Settings []string `json:"settings,omitempty" doc:"Its settings that all nodes should share, each as KEY: JSON."`
 }
 
 // NodeLagMax is the NodeFigures.LagMs from which a node counts as behind.

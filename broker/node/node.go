@@ -359,8 +359,12 @@ func (n *Node) peers() *cluster.PeerOptions {
 
 // info is what other nodes and clients may know of this process.
 func (n *Node) info() cluster.NodeInfo {
-	return n.withCA(cluster.NodeInfo{Zone: n.options.Zone, Software: n.options.Version, PID: os.Getpid(),
-		CertUntil: n.identity.Status().NotAfter})
+	info := cluster.NodeInfo{Zone: n.options.Zone, Software: n.options.Version, PID: os.Getpid(),
+		CertUntil: n.identity.Status().NotAfter}
+	if n.options.SharedSettings != nil {
+		info.Settings = n.options.SharedSettings()
+	}
+	return n.withCA(info)
 }
 
 // statusAfter is how long a starting node waits for a leader before it accepts clients anyway, to report its status.

@@ -60,6 +60,9 @@ type Options struct {
 	// PolicyFile is the file that FirstPolicy reads, if any. The node warns of an edit that is not in force.
 	PolicyFile string
 
+	// SharedSettings returns protocol.NodeFigures.Settings. It may be nil.
+	SharedSettings func() []string
+
 	Logger *slog.Logger // nil = no log
 
 	// DroppedLogLines returns how many lines Logger has dropped, for a metric. It may be nil.

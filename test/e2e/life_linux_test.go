@@ -137,16 +137,13 @@ func (l *life) awaitHealth() {
 	l.find(want, l.admin.await("waxwing cluster status --check"))
 }
 
-// setUpHost runs lines that begin with cluster add-host. It adds the archive's settings, as the page says in words.
+// setUpHost runs lines that begin with cluster add-host.
 func (l *life) setUpHost(host *machine, lines, replacements []string) {
 	l.t.Helper()
 	edit := strings.NewReplacer(replacements...).Replace
 
 	l.bringPKIBack()
-	l.operate(edit(lines[0]))
-	l.admin.sh("cat archive.yaml >>cluster/hosts/" + host.name + "/waxwing.yaml")
-
-	for _, line := range lines[1:] {
+	for _, line := range lines {
 		l.operate(edit(line))
 	}
 	l.takePKIOffline()

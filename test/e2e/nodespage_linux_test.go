@@ -54,6 +54,7 @@ func TestNodesPage(t *testing.T) {
 	start(s.hosts[0])
 	s.operate("rm -r cluster/hosts; waxwing topic create orders; waxwing pub orders first")
 
+	s.hosts[0].sh(`echo 'listen: {kafka: ":9093"}' >>/etc/waxwing/waxwing.yaml`)
 	s.follow(nodesPage, "Grow a single node")
 	s.hosts[0].await(isReady)
 	s.follow(nodesPage, "Add a standby", "add-host", "add-host --id far --ttl 24s", "node-5", "far")
@@ -73,6 +74,7 @@ func TestNodesPage(t *testing.T) {
 	s.awaitRenewal("far")
 
 	s.operate("export WAXWING_SERVER=mq.example.org WAXWING_DISCOVERY=off")
+	s.operate("waxwing doctor --kafka n2.example.org:9093") // The replaced host has the port of the first one.
 	s.enrol("orders")
 	s.find("first", s.admin.await("waxwing sub orders --from earliest -n 1"))
 

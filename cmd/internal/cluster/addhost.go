@@ -43,7 +43,9 @@ A voter gets the issuing key, and a standby does not. If the issuing CA does not
 command adds it, which needs the root's key. No other node and no client needs a change.
 
 The command asks the cluster for its members, which needs the right "observe". If a member is at
-HOST, the folder has its ID and role. With --join or --alone, the command asks nobody.`,
+HOST, the folder has its ID and role. It also gets the settings that the voters share, such as their
+ports, limits, archive and encryption. The command names the secret files that you must bring. With
+--join or --alone, it asks nobody, and you add those settings yourself.`,
 		Args: cli.Args(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := o.run(c.Context(), a, filepath.Clean(args[0]), args[1]); err != nil {
@@ -225,11 +227,13 @@ func (h *hostFolder) chooseID(info *client.ClusterInfo) error {
 	return identity.CheckNode(h.id) // A member's ID becomes the name of a file.
 }
 
-// place fills in the host's ID, its role and the other nodes. It returns what the operator must do next.
+// place fills in the host's ID, its role, its settings and the other nodes. It returns the operator's next step.
 func (h *hostFolder) place(info *client.ClusterInfo) (next string, err error) {
 	if err := h.chooseID(info); err != nil {
 		return "", err
 	}
+
+	h.shared = sharedSettingsOf(info.Members)
 
 	replaces := false
 	for _, m := range info.Members {
@@ -243,17 +247,17 @@ func (h *hostFolder) place(info *client.ClusterInfo) (next string, err error) {
 			return "", fmt.Errorf("other hosts cannot reach node %[1]s at %[2]q; first give it a folder with a name that "+
 				"they can reach: waxwing cluster add-host DIR NAME --id %[1]s", m.ID, m.Client)
 		case hostOf(m.Peer) == "": // A single node has no peer address yet.
-			h.join = append(h.join, joinEntry(m.ID, host))
+			h.join = append(h.join, joinEntry(m.ID, host, h.shared.peerPort()))
 		default:
 			h.join = append(h.join, m.ID+"@"+m.Peer)
 		}
 
 		if m.Voter {
-			h.voters = append(h.voters, cmp.Or(m.Client, net.JoinHostPort(host, cli.ClientPort)))
+			h.voters = append(h.voters, cmp.Or(m.Client, net.JoinHostPort(host, h.shared.clientPort())))
 		}
 	}
 
-	self := joinEntry(h.id, h.host)
+	self := joinEntry(h.id, h.host, h.shared.peerPort())
 	h.join = append(h.join, self)
 	if strings.Contains(self, "[") {
 		self = "'" + self + "'" // A shell would take the brackets for a pattern.
@@ -272,25 +276,19 @@ func (h *hostFolder) place(info *client.ClusterInfo) (next string, err error) {
 	return "start the node, and run: waxwing cluster join " + self + " --wait", nil
 }
 
-// warn names the settings that the operator must change by hand, because they are in the files of other nodes.
+// warn names what the operator must bring or change by hand.
 func (h *hostFolder) warn(a *cli.App, members []client.MemberInfo) {
-	var archives, encrypts bool
-	for _, m := range members {
-		archives = archives || m.ArchiveSettings != ""
-		encrypts = encrypts || len(m.Keys) > 0
+	for _, line := range h.shared.advice() {
+		a.Infof("%s", cli.Printable(line))
+	}
 
+	for _, m := range members {
 		_, refused := ca.Hosts(m.IssuerHosts).Refused(h.withSharedName(h.host))
 		if h.standby && m.IssuingCA != "" && refused {
 			a.Infof(`warning: node %s may refuse to renew this certificate; set its issuer.hosts to ["*"]`, m.ID)
 		}
 	}
 
-	if archives {
-		a.Infof("warning: the cluster has an archive; add the other nodes' section archive to the new waxwing.yaml")
-	}
-	if encrypts {
-		a.Infof("warning: the cluster encrypts its data; give the new host the keys, and the section encryption")
-	}
 	if len(members) == 1 && len(h.join) == 2 {
 		a.Infof("if node %s has no cluster.join yet, add this line to its waxwing.yaml, and restart it:\n"+
 			"cluster: {join: [%q, %q]}", members[0].ID, h.join[0], h.join[1])

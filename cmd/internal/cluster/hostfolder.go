@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -169,7 +170,7 @@ func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(ho
 func nodeID(number int) string { return fmt.Sprint("node-", number) }
 
 // joinEntry returns a node as cluster.join lists it.
-func joinEntry(id, host string) string { return id + "@" + net.JoinHostPort(host, peerPort) }
+func joinEntry(id, host, port string) string { return id + "@" + net.JoinHostPort(host, port) }
 
 // hostFolder describes the files of one host.
 type hostFolder struct {
@@ -179,6 +180,7 @@ type hostFolder struct {
 	founder  bool     // the nodes of join begin a new cluster
 	standby  bool     // it gets no issuing key
 	voters   []string // the client addresses at which a standby renews its certificate
+	shared   sharedSettings
 }
 
 // write fills dir with the host's certificate, its configuration, the policy and, for a voter, the issuing key.
@@ -232,7 +234,7 @@ policy: {file: %q} # only read at the first start
 const voterIssuer = `issuer: # with this key the node enrols services, and renews their certificates and its own
   file: %q
   passphrase_file: %q
-  hosts: ["*"] # all that the issuing CA permits
+  hosts: %s # "*" means all that the issuing CA permits
 `
 
 const standbyIssuer = `issuer: # the node renews its certificate at the current voters, or else at these
@@ -242,14 +244,20 @@ const standbyIssuer = `issuer: # the node renews its certificate at the current 
 // configuration returns the host's waxwing.yaml.
 func (h *hostFolder) configuration(trustDomain string) []byte {
 	tls := path.Join(h.ConfigDir, "tls") + "/"
-	text := fmt.Appendf(nil, nodeConfiguration, h.id, h.DataDir, trustDomain, net.JoinHostPort(h.host, cli.ClientPort),
+	advertised := net.JoinHostPort(h.host, h.shared.clientPort())
+	text := fmt.Appendf(nil, nodeConfiguration, h.id, h.DataDir, trustDomain, advertised,
 		tls+h.id+".crt", tls+h.id+".key", tls+ca.RootsFile, path.Join(h.ConfigDir, "policy.yaml"))
 
 	if h.standby {
 		text = append(text, standbyIssuer...)
 		text = appendItems(text, h.voters)
 	} else {
-		text = fmt.Appendf(text, voterIssuer, tls+"issuer.pem", tls+"passphrase")
+		hosts := cmp.Or(h.shared.Shared["issuer.hosts"], `["*"]`)
+		text = fmt.Appendf(text, voterIssuer, tls+"issuer.pem", tls+"passphrase", hosts)
+	}
+
+	if lines := h.shared.forFile().Lines(); len(lines) > 0 {
+		text = fmt.Appendf(text, "# The settings that the nodes share:\n%s\n", strings.Join(lines, "\n"))
 	}
 
 	if len(h.join) < 2 {

@@ -137,6 +137,10 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		return err
 	}
 
+	var shared atomic.Pointer[[]string] // A reload replaces the list.
+	shared.Store(new(c.SharedSettings(c)))
+	o.SharedSettings = func() []string { return *shared.Load() }
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	o.OnFailover = func() {
@@ -188,6 +192,9 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 				log.Warn("these changes take effect only after a restart", "settings", strings.Join(changed, ","))
 			}
 			err = reloadConfig(ctx, n, level, keys, next)
+		}
+		if err == nil {
+			shared.Store(new(c.SharedSettings(next)))
 		}
 
 		err = errors.Join(filesErr, err)
