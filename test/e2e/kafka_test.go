@@ -60,3 +60,24 @@ bindings:
 	}})
 	want("b", c.Nodes["n1"].KafkaAddr(), 1, "advertises 127.0.0.1:1")
 }
+
+func TestDoctorFindsAVoterWithoutAKafkaPort(t *testing.T) {
+	suite.Need(t, suite.Full)
+	c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, AllPorts: true, Change: func(o *node.Options) {
+		setting := `listen.kafka: ":9093"`
+		if o.ID == "n3" {
+			o.Listen.Kafka = ""
+			setting = `listen.kafka: ""`
+		}
+		o.SharedSettings = func() []string { return []string{setting} }
+	}})
+
+	f := c.PKI.ClientFiles("admin")
+	out, code := newCommandLine(t).run("doctor", "-s", c.Nodes["n1"].ClientAddr(), "--cert", f.Cert, "--key", f.Key,
+		"--ca", f.CA, "--kafka", c.Nodes["n1"].KafkaAddr())
+
+	const want = "without a Kafka port leads: n3"
+	if code != 1 || !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+		t.Errorf("exit code %d, want 1 and %q: %s", code, want, out)
+	}
+}

@@ -31,8 +31,8 @@ the time on which a majority of the nodes agrees.
 
 ZONE is a node's setting node.zone. If the voters are in several zones, a warning names any zone
 without which they have no majority. Other warnings name groups that a limit holds back, limits of
-which 80 % are used, and revocation lists that cannot arrive.
-Warnings do not change the exit code.
+which 80 % are used, revocation lists that cannot arrive, and voters that differ in their ports or
+their current encryption key. Warnings do not change the exit code.
 
 --wide has more columns, and sends the verdict and the problems to standard error.
 TO_FETCH is the size of the segments that a node must fetch to catch up.
@@ -120,7 +120,7 @@ func clusterWarnings(info *client.ClusterInfo) (warnings []string) {
 		warnings = append(warnings, "a limit is nearly reached: "+limit+"; see docs/reference/limits.md")
 	}
 
-	return append(warnings, zoneWarnings(info.Members)...)
+	return slices.Concat(warnings, zoneWarnings(info.Members), differenceWarnings(info.Members))
 }
 
 // shortTable has the figures that an operator needs every day.

@@ -255,15 +255,19 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 	return finding, nil
 }
 
+// status returns the status of the cluster. It is empty without the right to see it.
+func (e *examination) status(ctx context.Context) (client.ClusterInfo, error) {
+	// Ask the policy first, because a denied request would leave a line in the audit log.
+	if d, err := e.client.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
+		return client.ClusterInfo{}, nil
+	}
+	return e.client.Cluster().Status(ctx)
+}
+
 // tier checks that no node has trouble with the bucket of tiered topics. It is skipped without a tier, or without the
 // right to see the cluster's status.
 func (e *examination) tier(ctx context.Context) (string, *problem) {
-	// Ask the policy first, because a denied request would leave a line in the audit log.
-	if d, err := e.client.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
-		return "", nil
-	}
-
-	info, err := e.client.Cluster().Status(ctx)
+	info, err := e.status(ctx)
 	switch s := info.Tier(); {
 	case err != nil:
 		return "", &problem{err.Error(), "try again"}

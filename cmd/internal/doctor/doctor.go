@@ -84,7 +84,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 and rights. It checks every server of the settings, and every address of a name that has several.
 For each, it stops at the first step that fails and prints what to do next. Like every other command,
 it uses the current context. With the right 'observe' it also checks that every node can use the
-bucket of tiered topics.`,
+bucket of tiered topics, and with --kafka that every voter has a Kafka port.`,
 		Example: `  waxwing doctor
   waxwing doctor --publish orders.eu
   waxwing doctor --kafka localhost:9093`,

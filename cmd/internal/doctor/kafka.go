@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
@@ -17,6 +18,16 @@ func (e *examination) kafkaPort(ctx context.Context) (string, *problem) {
 	if err != nil {
 		return "", &problem{e.kafka + ": " + err.Error(),
 			"check that the broker has listen.kafka with this port; if it has, its log has the reason"}
+	}
+
+	// Such a voter is not among the brokers, so only the status shows it.
+	info, err := e.status(ctx)
+	if err != nil {
+		return "", &problem{err.Error(), "try again"}
+	}
+	if ids := cli.VotersWithoutPort(info.Members, "listen.kafka"); len(ids) > 0 {
+		return "", &problem{"Kafka's groups stop while a voter without a Kafka port leads: " + strings.Join(ids, ", "),
+			"set listen.kafka there, and restart the node"}
 	}
 
 	var refused []string
