@@ -30,7 +30,7 @@ type conn struct {
 	// Owned by readLoop.
 	running            <-chan struct{} // closed when the last request is complete; nil if that request is pipelined
 	requests, received uint64
-	outlastsElections  bool // see requireLeader
+	served             bool // a request other than ApiVersions has started
 
 	// Owned by writeLoop.
 	sent uint64

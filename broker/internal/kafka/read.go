@@ -209,6 +209,7 @@ func (c *conn) read(h header, e *exchange) error {
 			}
 			return err
 		}
+		c.served = true
 	}
 
 	c.start(call.Handler, e, req, entries)
@@ -219,25 +220,26 @@ func (c *conn) read(h header, e *exchange) error {
 // answer to ApiVersions, and drops the answer if the connection has ended. It then takes the broker for Kafka 0.9.
 const probePause = time.Second
 
-// requireLeader makes the connection end while this node has no leader, unless a Java consumer reads on it from a
-// follower. If that client loses all its connections while the old leader is frozen, it dials only that node for
-// minutes, and asks nobody for the new one.
+// requireLeader ends the connection if a request meets a node without a leader, so that its client asks another node.
+//
+// An idle connection stays. If a Java client loses all its connections while the old leader is frozen, it dials only
+// that node for minutes, and asks nobody for the new one. That is also the reason for the two exceptions.
 func (c *conn) requireLeader(key kmsg.Key, r *api.Request) error {
-	switch key {
-	case kmsg.Metadata: // Its handler requires a leader if it has waited for one in vain.
-	case kmsg.Fetch:
-		isJava := api.ConnState[api.Software](r).Name == api.JavaClient
-		self, leader := c.Caller().Nodes()
-		c.outlastsElections = isJava && self != leader && c.Caller().ReadSettings().TakesPart()
-	default:
-		c.outlastsElections = false
-	}
-
-	if c.outlastsElections {
-		c.Session.WaiveLeader()
+	// The handler waits for the next leader, and requires one only after that. A client that has just connected would
+	// wait in vain at a leader that was cut off.
+	if key == kmsg.Metadata && c.served {
 		return nil
 	}
-	return c.Session.RequireLeader()
+
+	// A consumer that reads from followers may have no idle connection. Its fetches get an error instead.
+	if key == kmsg.Fetch && api.ConnState[api.Software](r).Name == api.JavaClient {
+		self, leader := c.Caller().Nodes()
+		if self != leader && c.Caller().ReadSettings().TakesPart() {
+			return nil
+		}
+	}
+
+	return r.RequireLeader()
 }
 
 // decode counts the entries of a request, waits until they fit the identity's budget, and decodes them.

@@ -115,7 +115,7 @@ func TestNodeWithoutQuorumLetsAClientReadItsVersions(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
 		alone := c.AwaitLeader()
 		l.isolate(alone.PeerAddr())
-		time.Sleep(20 * time.Second)
+		time.Sleep(5 * time.Second)
 
 		k := kafkatest.Dial(t, alone, "a")
 		kafkatest.Do[*kmsg.ApiVersionsResponse](k, &kmsg.ApiVersionsRequest{})
@@ -160,7 +160,12 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 		var clients sync.WaitGroup
 		for _, q := range requests {
 			clients.Go(func() {
-				if staysUntil(q, time.Now().Add(2*time.Second)) || staysUntil(q, time.Now().Add(time.Millisecond)) {
+				patience := 2 * time.Second
+				if q.Key() == int16(kmsg.Metadata) {
+					patience += 5 * time.Second // It waits for the next leader.
+				}
+
+				if staysUntil(q, time.Now().Add(patience)) || staysUntil(q, time.Now().Add(time.Millisecond)) {
 					t.Errorf("a client stays with %T", q)
 				}
 			})
@@ -172,6 +177,38 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if !staysUntil(requests[2], time.Now().Add(5*time.Second)) {
 			t.Error("the node has a leader again, and still sends clients away")
+		}
+	})
+}
+
+// A Java client that has lost all its connections dials only the silent leader, and asks nobody for the new one.
+func TestIdleConnectionsOutlastASlowElection(t *testing.T) {
+	inZones(t, 3, nil, func(t *testing.T, z *zoned) {
+		metadata := &kmsg.MetadataRequest{Version: 9}
+		connect := func() *kafkatest.Client {
+			k := kafkatest.Dial(t, z.follower, "app")
+			kafkatest.Do[*kmsg.MetadataResponse](k, metadata)
+			want(t, produce(k, "a", plain(kmsg.Record{})).ErrorCode, 0)
+			return k
+		}
+		idle, asking, writing := connect(), connect(), connect()
+
+		z.Peers.Hold(z.leader.ID, z.follower.ID)
+		time.AfterFunc(6*time.Second, func() { z.Peers.Release(z.leader.ID, z.follower.ID) })
+
+		// The leader's answer does not arrive. A producer repeats its record until it loses the connection.
+		for q := produceRequest("a", plain(kmsg.Record{})); writing.Send(q) == nil; {
+			a, err := writing.Receive(q)
+			if err != nil {
+				break
+			}
+			want(t, a.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, api.NotEnoughReplicasAfterAppend)
+		}
+
+		// The node has no leader now. Metadata waits for the next one.
+		time.Sleep(time.Second)
+		for _, k := range []*kafkatest.Client{asking, idle} {
+			want(t, kafkatest.Do[*kmsg.MetadataResponse](k, metadata).ControllerID, z.brokerID(z.AwaitLeader()))
 		}
 	})
 }

@@ -372,7 +372,10 @@ func TestJavaConsumerKeepsItsFollowerThroughASlowElection(t *testing.T) {
 		// The node must not name itself as the leader, and must not keep a client that ignores errors.
 		z.Peers.Hold(z.leader.ID, id)
 		want(t, getsMetadata(impatient), false)
-		want(t, getsMetadata(franz), false)
+		must(t, franz.Send(franz.request))
+		if a, err := franz.Receive(franz.request); err == nil {
+			t.Errorf("franz-go got %+v, want the end of its connection", a)
+		}
 		want(t, java.fetch(), failure(api.NotLeaderOrFollower))
 
 		z.Peers.Release(z.leader.ID, id)

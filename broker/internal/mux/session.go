@@ -30,7 +30,6 @@ type Session struct {
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	statusOnly bool
-	unwatch    func()        // ends the watch of RequireLeader; nil if there is none
 	sending    chan struct{} // a lock that is held while a request is passed to inner
 	lastID     atomic.Uint64 // the last id given to a request or a stream
 	out        output
@@ -96,31 +95,16 @@ func (s *Session) CheckQuorum() error {
 	return nil
 }
 
-// RequireLeader fails on a node without a leader; see authz.Authority.LeaderContext. Once it has succeeded, the session
-// ends when the node loses its leader. Only one goroutine at a time may call it or WaiveLeader.
-func (s *Session) RequireLeader() error {
+// RequireLeader fails on a node without a leader; see authz.Authority.LeaderContext. If it succeeds, the session ends
+// when the node loses its leader, until release is called.
+func (s *Session) RequireLeader() (release func(), _ error) {
 	leaderCtx := s.inner.Caller().Node.Authority.LeaderContext()
 	if leaderCtx.Err() != nil {
-		return authz.ErrNoLeader
+		return nil, authz.ErrNoLeader
 	}
 
-	if s.unwatch == nil {
-		stopEnding := context.AfterFunc(leaderCtx, func() { s.End(authz.ErrNoLeader) })
-		stopCleanup := context.AfterFunc(s.ctx, func() { stopEnding() })
-		s.unwatch = func() {
-			stopEnding()
-			stopCleanup()
-		}
-	}
-	return nil
-}
-
-// WaiveLeader undoes RequireLeader. The session still ends when the caller's rights may be outdated.
-func (s *Session) WaiveLeader() {
-	if s.unwatch != nil {
-		s.unwatch()
-		s.unwatch = nil
-	}
+	stop := context.AfterFunc(leaderCtx, func() { s.End(authz.ErrNoLeader) })
+	return func() { stop() }, nil
 }
 
 // End ends the session's requests and streams with an error; nil means that the client left. It does not block.

@@ -28,7 +28,7 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 	l := &lookup{caller: r.Caller()}
 	if l.catchUp() != nil {
 		// Without any leader, this node would name itself.
-		if err := r.Session.RequireLeader(); err != nil {
+		if err := r.RequireLeader(); err != nil {
 			r.Session.End(apierror.As(err))
 			return
 		}

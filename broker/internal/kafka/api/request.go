@@ -157,6 +157,18 @@ func (r *Request) Hold(f func()) { r.releaseHeld = f }
 // Defer calls f after the answer was written or dropped.
 func (r *Request) Defer(f func()) { r.deferred = append(r.deferred, f) }
 
+// RequireLeader fails on a node without a leader. If it succeeds, the connection ends when the node loses its leader
+// before the request is answered.
+func (r *Request) RequireLeader() error {
+	release, err := r.Session.RequireLeader()
+	if err != nil {
+		return err
+	}
+
+	r.Defer(release)
+	return nil
+}
+
 // Close releases what the request holds. The connection calls it once.
 func (r *Request) Close() {
 	r.Release()
