@@ -31,7 +31,8 @@ func (n *Node) serveKafkaPort(background context.Context, l net.Listener, addres
 	options := n.options.Kafka
 	options.Address = address
 
-	server := kafka.New(kafka.Options{Broker: n.broker, Identity: n.identity, Logger: n.log, API: options})
+	server := kafka.New(kafka.Options{Broker: n.broker, Identity: n.identity, Logger: n.log, API: options,
+		ServesClients: n.broker.Authority().Valid, NewListener: n.options.NewListener})
 	stop := tick.Start(background, func(ctx context.Context) {
 		logEnd(n.log, "kafka", server.Serve(ctx, l))
 	})

@@ -213,6 +213,52 @@ func TestIdleConnectionsOutlastASlowElection(t *testing.T) {
 	})
 }
 
+// franz-go keeps its coordinator for as long as it can connect to it.
+func TestNodeThatStaysCutOffClosesItsPort(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		l := &links{conns: map[string][]net.Conn{}}
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
+		defer l.isolate("")
+
+		alone := c.AwaitLeader()
+		connects := func() bool {
+			conn, err := c.DialContext(t.Context(), "tcp", alone.KafkaAddr())
+			if err == nil {
+				conn.Close()
+			}
+			synctest.Wait()
+			return err == nil
+		}
+
+		for range 2 {
+			idle := kafkatest.Dial(t, alone, "a")
+			want(t, produce(idle, "t", plain(kmsg.Record{})).ErrorCode, 0)
+
+			l.isolate(alone.PeerAddr())
+			time.Sleep(5 * time.Second)
+			connects() // The first client would make the node close its port.
+			if !connects() {
+				t.Error("the port is closed while an election may still be in progress")
+			}
+
+			time.Sleep(7 * time.Second)
+			connects() // The first client makes the node look at its state.
+			if connects() {
+				t.Error("a node that serves nobody still accepts connections")
+			}
+			if q := fetchRequest(0, 1<<20, "t"); idle.Send(q) == nil {
+				t.Error("a node that serves nobody has kept an idle connection")
+			}
+
+			l.isolate("")
+			time.Sleep(10 * time.Second)
+		}
+
+		want(t, len(fetch(t, kafkatest.Dial(t, alone, "a"), "t", 0).records), 2)
+	})
+}
+
 // The node hears its leader, but its own links fail.
 func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
 	suite.Need(t, suite.Check)

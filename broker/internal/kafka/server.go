@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Options are the parts of a node that the server works with.
@@ -24,6 +26,10 @@ type Options struct {
 	Identity *identity.Source
 	Logger   *slog.Logger
 	API      api.Options
+
+	// The port is closed while ServesClients reports false, and NewListener then opens it again.
+	ServesClients func() bool
+	NewListener   func(network, address string) (net.Listener, error)
 }
 
 // Server serves Kafka clients.
@@ -46,16 +52,70 @@ func New(o Options) *Server {
 
 // Serve accepts connections from a plain listener until ctx ends or the listener fails. Then it closes the listener and
 // all connections, and waits for them.
+//
+// While the node serves no clients, its port is closed. Kafka's protocol cannot tell a client to stay away, and
+// franz-go keeps a coordinator for as long as it can connect to it.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer s.work.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { l.Close() })
-	err := accept.Loop(ctx, l, s.options.Logger, func(raw net.Conn) { s.admit(ctx, raw) })
+
+	for l != nil {
+		if err := s.acceptWhileServing(ctx, l); err != nil {
+			return fmt.Errorf("accept Kafka clients: %w", err)
+		}
+		l = s.reopen(ctx, l.Addr())
+	}
+	return nil
+}
+
+// acceptWhileServing accepts connections until ctx ends, or a client arrives while the node serves none. It closes the
+// listener.
+func (s *Server) acceptWhileServing(ctx context.Context, l net.Listener) error {
+	open, closePort := context.WithCancel(ctx)
+	defer closePort()
+	context.AfterFunc(open, func() { l.Close() })
+
+	err := accept.Loop(open, l, s.options.Logger, func(raw net.Conn) {
+		if !s.options.ServesClients() {
+			closePort()
+		}
+		s.admit(ctx, raw)
+	})
+	if open.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// reopenInterval is how often a node whose port is closed checks whether it serves clients again.
+const reopenInterval = 100 * time.Millisecond
+
+// reopenRetry is the pause after the port could not be opened.
+const reopenRetry = time.Second
+
+// reopen opens the port once the node serves clients again. It returns nil if ctx ends first.
+func (s *Server) reopen(ctx context.Context, address net.Addr) net.Listener {
 	if ctx.Err() != nil {
 		return nil
 	}
-	return fmt.Errorf("accept Kafka clients: %w", err)
+	s.options.Logger.Warn("the Kafka port is closed until this node serves clients again")
+
+	for range tick.Every(ctx, reopenInterval) {
+		if !s.options.ServesClients() {
+			continue
+		}
+
+		l, err := s.options.NewListener("tcp", address.String())
+		if err == nil {
+			s.options.Logger.Info("the Kafka port is open again")
+			return l
+		}
+
+		s.options.Logger.Error("the Kafka port cannot be opened; trying again", "error", err)
+		tick.Pause(ctx, reopenRetry)
+	}
+	return nil
 }
 
 // admit starts a handshake unless a limit is reached.
