@@ -70,7 +70,8 @@ func libraries(t *testing.T) []library {
 				"null-header":     "kafka-python 2.0 refuses to send a header without a value"}},
 		{name: "franz-go", command: []string{purego, "franz-go"}, lacks: map[string]string{"no-lag": commitsRecords},
 			checksEpochs: true, hasBothProtocols: true},
-		{name: "sarama", command: []string{purego, "sarama"}, lacks: map[string]string{"no-lag": commitsRecords}},
+		{name: "sarama", command: []string{purego, "sarama"}, lacks: map[string]string{"no-lag": commitsRecords},
+			staysAtLeader: true},
 		{name: "kafka-go", command: []string{purego, "kafka-go"}, staysAtLeader: true,
 			lacks: map[string]string{
 				"idempotent":      "the Writer of kafka-go is not idempotent",

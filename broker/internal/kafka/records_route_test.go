@@ -207,6 +207,11 @@ func TestReadsAreSpreadEvenlyAndStably(t *testing.T) {
 		want(t, routes(z.reader(z.leader, "").named("rdkafka-ruby", "0.19.0-librdkafka-2.10.0")), first)
 		want(t, routes(z.reader(z.leader, "").named("kgo", "v1.22.3")), none)
 		want(t, routes(z.reader(z.leader, "").named("kgo", "v1.22.4")), first)
+		want(t, routes(z.reader(z.leader, "").named("sarama", "v1.62.0")), none)
+		want(t, routes(z.reader(z.leader, "").named("apache-kafka-java", "3.1.2")), none)
+		want(t, routes(z.reader(z.leader, "").named("apache-kafka-java", "3.3.2")), first)
+		want(t, routes(z.reader(z.leader, "").named("apache-kafka-java", "7.1.0-ccs")), none)
+		want(t, routes(z.reader(z.leader, "").named("apache-kafka-java", "7.4.0-ce")), first)
 
 		// Each follower keeps its two partitions. It also takes those of another node, but only while that is away.
 		want(t, strings.Count(routes(z.reader(z.follower, "")), sentBackTo(z.leader)), 4)

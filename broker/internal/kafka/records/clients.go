@@ -22,8 +22,10 @@ func ignoresErrors(software *api.Software, fetchVersion int16) bool {
 // asked. Many others ignore the redirect, forget it at once, or wait for a node that has died.
 func maySpread(software *api.Software) bool {
 	switch name := software.Name; {
-	case name == api.JavaClient, name == "sarama":
-		return true
+	case name == api.JavaClient && confluentBuild.MatchString(software.Version):
+		return !isOlder(software.Version, 7, 4, 0)
+	case name == api.JavaClient:
+		return !isOlder(software.Version, 3, 3, 2) // Older ones stop reading a partition if its replica dies (KAFKA-14379).
 	case name == "kgo":
 		return !isOlder(software.Version, 1, 22, 4)
 	case strings.Contains(name, "rdkafka"), strings.HasPrefix(name, "confluent-kafka-"):
@@ -31,6 +33,9 @@ func maySpread(software *api.Software) bool {
 	}
 	return false
 }
+
+// confluentBuild matches the versions of Confluent's builds of the Java client. Their 7.4 is Kafka's 3.4.
+var confluentBuild = regexp.MustCompile(`-(ccs|ce)$`)
 
 // lastVersion finds the last version in a text. The libraries around librdkafka give their own one first.
 var lastVersion = regexp.MustCompile(`^(?:.*[^0-9.])?([0-9]+\.[0-9]+\.[0-9]+)`)
