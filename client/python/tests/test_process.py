@@ -113,12 +113,12 @@ def test_records_are_sent_or_reported_at_exit(waxwing: Client, proxy: Proxy, nam
     assert (len(bodies(waxwing, name)), reported) == ((1001, 0) if broker == "up" else (1, 1000))
 
 
-@pytest.mark.parametrize("servers", ["", "127.0.0.1:1"], ids=["publishing", "reconnecting"])
-def test_nothing_outlives_closing(name: str, servers: str) -> None:
+@pytest.mark.parametrize("options", [{}, {"servers": "127.0.0.1:1"}], ids=["publishing", "reconnecting"])
+def test_nothing_outlives_closing(name: str, options: dict[str, str]) -> None:
     source = f"""
         import os, threading, time, waxwing_mq
         files = len(os.listdir("/dev/fd"))
-        client = waxwing_mq.Client(servers="{servers}")
+        client = waxwing_mq.Client(**{options!r})
         def publish():
             try:
                 while True:
