@@ -251,8 +251,9 @@ func TestNodeThatStaysCutOffClosesItsPort(t *testing.T) {
 				t.Error("a node that serves nobody has kept an idle connection")
 			}
 
+			// raft backs off from a node that was away. Until it sends again, the node is behind, and takes no clients.
 			l.isolate("")
-			time.Sleep(10 * time.Second)
+			time.Sleep(30 * time.Second)
 		}
 
 		want(t, len(fetch(t, kafkatest.Dial(t, alone, "a"), "t", 0).records), 2)
