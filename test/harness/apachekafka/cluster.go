@@ -21,10 +21,36 @@ type Options struct {
 	Nodes    []launch.Node     // brokers listen at Client, controllers at Peer; the first has the number 1
 	JVM      []string          // options of java
 	Settings map[string]string // of all nodes; they override the others
+
+	NodeSettings map[string]map[string]string // by node ID; they override Settings
 }
 
 // Start starts the nodes and waits until they serve. The caller kills the processes, also after an error.
 func Start(ctx context.Context, o Options) (processes []*launch.Process, _ error) {
+	commands, err := Prepare(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, command := range commands {
+		p, err := launch.Spawn(command)
+		if err != nil {
+			return processes, err
+		}
+		processes = append(processes, p)
+	}
+
+	for _, p := range processes {
+		if err := Await(ctx, p); err != nil {
+			return processes, err
+		}
+	}
+
+	return processes, nil
+}
+
+// Prepare writes the files of the nodes, and returns the command that starts each.
+func Prepare(ctx context.Context, o Options) (commands []launch.Options, _ error) {
 	classpath, err := Classpath(ctx, POM)
 	if err != nil {
 		return nil, err
@@ -33,34 +59,32 @@ func Start(ctx context.Context, o Options) (processes []*launch.Process, _ error
 	for i, n := range o.Nodes {
 		config, err := o.configure(i)
 		if err != nil {
-			return processes, err
+			return nil, err
 		}
 
 		format := exec.CommandContext(ctx, "java", slices.Concat(QuickJVM, []string{"-cp", classpath,
 			"kafka.tools.StorageTool", "format", "--cluster-id", "d2F4d2luZy1jb21wYXJlcw", "--config", config})...)
 		if out, err := format.CombinedOutput(); err != nil {
-			return processes, fmt.Errorf("format the folder of Kafka's node %s: %w\n%s", n.ID, err, out)
+			return nil, fmt.Errorf("format the folder of Kafka's node %s: %w\n%s", n.ID, err, out)
 		}
 
-		p, err := launch.Spawn(launch.Options{Binary: "java", Args: slices.Concat(o.JVM, []string{"-cp", classpath,
+		commands = append(commands, launch.Options{Binary: "java", Args: slices.Concat(o.JVM, []string{"-cp", classpath,
 			"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info",
 			"kafka.Kafka", config})})
-		if err != nil {
-			return processes, err
-		}
-		processes = append(processes, p)
 	}
 
-	for _, p := range processes {
-		const ready = "Kafka Server started"
-		stop := context.AfterFunc(ctx, p.Kill)
-		log := p.AwaitLog(ready)
-		if !stop() || !strings.Contains(log, ready) {
-			return processes, errors.Join(context.Cause(ctx), fmt.Errorf("a node of Kafka did not start:\n%s", log))
-		}
-	}
+	return commands, nil
+}
 
-	return processes, nil
+// Await waits until a node serves. If ctx ends first, it kills the node.
+func Await(ctx context.Context, p *launch.Process) error {
+	const ready = "Kafka Server started"
+	stop := context.AfterFunc(ctx, p.Kill)
+	log := p.AwaitLog(ready)
+	if !stop() || !strings.Contains(log, ready) {
+		return errors.Join(context.Cause(ctx), fmt.Errorf("a node of Kafka did not start:\n%s", log))
+	}
+	return nil
 }
 
 // configure writes the certificate and the configuration of a node, and returns the path of the latter.
@@ -105,6 +129,7 @@ func (o *Options) configure(index int) (string, error) {
 		"share.coordinator.state.topic.min.isr":            majority,
 	}
 	maps.Copy(settings, o.Settings)
+	maps.Copy(settings, o.NodeSettings[n.ID])
 	var text []byte
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		text = fmt.Appendf(text, "%s=%s\n", name, settings[name])

@@ -68,6 +68,14 @@ func Start(t testing.TB, o Options) *Cluster {
 // New writes the files of the nodes and starts none. They are killed when the test ends.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	c := newCluster(t, o, "n")
+	c.Set(nil)
+	return c
+}
+
+// newCluster writes the roots and the policy. The IDs of the nodes are the prefix and a number.
+func newCluster(t testing.TB, o Options, prefix string) *Cluster {
+	t.Helper()
 	suite.StartsProcess(t)
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
@@ -90,12 +98,11 @@ func New(t testing.TB, o Options) *Cluster {
 	})
 
 	for i := range max(o.Nodes, 1) {
-		c.IDs = append(c.IDs, fmt.Sprint("n", i+1))
+		c.IDs = append(c.IDs, fmt.Sprint(prefix, i+1))
 	}
 
 	must(t, os.WriteFile(c.File(ca.RootsFile), o.Authority.RootsPEM(), 0o600))
 	must(t, c.Configure(nil, nil)) // the policy
-	c.Set(nil)
 	return c
 }
 

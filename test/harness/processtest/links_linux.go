@@ -19,19 +19,30 @@ import (
 // Links relays the connections between nodes, so that a test can cut one off while clients still reach it.
 type Links struct {
 	cluster *Cluster
-	listen  map[string]string // where each node really listens for the others
+	env     map[string][]string // by node: where it really listens, and what it advertises instead
+	peers   map[string]string   // where each node really listens for the others
 	gates   map[string]*gate
+	ports   launch.Ports
+	relays  sync.WaitGroup
 }
 
 // gate is passed by all bytes from and to a node.
 type gate struct {
-	cut      atomic.Pointer[chan struct{}] // is closed when the cut heals; nil = there is none
-	delayMax atomic.Int64                  // in nanoseconds
+	cut            atomic.Pointer[chan struct{}] // is closed when the cut heals; nil = there is none
+	delayMax       atomic.Int64                  // in nanoseconds
+	bytesPerSecond atomic.Int64                  // 0 = no limit
 }
 
-func (g *gate) pass() {
+func (g *gate) isFaulty() bool {
+	return g.cut.Load() != nil || g.delayMax.Load() > 0 || g.bytesPerSecond.Load() > 0
+}
+
+func (g *gate) pass(bytes int) {
 	if most := g.delayMax.Load(); most > 0 {
 		<-time.After(rand.N(time.Duration(most)))
+	}
+	if rate := g.bytesPerSecond.Load(); rate > 0 {
+		<-time.After(time.Duration(bytes) * time.Second / time.Duration(rate))
 	}
 	if healed := g.cut.Load(); healed != nil {
 		<-*healed
@@ -40,42 +51,59 @@ func (g *gate) pass() {
 
 // NewLinks takes the peer ports of nodes that have not started. Start them with Links.Spawn.
 func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
-	l := &Links{cluster, map[string]string{}, map[string]*gate{}}
-	var ports launch.Ports
-	t.Cleanup(ports.Close)
-
-	for _, id := range ids {
-		address, err := ports.Reserve("127.0.0.1")
-		must(t, err)
-		l.listen[id], l.gates[id] = address, new(gate)
-	}
-
-	var relays sync.WaitGroup
+	l := &Links{cluster: cluster, env: map[string][]string{}, peers: map[string]string{}, gates: map[string]*gate{}}
 	t.Cleanup(func() {
 		for _, id := range ids {
 			cluster.Kill(id)
 		}
-		relays.Wait()
+		l.relays.Wait()
+		l.ports.Close()
 	})
 
 	for _, id := range ids {
-		listener, err := net.Listen("tcp", cluster.Address(id).Peer)
-		must(t, err)
-		t.Cleanup(func() { listener.Close() })
-		relays.Go(func() {
-			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
-				relays.Go(func() { l.relay(conn, id) })
-			}
-		})
+		peer := cluster.Address(id).Peer
+		l.peers[id] = l.Relay(id, peer)
+		l.env[id] = []string{"WAXWING_LISTEN_PEER=" + l.peers[id], "WAXWING_ADVERTISE_PEER=" + peer}
 	}
 
 	return l
 }
 
+// Relay takes one more port, and returns the address to which it passes connections. They meet the faults of the given
+// name, which is usually that of a node. Call it before any node starts.
+func (l *Links) Relay(name, address string) (target string) {
+	t := l.cluster.t
+	target, err := l.ports.Reserve("127.0.0.1")
+	must(t, err)
+
+	if l.gates[name] == nil {
+		l.gates[name] = new(gate)
+	}
+
+	listener, err := net.Listen("tcp", address)
+	must(t, err)
+	t.Cleanup(func() { listener.Close() })
+
+	l.relays.Go(func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			l.relays.Go(func() { l.relay(conn, name, target) })
+		}
+	})
+	return target
+}
+
+// RelayKafka is Relay for the Kafka port of a node.
+func (l *Links) RelayKafka(name, id string) {
+	address := l.cluster.Address(id).Kafka
+	l.env[id] = append(l.env[id], "WAXWING_LISTEN_KAFKA="+l.Relay(name, address), "WAXWING_ADVERTISE_KAFKA="+address)
+}
+
+// PeerTarget returns where a node must listen for the others. Only a program that Spawn cannot start needs it.
+func (l *Links) PeerTarget(id string) string { return l.peers[id] }
+
 // Spawn starts a node behind its relay. under is an optional command that runs it, as in launch.Options.
 func (l *Links) Spawn(id string, under ...string) {
-	env := []string{"WAXWING_LISTEN_PEER=" + l.listen[id], "WAXWING_ADVERTISE_PEER=" + l.cluster.Address(id).Peer}
-	l.cluster.SpawnWith(id, launch.Options{Env: env, Under: under})
+	l.cluster.SpawnWith(id, launch.Options{Env: l.env[id], Under: under})
 }
 
 // Cut holds back all bytes from and to a node. As with TCP, they arrive late, unless their connection is closed.
@@ -94,9 +122,15 @@ func (l *Links) Delay(id string, most time.Duration) (heal func()) {
 	return func() { l.gates[id].delayMax.Store(0) }
 }
 
-func (l *Links) relay(in net.Conn, to string) {
+// Narrow limits each direction of each connection from and to a node.
+func (l *Links) Narrow(id string, bytesPerSecond int64) (heal func()) {
+	l.gates[id].bytesPerSecond.Store(bytesPerSecond)
+	return func() { l.gates[id].bytesPerSecond.Store(0) }
+}
+
+func (l *Links) relay(in net.Conn, to, target string) {
 	defer in.Close()
-	out, err := net.Dial("tcp", l.listen[to])
+	out, err := net.Dial("tcp", target)
 	if err != nil {
 		return
 	}
@@ -123,11 +157,11 @@ type gated struct {
 
 func (g gated) Read(b []byte) (int, error) {
 	n, err := g.r.Read(b)
-	g.links.gates[g.to].pass()
+	g.links.gates[g.to].pass(n)
 	for id, gate := range g.links.gates {
 		// Only a fault makes it look for the dialer. On a busy machine that takes so long that nodes dial again.
-		if id != g.to && (gate.cut.Load() != nil || gate.delayMax.Load() > 0) && id == g.from() {
-			gate.pass()
+		if id != g.to && gate.isFaulty() && id == g.from() {
+			gate.pass(n)
 		}
 	}
 	return n, err
