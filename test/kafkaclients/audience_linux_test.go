@@ -73,12 +73,12 @@ func (a *audience) startReader(l library, name string, job driver.Job) *reader {
 	return &reader{cell: c, process: c.start(c.topic, job, driver.Record{})}
 }
 
-func (a *audience) moveLeader(to string) {
-	poll.Until(a, to+" to lead", driver.Interval, poll.Timeout, func() error {
-		if a.cluster.Leader() == to {
+func (c *cell) moveLeader(to string) {
+	poll.Until(c, to+" to lead", driver.Interval, poll.Timeout, func() error {
+		if c.cluster.Leader() == to {
 			return nil
 		}
-		return a.native.Cluster().TransferLeader(a.ctx, to)
+		return c.native.Cluster().TransferLeader(c.ctx, to)
 	})
 }
 

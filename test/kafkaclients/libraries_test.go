@@ -106,6 +106,25 @@ func java(t *testing.T, jars ...string) library {
 	return l
 }
 
+// java31 returns a column that runs the driver of another with Java's client 3.1.
+func java31(t *testing.T, current library) library {
+	l := library{name: "java-3.1", missing: current.missing, staysAtLeader: true}
+	if l.missing != "" {
+		return l
+	}
+
+	jars, err := apachekafka.Compile(t.Context(), "driver/java31", t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The first jar that has a class provides it.
+	l.command = slices.Clone(current.command)
+	classpath := &l.command[slices.Index(l.command, "-cp")+1]
+	*classpath = jars + ":" + *classpath
+	return l
+}
+
 func aiokafka(t *testing.T) library {
 	const requirements = "driver/python/requirements.txt"
 	dir := t.TempDir()
@@ -189,8 +208,16 @@ func (l library) need(t *testing.T, cell string) {
 func librdkafka(job driver.Job) map[string]string {
 	timeout, interval := fmt.Sprint(driver.Timeout.Milliseconds()), fmt.Sprint(driver.Interval.Milliseconds())
 	p := map[string]string{"bootstrap.servers": strings.Join(job.Brokers, ","), "security.protocol": "ssl",
-		"ssl.ca.location": job.CA, "ssl.certificate.location": job.Cert, "ssl.key.location": job.Key,
-		"api.version.request.timeout.ms": timeout}
+		"ssl.ca.location": job.CA, "ssl.certificate.location": job.Cert, "ssl.key.location": job.Key}
+	if job.Defaults {
+		if job.Action == driver.Join {
+			p["group.id"] = job.Topic
+			p["auto.offset.reset"] = "earliest"
+		}
+		return p
+	}
+
+	p["api.version.request.timeout.ms"] = timeout
 	switch job.Action {
 	case driver.Produce:
 		p["compression.codec"], p["enable.idempotence"] = job.Compression, fmt.Sprint(job.Idempotent)

@@ -120,6 +120,7 @@ type cell struct {
 	ctx     context.Context
 	changed chan struct{} // gets a signal when a process of the cell has printed something or ended
 	history *history.Recorder
+	onEvent func(driver.Event) // for the processes that start later; may be nil
 }
 
 func (m *matrix) run(t *testing.T, l library, rows ...row) {

@@ -49,6 +49,8 @@ type process struct {
 	sent   []driver.Record
 	done   chan struct{} // closed when the process has ended and all its output is read
 
+	onEvent func(driver.Event) // gets each event at once; may be nil
+
 	// Guarded by mu.
 	mu     sync.Mutex
 	events map[string][]driver.Event // by kind
@@ -57,7 +59,7 @@ type process struct {
 
 // start starts the cell's client with a certificate of its own. The records to produce are like the sample.
 func (c *cell) start(role string, job driver.Job, sample driver.Record) *process {
-	p := &process{name: c.topic + "-" + role, done: make(chan struct{}), events: map[string][]driver.Event{}}
+	p := &process{name: c.topic + "-" + role}
 	files := c.cluster.ClientFiles(p.name)
 	job.Brokers = c.cluster.KafkaAddresses()
 	job.CA = files.CA
@@ -76,15 +78,24 @@ func (c *cell) start(role string, job driver.Job, sample driver.Record) *process
 	}
 
 	p.cmd = exec.CommandContext(c.ctx, args[0], args[1:]...)
+	c.launch(p)
+	return p
+}
+
+// launch starts the command of a process, and kills it when the test ends.
+func (c *cell) launch(p *process) {
+	p.done = make(chan struct{})
+	p.events = map[string][]driver.Event{}
+	p.onEvent = c.onEvent
+
 	c.must(p.run(c.changed))
 	c.Cleanup(func() {
 		p.kill()
 		if c.Failed() {
-			c.Logf("%s sent %d records, got %d answers, read %d records and last said:\n%s", role, len(p.sent),
+			c.Logf("%s sent %d records, got %d answers, read %d records and last said:\n%s", p.name, len(p.sent),
 				p.count(driver.Answer), p.count(driver.Read), strings.Join(p.log[max(0, len(p.log)-6):], "\n"))
 		}
 	})
-	return p
 }
 
 // run starts the process. changed gets a signal after each line of output, and at the end.
@@ -128,6 +139,10 @@ func (p *process) run(changed chan struct{}) error {
 func (p *process) readLoop(r io.Reader, decode func(string) driver.Event, changed chan struct{}) {
 	for lines := bufio.NewScanner(r); lines.Scan(); tick.Wake(changed) {
 		e := decode(lines.Text())
+		if p.onEvent != nil {
+			p.onEvent(e)
+		}
+
 		p.mu.Lock()
 		p.events[e.Kind] = append(p.events[e.Kind], e)
 		if e.Kind == "" || e.Error != "" {

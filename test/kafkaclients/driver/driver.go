@@ -2,6 +2,7 @@
 // Its last argument is a Job in JSON. It reads a Record from each line of its input and prints one Event per line.
 //
 // Drivers keep the defaults of their library, except that they wait and retry for as long as a slow machine needs.
+// With Job.Defaults they keep all of them.
 //
 // This package is not part of the promised API, and may change in any release.
 package driver
@@ -53,7 +54,14 @@ type Job struct {
 	ShareGroup    bool  // franz-go uses a share group for Join
 	LastPartition int32 // Java, franz-go and confluent-kafka-go also Consume the partitions up to this one
 
-	// For Consume, in those three drivers.
+	// Defaults is for Produce and Join, in the drivers of Java, franz-go, sarama, KafkaJS and confluent-kafka-go. The
+	// client gets only the addresses, the certificate and the group, and a new group begins at the first record.
+	// Produce then leaves the choice of the partition to the library.
+	Defaults bool
+	// EachInTransaction makes franz-go Produce each record in a transaction of its own. It needs Defaults.
+	EachInTransaction bool
+
+	// For Consume, in the drivers of Java, franz-go and confluent-kafka-go.
 	Rack      string // client.rack
 	Impatient bool   // the client gives up on a silent node after RequestTimeout, and hides no reset of its offset
 

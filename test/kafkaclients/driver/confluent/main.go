@@ -59,6 +59,10 @@ func produce(job driver.Job) error {
 		unanswered.Add(1)
 		m := message(job.Topic, r)
 		m.Opaque = number
+		if job.Defaults {
+			m.TopicPartition.Partition = kafka.PartitionAny
+		}
+
 		if err := p.Produce(m, nil); err != nil {
 			return err
 		}

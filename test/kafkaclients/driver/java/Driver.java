@@ -41,25 +41,44 @@ public class Driver {
         }
     }
 
+    static boolean keepsDefaults(JsonNode job) {
+        return job.path("Defaults").asBoolean();
+    }
+
     static Properties config(JsonNode job) throws Exception {
-        Path keystore = Path.of(job.get("Key").asText() + ".pem");
-        Files.writeString(keystore, Files.readString(Path.of(job.get("Key").asText()))
-            + Files.readString(Path.of(job.get("Cert").asText())));
         var p = new Properties();
         p.put("bootstrap.servers", JSON.convertValue(job.get("Brokers"), List.class));
         p.put("security.protocol", "SSL");
         p.put("ssl.truststore.type", "PEM");
         p.put("ssl.truststore.location", job.get("CA").asText());
-        p.put("ssl.keystore.type", "PEM");
-        p.put("ssl.keystore.location", keystore.toString());
+        addKeystore(p, job);
         if (!job.path("DefaultReset").asBoolean()) {
             p.put("auto.offset.reset", "earliest");
         }
-        p.put("max.block.ms", TIMEOUT_MS);
-        p.put("delivery.timeout.ms", TIMEOUT_MS);
-        p.put("default.api.timeout.ms", TIMEOUT_MS);
+        if (!keepsDefaults(job)) {
+            p.put("max.block.ms", TIMEOUT_MS);
+            p.put("delivery.timeout.ms", TIMEOUT_MS);
+            p.put("default.api.timeout.ms", TIMEOUT_MS);
+        }
         job.get("Java").properties().forEach(e -> p.put(e.getKey(), e.getValue().asText()));
         return p;
+    }
+
+    static void addKeystore(Properties p, JsonNode job) throws Exception {
+        String key = Files.readString(Path.of(job.get("Key").asText()));
+        String chain = Files.readString(Path.of(job.get("Cert").asText()));
+        p.put("ssl.keystore.type", "PEM");
+
+        // Version 3.1 runs with the defaults, and takes a key from a file only if it is encrypted.
+        if (keepsDefaults(job)) {
+            p.put("ssl.keystore.key", key);
+            p.put("ssl.keystore.certificate.chain", chain);
+            return;
+        }
+
+        Path keystore = Path.of(job.get("Key").asText() + ".pem");
+        Files.writeString(keystore, key + chain);
+        p.put("ssl.keystore.location", keystore.toString());
     }
 
     static ProducerRecord<byte[], byte[]> record(JsonNode job, String line) throws Exception {
@@ -74,15 +93,20 @@ public class Driver {
 
     static void produce(JsonNode job) throws Exception {
         Properties p = config(job);
-        p.put("compression.type", job.get("Compression").asText());
-        p.put("enable.idempotence", job.get("Idempotent").asText());
+        if (!keepsDefaults(job)) {
+            p.put("compression.type", job.get("Compression").asText());
+            p.put("enable.idempotence", job.get("Idempotent").asText());
+        }
+
         try (var producer = new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer())) {
             var input = new Scanner(System.in);
             for (int line = 0; input.hasNextLine(); line++) {
                 var record = record(job, input.nextLine());
                 int number = line;
-                producer.send(record, (answer, e) ->
-                    System.out.println(event("answer", e).put("Number", number).put("Offset", answer.offset())));
+                producer.send(record, (answer, e) -> {
+                    long offset = e == null ? answer.offset() : -1;
+                    System.out.println(event("answer", e).put("Number", number).put("Offset", offset));
+                });
             }
         }
     }
@@ -126,6 +150,10 @@ public class Driver {
     static Properties memberConfig(JsonNode job) throws Exception {
         Properties p = config(job);
         p.put("group.id", job.get("Topic").asText());
+        if (keepsDefaults(job)) {
+            return p;
+        }
+
         p.put("auto.commit.interval.ms", 300);
         if (job.get("ConsumerProtocol").asBoolean()) {
             p.put("group.protocol", "consumer");

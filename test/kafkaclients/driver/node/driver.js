@@ -5,12 +5,15 @@ const readline = require('node:readline')
 const { CompressionTypes, Kafka } = require('kafkajs')
 
 const job = JSON.parse(process.argv.at(-1))
+
+// unlessDefaults returns options that differ from those of the library, if the job allows that.
+const unlessDefaults = options => (job.Defaults ? {} : options)
+
 const retry = { retries: 100000, maxRetryTime: 1000 }
 const kafka = new Kafka({
   brokers: job.Brokers,
   ssl: { ca: fs.readFileSync(job.CA), cert: fs.readFileSync(job.Cert), key: fs.readFileSync(job.Key) },
-  connectionTimeout: 240000,
-  retry: { retries: 20, maxRetryTime: 1000 },
+  ...unlessDefaults({ connectionTimeout: 240000, retry: { retries: 20, maxRetryTime: 1000 } }),
 })
 
 const print = event => console.log(JSON.stringify(event))
@@ -37,7 +40,7 @@ async function subscribe(consumer, attemptsLeft = 10) {
 }
 
 async function produce() {
-  const producer = kafka.producer({ idempotent: job.Idempotent, retry })
+  const producer = kafka.producer(unlessDefaults({ idempotent: job.Idempotent, retry }))
   const compression = job.Compression === 'gzip' ? CompressionTypes.GZIP : CompressionTypes.None
   await producer.connect()
   let number = 0
@@ -54,7 +57,7 @@ async function produce() {
 // KafkaJS reads only in a group.
 async function read() {
   const consumer = kafka.consumer({
-    groupId: job.Topic, sessionTimeout: 6000, heartbeatInterval: 300, maxWaitTimeInMs: 500,
+    groupId: job.Topic, ...unlessDefaults({ sessionTimeout: 6000, heartbeatInterval: 300, maxWaitTimeInMs: 500 }),
   })
   consumer.on(consumer.events.CRASH, event => printError(event.payload.error))
   await consumer.connect()

@@ -17,13 +17,17 @@ import (
 )
 
 func franzClient(job driver.Job, options ...kgo.Opt) (*kgo.Client, error) {
+	options = append(options, kgo.SeedBrokers(job.Brokers...), kgo.DialTLSConfig(tlsConfig(job)))
+	if job.Defaults {
+		return kgo.NewClient(options...)
+	}
+
 	timeout := driver.Timeout
 	if job.Impatient {
 		timeout = driver.RequestTimeout
 	}
 
-	return kgo.NewClient(append(options, kgo.SeedBrokers(job.Brokers...), kgo.DialTLSConfig(tlsConfig(job)),
-		kgo.DialTimeout(timeout), kgo.RequestTimeoutOverhead(timeout))...)
+	return kgo.NewClient(append(options, kgo.DialTimeout(timeout), kgo.RequestTimeoutOverhead(timeout))...)
 }
 
 func franzRecord(job driver.Job, r driver.Record) *kgo.Record {
@@ -31,15 +35,27 @@ func franzRecord(job driver.Job, r driver.Record) *kgo.Record {
 		Headers: driver.Headers[kgo.RecordHeader](r.Headers), Timestamp: time.UnixMilli(r.TimeMs)}
 }
 
-func franzProduce(job driver.Job) error {
+// franzProducer returns the options of a producer without transactions.
+func franzProducer(job driver.Job) []kgo.Opt {
+	if job.Defaults {
+		return nil
+	}
+
 	codecs := map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(),
 		"snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}
 	options := []kgo.Opt{kgo.ProducerBatchCompression(codecs[job.Compression])}
 	if !job.Idempotent {
 		options = append(options, kgo.DisableIdempotentWrite())
 	}
+	return options
+}
 
-	c, err := franzClient(job, options...)
+func franzProduce(job driver.Job) error {
+	if job.EachInTransaction {
+		return franzProduceInTransactions(job)
+	}
+
+	c, err := franzClient(job, franzProducer(job)...)
 	if err != nil {
 		return err
 	}
@@ -50,6 +66,34 @@ func franzProduce(job driver.Job) error {
 			func(r *kgo.Record, err error) { driver.PrintAnswer(number, r.Offset, err) })
 	}
 	return c.Flush(context.Background())
+}
+
+// franzProduceInTransactions acknowledges a record once its transaction is committed. After an error it aborts, as the
+// library asks, and goes on with the next record.
+func franzProduceInTransactions(job driver.Job) error {
+	c, err := franzClient(job, kgo.TransactionalID(job.Topic))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	ctx := context.Background()
+	for number, r := range driver.Input() {
+		record := franzRecord(job, r)
+		err := c.BeginTransaction()
+		if err == nil {
+			err = c.ProduceSync(ctx, record).FirstErr()
+		}
+		if err == nil {
+			err = c.EndTransaction(ctx, kgo.TryCommit)
+		}
+
+		driver.PrintAnswer(number, record.Offset, err)
+		if err != nil {
+			driver.PrintError(c.EndTransaction(ctx, kgo.TryAbort))
+		}
+	}
+	return nil
 }
 
 func franzConsume(job driver.Job) error {
@@ -66,6 +110,9 @@ func franzConsume(job driver.Job) error {
 }
 
 func franzJoin(job driver.Job) error {
+	if job.Defaults {
+		return franzRead(job, kgo.ConsumerGroup(job.Topic))
+	}
 	if job.ShareGroup {
 		return franzRead(job, kgo.ShareGroup(job.Topic))
 	}

@@ -13,6 +13,12 @@ import (
 func saramaConfig(job driver.Job) *sarama.Config {
 	c := sarama.NewConfig()
 	c.Net.TLS.Enable, c.Net.TLS.Config = true, tlsConfig(job)
+	c.Producer.Return.Successes = true
+	c.Consumer.Offsets.Initial = sarama.OffsetOldest
+	if job.Defaults {
+		return c
+	}
+
 	c.Net.DialTimeout = driver.Timeout
 	c.Net.ReadTimeout = driver.Timeout
 	c.Net.WriteTimeout = driver.Timeout
@@ -20,8 +26,6 @@ func saramaConfig(job driver.Job) *sarama.Config {
 	c.Metadata.Retry.Max, c.Producer.Retry.Max = driver.Retries, driver.Retries
 	c.Producer.RequiredAcks = sarama.WaitForAll
 	c.Producer.Idempotent = job.Idempotent
-	c.Producer.Return.Successes = true
-	c.Consumer.Offsets.Initial = sarama.OffsetOldest
 	c.Consumer.Offsets.AutoCommit.Interval = driver.Interval
 	c.Consumer.Group.Session.Timeout = driver.SessionTimeout
 	c.Consumer.Group.Heartbeat.Interval = driver.Interval
