@@ -49,7 +49,7 @@ func (a *audience) startConsumers(all []library) {
 		}
 		l.need(a.T, "replicas")
 
-		job := driver.Job{Action: driver.Consume, LastPartition: readerPartitions - 1, ReadCommitted: true, Impatient: true}
+		job := driver.Job{Action: driver.Consume, LastPartition: readerPartitions - 1, ReadCommitted: true, Strict: true}
 		a.withoutRack = append(a.withoutRack, a.startReader(l, "spread", job))
 
 		job.Rack = zoneOf(nearNode)

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -22,19 +23,14 @@ func (a *audience) whileWriting(step func()) {
 	ctx, cancel := context.WithCancel(a.ctx)
 	defer cancel()
 
-	finish := make(chan struct{})
-	writer.Go(func() {
-		// A new producer aborts what the failed one has left open. Each gets more time, in case the machine is slow.
-		for patience := driver.RequestTimeout; ctx.Err() == nil; patience += driver.Interval {
-			err := a.writeUntil(ctx, finish, patience)
-			if err == nil {
-				return
-			}
+	producer, err := kgo.NewClient(kgo.SeedBrokers(a.cluster.KafkaAddresses()...),
+		kgo.Dialer(driver.FranzDialer(a.cluster.TLS(nativeName))), kgo.TransactionalID(a.topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	a.must(err)
+	defer producer.Close() // Only Close ends the wait for records that may have been written.
 
-			a.Logf("the writer starts again: %v", err)
-			tick.Pause(ctx, pace)
-		}
-	})
+	finish := make(chan struct{})
+	writer.Go(func() { a.writeUntil(ctx, finish, producer) })
 
 	a.awaitProgress()
 	step()
@@ -44,40 +40,21 @@ func (a *audience) whileWriting(step func()) {
 	writer.Wait()
 }
 
-// writeUntil aborts a transaction and commits the next one, again and again. It ends at the first error, or when a
-// transaction takes too long: franz-go can keep trying a node that is paused or cut off for minutes.
-func (a *audience) writeUntil(ctx context.Context, finish chan struct{}, patience time.Duration) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	producer, err := kgo.NewClient(kgo.SeedBrokers(a.cluster.KafkaAddresses()...),
-		kgo.DialTLSConfig(a.cluster.TLS(nativeName)), kgo.TransactionalID(a.topic),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(driver.Interval),
-		kgo.DialTimeout(patience/4), kgo.WithContext(ctx))
-	if err != nil {
-		return err
-	}
-
-	// Only Close ends the wait for records that may have been written.
-	closeProducer := sync.OnceFunc(producer.Close)
-	defer closeProducer()
-	context.AfterFunc(ctx, closeProducer)
-
-	watchdog := time.AfterFunc(patience, cancel)
-	defer watchdog.Stop()
-
-	for {
-		for _, outcome := range []string{driver.Abort, driver.Commit} {
-			watchdog.Reset(patience)
-			if err := a.writeTransaction(ctx, producer, outcome); err != nil {
-				return err
-			}
-		}
-		if closed(finish) {
-			return nil
+// writeUntil aborts a transaction and commits the next one, again and again. It ends after a commit once finish is
+// closed, or with ctx.
+func (a *audience) writeUntil(ctx context.Context, finish chan struct{}, producer *kgo.Client) {
+	for range tick.NowAndEvery(ctx, 5*pace) {
+		err := a.writeTransaction(ctx, producer, driver.Abort)
+		if err == nil {
+			err = a.writeTransaction(ctx, producer, driver.Commit)
 		}
 
-		tick.Pause(ctx, 5*pace)
+		if err != nil {
+			abortErr := producer.EndTransaction(ctx, kgo.TryAbort)
+			a.Logf("the writer aborts after an error: %v", errors.Join(err, abortErr))
+		} else if closed(finish) {
+			return
+		}
 	}
 }
 

@@ -226,11 +226,7 @@ func librdkafka(job driver.Job) map[string]string {
 		if job.Rack != "" {
 			p["client.rack"] = job.Rack
 		}
-		if job.Impatient {
-			timeout = fmt.Sprint(driver.RequestTimeout.Milliseconds())
-			p["socket.timeout.ms"] = timeout
-			p["socket.connection.setup.timeout.ms"] = timeout
-			p["reconnect.backoff.max.ms"] = timeout
+		if job.Strict {
 			p["auto.offset.reset"] = "earliest" // A reset to the end might skip nothing, and pass unseen.
 		}
 	case driver.Join:
@@ -257,12 +253,10 @@ func librdkafka(job driver.Job) map[string]string {
 	case driver.Transact:
 		p["transactional.id"], p["transaction.timeout.ms"] = job.Topic, timeout
 	case driver.Transform: // for its consumer and its producer
-		job.Action, timeout = driver.Join, fmt.Sprint(driver.RequestTimeout.Milliseconds())
+		job.Action = driver.Join
 		p = librdkafka(job)
 		p["enable.auto.commit"], p["transactional.id"] = "false", job.TransactionalID
 		p["transaction.timeout.ms"] = fmt.Sprint(driver.TransactionTimeout.Milliseconds())
-		p["socket.timeout.ms"], p["socket.connection.setup.timeout.ms"], p["request.timeout.ms"] = timeout, timeout, timeout
-		p["topic.metadata.refresh.interval.ms"], p["reconnect.backoff.max.ms"] = timeout, timeout
 		p["fetch.wait.max.ms"], p["log_level"] = "100", "3"
 	}
 

@@ -45,9 +45,7 @@ type pipeline struct {
 // startPipeline starts workers with the cell's client, and readers with one that has driver.Job.LastPartition.
 func startPipeline(c *cell, reader library) *pipeline {
 	p := &pipeline{cell: c, nativeRead: make(chan map[string][]history.Record, 1),
-		observer: c.kafkaClient(nativeName, kgo.RecordPartitioner(kgo.ManualPartitioner()),
-			kgo.DialTimeout(driver.RequestTimeout), kgo.RequestTimeoutOverhead(driver.RequestTimeout),
-			kgo.ProduceRequestTimeout(time.Second), kgo.MetadataMinAge(driver.Interval), kgo.UnknownTopicRetries(-1))}
+		observer: c.kafkaClient(nativeName, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))}
 
 	readerCell := *c
 	readerCell.library = reader

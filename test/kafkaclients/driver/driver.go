@@ -62,8 +62,8 @@ type Job struct {
 	EachInTransaction bool
 
 	// For Consume, in the drivers of Java, franz-go and confluent-kafka-go.
-	Rack      string // client.rack
-	Impatient bool   // the client gives up on a silent node after RequestTimeout, and hides no reset of its offset
+	Rack   string // client.rack
+	Strict bool   // the client keeps its own timeouts, and hides no reset of its offset
 
 	// For Join and Transform, in the drivers that have both.
 	ConsumerProtocol bool   // group.protocol=consumer

@@ -6,11 +6,10 @@ import (
 	"time"
 )
 
-// Settings of the action Transform. Its clients give up on a broker soon, so that they work on while one is paused.
+// Settings of the action Transform.
 const (
 	Partitions         = 3 // of the input and of each output
 	InputsMax          = 50
-	RequestTimeout     = 2 * time.Second
 	TransactionTimeout = 8 * time.Second
 )
 

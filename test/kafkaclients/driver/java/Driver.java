@@ -25,7 +25,6 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public class Driver {
     static final ObjectMapper JSON = new ObjectMapper();
     static final String TIMEOUT_MS = "240000";
-    static final String REQUEST_TIMEOUT_MS = "2000";
 
     public static void main(String[] args) throws Exception {
         JsonNode job = JSON.readTree(args[0]);
@@ -178,16 +177,6 @@ public class Driver {
         Properties p = join ? memberConfig(job) : config(job);
         if (job.get("ReadCommitted").asBoolean()) {
             p.put("isolation.level", "read_committed");
-        }
-        if (job.get("Impatient").asBoolean()) {
-            p.put("request.timeout.ms", REQUEST_TIMEOUT_MS);
-            p.put("socket.connection.setup.timeout.ms", REQUEST_TIMEOUT_MS);
-
-            // In a slow election the followers reset the connections on which nothing is fetched. A consumer in the
-            // zone of a paused leader must then ask for metadata before it dials that node again.
-            if (!job.get("Rack").asText().isEmpty()) {
-                p.put("retry.backoff.max.ms", 100);
-            }
         }
         p.put("client.rack", job.get("Rack").asText());
 

@@ -3,10 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
-	"net"
-	"os"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,16 +15,10 @@ import (
 
 func franzClient(job driver.Job, options ...kgo.Opt) (*kgo.Client, error) {
 	options = append(options, kgo.SeedBrokers(job.Brokers...), kgo.DialTLSConfig(tlsConfig(job)))
-	if job.Defaults {
-		return kgo.NewClient(options...)
+	if !job.Defaults && !job.Strict {
+		options = append(options, kgo.DialTimeout(driver.Timeout), kgo.RequestTimeoutOverhead(driver.Timeout))
 	}
-
-	timeout := driver.Timeout
-	if job.Impatient {
-		timeout = driver.RequestTimeout
-	}
-
-	return kgo.NewClient(append(options, kgo.DialTimeout(timeout), kgo.RequestTimeoutOverhead(timeout))...)
+	return kgo.NewClient(options...)
 }
 
 func franzRecord(job driver.Job, r driver.Record) *kgo.Record {
@@ -98,9 +89,7 @@ func franzProduceInTransactions(job driver.Job) error {
 
 func franzConsume(job driver.Job) error {
 	options := []kgo.Opt{kgo.Rack(job.Rack)}
-	if job.Impatient {
-		options = append(options, kgo.FetchMaxWait(driver.Interval), kgo.MetadataMinAge(driver.Interval))
-
+	if job.Strict {
 		// By default franz-go resets to about where it was, which a test might not notice.
 		options = append(options, kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
 			kgo.ConsumeResetOffset(kgo.NoResetOffset()))
@@ -203,23 +192,8 @@ func franzAddOffset(ctx context.Context, c *kgo.Client, name string, offset int6
 	return kerr.ErrorForCode(a.Topics[0].Partitions[0].ErrorCode)
 }
 
-// franzDialer reports a handshake that takes too long as a failure to dial. Otherwise franz-go keeps a paused
-// coordinator until it next asks for metadata, which can be minutes later.
-func franzDialer(job driver.Job) func(context.Context, string, string) (net.Conn, error) {
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: driver.RequestTimeout}, Config: tlsConfig(job)}
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := dialer.DialContext(ctx, network, address)
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = &net.OpError{Op: "dial", Net: network, Err: os.ErrDeadlineExceeded}
-		}
-		return conn, err
-	}
-}
-
 func franzTransform(job driver.Job) error {
-	options := []kgo.Opt{kgo.SeedBrokers(job.Brokers...), kgo.Dialer(franzDialer(job)),
-		kgo.RequestTimeoutOverhead(driver.RequestTimeout),
-		kgo.ProduceRequestTimeout(time.Second), kgo.MetadataMinAge(driver.Interval),
+	options := []kgo.Opt{kgo.SeedBrokers(job.Brokers...), kgo.Dialer(driver.FranzDialer(tlsConfig(job))),
 		kgo.TransactionalID(job.TransactionalID), kgo.TransactionTimeout(driver.TransactionTimeout),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.ConsumeTopics(job.Topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
