@@ -78,7 +78,7 @@ func TestIssuers(t *testing.T) {
 func presentAt(t *testing.T, source *identity.Source, port identity.Port, cert *tls.Certificate) (identity.Peer,
 	error) {
 	t.Helper()
-	server, err := source.ServerConfig(port).GetConfigForClient(nil)
+	server, err := source.ServerConfig(port).GetConfigForClient(&tls.ClientHelloInfo{})
 	if err != nil {
 		t.Fatal(err)
 	}

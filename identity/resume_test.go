@@ -224,7 +224,7 @@ func TestTicketEndsWithItsCertificate(t *testing.T) {
 func TestOnlyTheClientPortGivesTickets(t *testing.T) {
 	source := identitytest.New(t).Source("n1")
 	for _, port := range []identity.Port{identity.ClientPort, identity.PeerPort, identity.WebPort, identity.KafkaPort} {
-		conf, err := source.ServerConfig(port).GetConfigForClient(nil)
+		conf, err := source.ServerConfig(port).GetConfigForClient(&tls.ClientHelloInfo{})
 		if err != nil || conf.SessionTicketsDisabled == (port == identity.ClientPort) {
 			t.Errorf("the port %v: %v", port, err)
 		}

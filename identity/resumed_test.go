@@ -1,6 +1,7 @@
 package identity_test
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"testing"
@@ -31,7 +32,7 @@ func TestRulesAreInVerifyConnection(t *testing.T) {
 
 	for _, port := range []identity.Port{identity.ClientPort, identity.PeerPort, identity.WebPort} {
 		for _, s := range []*identity.Source{source, stranger} {
-			conf, err := s.ServerConfig(port).GetConfigForClient(nil)
+			conf, err := s.ServerConfig(port).GetConfigForClient(&tls.ClientHelloInfo{})
 			if err != nil || conf.VerifyConnection == nil || conf.VerifyPeerCertificate != nil {
 				t.Fatalf("%v: rules in VerifyConnection %t, in VerifyPeerCertificate %t, %v", port,
 					conf.VerifyConnection != nil, conf.VerifyPeerCertificate != nil, err)
@@ -60,7 +61,7 @@ func TestClientWithBothUsagesIsNoNode(t *testing.T) {
 		Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}})
 
 	for port, ok := range map[identity.Port]bool{identity.ClientPort: true, identity.PeerPort: false} {
-		conf, err := source.ServerConfig(port).GetConfigForClient(nil)
+		conf, err := source.ServerConfig(port).GetConfigForClient(&tls.ClientHelloInfo{})
 		if err != nil {
 			t.Fatal(err)
 		}

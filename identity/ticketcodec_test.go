@@ -168,7 +168,7 @@ func TestTicketsCannotBeForged(t *testing.T) {
 		}
 	}
 
-	conf, err := node.ServerConfig(identity.ClientPort).GetConfigForClient(nil)
+	conf, err := node.ServerConfig(identity.ClientPort).GetConfigForClient(&tls.ClientHelloInfo{})
 	if err != nil {
 		t.Fatal(err)
 	}
