@@ -286,7 +286,14 @@ func TestNewDiskDoesNotLeadThePast(t *testing.T) {
 		for _, id := range []string{"n2", "n3"} {
 			f.start(id, joins)
 		}
+
+		// The first request ends before the large record, because only small entries fill it up.
 		first.pad(t, 2*cluster.AppendEntriesDefault)
+		large := publish(createTopic(t, first.Replica, "large"), 1, 0, make([]byte, 512<<10))
+		if _, _, err := first.Replica.ProposeAndWait(t.Context(), large); err != nil {
+			t.Fatal(err)
+		}
+
 		f.join(first, "n2")
 		f.join(first, "n3")
 		f.voting()
