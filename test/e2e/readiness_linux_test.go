@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -19,36 +21,37 @@ func TestHealthBeforeReady(t *testing.T) {
 	}
 	s.Spawn("n1")
 
-	for lives := false; !lives; {
-		_, err := ask("n1", "/livez")
-		if lives = err == nil; !lives && t.Context().Err() != nil {
-			t.Fatal(err)
-		}
+	const interval, timeout = 100 * time.Millisecond, 5 * time.Minute
+	await := func(name, page string) {
+		poll.Until(t, page+" of "+name, interval, timeout, func() error {
+			words, err := ask(name, page)
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, words)
+			}
+			return nil
+		})
 	}
+	await("n1", "/livez")
 
-	for waits := false; !waits; { // it opens its log before it waits
+	// It opens its log before it waits.
+	poll.Until(t, "the reason of n1", interval, timeout, func() error {
 		words, err := ask("n1", "/readyz")
 		if err == nil {
 			t.Fatal("a node without a cluster is ready")
 		}
-		waits = strings.Contains(words, "503") && strings.Contains(words, "waits for the others of cluster.join") &&
-			strings.Contains(words, "clients are not served yet")
-	}
+
+		for _, want := range []string{"503", "waits for the others of cluster.join", "clients are not served yet"} {
+			if !strings.Contains(words, want) {
+				return fmt.Errorf("%q lacks %q", words, want)
+			}
+		}
+		return nil
+	})
 
 	s.Spawn("n2")
 	s.Spawn("n3")
 	s.Await(threeNames...)
 	for _, name := range threeNames {
-		for {
-			words, err := ask(name, "/readyz")
-			if err == nil {
-				break
-			}
-			select {
-			case <-time.After(100 * time.Millisecond):
-			case <-t.Context().Done():
-				t.Fatalf("%s: %s", name, words)
-			}
-		}
+		await(name, "/readyz")
 	}
 }

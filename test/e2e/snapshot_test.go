@@ -30,7 +30,7 @@ func (p *brokerProcess) program(name string, env []string, list ...string) (stde
 	c.Dir = p.Dir
 	c.Env = append(os.Environ(), cmdtest.AsProgram+"=1", "WAXWING_CONFIG_DIR="+p.path("config"),
 		"WAXWING_CERT="+p.path(name+".crt"), "WAXWING_KEY="+p.path(name+".key"), "WAXWING_CA="+p.path("roots.crt"))
-	if process := p.process(); process != nil {
+	if process := p.process(); process != nil && process.Ready.Client != "" {
 		c.Env = append(c.Env, "WAXWING_SERVER="+process.Ready.Client)
 	}
 
