@@ -3,6 +3,7 @@ package integration
 import (
 	"crypto/tls"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -237,7 +238,12 @@ func TestRevokedNodeStaysOutAfterRestarts(t *testing.T) {
 
 // stealSecrets returns the ticket secrets of a node, without the names of the nodes that share them.
 func stealSecrets(n *brokertest.Node) (secrets []identity.SharedSecret) {
-	for _, shared := range *brokertest.Field[[]identity.SharedSecret](sessionNode(n.Broker).Identity, "shared") {
+	source := sessionNode(n.Broker).Identity
+	mu := brokertest.Field[sync.Mutex](source, "mu")
+	mu.Lock()
+	defer mu.Unlock()
+
+	for _, shared := range *brokertest.Field[[]identity.SharedSecret](source, "shared") {
 		secrets = append(secrets, identity.SharedSecret{Secret: shared.Secret})
 	}
 	return secrets
