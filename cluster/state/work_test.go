@@ -167,7 +167,7 @@ func BenchmarkLeavingKafkaGroup(b *testing.B) {
 	const count, block = 400_000, 10_000
 	names := make([]string, count)
 	for i := range names {
-		names[i] = fmt.Sprintf("a.%02d.%04d", (count-i-1)/block, i*7919%block)
+		names[i] = fmt.Sprintf("%02d.%04d", (count-i-1)/block, i*7919%block)
 	}
 
 	generation := func(members ...state.KafkaMember) []byte {
