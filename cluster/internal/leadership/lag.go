@@ -14,7 +14,24 @@ const caughtUpLag = protocol.NodeLagMax / 4
 
 // IsLagging reports whether this node is a voter that is far behind, while the leader is not. A nil monitor is that of
 // a single node.
-func (h *HealthMonitor) IsLagging() bool { return h != nil && h.lagging.Load() }
+func (h *HealthMonitor) IsLagging() bool {
+	if h == nil {
+		return false
+	}
+
+	// A node that has caught up need not wait for the next comparison.
+	if h.lagging.Load() && h.options.Lag() < caughtUpLag {
+		h.endLagging()
+	}
+	return h.lagging.Load()
+}
+
+func (h *HealthMonitor) endLagging() {
+	wasLagging := h.lagging.Swap(false)
+	if wasLagging {
+		h.options.Logger.Info("the node has caught up, and serves clients again")
+	}
+}
 
 // compareLags sets IsLagging.
 func (h *HealthMonitor) compareLags(ctx context.Context) {
@@ -24,10 +41,8 @@ func (h *HealthMonitor) compareLags(ctx context.Context) {
 
 	// The readers of a standby expect it to be behind.
 	isFollower := !current.Self && raftnode.Contains(node.Voters(), node.ID())
-	if !isFollower || own < caughtUpLag {
-		if h.lagging.Swap(false) {
-			h.options.Logger.Info("the node has caught up, and serves clients again")
-		}
+	if !isFollower {
+		h.endLagging()
 		return
 	}
 
