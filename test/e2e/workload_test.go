@@ -53,7 +53,9 @@ tls: {workload_api: %q}`, ofNode.Address)
 		{"agent", "", []string{"--ca", f.CA}, "do not set them as well"},
 	} {
 		cmd := d.command(d.program, append([]string{"whoami", "--timeout", "5m", "--context", c.context}, c.flags...)...)
-		cmd.Env = append(cmd.Env, "WAXWING_WORKLOAD_API="+c.variable)
+		if c.variable != "" {
+			cmd.Env = append(cmd.Env, "WAXWING_WORKLOAD_API="+c.variable)
+		}
 		if out, _ := d.finish(cmd); !strings.Contains(out, c.want) {
 			t.Errorf("%+v: %s", c, out)
 		}
