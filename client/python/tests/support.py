@@ -168,7 +168,13 @@ class Proxy:
             if self.down:
                 client.close()
                 continue
-            broker = socket.create_connection(("127.0.0.1", int(self.server.rpartition(":")[2])))
+
+            try:
+                broker = socket.create_connection(("127.0.0.1", int(self.server.rpartition(":")[2])))
+            except ConnectionError:  # The broker has ended. A socket that stayed open would fail a later test.
+                client.close()
+                continue
+
             self._sockets += client, broker
             self.accepted += 1
             for pair in (client, broker, False), (broker, client, True):
