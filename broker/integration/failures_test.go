@@ -113,11 +113,15 @@ func TestFailuresAreRateLimited(t *testing.T) {
 			native.Request(&protocol.ScheduleCancel{ID: 1})
 		}
 
+		// The response to several batches is no error, but lists theirs.
+		invalid := &protocol.Publish{Batches: []protocol.PublishBatch{batchTo("no name", 0), batchTo("no name", 1)}}
+
 		for name, fail := range map[string]func(){
-			"native": func() { native.Request(&protocol.ScheduleCancel{ID: 1}) },
-			"https":  func() { web.Do("DELETE", "/v1/scheduled/1", "").Want(404) },
-			"denied": func() { web.Do("GET", "/v1/topics/t/records", "").Want(403) },
-			"kafka":  func() { kafkatest.Do[*kmsg.ProduceResponse](kafka, kafkaProduce("t")) },
+			"native":  func() { native.Request(&protocol.ScheduleCancel{ID: 1}) },
+			"batches": func() { native.Request(invalid) },
+			"https":   func() { web.Do("DELETE", "/v1/scheduled/1", "").Want(404) },
+			"denied":  func() { web.Do("GET", "/v1/topics/t/records", "").Want(403) },
+			"kafka":   func() { kafkatest.Do[*kmsg.ProduceResponse](kafka, kafkaProduce("t")) },
 		} {
 			began := time.Now()
 			for range 100 {

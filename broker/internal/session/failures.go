@@ -17,10 +17,15 @@ const (
 // CountFailure counts a request error. If it is the client's fault, it counts against the identity's rate.
 func (c *Caller) CountFailure(fail *apierror.Error) {
 	c.Node.Metrics.Failed(fail)
-	code := fail.Code()
-	if code != protocol.CodeDenied && !code.Retryable() && fail.Outcome() != protocol.OutcomeUnknown {
-		c.chargeFailure() // Denied has charged the denials
+	if isChargeable(fail) {
+		c.chargeFailure()
 	}
+}
+
+// isChargeable reports whether an error is the client's fault. It leaves out denials, which Denied has already charged.
+func isChargeable(fail *apierror.Error) bool {
+	code := fail.Code()
+	return code != protocol.CodeDenied && !code.Retryable() && fail.Outcome() != protocol.OutcomeUnknown
 }
 
 // chargeFailure delays the next request of this connection if the identity fails too often. Its other connections go

@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -228,6 +229,12 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 
 	sum.countPublished(p.caller.Node.Metrics)
 	m.Errors = p.targets.errors(p.caller)
+
+	// The request counts as one failure. Otherwise a second batch would let a client fail as often as it likes.
+	if slices.ContainsFunc(p.targets, func(t target) bool { return t.fail != nil && isChargeable(t.fail) }) {
+		p.caller.chargeFailure()
+	}
+
 	return m, nil
 }
 
@@ -286,8 +293,8 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 		fail := apierror.FromResult(&r)
 		if err != nil {
 			fail = apierror.From(c.Node.Logger, err)
-
 		}
+
 		m, fail := answer(&r, index, fail)
 		c.Answer(id, m, fail)
 	}
