@@ -144,6 +144,11 @@ func (p *producer) splitLocked(b *pubBatch, errs []error, pieceOf func(position 
 		}
 	}
 
+	// Only halving leaves two pieces. If the broker has named the bad records, the one piece is free of them.
+	for _, piece := range again {
+		piece.isSuspect = len(again) > 1
+	}
+
 	at := slices.Index(q.batches, b)
 	q.batches = slices.Replace(q.batches, at, at+1, again...)
 	q.count(b.state, -1)

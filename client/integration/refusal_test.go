@@ -69,6 +69,9 @@ func TestEachRefusedRecordGetsItsOwnReason(t *testing.T) {
 			futures := make([]*client.Future, 3000)
 			for i := range futures {
 				futures[i] = c.PublishAsync(t.Context(), "state", cases[i%len(cases)].record)
+				if i%100 == 0 {
+					synctest.Wait() // The client sends what it has, so the number of batches does not depend on the scheduler.
+				}
 			}
 
 			for i, future := range futures {
@@ -84,8 +87,8 @@ func TestEachRefusedRecordGetsItsOwnReason(t *testing.T) {
 				}
 			}
 
-			if trips := time.Since(began) / farTrip; trips > 10 {
-				t.Errorf("it took %d round trips, want at most 10", int(trips))
+			if trips := time.Since(began) / farTrip; trips > 6 {
+				t.Errorf("it took %d round trips, want at most 6", int(trips))
 			}
 		}
 	})
