@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench/tlsbench"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 // Conditions describe how figures were measured. Without them figures mean nothing.
@@ -125,8 +126,8 @@ func groupsOf(list []tlsbench.Kex) string {
 }
 
 // readDurability sets Nodes and Durability from the number of voting nodes, if the identity has the right to ask.
-func (c *Conditions) readDurability(ctx context.Context, admin *client.Client) error {
-	info, err := admin.Cluster().Status(ctx)
+func (c *Conditions) readDurability(ctx context.Context, conn *client.Client) error {
+	info, err := admin.New(conn).Cluster().Status(ctx)
 	switch {
 	case errors.Is(err, client.ErrDenied):
 		c.Durability = "fsynced on a majority before it is acknowledged; the number of nodes is unknown, " +

@@ -9,6 +9,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -160,7 +161,7 @@ func (j *job) failoverRow(h *hdrhistogram.Histogram, took time.Duration) Row {
 
 // leader returns the ID of the leader.
 func (j *job) leader(ctx context.Context) (string, error) {
-	info, err := j.admin.Cluster().Status(ctx)
+	info, err := admin.New(j.admin).Cluster().Status(ctx)
 	if err != nil {
 		return "", fmt.Errorf("find the leader: %w", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 var (
@@ -89,7 +90,7 @@ func BenchmarkLeaderUnderBulk(b *testing.B) {
 		c := dialProcess(b, s.Cluster, leader)
 		defer c.Close(b.Context())
 
-		status, err := c.Cluster().Status(b.Context())
+		status, err := admin.New(c).Cluster().Status(b.Context())
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -118,7 +119,7 @@ func (j *job) watchQuotas(ctx context.Context) (stop func() []string) {
 	var reached limitsReached
 	ask := func(ctx context.Context) {
 		// The measurement is valid without an answer, which needs the right "observe".
-		identities, _, _ := j.admin.Cluster().Traffic(ctx)
+		identities, _, _ := admin.New(j.admin).Cluster().Traffic(ctx)
 		for _, traffic := range identities {
 			if traffic.Identity != j.admin.Welcome().Identity {
 				continue

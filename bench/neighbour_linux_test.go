@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -23,14 +24,14 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 	s := &replicated{threeNodes: startThreeNodes(b, 4096)}
 	s.lead = s.leader()
 	publisher, reader := s.dialLeader(b), s.dialLeader(b)
-	now, err := publisher.Policy().Get(b.Context())
+	now, err := admin.New(publisher).Policy().Get(b.Context())
 	if err != nil {
 		b.Fatal(err)
 	}
 
 	document := fmt.Appendf(nil, "%s\nquotas: [{identity: spiffe://%s/client/noisy, publish: %s}]\n", now.Document,
 		s.Authority.TrustDomain, *quota)
-	if _, err := publisher.Policy().Apply(b.Context(), client.PolicyChange{Document: document,
+	if _, err := admin.New(publisher).Policy().Apply(b.Context(), admin.PolicyChange{Document: document,
 		Expect: now.Version}); err != nil {
 		b.Fatal(err)
 	}

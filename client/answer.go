@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -135,7 +136,8 @@ func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) err
 	// so the entries of batch i begin at index i.
 	failures := partErrors(m.Errors)
 	if !ok || len(m.Batches) != len(batches)*len(batches[0].parts) || !failures.fit(len(batches)) {
-		return fmt.Errorf("%w: %d offsets and %d errors, request %d", errUnexpectedAnswer, len(m.Batches), len(m.Errors), id)
+		return fmt.Errorf("%w: %d offsets and %d errors, request %d", rpc.ErrUnexpectedResponse, len(m.Batches),
+			len(m.Errors), id)
 	}
 
 	for i, b := range batches {

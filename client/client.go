@@ -26,10 +26,10 @@ const steadyAfter = 5 * time.Second
 // Client is one identity's connection to a broker, kept up until Close. It is safe
 // for concurrent use; one per process is usually right. Clients of one process with the same certificate, key, roots
 // and trust domain resume each other's TLS sessions, also after Close.
-//
-// Locks are taken in this order: choosing, the mu of a stream or of the producer, then Client.mu or session.mu. Only
-// choosing is held across I/O or a call into the program.
 type Client struct {
+	// Locks are taken in this order: choosing, the mu of a stream or of the producer, then Client.mu or session.mu. Only
+	// choosing is held across I/O or a call into the program.
+
 	opts           Options
 	log            *slog.Logger
 	source         *identity.ClientSource

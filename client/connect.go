@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -255,7 +256,7 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 
 		// The producer allocates a queue for each partition, so it does not trust any number.
 		if m.Topic.Partitions > partitionsMax {
-			return nil, fmt.Errorf("%w: a topic of %d partitions", errUnexpectedAnswer, m.Topic.Partitions)
+			return nil, fmt.Errorf("%w: a topic of %d partitions", rpc.ErrUnexpectedResponse, m.Topic.Partitions)
 		}
 		return m, nil
 	case *protocol.Refused:

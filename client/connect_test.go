@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
@@ -427,7 +428,7 @@ func TestSaveSnapshotGivesUpWithoutABroker(t *testing.T) {
 		defer cancel()
 		defer time.AfterFunc(2*client.DefaultRequestTimeout, cancel).Stop()
 
-		if _, err := c.SaveSnapshot(ctx, io.Discard, client.SnapshotOptions{}); !errors.Is(err, client.ErrTimeout) {
+		if _, err := admin.New(c).SaveSnapshot(ctx, io.Discard, admin.SnapshotOptions{}); !errors.Is(err, client.ErrTimeout) {
 			t.Errorf("got %v, want a timeout", err)
 		}
 	})

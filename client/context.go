@@ -6,19 +6,13 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 )
 
 // bounded applies Options.RequestTimeout to a context without a deadline.
 func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return withDefaultTimeout(ctx, c.opts.RequestTimeout)
-}
-
-// withDefaultTimeout limits a context that has no deadline. A negative d means no limit.
-func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok || d < 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, d)
+	return rpc.WithDefaultTimeout(ctx, c.opts.RequestTimeout)
 }
 
 // contextError returns nil until ctx ends. Then it returns an error that matches the error and the cause of ctx, and

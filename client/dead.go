@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -43,7 +44,7 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 		hidden := false
 		for more := true; more; {
 			m.After = g.c.after(g.local)
-			page, err := call[*protocol.DeadRecords](ctx, g.c, "list dead records of group", name, again, m)
+			page, err := rpc.Call[*protocol.DeadRecords](ctx, caller{g.c}, "list dead records of group", name, rpc.Again, m)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -111,7 +112,7 @@ func (g *Groups) settleDead(ctx context.Context, op, name string, what uint8,
 		for _, r := range part {
 			m.Items = append(m.Items, r.Item)
 		}
-		answer, err := call[*protocol.DeadRecords](ctx, g.c, op, name, again, m)
+		answer, err := rpc.Call[*protocol.DeadRecords](ctx, caller{g.c}, op, name, rpc.Again, m)
 		if err != nil {
 			return count, err
 		}

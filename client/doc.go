@@ -31,20 +31,6 @@
 //	Subscribe          ordered consumer        ConsumePartitions, ConsumePartition
 //	Table              KeyValue with Watch     reading a compacted topic
 //
-// # Consumer groups
-//
-// Most services read in a consumer group. Its members share the records, and the broker remembers which ones are
-// acknowledged. Create it with [Groups.CreateIfMissing], then call [Client.Consume], or [Client.OpenConsumer] to settle
-// each [Delivery] yourself. A group starts at the earliest record by default.
-//
-// Unlike in Kafka, members get single records and not partitions. There is no rebalancing, and a group may have more
-// members than partitions. Records of one key stay in order only with [OrderKey].
-//
-// Each record is delivered at least once, unless it expires or is deleted first, or the filters of the group exclude
-// it. It is delivered again if its member does not acknowledge it in time. By default, a failed record returns after 1
-// s, 5 s, 30 s and then every minute. [GroupSpec] sets other delays, a limit of deliveries, and a dead-letter topic.
-// docs/guides/work-queues.md describes long jobs, crashes and stopping.
-//
 // # Publishing
 //
 // Publish sends one record and waits until it is durable on a majority of the brokers. PublishAsync returns a Future
@@ -78,6 +64,20 @@
 // restored, it starts again from the first record, after a [RecreatedEvent]. [Client.OpenTable] keeps the latest record
 // of each key in memory.
 //
+// # Consumer groups
+//
+// Most services read in a consumer group. Its members share the records, and the broker remembers which ones are
+// acknowledged. Create it with [Groups.CreateIfMissing], then call [Client.Consume], or [Client.OpenConsumer] to settle
+// each [Delivery] yourself. A group starts at the earliest record by default.
+//
+// Unlike in Kafka, members get single records and not partitions. There is no rebalancing, and a group may have more
+// members than partitions. Records of one key stay in order only with [OrderKey].
+//
+// Each record is delivered at least once, unless it expires or is deleted first, or the filters of the group exclude
+// it. It is delivered again if its member does not acknowledge it in time. By default, a failed record returns after 1
+// s, 5 s, 30 s and then every minute. [GroupSpec] sets other delays, a limit of deliveries, and a dead-letter topic.
+// docs/guides/work-queues.md describes long jobs, crashes and stopping.
+//
 // # Request and reply
 //
 // Request sends a request to a responder of a topic and waits for the reply. Respond handles requests. Both sides learn
@@ -93,11 +93,14 @@
 //
 //	go doc github.com/waxwing-mq/waxwing/protocol.GroupSpec
 //
+// Package [github.com/waxwing-mq/waxwing/client/admin] has the operator's calls: for nodes, storage, backups,
+// certificates, revocations and the policy.
+//
 // # Contexts
 //
 // A context limits the call that it is passed to, and never what that call has opened. A Client, Subscription,
 // Consumer, Table or Responder lives until its Close, or that of the client. All but the Client can also end with an
-// error, such as a lost right.
+// error, such as a lost permission.
 //
 // When its context ends, a call returns an error that matches ctx.Err() and context.Cause(ctx), and ErrTimeout after a
 // deadline. A cause that matches io.EOF is only quoted, so it cannot pass for the end of a subscription. An iterator

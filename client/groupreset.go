@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -37,7 +38,7 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 		m.HasPartition, m.Partition = true, *to.Partition
 	}
 
-	answer, err := call[*protocol.GroupPlan](ctx, g.c, "plan reset of group", name, again, &m)
+	answer, err := rpc.Call[*protocol.GroupPlan](ctx, caller{g.c}, "plan reset of group", name, rpc.Again, &m)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +58,7 @@ func (g *Groups) Reset(ctx context.Context, plan *ResetPlan) ([]ResetMove, error
 	if m.Start == protocol.StartAgo {
 		m.Value += time.Since(plan.planned).Milliseconds()
 	}
-	answer, err := call[*protocol.GroupPlan](ctx, g.c, "reset group", plan.Group, once, &m)
+	answer, err := rpc.Call[*protocol.GroupPlan](ctx, caller{g.c}, "reset group", plan.Group, rpc.Once, &m)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -86,7 +87,7 @@ func (g *Groups) CreateIfMissing(ctx context.Context, name string, spec GroupSpe
 
 // call sends a request that is answered with a group, and reports whether the group is new.
 func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) (GroupInfo, bool, error) {
-	answer, err := call[*protocol.ConsumerGroup](ctx, g.c, op, name, again, m)
+	answer, err := rpc.Call[*protocol.ConsumerGroup](ctx, caller{g.c}, op, name, rpc.Again, m)
 	if err != nil {
 		return GroupInfo{}, false, err
 	}
@@ -116,8 +117,8 @@ func (g *Groups) ListWithLag(ctx context.Context) iter.Seq2[GroupInfo, error] {
 }
 
 func (g *Groups) list(ctx context.Context, lag bool) iter.Seq2[GroupInfo, error] {
-	return pages(func(from *string) ([]GroupInfo, bool, error) {
-		page, err := call[*protocol.ConsumerGroups](ctx, g.c, "list groups", "", again,
+	return rpc.Pages(func(from *string) ([]GroupInfo, bool, error) {
+		page, err := rpc.Call[*protocol.ConsumerGroups](ctx, caller{g.c}, "list groups", "", rpc.Again,
 			&protocol.GroupList{From: *from, Lag: lag, After: g.c.after(g.local)})
 		if err != nil || len(page.Groups) == 0 {
 			return nil, false, err
@@ -141,11 +142,11 @@ func (g *Groups) Resume(ctx context.Context, name string) (GroupInfo, error) {
 
 // Delete removes a group and its positions.
 func (g *Groups) Delete(ctx context.Context, name string) error {
-	return g.c.change(ctx, "delete group", name, once, &protocol.GroupDelete{Name: name})
+	return rpc.Change(ctx, caller{g.c}, "delete group", name, rpc.Once, &protocol.GroupDelete{Name: name})
 }
 
 // Prune is Delete for a native group that goes together with its topics. Delete those first: `waxwing topic restore`
 // then brings the group back with any of them. Before cluster version 2, Prune is the same as Delete.
 func (g *Groups) Prune(ctx context.Context, name string) error {
-	return g.c.change(ctx, "delete group", name, once, &protocol.GroupDelete{Name: name, Prune: true})
+	return rpc.Change(ctx, caller{g.c}, "delete group", name, rpc.Once, &protocol.GroupDelete{Name: name, Prune: true})
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -11,6 +12,6 @@ import (
 func (c *Client) Health(ctx context.Context) error {
 	// No topic sorts behind "~", so this linearizable read lists nothing.
 	request := &protocol.TopicList{Pattern: ">", From: "~", After: c.after(false)}
-	_, err := call[*protocol.Topics](ctx, c, "check health", "", again, request)
+	_, err := rpc.Call[*protocol.Topics](ctx, caller{c}, "check health", "", rpc.Again, request)
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -21,9 +22,9 @@ func TestManagementCalls(t *testing.T) {
 	info := client.TopicInfo{Name: "orders", Incarnation: 3, Created: at, CreatedBy: "spiffe://test/client/a",
 		TopicSpec: client.TopicSpec{Partitions: 1, MaxAge: time.Second},
 		Offsets:   []client.PartitionInfo{{ID: 9, Low: 1, Next: 5}}}
-	storage := client.StorageInfo{Node: "n1", Free: 3, Scrub: client.ScrubInfo{Segment: "1-1", Asked: at},
-		Segments: []client.SegmentInfo{{Name: "1-1", State: client.SegmentDamaged, Checked: at,
-			Files: []client.SegmentFile{{Name: "x", Size: 1, CRC: "02"}}}}}
+	storage := admin.StorageInfo{Node: "n1", Free: 3, Scrub: admin.ScrubInfo{Segment: "1-1", Asked: at},
+		Segments: []admin.SegmentInfo{{Name: "1-1", State: admin.SegmentDamaged, Checked: at,
+			Files: []admin.SegmentFile{{Name: "x", Size: 1, CRC: "02"}}}}}
 	revoked := protocol.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost",
 		By: "me", At: at}
 
@@ -60,31 +61,31 @@ func TestManagementCalls(t *testing.T) {
 			&protocol.TopicDelete{Name: "orders"}, &protocol.OK{}, nil,
 		},
 		"policy get": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Policy().Get(ctx) },
+			func(ctx context.Context, c *client.Client) (any, error) { return admin.New(c).Policy().Get(ctx) },
 			&protocol.PolicyGet{After: protocol.AfterLinearizable},
 			&protocol.Policy{Version: 4, ChangedBy: "me", Changed: at, Document: "roles:"},
-			client.PolicyDocument{Version: 4, ChangedBy: "me", Changed: at, Document: "roles:"},
+			admin.PolicyDocument{Version: 4, ChangedBy: "me", Changed: at, Document: "roles:"},
 		},
 		"policy apply": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return c.Policy().Apply(ctx, client.PolicyChange{Document: []byte("x"), Expect: 4, Force: true})
+				return admin.New(c).Policy().Apply(ctx, admin.PolicyChange{Document: []byte("x"), Expect: 4, Force: true})
 			},
 			&protocol.PolicyApply{Expect: 4, Force: true, Document: []byte("x")},
 			&protocol.Policy{Version: 5, Document: "x"},
-			client.PolicyDocument{Version: 5, Document: "x"},
+			admin.PolicyDocument{Version: 5, Document: "x"},
 		},
 		"policy explain": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return c.Policy().Explain(ctx, "dns:x", "publish", "orders")
+				return admin.New(c).Policy().Explain(ctx, "dns:x", "publish", "orders")
 			},
 			&protocol.PolicyExplain{Identity: "dns:x", Action: "publish", Resource: "orders"},
 			&protocol.Decision{Allow: true, Rule: "r", Line: 3, Version: 4, Reason: "because"},
-			client.Decision{Allow: true, Rule: "r", Line: 3, Version: 4, Reason: "because"},
+			admin.Decision{Allow: true, Rule: "r", Line: 3, Version: 4, Reason: "because"},
 		},
 		"revoke a serial": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				_, err := c.Revocations().Add(ctx, client.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost"},
-					client.RevokeOptions{Force: true})
+				_, err := admin.New(c).Revocations().Add(ctx, admin.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost"},
+					admin.RevokeOptions{Force: true})
 				return nil, err
 			},
 			&protocol.Revoke{Force: true,
@@ -93,45 +94,47 @@ func TestManagementCalls(t *testing.T) {
 		},
 		"revoke an identity no longer": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return nil, c.Revocations().Remove(ctx, client.Revocation{Identity: "dns:x"})
+				return nil, admin.New(c).Revocations().Remove(ctx, admin.Revocation{Identity: "dns:x"})
 			},
 			&protocol.Revoke{Remove: true, Entry: protocol.Revocation{Identity: "dns:x"}},
 			&protocol.Revoked{}, nil,
 		},
 		"storage status": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().Status(ctx) },
+			func(ctx context.Context, c *client.Client) (any, error) { return admin.New(c).Storage().Status(ctx) },
 			&protocol.StorageStatus{},
 			&protocol.Storage{Info: storage}, storage,
 		},
 		"storage extents": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return client.Collect(c.Storage().Extents(ctx, "1-1"))
+				return client.Collect(admin.New(c).Storage().Extents(ctx, "1-1"))
 			},
 			&protocol.StorageExtents{Segment: "1-1"},
 			&protocol.Extents{Extents: []protocol.ExtentInfo{{Partition: 1, Base: 2, Next: 3, Bytes: 4,
 				First: at, Last: at}}},
-			[]client.SegmentExtent{{Partition: 1, Base: 2, Next: 3, Bytes: 4, First: at, Last: at}},
+			[]admin.SegmentExtent{{Partition: 1, Base: 2, Next: 3, Bytes: 4, First: at, Last: at}},
 		},
 		"storage verify": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return c.Storage().Verify(ctx, "1-1", client.VerifyOptions{BytesPerSecond: 7})
+				return admin.New(c).Storage().Verify(ctx, "1-1", admin.VerifyOptions{BytesPerSecond: 7})
 			},
 			&protocol.StorageVerify{Segment: "1-1", BytesPerSecond: 7},
 			&protocol.StorageVerified{Segment: protocol.SegmentInfo{Name: "1-1", State: protocol.SegmentSealed}},
-			client.SegmentInfo{Name: "1-1", State: client.SegmentSealed},
+			admin.SegmentInfo{Name: "1-1", State: admin.SegmentSealed},
 		},
 		"storage scrub": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().StartScrub(ctx) },
+			func(ctx context.Context, c *client.Client) (any, error) {
+				return admin.New(c).Storage().StartScrub(ctx)
+			},
 			&protocol.StorageScrub{Start: true}, &protocol.StorageScrubbed{Scrub: protocol.ScrubInfo{Due: 3}},
-			client.ScrubInfo{Due: 3},
+			admin.ScrubInfo{Due: 3},
 		},
 		"list revocations": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return client.Collect(c.Revocations().List(ctx))
+				return client.Collect(admin.New(c).Revocations().List(ctx))
 			},
 			&protocol.RevokeList{After: protocol.AfterLinearizable},
 			&protocol.Revocations{Entries: []protocol.Revocation{revoked}},
-			[]client.Revocation{{Serial: "0a", Issuer: "CN=x", Reason: "lost", By: "me", At: at}},
+			[]admin.Revocation{{Serial: "0a", Issuer: "CN=x", Reason: "lost", By: "me", At: at}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -211,12 +214,12 @@ func TestStoragePages(t *testing.T) {
 			return true
 		}
 
-		info, err := c.Storage().Status(t.Context())
+		info, err := admin.New(c).Storage().Status(t.Context())
 		if err != nil || len(info.Segments) != 3 || info.Segments[2].First != 5 {
 			t.Errorf("%+v, %v", info, err)
 		}
 
-		extents, err := client.Collect(c.Storage().Extents(t.Context(), "x"))
+		extents, err := client.Collect(admin.New(c).Storage().Extents(t.Context(), "x"))
 		if err != nil || len(extents) != 3 || extents[2].Partition != 32 {
 			t.Errorf("%+v, %v", extents, err)
 		}
@@ -236,7 +239,7 @@ func TestRevocationPages(t *testing.T) {
 			return true
 		}
 
-		list, err := client.Collect(c.Revocations().List(t.Context()))
+		list, err := client.Collect(admin.New(c).Revocations().List(t.Context()))
 		if err != nil || len(list) != 6 {
 			t.Errorf("%d entries, %v", len(list), err)
 		}

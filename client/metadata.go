@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -189,7 +190,7 @@ func (p *producer) sendResolveLocked(s *session, topics []*topicState, needed bo
 		// If the session has ended, send calls this function at once, while mu is still held. So an error must not lead to
 		// onResolved.
 		if err == nil && !p.onResolved(s, topics, needed, answer) {
-			s.fail(fmt.Errorf("%w: %v for %d topics", errUnexpectedAnswer, answer.Kind(), len(topics)))
+			s.fail(fmt.Errorf("%w: %v for %d topics", rpc.ErrUnexpectedResponse, answer.Kind(), len(topics)))
 		}
 	})
 }

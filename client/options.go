@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client/clientconfig"
@@ -76,12 +78,12 @@ type Options struct {
 	// error refuses that broker. Its answer can add roots to CAFile, so check any revocations that you know here.
 	VerifyIssuer func(chain []*x509.Certificate) error
 
-	// WithoutQuorum makes a node accept the client even while it has no leader. Then it answers Cluster.Status, and
+	// WithoutQuorum makes a node accept the client even while it has no leader. Then it answers admin.Cluster.Status, and
 	// refuses everything else; see ErrNoQuorum.
 	WithoutQuorum bool
 
 	// AcceptFenced lets an administrator use a cluster that another one has replaced, if no other server answers. It
-	// takes no writes; see Cluster.Fence. The client leaves it within seconds once another cluster accepts it.
+	// takes no writes; see admin.Cluster.Fence. The client leaves it within seconds once another cluster accepts it.
 	AcceptFenced bool
 
 	// Name tells the broker which program this is, such as "billing/1.4", in at most 128 bytes. Default: the name and
@@ -213,3 +215,15 @@ func serverAddr(s string) (string, error) {
 	}
 	return addr, nil
 }
+
+// defaultName is the name and version of this library.
+var defaultName = sync.OnceValue(func() string {
+	if build, ok := debug.ReadBuildInfo(); ok {
+		for _, module := range append(build.Deps, &build.Main) {
+			if module.Path == "github.com/waxwing-mq/waxwing" {
+				return "waxwing-go/" + module.Version
+			}
+		}
+	}
+	return "waxwing-go"
+})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -31,7 +32,7 @@ func (t *Topics) PreviewAlter(ctx context.Context, name string, change TopicSpec
 }
 
 func (t *Topics) preview(ctx context.Context, op string, m *protocol.TopicPreview) (TopicLoss, error) {
-	loss, err := call[*protocol.TopicLoss](ctx, t.c, op, m.Name, again, m)
+	loss, err := rpc.Call[*protocol.TopicLoss](ctx, caller{t.c}, op, m.Name, rpc.Again, m)
 	if err == nil {
 		return *loss, nil
 	}

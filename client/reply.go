@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -53,7 +54,7 @@ func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Repl
 		return nil, err
 	}
 
-	m, err := call[*protocol.Reply](ctx, c, "request", topicName, once,
+	m, err := rpc.Call[*protocol.Reply](ctx, caller{c}, "request", topicName, rpc.Once,
 		&protocol.Request{Topic: topicName, Record: record})
 	switch {
 	case err != nil:

@@ -6,54 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// repeat says whether a request may be sent again when its outcome is unknown, as after a lost connection.
-type repeat bool
-
-const (
-	again repeat = true  // the request is a read or an idempotent change, so send it again
-	once  repeat = false // a repeat could act twice or give a wrong answer, so report an unknown outcome
-)
-
-// call sends a request and returns its answer, waiting for a connection if there is none and retrying where that is
-// safe. op and resource are for error texts.
-func call[T protocol.Message](ctx context.Context, c *Client, op, resource string, r repeat,
-	m protocol.Message) (T, error) {
-	var none T
-	ctx, cancel := c.bounded(ctx)
-	defer cancel()
-
-	answer, err := c.callLoop(ctx, op, resource, r, m)
-	if err != nil {
-		return none, err
-	}
-
-	t, ok := answer.(T)
-	if !ok {
-		return none, fmt.Errorf("%s: %w: %v", describeOp(op, resource), errUnexpectedAnswer, answer.Kind())
-	}
-	return t, nil
-}
-
-// value returns the answer of call as a value.
-func value[T any](answer *T, err error) (none T, _ error) {
-	if err != nil {
-		return none, err
-	}
-	return *answer, nil
-}
-
-// change is call for a request whose answer is OK.
-func (c *Client) change(ctx context.Context, op, resource string, r repeat, m protocol.Message) error {
-	_, err := call[*protocol.OK](ctx, c, op, resource, r, m)
-	return err
-}
-
 // callLoop sends a request until it gets an answer, a final error, or ctx ends. It pauses between the attempts.
-func (c *Client) callLoop(ctx context.Context, op, resource string, mode repeat,
+func (c *Client) callLoop(ctx context.Context, op, resource string, mode rpc.Repeat,
 	m protocol.Message) (protocol.Message, error) {
 	var wait backoff
 	var last error // the broker's error for the previous attempt, which explains a later timeout
@@ -72,7 +31,7 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, mode repeat,
 		if err != nil {
 			// The connection or ctx has ended, and the broker may have carried out the request. Only a lost connection
 			// (errLostRequest) is worth another attempt.
-			if mode == again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
+			if mode == rpc.Again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
 				continue
 			}
 			return nil, errors.Join(last, lostAnswer(op, resource, mode, withContextError(ctx, err)))
@@ -89,7 +48,7 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, mode repeat,
 		// carried out is repeated only if doing it twice is harmless.
 		tryAgain := retryable(failure)
 		if failure.Outcome == protocol.OutcomeUnknown {
-			tryAgain = mode == again
+			tryAgain = mode == rpc.Again
 		}
 		if !tryAgain {
 			return nil, err
@@ -103,8 +62,8 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, mode repeat,
 }
 
 // lostAnswer returns the error for a missing answer.
-func lostAnswer(op, resource string, r repeat, err error) error {
-	if r == once {
+func lostAnswer(op, resource string, r rpc.Repeat, err error) error {
+	if r == rpc.Once {
 		return &UnknownOutcomeError{Op: op, Resource: resource, Err: err}
 	}
 	return fmt.Errorf("%s: %w", describeOp(op, resource), err)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -65,8 +66,8 @@ type SchedulesOptions struct {
 // Schedules iterates over the scheduled records of the caller. It loads one page at a time. An error ends the
 // iteration.
 func (c *Client) Schedules(ctx context.Context, o SchedulesOptions) iter.Seq2[Scheduled, error] {
-	return pages(func(from *uint64) ([]Scheduled, bool, error) {
-		page, err := call[*protocol.Schedules](ctx, c, "list scheduled records", "", again,
+	return rpc.Pages(func(from *uint64) ([]Scheduled, bool, error) {
+		page, err := rpc.Call[*protocol.Schedules](ctx, caller{c}, "list scheduled records", "", rpc.Again,
 			&protocol.ScheduleList{From: *from, All: o.All, After: c.after(false)})
 		if err != nil || len(page.Records) == 0 {
 			return nil, false, err
@@ -79,6 +80,6 @@ func (c *Client) Schedules(ctx context.Context, o SchedulesOptions) iter.Seq2[Sc
 // CancelScheduled removes a scheduled record. If it was published or cancelled before, the error is ErrNotFound.
 // Records of other publishers need the right "admin".
 func (c *Client) CancelScheduled(ctx context.Context, id uint64) error {
-	return c.change(ctx, "cancel scheduled record", strconv.FormatUint(id, 10), once,
+	return rpc.Change(ctx, caller{c}, "cancel scheduled record", strconv.FormatUint(id, 10), rpc.Once,
 		&protocol.ScheduleCancel{ID: id})
 }

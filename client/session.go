@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -18,9 +19,8 @@ import (
 const writeBytes = 512 << 10
 
 var (
-	errNoAnswer         = errors.New("the broker is silent: it did not answer a PING in time")
-	errUnexpectedAnswer = errors.New("the broker sent an answer that fits no request")
-	errLostRequest      = errors.New("the connection was lost before the answer came")
+	errNoAnswer    = errors.New("the broker is silent: it did not answer a PING in time")
+	errLostRequest = errors.New("the connection was lost before the answer came")
 )
 
 // session is one connection that a broker has accepted. It lives from connect to the first error and is never reused.
@@ -309,7 +309,7 @@ func (s *session) onAnswer(id uint64, m protocol.Message) error {
 	delete(s.pending, id)
 	s.mu.Unlock()
 	if !ok {
-		return fmt.Errorf("%w: kind %v, request %d", errUnexpectedAnswer, m.Kind(), id)
+		return fmt.Errorf("%w: kind %v, request %d", rpc.ErrUnexpectedResponse, m.Kind(), id)
 	}
 	s.sawApplied(appliedOf(m))
 	done(m, nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -42,27 +43,27 @@ func (t *Topics) Local() *Topics { return &Topics{c: t.c, local: true, incarnati
 
 // Create creates a topic. If it exists, the error is ErrExists.
 func (t *Topics) Create(ctx context.Context, name string, spec TopicSpec) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "create topic", name, once, &protocol.TopicCreate{Name: name, Spec: spec})
+	info, _, err := t.call(ctx, "create topic", name, rpc.Once, &protocol.TopicCreate{Name: name, Spec: spec})
 	return info, err
 }
 
 // CreateIfMissing creates a topic unless it exists, whatever its settings, and says
 // whether it did.
 func (t *Topics) CreateIfMissing(ctx context.Context, name string, spec TopicSpec) (TopicInfo, bool, error) {
-	return t.call(ctx, "create topic", name, again, &protocol.TopicCreate{Name: name, Spec: spec, IfNotExists: true})
+	return t.call(ctx, "create topic", name, rpc.Again, &protocol.TopicCreate{Name: name, Spec: spec, IfNotExists: true})
 }
 
 // Get describes one topic; see Local.
 func (t *Topics) Get(ctx context.Context, name string) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "get topic", name, again, &protocol.TopicGet{Name: name, After: t.c.after(t.local)})
+	info, _, err := t.call(ctx, "get topic", name, rpc.Again, &protocol.TopicGet{Name: name, After: t.c.after(t.local)})
 	return info, err
 }
 
 // List iterates over the topics that match the pattern and that the caller may see, in name order, a page at a time.
 // The pattern ">" matches all. An error ends the iteration.
 func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, error] {
-	return pages(func(from *string) ([]TopicInfo, bool, error) {
-		page, err := call[*protocol.Topics](ctx, t.c, "list topics", pattern, again,
+	return rpc.Pages(func(from *string) ([]TopicInfo, bool, error) {
+		page, err := rpc.Call[*protocol.Topics](ctx, caller{t.c}, "list topics", pattern, rpc.Again,
 			&protocol.TopicList{Pattern: pattern, From: *from, After: t.c.after(t.local)})
 		if err != nil || len(page.Topics) == 0 {
 			return nil, false, err
@@ -77,7 +78,7 @@ func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, 
 //
 //	Alter(ctx, "orders", TopicSpec{MaxAge: time.Hour}, "max_bytes") // an hour, and no limit on bytes
 func (t *Topics) Alter(ctx context.Context, name string, spec TopicSpec, reset ...string) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "alter topic", name, again, &protocol.TopicAlter{Name: name, Spec: spec, Reset: reset})
+	info, _, err := t.call(ctx, "alter topic", name, rpc.Again, &protocol.TopicAlter{Name: name, Spec: spec, Reset: reset})
 	return info, err
 }
 
@@ -89,7 +90,7 @@ type TopicCheck = protocol.TopicCheck
 // Check fails as Create would, or as Alter would if the topic exists. It changes nothing, and needs any right on the
 // topic, or "admin". A broker of 0.1.0 rejects it as unsupported.
 func (t *Topics) Check(ctx context.Context, check TopicCheck) error {
-	_, err := call[*protocol.OK](ctx, t.c, "check topic", check.Name, again, &check)
+	_, err := rpc.Call[*protocol.OK](ctx, caller{t.c}, "check topic", check.Name, rpc.Again, &check)
 	return err
 }
 
@@ -97,14 +98,15 @@ func (t *Topics) Check(ctx context.Context, check TopicCheck) error {
 // not used again. As after retention, subscribers that are behind get a gap, and groups count records as lost.
 // It needs the right "manage".
 func (t *Topics) Purge(ctx context.Context, name string) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "purge topic", name, once, &protocol.TopicPurge{Name: name, Incarnation: t.incarnation})
+	info, _, err := t.call(ctx, "purge topic", name, rpc.Once,
+		&protocol.TopicPurge{Name: name, Incarnation: t.incarnation})
 	return info, err
 }
 
 // Unprotect lifts the protection of a topic (TopicSpec.Protected), and returns the topic as it is then. It succeeds if
 // the topic is not protected. It needs the right "manage" and cluster version 2, and is written to the audit log.
 func (t *Topics) Unprotect(ctx context.Context, name string) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "unprotect topic", name, once, &protocol.TopicUnprotect{Name: name})
+	info, _, err := t.call(ctx, "unprotect topic", name, rpc.Once, &protocol.TopicUnprotect{Name: name})
 	return info, err
 }
 
@@ -112,12 +114,13 @@ func (t *Topics) Unprotect(ctx context.Context, name string) (TopicInfo, error) 
 // is attached again when an identity with a right on the queue joins or alters it. Detach needs the right "manage" on
 // the queue, and cluster version 2. It fails with ErrNotFound if the group is not attached.
 func (t *Topics) Detach(ctx context.Context, queue, group string) error {
-	return t.c.change(ctx, "detach a group from", queue, once, &protocol.TopicDetach{Name: queue, Group: group})
+	return rpc.Change(ctx, caller{t.c}, "detach a group from", queue, rpc.Once,
+		&protocol.TopicDetach{Name: queue, Group: group})
 }
 
 // call sends a request that is answered with a topic, and reports whether the topic is new.
-func (t *Topics) call(ctx context.Context, op, name string, r repeat, m protocol.Message) (TopicInfo, bool, error) {
-	answer, err := call[*protocol.Topic](ctx, t.c, op, name, r, m)
+func (t *Topics) call(ctx context.Context, op, name string, r rpc.Repeat, m protocol.Message) (TopicInfo, bool, error) {
+	answer, err := rpc.Call[*protocol.Topic](ctx, caller{t.c}, op, name, r, m)
 	if err != nil {
 		return TopicInfo{}, false, err
 	}
@@ -126,5 +129,6 @@ func (t *Topics) call(ctx context.Context, op, name string, r repeat, m protocol
 
 // Delete removes a topic and its records.
 func (t *Topics) Delete(ctx context.Context, name string) error {
-	return t.c.change(ctx, "delete topic", name, once, &protocol.TopicDelete{Name: name, Incarnation: t.incarnation})
+	return rpc.Change(ctx, caller{t.c}, "delete topic", name, rpc.Once,
+		&protocol.TopicDelete{Name: name, Incarnation: t.incarnation})
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -18,5 +19,5 @@ type Identity = protocol.Identity
 
 // WhoAmI asks the broker how it sees this connection.
 func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
-	return value(call[*protocol.Identity](ctx, c, "whoami", "", again, &protocol.WhoAmI{}))
+	return rpc.Value(rpc.Call[*protocol.Identity](ctx, caller{c}, "whoami", "", rpc.Again, &protocol.WhoAmI{}))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -48,7 +49,7 @@ func TestClients(t *testing.T) {
 		}
 		defer c.Close(t.Context())
 
-		list, silent, err := c.Cluster().Clients(t.Context())
+		list, silent, err := clientadmin.New(c).Cluster().Clients(t.Context())
 		if err != nil || len(list) != 1+identities*each || !slices.Equal(silent, ids[2:]) {
 			t.Fatalf("%d connections, silent %v: %v", len(list), silent, err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -82,11 +83,11 @@ func TestEraseEndsAlthoughRoundsAreLate(t *testing.T) {
 		}
 
 		publishFor(2 * time.Second)
-		index, err := c.Storage().Erase(t.Context())
+		index, err := admin.New(c).Storage().Erase(t.Context())
 		clienttest.Check(t, err)
 		publishFor(8 * time.Second)
 
-		info, err := c.Cluster().Status(t.Context())
+		info, err := admin.New(c).Cluster().Status(t.Context())
 		clienttest.Check(t, err)
 		if erased := info.Members[0].Erased; erased < index {
 			t.Errorf("the node has erased up to entry %d, want %d", erased, index)
@@ -127,9 +128,9 @@ func anyFileHas(t *testing.T, dir string, text []byte) (found bool) {
 // eraseNow erases, and gives the broker less time than it needs for a second attempt.
 func eraseNow(t *testing.T, c *client.Client) {
 	t.Helper()
-	index, err := c.Storage().Erase(t.Context())
+	index, err := admin.New(c).Storage().Erase(t.Context())
 	time.Sleep(5 * time.Second)
-	info, _ := c.Cluster().Status(t.Context())
+	info, _ := admin.New(c).Cluster().Status(t.Context())
 	if err != nil || info.Members[0].Erased < index {
 		t.Fatalf("the round of entry %d has not ended: %+v, %v", index, info.Members, err)
 	}

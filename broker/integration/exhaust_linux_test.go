@@ -31,6 +31,7 @@ import (
 	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -599,8 +600,9 @@ func (s *siege) deleteOnceEmpty(admin *client.Client, group string) (err error) 
 // removeTenant lets a new connection of the admin end the tenant, and waits until it holds nothing.
 func (s *siege) removeTenant() {
 	admin := s.dial("admin")
-	_, err := admin.Revocations().Add(s.ctx, client.Revocation{Identity: "spiffe://test.example/client/" + evil},
-		client.RevokeOptions{})
+	_, err := clientadmin.New(admin).Revocations().Add(s.ctx,
+		clientadmin.Revocation{Identity: "spiffe://test.example/client/" + evil},
+		clientadmin.RevokeOptions{})
 	s.must("revoke", err)
 	for g, err := range admin.Groups().List(s.ctx) {
 		s.must("list", err)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
+	"github.com/waxwing-mq/waxwing/client/topicimport"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -379,7 +381,7 @@ func TestImportTakesTheLargestBatch(t *testing.T) {
 				yield(s.frame(0, strings.Repeat("x", largest+extra), batch.Meta{}), nil)
 			}
 
-			err := importer.ImportRecords(s.Context(), frames, func(*protocol.ImportAppend) {})
+			err := topicimport.Records(s.Context(), importer, frames, func(*protocol.ImportAppend) {})
 			if !errors.Is(err, want) {
 				s.Errorf("%d bytes above the limit: got %v, want %v", extra, err, want)
 			}
@@ -395,13 +397,13 @@ func TestImportCountsForQuotasAndShowsInTheStatus(t *testing.T) {
 
 		began := time.Now()
 		s.want(s.frame(0, strings.Repeat("x", 3<<20), batch.Meta{}), 0, "")
-		_, err := s.node.Cluster.Native("importer").Import(s.Context(), "jobs", s.frame(1, "", batch.Meta{}))
+		_, err := topicimport.Step(s.Context(), s.node.Cluster.Native("importer"), "jobs", s.frame(1, "", batch.Meta{}))
 		if !errors.Is(err, client.ErrLimit) || time.Since(began) < time.Second {
 			s.Errorf("got %v after %v, want a full storage quota after a wait", err, time.Since(began))
 		}
 
 		for who, name := range map[string]string{"admin": "jobs", "reader": ""} {
-			status, err := s.node.Cluster.Native(who).Cluster().Status(s.Context())
+			status, err := clientadmin.New(s.node.Cluster.Native(who)).Cluster().Status(s.Context())
 			s.check(err)
 
 			got := status.Imports
@@ -433,12 +435,12 @@ func TestImportRecordsSurviveTheLossOfTheLeader(t *testing.T) {
 		}
 
 		stored := 0
-		err := importer.ImportRecords(s.Context(), frames, func(*protocol.ImportAppend) { stored++ })
+		err := topicimport.Records(s.Context(), importer, frames, func(*protocol.ImportAppend) { stored++ })
 		if err != nil || stored != count {
 			s.Fatalf("%d of %d frames are stored: %v", stored, count, err)
 		}
 
-		_, err = importer.Import(s.Context(), "jobs", &protocol.ImportEnd{Name: "jobs", ID: s.id})
+		_, err = topicimport.Step(s.Context(), importer, "jobs", &protocol.ImportEnd{Name: "jobs", ID: s.id})
 		s.check(err)
 
 		sub := clienttest.Subscribe(s.T, s.admin,

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -373,7 +374,7 @@ quotas:
 
 	withAllPorts(t, brokertest.Options{Policy: document}, func(t *testing.T, n *brokertest.Node) {
 		for who, want := range map[string]int{"admin": 1, "stranger": 0} {
-			decision, err := dial(t, n, who).Policy().Explain(t.Context(), "", "publish", ">")
+			decision, err := clientadmin.New(dial(t, n, who)).Policy().Explain(t.Context(), "", "publish", ">")
 			if err != nil || len(decision.Quotas) != want {
 				t.Errorf("%s sees the quotas %+v, want %d; %v", who, decision.Quotas, want, err)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	kafka "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -55,7 +56,7 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 		// The limit is 7,812, and each of these producers counts twice.
 		metrics := webtest.Dial(t, n, "admin")
 		metrics.Do("GET", "/metrics", "").Want(200, `waxwing_limit_used_ratio{limit="kafka_producers"} 1`)
-		status, err := dial(t, n, "admin").Cluster().Status(t.Context())
+		status, err := admin.New(dial(t, n, "admin")).Cluster().Status(t.Context())
 		if want := []string{"kafka_producers (100 %)"}; err != nil || !slices.Equal(status.NearLimits, want) {
 			t.Errorf("the status has the limits %q, want %q; %v", status.NearLimits, want, err)
 		}

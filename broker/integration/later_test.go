@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -32,8 +33,8 @@ func TestDeadLettersNeedTheRightsOfReaderAndChooser(t *testing.T) {
 			d, err := k.Next(ctx)
 			noError(t, err)
 			noError(t, d.Term(ctx, "wrong"))
-			_, err = admin.Revocations().Add(ctx, client.Revocation{Identity: n.PKI.Client("chooser").ID},
-				client.RevokeOptions{})
+			_, err = clientadmin.New(admin).Revocations().Add(ctx, clientadmin.Revocation{Identity: n.PKI.Client("chooser").ID},
+				clientadmin.RevokeOptions{})
 			noError(t, err)
 		}
 
@@ -57,8 +58,8 @@ func TestDelayedRecordsOfARevokedPublisherAreHeld(t *testing.T) {
 			h.Do("POST", "/v1/topics/orders/scheduled?due=10s", `{"body":"`+body+`"}`).Want(200)
 		}
 
-		for _, r := range []client.Revocation{{SPKI: hex.EncodeToString(key[:])}, {Identity: n.PKI.Client("thief").ID}} {
-			_, err := admin.Revocations().Add(ctx, r, client.RevokeOptions{})
+		for _, r := range []clientadmin.Revocation{{SPKI: hex.EncodeToString(key[:])}, {Identity: n.PKI.Client("thief").ID}} {
+			_, err := clientadmin.New(admin).Revocations().Add(ctx, r, clientadmin.RevokeOptions{})
 			noError(t, err)
 		}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -431,7 +432,7 @@ func TestListsComeInPages(t *testing.T) {
 		}
 	}
 
-	list, err := client.Collect(c.Revocations().List(t.Context()))
+	list, err := client.Collect(admin.New(c).Revocations().List(t.Context()))
 	if err != nil || len(list) != entries {
 		t.Errorf("%d revocations, %v", len(list), err)
 	}

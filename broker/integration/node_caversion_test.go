@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -35,7 +36,7 @@ func withFirstVersion(t *testing.T, o ca.Options, test func(*testing.T, *issuing
 
 func (c *issuingCluster) finalize() {
 	wantError(c.t, c.asAdmin("a", func(conn *client.Client) error {
-		return conn.Cluster().FinalizeUpgrade(c.t.Context(), 2)
+		return admin.New(conn).Cluster().FinalizeUpgrade(c.t.Context(), 2)
 	}), nil)
 }
 

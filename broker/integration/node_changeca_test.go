@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -49,8 +50,8 @@ func rootsOf(t *testing.T, o client.Options) int {
 	return len(roots)
 }
 
-func keyOf(a *ca.Authority) client.Revocation {
-	return client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(a.Issuer()))}
+func keyOf(a *ca.Authority) admin.Revocation {
+	return admin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(a.Issuer()))}
 }
 
 func TestOnlyOwnCertificatesCross(t *testing.T) {
@@ -139,7 +140,7 @@ func TestRevocationCrossesWithTheRenewalChain(t *testing.T) {
 			both := []client.Options{owner, c.clone(owner)}
 			wantError(t, client.Renew(t.Context(), both[1]), nil)
 			named := leaf(t, both[i].CertFile)
-			c.revoke(client.Revocation{Serial: identity.SerialText(named.SerialNumber), Issuer: named.Issuer.String()})
+			c.revoke(admin.Revocation{Serial: identity.SerialText(named.SerialNumber), Issuer: named.Issuer.String()})
 			for _, o := range both {
 				wantError(t, c.publish(o), client.ErrRevoked)
 				if !c.issued()[serial(t, o.CertFile)].Revoked {
@@ -172,8 +173,8 @@ func TestRevokedCADoesNotCrossWithoutQuorum(t *testing.T) {
 func TestOnlyAllowedHostsAreCertified(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
-		spec := func(hosts ...string) client.TokenSpec {
-			return client.TokenSpec{Identity: "login.bank.example", Broker: true, Hosts: hosts}
+		spec := func(hosts ...string) admin.TokenSpec {
+			return admin.TokenSpec{Identity: "login.bank.example", Broker: true, Hosts: hosts}
 		}
 		allow := func(hosts ...string) {
 			c.issueFrom("n1", c.pki.Authority, hosts...)
@@ -185,7 +186,7 @@ func TestOnlyAllowedHostsAreCertified(t *testing.T) {
 			f := c.pki.ClientFiles("admin")
 			atN3 := client.Options{Servers: three[2:], CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA} // it does not issue
 			wantText(t, c.as(atN3, func(conn *client.Client) error {
-				_, err := conn.Certificates().CreateToken(t.Context(), spec(hosts...))
+				_, err := admin.New(conn).Certificates().CreateToken(t.Context(), spec(hosts...))
 				return err
 			}), "issuer.hosts")
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -15,7 +16,7 @@ func TestNodeWithAWrongClockSignsNothing(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
-		token := c.token("admin", client.TokenSpec{Identity: "billing"})
+		token := c.token("admin", admin.TokenSpec{Identity: "billing"})
 
 		for _, ahead := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 			c.ahead.Store("n1", ahead)
@@ -69,7 +70,7 @@ func TestLogTimeDecidesBetweenTwoClocks(t *testing.T) {
 func TestCheckRenewsALateHolder(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		service := c.service("n1")
-		token := c.token("admin", client.TokenSpec{Identity: "orders", Lifetime: time.Minute})
+		token := c.token("admin", admin.TokenSpec{Identity: "orders", Lifetime: time.Minute})
 		wantError(t, client.Enroll(t.Context(), service, token), nil)
 
 		for i, want := range []bool{false, true, false} {
@@ -107,7 +108,7 @@ func TestFutureCertificateCanOnlyBeRenewed(t *testing.T) {
 
 		wantText(t, client.Renew(t.Context(), holding("foreign", foreign)), "unknown authority")
 
-		c.revoke(client.Revocation{Serial: serial(t, service.CertFile), Issuer: own.Leaf.Issuer.String()})
+		c.revoke(admin.Revocation{Serial: serial(t, service.CertFile), Issuer: own.Leaf.Issuer.String()})
 		wantError(t, client.Renew(t.Context(), holding("thief", own)), client.ErrRevoked)
 	})
 }

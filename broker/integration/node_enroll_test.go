@@ -16,13 +16,14 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-var orders = client.TokenSpec{Identity: "orders"}
+var orders = admin.TokenSpec{Identity: "orders"}
 
 // TestTokenWorksOnce sends one token to two issuing nodes at the same time.
 func TestTokenWorksOnce(t *testing.T) {
@@ -52,18 +53,18 @@ func TestUnusableTokens(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		enroll := func(token string) error { return client.Enroll(t.Context(), c.service("n1"), token) }
-		expired := c.token("admin", client.TokenSpec{Identity: "orders", TTL: time.Second})
+		expired := c.token("admin", admin.TokenSpec{Identity: "orders", TTL: time.Second})
 		ofRevoked, ofDemoted := c.token("mallory", orders), c.token("former", orders)
-		forRevoked := c.token("admin", client.TokenSpec{Identity: "mallory"})
+		forRevoked := c.token("admin", admin.TokenSpec{Identity: "mallory"})
 		good, _ := identity.ParseToken(c.token("admin", orders))
 		time.Sleep(2 * time.Second)
-		c.revoke(client.Revocation{Identity: "spiffe://test.example/client/mallory"})
+		c.revoke(admin.Revocation{Identity: "spiffe://test.example/client/mallory"})
 		wantError(t, enroll(expired), client.ErrDenied)
 		wantError(t, enroll(ofRevoked), client.ErrDenied)
 		wantError(t, enroll(forRevoked), client.ErrRevoked)
 
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-			_, err := conn.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(
+			_, err := admin.New(conn).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(
 				`bindings: [{identity: "spiffe://test.example/client/*", allow: [{verbs: [admin]}]},
   {identity: "spiffe://test.example/client/admin",
    allow: [{verbs: [issue], identities: ["spiffe://test.example/>"]}]}]`)})
@@ -105,14 +106,14 @@ func TestManyServicesEnrolFromOneAddress(t *testing.T) {
 func TestInvalidTokenSpecs(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-			for _, spec := range []client.TokenSpec{
+			for _, spec := range []admin.TokenSpec{
 				{}, {Identity: "../broker/n1"}, {Identity: "spiffe://test.example/broker/n1"},
 				{Identity: "spiffe://other.example/client/a"}, {Identity: "dns:a"}, {Identity: strings.Repeat("a", 5000)},
 				{Identity: "a", Hosts: one}, {Identity: "a", Broker: true},
 				{Identity: "a", Broker: true, Hosts: []string{"*.example"}},
 				{Identity: "a", TTL: -1}, {Identity: "a", TTL: 2 * day}, {Identity: "a", Lifetime: 400 * day},
 			} {
-				if _, err := conn.Certificates().CreateToken(t.Context(), spec); !errors.Is(err, client.ErrInvalid) {
+				if _, err := admin.New(conn).Certificates().CreateToken(t.Context(), spec); !errors.Is(err, client.ErrInvalid) {
 					t.Errorf("%+v: %v", spec, err)
 				}
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -39,7 +40,7 @@ func inTwoSites(t *testing.T, test func(*testing.T, *twoSites)) {
 		var backup bytes.Buffer
 		_, err := admin.Topics().Create(t.Context(), "orders", client.TopicSpec{})
 		if err == nil {
-			_, err = admin.SaveSnapshot(t.Context(), &backup, client.SnapshotOptions{})
+			_, err = clientadmin.New(admin).SaveSnapshot(t.Context(), &backup, clientadmin.SnapshotOptions{})
 		}
 		if err == nil {
 			_, err = recovery.Restore(t.Context(),
@@ -99,7 +100,7 @@ func TestClientFencesTheOldSite(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inTwoSites(t, func(t *testing.T, s *twoSites) {
 		app, stays := s.appAtNewSite(), s.old.Native("app")
-		if _, err := s.new.Native("admin").Cluster().Fence(t.Context()); err != nil {
+		if _, err := clientadmin.New(s.new.Native("admin")).Cluster().Fence(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -133,7 +134,7 @@ func TestClientFencesTheOldSite(t *testing.T) {
 		}
 		epoch := s.new.Nodes["n1"].Replica.View().Epoch()
 		s.new.Stop("n1")
-		if err := errors.Join(admin.Cluster().Unfence(t.Context()), s.publish(app)); err != nil {
+		if err := errors.Join(clientadmin.New(admin).Cluster().Unfence(t.Context()), s.publish(app)); err != nil {
 			t.Errorf("a client with a fence that was undone: %v", err)
 		}
 		if got := s.old.Leader().Replica.View().Epoch(); got <= epoch {

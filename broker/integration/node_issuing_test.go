@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -199,10 +200,10 @@ func (c *issuingCluster) publish(o client.Options) error {
 	})
 }
 
-func (c *issuingCluster) token(creator string, spec client.TokenSpec) (text string) {
+func (c *issuingCluster) token(creator string, spec admin.TokenSpec) (text string) {
 	c.t.Helper()
 	wantError(c.t, c.asAdmin(creator, func(conn *client.Client) error {
-		token, err := conn.Certificates().CreateToken(c.t.Context(), spec)
+		token, err := admin.New(conn).Certificates().CreateToken(c.t.Context(), spec)
 		text = token.Text
 		return err
 	}), nil)
@@ -212,24 +213,24 @@ func (c *issuingCluster) token(creator string, spec client.TokenSpec) (text stri
 // enrolled returns a client whose certificate is valid for an hour.
 func (c *issuingCluster) enrolled(name string) client.Options {
 	c.t.Helper()
-	o, token := c.service("n1"), c.token("admin", client.TokenSpec{Identity: name, Lifetime: time.Hour})
+	o, token := c.service("n1"), c.token("admin", admin.TokenSpec{Identity: name, Lifetime: time.Hour})
 	wantError(c.t, client.Enroll(c.t.Context(), o, token), nil)
 	return o
 }
 
-func (c *issuingCluster) revoke(r client.Revocation) {
+func (c *issuingCluster) revoke(r admin.Revocation) {
 	c.t.Helper()
 	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
-		_, err := conn.Revocations().Add(c.t.Context(), r, client.RevokeOptions{})
+		_, err := admin.New(conn).Revocations().Add(c.t.Context(), r, admin.RevokeOptions{})
 		return err
 	}), nil)
 }
 
 // issued returns the listed certificates by their serial numbers.
-func (c *issuingCluster) issued() map[string]client.Certificate {
-	bySerial := map[string]client.Certificate{}
+func (c *issuingCluster) issued() map[string]admin.Certificate {
+	bySerial := map[string]admin.Certificate{}
 	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
-		list, err := client.Collect(conn.Certificates().List(c.t.Context()))
+		list, err := client.Collect(admin.New(conn).Certificates().List(c.t.Context()))
 		for _, cert := range list {
 			bySerial[cert.Serial] = cert
 		}

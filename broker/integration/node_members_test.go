@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -38,7 +39,7 @@ func TestNodeAnnouncesTheVotersToClientsThatAsk(t *testing.T) {
 		third := c.Followers()[1]
 		wantList(n.Addr, c.Leader().Addr, third.Addr)
 
-		admin := c.Native("admin").Cluster()
+		admin := clientadmin.New(c.Native("admin")).Cluster()
 		wantError(t, admin.JoinStandby(t.Context(), third.ID, third.ID+brokertest.PeerPort), nil)
 		wantList(n.Addr, c.Leader().Addr)
 
@@ -82,7 +83,7 @@ func TestAdminLeavesTheFencedSiteWhenTheNewOneIsBack(t *testing.T) {
 	inTwoSites(t, func(t *testing.T, s *twoSites) {
 		admin, err := s.dial("admin", true, "new", "old")
 		wantError(t, err, nil)
-		_, err = admin.Cluster().Fence(t.Context())
+		_, err = clientadmin.New(admin).Cluster().Fence(t.Context())
 		wantError(t, err, nil)
 		synctest.Wait()
 

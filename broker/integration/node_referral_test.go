@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -30,7 +31,7 @@ func TestRenewalSucceedsAtANodeWithoutTheIssuingKey(t *testing.T) {
 			withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 				if role == "standby" {
 					wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-						return conn.Cluster().JoinStandby(t.Context(), "n3", "n3:7421")
+						return admin.New(conn).Cluster().JoinStandby(t.Context(), "n3", "n3:7421")
 					}), nil)
 				}
 
@@ -118,7 +119,7 @@ func TestAVoterThatNeverAnswersLeavesTimeForTheNext(t *testing.T) {
 
 func (c *issuingCluster) enrolledFor(name string, lifetime time.Duration) client.Options {
 	o := c.service("n1")
-	token := c.token("admin", client.TokenSpec{Identity: name, Lifetime: lifetime})
+	token := c.token("admin", admin.TokenSpec{Identity: name, Lifetime: lifetime})
 	wantError(c.t, client.Enroll(c.t.Context(), o, token), nil)
 	return o
 }
@@ -127,7 +128,7 @@ func TestARevokedClientLearnsNoVoters(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		service := knowingOnly("n3", c.enrolled("orders"))
-		c.revoke(client.Revocation{Identity: "spiffe://test.example/client/orders"})
+		c.revoke(admin.Revocation{Identity: "spiffe://test.example/client/orders"})
 		time.Sleep(time.Second)
 
 		service.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {

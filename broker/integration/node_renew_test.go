@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -30,13 +31,13 @@ func TestThiefCannotRenewAway(t *testing.T) {
 			wantError(t, client.Renew(t.Context(), thief), nil)
 			wantError(t, c.publish(thief), nil)
 			stolen := c.issued()[serial(t, owner.CertFile)]
-			r := client.Revocation{Serial: stolen.Serial, Issuer: stolen.Issuer}
+			r := clientadmin.Revocation{Serial: stolen.Serial, Issuer: stolen.Issuer}
 			if byKey {
-				r = client.Revocation{SPKI: stolen.SPKI}
+				r = clientadmin.Revocation{SPKI: stolen.SPKI}
 			}
 
 			wantError(t, c.as(thief, func(conn *client.Client) error {
-				_, err := conn.Revocations().Add(t.Context(), r, client.RevokeOptions{})
+				_, err := clientadmin.New(conn).Revocations().Add(t.Context(), r, clientadmin.RevokeOptions{})
 				return err
 			}), client.ErrLockout)
 
@@ -100,7 +101,7 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 		nodes := map[string]client.Options{}
 		for _, id := range []string{"good", "identity", "key", "n3"} {
 			nodes[id] = c.service("n1")
-			token := c.token("admin", client.TokenSpec{Identity: id, Broker: true, Hosts: []string{id + ".test"},
+			token := c.token("admin", clientadmin.TokenSpec{Identity: id, Broker: true, Hosts: []string{id + ".test"},
 				Lifetime: day})
 			wantError(t, client.Enroll(t.Context(), nodes[id], token), nil)
 		}
@@ -108,10 +109,10 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 		oldKey := identity.SPKIHash(leaf(t, nodes["key"].CertFile))
 		wantError(t, client.Renew(t.Context(), nodes["key"]), nil)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-			return conn.Cluster().Remove(t.Context(), "n3", client.RemoveOptions{})
+			return clientadmin.New(conn).Cluster().Remove(t.Context(), "n3", clientadmin.RemoveOptions{})
 		}), nil)
-		c.revoke(client.Revocation{SPKI: fmt.Sprintf("%x", oldKey)})
-		c.revoke(client.Revocation{Identity: "spiffe://test.example/broker/identity"})
+		c.revoke(clientadmin.Revocation{SPKI: fmt.Sprintf("%x", oldKey)})
+		c.revoke(clientadmin.Revocation{Identity: "spiffe://test.example/broker/identity"})
 		c.stop()
 		time.Sleep(2 * day)
 		c.launch("n1")
@@ -190,9 +191,10 @@ func TestClientRenewsItself(t *testing.T) {
 func TestRevocationCoversUnlistedRenewals(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		admin := c.enrolled("mallory")
-		var backdoor client.Token
+		var backdoor clientadmin.Token
 		wantError(t, c.as(admin, func(conn *client.Client) (err error) {
-			backdoor, err = conn.Certificates().CreateToken(t.Context(), client.TokenSpec{Identity: "x", TTL: day})
+			backdoor, err = clientadmin.New(conn).Certificates().CreateToken(t.Context(),
+				clientadmin.TokenSpec{Identity: "x", TTL: day})
 			return err
 		}), nil)
 
@@ -206,7 +208,7 @@ func TestRevocationCoversUnlistedRenewals(t *testing.T) {
 		f := c.pki.Save("unrecorded", c.pki.Must(next))
 		unrecorded := client.Options{Servers: one, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA}
 		wantError(t, c.publish(unrecorded), nil)
-		c.revoke(client.Revocation{Serial: serial(t, admin.CertFile), Issuer: c.pki.Issuer().Subject.String()})
+		c.revoke(clientadmin.Revocation{Serial: serial(t, admin.CertFile), Issuer: c.pki.Issuer().Subject.String()})
 		wantError(t, c.publish(unrecorded), client.ErrRevoked)
 		wantError(t, client.Enroll(t.Context(), c.service("n1"), backdoor.Text), client.ErrDenied)
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -15,16 +16,16 @@ import (
 )
 
 // atNode runs do as the admin, connected to one node.
-func (c *issuingCluster) atNode(id string, do func(*client.Cluster) error) error {
+func (c *issuingCluster) atNode(id string, do func(*admin.Cluster) error) error {
 	f := c.pki.ClientFiles("admin")
 	o := client.Options{Servers: []string{id}, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA}
-	return c.as(o, func(conn *client.Client) error { return do(conn.Cluster()) })
+	return c.as(o, func(conn *client.Client) error { return do(admin.New(conn).Cluster()) })
 }
 
 // member returns what a node says about itself.
-func (c *issuingCluster) member(id string) (member client.MemberInfo) {
+func (c *issuingCluster) member(id string) (member admin.MemberInfo) {
 	c.t.Helper()
-	wantError(c.t, c.atNode(id, func(cluster *client.Cluster) error {
+	wantError(c.t, c.atNode(id, func(cluster *admin.Cluster) error {
 		info, err := cluster.Status(c.t.Context())
 		for _, m := range info.Members {
 			if m.ID == id {
@@ -54,8 +55,8 @@ func TestTheLastIssuingVoterStays(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
 		remove := func(id string, force bool) error {
-			return c.atNode("n3", func(cluster *client.Cluster) error {
-				return cluster.Remove(t.Context(), id, client.RemoveOptions{Force: force})
+			return c.atNode("n3", func(cluster *admin.Cluster) error {
+				return cluster.Remove(t.Context(), id, admin.RemoveOptions{Force: force})
 			})
 		}
 
@@ -68,11 +69,11 @@ func TestTheLastIssuingVoterStays(t *testing.T) {
 		}
 
 		peer := c.member("n2").Peer
-		demote := func(cluster *client.Cluster) error { return cluster.JoinStandby(t.Context(), "n2", peer) }
+		demote := func(cluster *admin.Cluster) error { return cluster.JoinStandby(t.Context(), "n2", peer) }
 		wantText(t, remove("n2", false), "issues certificates")
 		wantText(t, c.atNode("n3", demote), "issues certificates")
 
-		force := func(cluster *client.Cluster) error { return cluster.ForceStandby(t.Context(), "n2", peer) }
+		force := func(cluster *admin.Cluster) error { return cluster.ForceStandby(t.Context(), "n2", peer) }
 		wantError(t, c.atNode("n3", force), nil)
 		wantError(t, remove("n2", true), nil)
 		time.Sleep(time.Minute + 10*time.Second)
@@ -117,8 +118,8 @@ func TestAnEarlierVoterRenewsALaterHost(t *testing.T) {
 
 		// A token could never work, so there is none.
 		wantText(t, c.asAdmin("admin", func(conn *client.Client) error {
-			spec := client.TokenSpec{Identity: "n4", Broker: true, Hosts: []string{"n4"}}
-			_, err := conn.Certificates().CreateToken(t.Context(), spec)
+			spec := admin.TokenSpec{Identity: "n4", Broker: true, Hosts: []string{"n4"}}
+			_, err := admin.New(conn).Certificates().CreateToken(t.Context(), spec)
 			return err
 		}), "cluster add-host")
 
@@ -139,7 +140,7 @@ func TestAnEarlierVoterRenewsALaterHost(t *testing.T) {
 
 func TestAFailedEnrolmentLeavesNoRoots(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
-		token := c.token("admin", client.TokenSpec{Identity: "orders"})
+		token := c.token("admin", admin.TokenSpec{Identity: "orders"})
 		wantError(t, client.Enroll(t.Context(), c.service("n1"), token), nil)
 
 		o := c.service("n1")

@@ -18,6 +18,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -34,7 +35,8 @@ const clients = "spiffe://test.example/client/"
 func (c *issuingCluster) setPolicy(bindings string) {
 	c.t.Helper()
 	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
-		_, err := conn.Policy().Apply(c.t.Context(), client.PolicyChange{Expect: 1, Document: []byte(`bindings:
+		_, err := clientadmin.New(conn).Policy().Apply(c.t.Context(),
+			clientadmin.PolicyChange{Expect: 1, Document: []byte(`bindings:
 - {identity: "` + clients + `admin", allow: [{verbs: [admin]}, {verbs: [issue], identities: ["` + clients + `*"]}]}
 ` + bindings)})
 		return err
@@ -42,16 +44,17 @@ func (c *issuingCluster) setPolicy(bindings string) {
 }
 
 // tokenOf creates a token with the files of a client.
-func (c *issuingCluster) tokenOf(creator client.Options, spec client.TokenSpec) (token client.Token, err error) {
+func (c *issuingCluster) tokenOf(creator client.Options, spec clientadmin.TokenSpec) (token clientadmin.Token,
+	err error) {
 	err = c.as(creator, func(conn *client.Client) (err error) {
-		token, err = conn.Certificates().CreateToken(c.t.Context(), spec)
+		token, err = clientadmin.New(conn).Certificates().CreateToken(c.t.Context(), spec)
 		return err
 	})
 	return token, err
 }
 
 // childOf enrols an identity with a token of another one.
-func (c *issuingCluster) childOf(creator client.Options, spec client.TokenSpec) client.Options {
+func (c *issuingCluster) childOf(creator client.Options, spec clientadmin.TokenSpec) client.Options {
 	c.t.Helper()
 	token, err := c.tokenOf(creator, spec)
 	wantError(c.t, err, nil)
@@ -60,9 +63,10 @@ func (c *issuingCluster) childOf(creator client.Options, spec client.TokenSpec) 
 	return o
 }
 
-func (c *issuingCluster) revokeWith(r client.Revocation, o client.RevokeOptions) (done client.Revoked, err error) {
+func (c *issuingCluster) revokeWith(r clientadmin.Revocation, o clientadmin.RevokeOptions) (done clientadmin.Revoked,
+	err error) {
 	err = c.asAdmin("admin", func(conn *client.Client) (err error) {
-		done, err = conn.Revocations().Add(c.t.Context(), r, o)
+		done, err = clientadmin.New(conn).Revocations().Add(c.t.Context(), r, o)
 		return err
 	})
 	return done, err
@@ -72,7 +76,9 @@ func (c *issuingCluster) revokeWith(r client.Revocation, o client.RevokeOptions)
 func TestDescendantsAreRevokedTogether(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, 300*day, func(t *testing.T, c *issuingCluster) {
-		long := func(name string) client.TokenSpec { return client.TokenSpec{Identity: name, Lifetime: 200 * day} }
+		long := func(name string) clientadmin.TokenSpec {
+			return clientadmin.TokenSpec{Identity: name, Lifetime: 200 * day}
+		}
 		for _, by := range []string{"serial", "key", "identity"} {
 			owner := c.service("n1")
 			wantError(t, client.Enroll(t.Context(), owner, c.token("admin", long("ops-"+by))), nil)
@@ -83,14 +89,14 @@ func TestDescendantsAreRevokedTogether(t *testing.T) {
 			theft, thief := time.Now(), c.clone(owner)
 			time.Sleep(time.Minute)
 			wantError(t, client.Renew(t.Context(), thief), nil)
-			link := c.childOf(thief, client.TokenSpec{Identity: "link", Lifetime: time.Minute})
+			link := c.childOf(thief, clientadmin.TokenSpec{Identity: "link", Lifetime: time.Minute})
 			hidden := c.childOf(link, long("hidden"))
 			c.stop()
 			time.Sleep(40 * day) // expired certificates are forgotten at the next rotation
 			c.start("n1")
 			wantError(t, c.publish(hidden), nil)
 			wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-				_, err := conn.Storage().Erase(t.Context())
+				_, err := clientadmin.New(conn).Storage().Erase(t.Context())
 				return err
 			}), nil)
 			time.Sleep(time.Minute)
@@ -101,11 +107,11 @@ func TestDescendantsAreRevokedTogether(t *testing.T) {
 				t.Fatalf("the origin of a certificate: %+v", got)
 			}
 
-			entry := map[string]client.Revocation{"serial": {Serial: stolen.Serial, Issuer: stolen.Issuer},
+			entry := map[string]clientadmin.Revocation{"serial": {Serial: stolen.Serial, Issuer: stolen.Issuer},
 				"key": {SPKI: stolen.SPKI}, "identity": {Identity: stolen.Identity}}[by]
 			for _, dry := range []bool{true, false} {
 				wantError(t, c.publish(hidden), nil)
-				done, err := c.revokeWith(entry, client.RevokeOptions{Descendants: true, Since: theft, DryRun: dry})
+				done, err := c.revokeWith(entry, clientadmin.RevokeOptions{Descendants: true, Since: theft, DryRun: dry})
 				if l := done.Certificates; err != nil || len(l) != 2 || l[1].Identity != clients+"hidden" ||
 					l[1].Revoked == dry || len(done.Tokens) != 1 || done.Tokens[0].ID != spare.ID {
 					t.Fatalf("by %s, dry run %v: %+v, %v", by, dry, done, err)
@@ -116,8 +122,8 @@ func TestDescendantsAreRevokedTogether(t *testing.T) {
 			wantError(t, c.publish(honest), nil)
 
 			wantError(t, c.asAdmin("admin", func(conn *client.Client) error { // its token stays removed
-				return conn.Revocations().Remove(t.Context(),
-					client.Revocation{Serial: serial(t, hidden.CertFile), Issuer: stolen.Issuer})
+				return clientadmin.New(conn).Revocations().Remove(t.Context(),
+					clientadmin.Revocation{Serial: serial(t, hidden.CertFile), Issuer: stolen.Issuer})
 			}), nil)
 			wantError(t, c.publish(hidden), nil)
 			wantError(t, client.Enroll(t.Context(), c.service("n1"), spare.Text), client.ErrDenied)
@@ -134,15 +140,15 @@ func TestIssuersSeeOnlyTheirIdentities(t *testing.T) {
 - {identity: "` + clients + `boss", allow: [{verbs: [admin]}]}`)
 		_, err := c.tokenOf(boss, orders)
 		wantError(t, err, client.ErrDenied)
-		_, err = c.tokenOf(team, client.TokenSpec{Identity: "admin"})
+		_, err = c.tokenOf(team, clientadmin.TokenSpec{Identity: "admin"})
 		wantError(t, err, client.ErrDenied)
-		foreign := c.token("admin", client.TokenSpec{Identity: "billing"})
+		foreign := c.token("admin", clientadmin.TokenSpec{Identity: "billing"})
 		used, _ := c.tokenOf(team, orders)
 		unused, _ := c.tokenOf(team, orders)
 		wantError(t, client.Enroll(t.Context(), c.service("n1"), used.Text), nil)
 
 		wantError(t, c.as(team, func(conn *client.Client) error {
-			api, ctx := conn.Certificates(), t.Context()
+			api, ctx := clientadmin.New(conn).Certificates(), t.Context()
 			if list, err := client.Collect(api.ListTokens(ctx)); len(list) != 1 || list[0].ID != unused.ID ||
 				list[0].By != clients+"team" {
 				t.Errorf("tokens: %+v, %v", list, err)
@@ -157,7 +163,7 @@ func TestIssuersSeeOnlyTheirIdentities(t *testing.T) {
 		}), nil)
 		wantError(t, client.Enroll(t.Context(), c.service("n1"), unused.Text), client.ErrDenied)
 		wantError(t, c.as(boss, func(conn *client.Client) error {
-			return conn.Certificates().RemoveToken(t.Context(), foreign)
+			return clientadmin.New(conn).Certificates().RemoveToken(t.Context(), foreign)
 		}), nil)
 		wantError(t, client.Enroll(t.Context(), c.service("n1"), foreign), client.ErrDenied)
 	})
@@ -168,15 +174,15 @@ func TestRenewalEndsOnTheLastDay(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		admin, last := c.enrolled("admin"), time.Now().Add(90*time.Minute).Truncate(time.Second)
-		limited := client.TokenSpec{Identity: "guest", Lifetime: time.Hour, LastDay: last}
+		limited := clientadmin.TokenSpec{Identity: "guest", Lifetime: time.Hour, LastDay: last}
 		guest, late := c.childOf(admin, limited), c.childOf(admin, limited)
-		once := c.childOf(admin, client.TokenSpec{Identity: "guest", Lifetime: time.Minute, NoRenew: true})
+		once := c.childOf(admin, clientadmin.TokenSpec{Identity: "guest", Lifetime: time.Minute, NoRenew: true})
 		f := c.pki.Save("guest", c.pki.Must(ca.Request{Name: "guest", TTL: time.Minute, NoRenew: true}))
 		offline := c.service("n1")
 		offline.CertFile = f.Cert
 		offline.KeyFile = f.Key
 		offline.CAFile = f.CA
-		_, err := c.tokenOf(guest, client.TokenSpec{Identity: "guest"})
+		_, err := c.tokenOf(guest, clientadmin.TokenSpec{Identity: "guest"})
 		wantText(t, err, "needs that last day")
 
 		for _, wait := range []time.Duration{0, 20 * time.Minute, 20 * time.Minute} {
@@ -207,7 +213,7 @@ func TestPolicyDecidesAboutRenewal(t *testing.T) {
 		deep := c.enrolled("deep")
 		wantError(t, client.Renew(t.Context(), deep), nil)
 
-		token, _ := identity.ParseToken(c.token("admin", client.TokenSpec{Identity: "deep"}))
+		token, _ := identity.ParseToken(c.token("admin", clientadmin.TokenSpec{Identity: "deep"}))
 		pair, err := tls.LoadX509KeyPair(deep.CertFile, deep.KeyFile)
 		wantError(t, err, nil)
 		for _, config := range []*tls.Config{token.Config("n1"), {RootCAs: c.pki.Roots(), ServerName: "n1",
@@ -226,46 +232,46 @@ func TestPolicyDecidesAboutRenewal(t *testing.T) {
 func TestLockoutNeedsForce(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withIssuingCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
-		issuer, node := c.pki.Authority.Issuer(), func(id string) client.Revocation {
-			return client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf(t, c.files[id].Cert)))}
+		issuer, node := c.pki.Authority.Issuer(), func(id string) clientadmin.Revocation {
+			return clientadmin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf(t, c.files[id].Cert)))}
 		}
-		byKey := client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(issuer))}
+		byKey := clientadmin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(issuer))}
 		earlier, thief := c.enrolled("earlier"), c.enrolled("thief")
-		c.revoke(client.Revocation{Identity: clients + "earlier"})
+		c.revoke(clientadmin.Revocation{Identity: clients + "earlier"})
 		time.Sleep(time.Minute)
 		since := time.Now().Add(-30 * time.Second)
 		child := c.childOf(thief, orders)
-		for _, r := range []client.Revocation{byKey,
+		for _, r := range []clientadmin.Revocation{byKey,
 			{Serial: identity.SerialText(issuer.SerialNumber), Issuer: issuer.Issuer.String()},
 			{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf(t, c.files["n1"].CA)))}} {
-			_, err := c.revokeWith(r, client.RevokeOptions{})
+			_, err := c.revokeWith(r, clientadmin.RevokeOptions{})
 			wantError(t, err, client.ErrLockout)
 			wantText(t, err, "("+clients+"admin) and the nodes n1, n2, n3")
 		}
-		done, err := c.revokeWith(node("n3"), client.RevokeOptions{DryRun: true})
+		done, err := c.revokeWith(node("n3"), clientadmin.RevokeOptions{DryRun: true})
 		if !slices.Equal(done.CutsNodes, []string{"n3"}) {
 			t.Fatalf("revoking one node: %+v, %v", done, err)
 		}
 		c.revoke(node("n3"))
 		time.Sleep(time.Minute)
-		_, err = c.revokeWith(node("n2"), client.RevokeOptions{})
+		_, err = c.revokeWith(node("n2"), clientadmin.RevokeOptions{})
 		wantText(t, err, "the nodes n2, and leave no majority")
 
-		c.revokeWith(byKey, client.RevokeOptions{Force: true})
+		c.revokeWith(byKey, clientadmin.RevokeOptions{Force: true})
 		time.Sleep(time.Minute)
-		if _, err = c.revokeWith(byKey, client.RevokeOptions{DryRun: true}); err == nil {
+		if _, err = c.revokeWith(byKey, clientadmin.RevokeOptions{DryRun: true}); err == nil {
 			t.Fatal("the forced revocation has no effect")
 		}
 		c.stop()
 		for _, id := range three {
 			wantError(t, recovery.ResetRevocations(c.nodes.NodeOptions(id).DataDir, id, &datadir.RevocationReset{
 				SinceMs: since.UnixMilli(), UntilMs: time.Now().UnixMilli(),
-				Revoke: client.Revocation{Identity: clients + "thief"}}), nil)
+				Revoke: clientadmin.Revocation{Identity: clients + "thief"}}), nil)
 		}
 		time.Sleep(time.Minute)
 		c.start("n1", "n2")
 		later := c.enrolled("later")
-		c.revoke(client.Revocation{Identity: clients + "later"})
+		c.revoke(clientadmin.Revocation{Identity: clients + "later"})
 		c.start("n3") // it takes nothing back that is newer than its reset
 		for _, o := range []client.Options{earlier, thief, child, later} {
 			o.Servers = []string{"n3"}
@@ -288,7 +294,7 @@ func TestTokenEndsWithTheCAOfItsCreator(t *testing.T) {
 		wantError(t, err, nil)
 		token, err := c.tokenOf(c.offline(thiefs, ca.Request{Name: "admin"}), orders)
 		wantError(t, err, nil)
-		c.revoke(client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(stolen.Root()))})
+		c.revoke(clientadmin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(stolen.Root()))})
 		wantError(t, client.Enroll(t.Context(), c.service("n1"), token.Text), client.ErrDenied)
 	})
 }
@@ -300,16 +306,18 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 		backdoor := c.issued()[serial(t, thief.CertFile)]
 		backdoor.Serial = serial(t, c.childOf(thief, orders).CertFile)
 		wantError(t, c.as(thief, func(conn *client.Client) error {
-			_, err := conn.Revocations().Add(t.Context(),
-				client.Revocation{Serial: backdoor.Serial, Issuer: backdoor.Issuer, Reason: "routine"}, client.RevokeOptions{})
+			_, err := clientadmin.New(conn).Revocations().Add(t.Context(),
+				clientadmin.Revocation{Serial: backdoor.Serial, Issuer: backdoor.Issuer,
+					Reason: "routine"}, clientadmin.RevokeOptions{})
 			return err
 		}), nil)
 
-		_, err := c.revokeWith(client.Revocation{Identity: clients + "thief"}, client.RevokeOptions{Descendants: true})
+		_, err := c.revokeWith(clientadmin.Revocation{Identity: clients + "thief"},
+			clientadmin.RevokeOptions{Descendants: true})
 		wantError(t, err, nil)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-			list, err := client.Collect(conn.Revocations().List(t.Context()))
-			if slices.ContainsFunc(list, func(r client.Revocation) bool { return r.By != clients+"admin" }) {
+			list, err := client.Collect(clientadmin.New(conn).Revocations().List(t.Context()))
+			if slices.ContainsFunc(list, func(r clientadmin.Revocation) bool { return r.By != clients+"admin" }) {
 				t.Errorf("an entry still looks like the thief's: %+v", list)
 			}
 			return err
@@ -326,7 +334,7 @@ func TestForgedTwinIsNotRenewed(t *testing.T) {
 		c.trust(stolen)
 		c.issueFrom("n1", stolen)
 		o := c.service("n1")
-		token := c.token("admin", client.TokenSpec{Identity: "orders", Lifetime: time.Hour, NoRenew: true})
+		token := c.token("admin", clientadmin.TokenSpec{Identity: "orders", Lifetime: time.Hour, NoRenew: true})
 		wantError(t, client.Enroll(t.Context(), o, token), nil)
 		twin := *leaf(t, o.CertFile)
 		twin.RawSubject, twin.Subject = nil, pkix.Name{CommonName: "orders"}
@@ -376,7 +384,7 @@ func TestRenewalLimitsHostsWithoutTheSetting(t *testing.T) {
 			return c.offline(c.pki.Authority, ca.Request{Name: name, Role: identity.RoleBroker, DNS: []string{host}})
 		}
 		enrolled := c.service("n1")
-		token := c.token("admin", client.TokenSpec{Identity: "n4", Broker: true, Hosts: []string{"n4.test"}})
+		token := c.token("admin", clientadmin.TokenSpec{Identity: "n4", Broker: true, Hosts: []string{"n4.test"}})
 		wantError(t, client.Enroll(t.Context(), enrolled, token), nil)
 		c.issueFrom("n1", c.pki.Authority)
 		wantText(t, client.Renew(t.Context(), forged("n3", "bank.example")), "does not certify bank.example")

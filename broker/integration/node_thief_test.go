@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -111,9 +112,9 @@ func TestNodeTakesNoRootFromARevokedNode(t *testing.T) {
 			withIssuingCluster(t, three, day, func(t *testing.T, nodes *issuingCluster) {
 				if c.revoked {
 					key := identity.SPKIHash(leaf(t, nodes.files["n1"].Cert))
-					entry := client.Revocation{SPKI: hex.EncodeToString(key[:])}
+					entry := admin.Revocation{SPKI: hex.EncodeToString(key[:])}
 					wantError(t, nodes.asAdmin("admin", func(conn *client.Client) error {
-						_, err := conn.Revocations().Add(t.Context(), entry, client.RevokeOptions{Force: true})
+						_, err := admin.New(conn).Revocations().Add(t.Context(), entry, admin.RevokeOptions{Force: true})
 						return err
 					}), nil)
 					time.Sleep(5 * time.Second)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -75,9 +76,9 @@ func TestPreviewCountsRecordsAndUnfinishedGroups(t *testing.T) {
 		}
 		wantPreview(t, n, "ops", removal, "Further groups that have not finished: 4.")
 
-		onlyManage := client.PolicyChange{Document: []byte(brokertest.PolicyFor("owner", "manage", "orders")),
+		onlyManage := admin.PolicyChange{Document: []byte(brokertest.PolicyFor("owner", "manage", "orders")),
 			Expect: n.Replica.View().Policy().Version, Force: true}
-		if _, err := s.Ops.Policy().Apply(t.Context(), onlyManage); err != nil {
+		if _, err := admin.New(s.Ops).Policy().Apply(t.Context(), onlyManage); err != nil {
 			t.Fatal(err)
 		}
 		wantPreview(t, n, "owner", removal, "that you may not see: 54.", "!has not finished", "no archive")

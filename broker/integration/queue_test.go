@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -72,7 +73,7 @@ func (q queueTest) finalizeUpgrade() {
 	}
 
 	time.Sleep(10 * time.Second)
-	q.must(nil, q.as("admin").Cluster().FinalizeUpgrade(q.Context(), 2))
+	q.must(nil, clientadmin.New(q.as("admin")).Cluster().FinalizeUpgrade(q.Context(), 2))
 }
 
 func (q queueTest) as(name string) *client.Client { return dial(q, q.cluster.Followers()[0], name) }

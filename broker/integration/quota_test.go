@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -87,10 +88,10 @@ func race(t *testing.T, rate int, steps map[string]func() int) {
 	}
 }
 
-func trafficOf(t *testing.T, c *client.Client, identity string) client.IdentityTraffic {
+func trafficOf(t *testing.T, c *client.Client, identity string) admin.IdentityTraffic {
 	t.Helper()
-	list, silent, err := c.Cluster().Traffic(t.Context())
-	i := slices.IndexFunc(list, func(got client.IdentityTraffic) bool { return got.Identity == identity })
+	list, silent, err := admin.New(c).Cluster().Traffic(t.Context())
+	i := slices.IndexFunc(list, func(got admin.IdentityTraffic) bool { return got.Identity == identity })
 	if err != nil || len(silent) > 0 || i < 0 {
 		t.Fatalf("traffic: %+v, silent %v: %v", list, silent, err)
 	}
@@ -374,7 +375,7 @@ func TestStorageQuotaRefusesItsTopicsOnly(t *testing.T) {
 			t.Errorf("Kafka: %+v", got)
 		}
 		fillTopic(t, c, "team-b", 1, 1)
-		d, err := c.Policy().Explain(t.Context(), "", "publish", "team.a")
+		d, err := admin.New(c).Policy().Explain(t.Context(), "", "publish", "team.a")
 		if err != nil || len(d.Quotas) != 1 || d.Quotas[0].Used < 100<<10 || d.Quotas[0].Used > 105<<10 {
 			t.Errorf("explain: %+v, %v", d, err)
 		}
@@ -436,7 +437,7 @@ func TestTrafficIsAddedUpOverPages(t *testing.T) {
 		}
 
 		c := clientAt(t, s.Nodes["n1"], "watch")
-		native, _, err := c.Cluster().Traffic(t.Context())
+		native, _, err := admin.New(c).Cluster().Traffic(t.Context())
 		if err != nil || len(native) != identities+1 || len(listed) != identities+1 {
 			t.Fatalf("%d identities, over HTTPS %d: %v", len(native), len(listed), err)
 		}
@@ -448,7 +449,8 @@ func TestTrafficIsAddedUpOverPages(t *testing.T) {
 		}
 
 		s.Kill("n3")
-		if _, silent, err := c.Cluster().Traffic(t.Context()); err != nil || !slices.Equal(silent, []string{"n3"}) {
+		_, silent, err := admin.New(c).Cluster().Traffic(t.Context())
+		if err != nil || !slices.Equal(silent, []string{"n3"}) {
 			t.Errorf("silent %v: %v", silent, err)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -45,7 +46,7 @@ func TestLogTimeAhead(t *testing.T) {
 					if err := k.Flush(t.Context()); err != nil {
 						t.Fatal(err)
 					}
-					if err := c.Cluster().TransferLeader(t.Context(), ""); err != nil {
+					if err := admin.New(c).Cluster().TransferLeader(t.Context(), ""); err != nil {
 						t.Fatal(err)
 					}
 					next(t, k).Ack()

@@ -21,6 +21,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
+	"github.com/waxwing-mq/waxwing/client/topicimport"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -76,8 +78,9 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 	set := c.NewPublishSet()
 	set.Add(t.Context(), "orders", client.Record{})
 	future := c.PublishAsync(t.Context(), "orders", client.Record{})
-	for _, owner := range []any{c, c.Topics(), c.Groups(), c.Policy(), c.Revocations(), c.Certificates(), c.Cluster(),
-		c.Storage(), o.sub, o.table, o.consumer, o.delivery, future, set} {
+	a := admin.New(c)
+	for _, owner := range []any{c, c.Topics(), c.Groups(), a, a.Policy(), a.Revocations(), a.Certificates(), a.Cluster(),
+		a.Storage(), o.sub, o.table, o.consumer, o.delivery, future, set} {
 		for m, f := range reflect.ValueOf(owner).Methods() {
 			if f.Type().NumIn() > 0 && f.Type().In(0) == reflect.TypeFor[context.Context]() {
 				calls[reflect.TypeOf(owner).Elem().Name()+"."+m.Name] = f
@@ -91,17 +94,21 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 		own.Add(ctx, "orders", client.Record{})
 		return own.Wait(ctx)
 	})
+	calls["topicimport.Records"] = reflect.ValueOf(func(ctx context.Context) error {
+		frames := func(yield func(*protocol.ImportAppend, error) bool) {
+			yield(&protocol.ImportAppend{Name: "orders"}, nil)
+		}
+		return topicimport.Records(ctx, c, frames, nil)
+	})
 	calls["Subscription.Messages"] = reflect.ValueOf(o.other.Messages)
 	return calls
 }
 
 // callWith calls f with valid arguments. It returns the error of the call, of its future, or of its iterator.
 func callWith(ctx context.Context, f reflect.Value) error {
-	frame := &protocol.ImportAppend{Name: "orders"}
-	frames := func(yield func(*protocol.ImportAppend, error) bool) { yield(frame, nil) }
 	samples := []any{ctx, "orders", time.Hour, io.Discard, client.SubscribeOptions{Topics: []string{"orders"}},
 		client.AtomicRecord{Topic: "orders"}, &client.DeadRecord{}, &client.ResetPlan{},
-		client.TopicSpec{MaxBytes: 1 << 20}, frame, frames}
+		client.TopicSpec{MaxBytes: 1 << 20}}
 
 	var args []reflect.Value
 	for in := range f.Type().Ins() {

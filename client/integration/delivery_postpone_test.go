@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -167,7 +168,7 @@ func TestPostponingWaitsForTheUpgradeAndHarmsNoJob(t *testing.T) {
 
 			codes = append(codes, rejected.Code)
 			if len(codes) == 2 {
-				return c.Cluster().FinalizeUpgrade(ctx, 2)
+				return admin.New(c).Cluster().FinalizeUpgrade(ctx, 2)
 			}
 			return nil
 		}

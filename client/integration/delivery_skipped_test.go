@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -44,7 +45,7 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 			s.expect(worker, 0, 10*time.Second).NackWith(client.NackOptions{Delay: new(30 * time.Second)})
 
 			time.Sleep(10 * time.Second)
-			_, err := s.admin.Storage().Erase(s.t.Context())
+			_, err := admin.New(s.admin).Storage().Erase(s.t.Context())
 			s.must(err)
 			_, err = worker.Fetch(s.t.Context(), 1, 30*time.Second)
 			s.must(err)

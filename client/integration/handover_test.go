@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -96,6 +97,6 @@ func TestSnapshotOutlastsARenewal(t *testing.T) {
 			o.CAPEM = nil
 			o.Provider = renewer{q.PKI, time.Minute}
 		})
-		check(t, errOf(w.SaveSnapshot(t.Context(), &slowWriter{}, client.SnapshotOptions{})))
+		check(t, errOf(admin.New(w.Client).SaveSnapshot(t.Context(), &slowWriter{}, admin.SnapshotOptions{})))
 	})
 }

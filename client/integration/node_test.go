@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -156,7 +157,7 @@ func TestNodeDenied(t *testing.T) {
 	if _, err := c.Publish(t.Context(), "orders", client.Record{}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("a topic that is not there and not made: %v", err)
 	}
-	if _, err := c.Policy().Get(t.Context()); !errors.Is(err, client.ErrDenied) {
+	if _, err := clientadmin.New(c).Policy().Get(t.Context()); !errors.Is(err, client.ErrDenied) {
 		t.Errorf("policy: %v", err)
 	}
 }
@@ -280,30 +281,32 @@ func TestNodeManagement(t *testing.T) {
 		t.Errorf("list: %v", names)
 	}
 
-	doc, err := c.Policy().Get(ctx)
+	doc, err := clientadmin.New(c).Policy().Get(ctx)
 	if err != nil || len(doc.Document) == 0 {
 		t.Fatalf("policy: %+v, %v", doc, err)
 	}
-	if _, err := c.Policy().Apply(ctx,
-		client.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version + 5}); !errors.Is(err, client.ErrConflict) {
+	stale := clientadmin.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version + 5}
+	if _, err := clientadmin.New(c).Policy().Apply(ctx, stale); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("apply for another version: %v", err)
 	}
-	if _, err := c.Policy().Apply(ctx,
-		client.PolicyChange{Document: []byte("roles: 7"), Expect: doc.Version}); !errors.Is(err, client.ErrPolicy) {
+	if _, err := clientadmin.New(c).Policy().Apply(ctx,
+		clientadmin.PolicyChange{Document: []byte("roles: 7"), Expect: doc.Version}); !errors.Is(err, client.ErrPolicy) {
 		t.Errorf("apply nonsense: %v", err)
 	}
 
-	if _, err := c.Policy().Apply(ctx,
-		client.PolicyChange{Document: []byte("bindings: []"), Expect: doc.Version}); !errors.Is(err,
+	if _, err := clientadmin.New(c).Policy().Apply(ctx,
+		clientadmin.PolicyChange{Document: []byte("bindings: []"), Expect: doc.Version}); !errors.Is(err,
 		client.ErrLockout) {
 		t.Errorf("apply a lock-out: %v", err)
 	}
 
-	next, err := c.Policy().Apply(ctx, client.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version})
+	next, err := clientadmin.New(c).Policy().Apply(ctx,
+		clientadmin.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version})
 	if err != nil || next.Version != doc.Version+1 {
 		t.Errorf("apply: %+v, %v", next, err)
 	}
-	if d, err := c.Policy().Explain(ctx, "", "publish", "orders"); err != nil || !d.Allow || d.Rule == "" {
+	d, err := clientadmin.New(c).Policy().Explain(ctx, "", "publish", "orders")
+	if err != nil || !d.Allow || d.Rule == "" {
 		t.Errorf("explain: %+v, %v", d, err)
 	}
 }
@@ -315,8 +318,8 @@ func TestNodeRevoked(t *testing.T) {
 	c := dialNode(t, nodeOptions(n, "orders"))
 	publishMany(t, c, 10)
 	sub := subscribe(t, c, client.SubscribeOptions{})
-	entry := client.Revocation{Identity: "spiffe://test.example/client/orders", Reason: "lost laptop"}
-	if _, err := admin.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
+	entry := clientadmin.Revocation{Identity: "spiffe://test.example/client/orders", Reason: "lost laptop"}
+	if _, err := clientadmin.New(admin).Revocations().Add(t.Context(), entry, clientadmin.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -328,12 +331,12 @@ func TestNodeRevoked(t *testing.T) {
 		t.Error("a revoked client published")
 	}
 
-	list, err := client.Collect(admin.Revocations().List(t.Context()))
+	list, err := client.Collect(clientadmin.New(admin).Revocations().List(t.Context()))
 	if err != nil || len(list) != 1 || list[0].Identity != entry.Identity || list[0].Reason != entry.Reason ||
 		list[0].At.IsZero() {
 		t.Errorf("list: %+v, %v", list, err)
 	}
-	if err := admin.Revocations().Remove(t.Context(), entry); err != nil {
+	if err := clientadmin.New(admin).Revocations().Remove(t.Context(), entry); err != nil {
 		t.Fatal(err)
 	}
 	dialNode(t, nodeOptions(n, "orders"))

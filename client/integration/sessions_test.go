@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -53,8 +54,9 @@ func TestNewClientsResumeUntilTheyAreRevoked(t *testing.T) {
 		t.Errorf("the broker has resumed %d of 20 connections, want 19", got)
 	}
 
-	revocation := client.Revocation{Identity: "spiffe://test.example/client/orders"}
-	if _, err := admin.Revocations().Add(t.Context(), revocation, client.RevokeOptions{}); err != nil {
+	revocation := clientadmin.Revocation{Identity: "spiffe://test.example/client/orders"}
+	revocations := clientadmin.New(admin).Revocations()
+	if _, err := revocations.Add(t.Context(), revocation, clientadmin.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -25,8 +26,8 @@ func TestNodeSnapshot(t *testing.T) {
 	publishMany(t, c, records)
 	var file bytes.Buffer
 	var told, about uint64
-	saved, err := c.SaveSnapshot(t.Context(), &file,
-		client.SnapshotOptions{Progress: func(b, a uint64) { told, about = b, a }})
+	saved, err := admin.New(c).SaveSnapshot(t.Context(), &file,
+		admin.SnapshotOptions{Progress: func(b, a uint64) { told, about = b, a }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,8 +107,8 @@ func TestNodeSnapshotLost(t *testing.T) {
 	c := dialNode(t, opts)
 	first := <-conns
 	var once sync.Once
-	_, err := c.SaveSnapshot(t.Context(), io.Discard,
-		client.SnapshotOptions{Progress: func(uint64, uint64) { once.Do(first.end) }})
+	_, err := admin.New(c).SaveSnapshot(t.Context(), io.Discard,
+		admin.SnapshotOptions{Progress: func(uint64, uint64) { once.Do(first.end) }})
 	if err == nil || errors.Is(err, snapshot.ErrCorrupt) {
 		t.Errorf("got %v", err)
 	}
@@ -118,8 +119,8 @@ func TestNodeSnapshotLost(t *testing.T) {
 func TestNodeSnapshotEnds(t *testing.T) {
 	suite.Need(t, suite.Check)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("orders", "publish", "\">\"")})
-	if _, err := dialNode(t, nodeOptions(n, "orders")).SaveSnapshot(t.Context(), io.Discard,
-		client.SnapshotOptions{}); !errors.Is(err, client.ErrDenied) {
+	if _, err := admin.New(dialNode(t, nodeOptions(n, "orders"))).SaveSnapshot(t.Context(), io.Discard,
+		admin.SnapshotOptions{}); !errors.Is(err, client.ErrDenied) {
 		t.Errorf("without the right: %v", err)
 	}
 
@@ -136,24 +137,24 @@ func TestNodeSnapshotEnds(t *testing.T) {
 
 	full := errors.New("full")
 	for range 3 { // more than there are slots
-		if _, err := c.SaveSnapshot(t.Context(), &errWriter{1000, full, func() {}},
-			client.SnapshotOptions{}); !errors.Is(err, full) {
+		if _, err := admin.New(c).SaveSnapshot(t.Context(), &errWriter{1000, full, func() {}},
+			admin.SnapshotOptions{}); !errors.Is(err, full) {
 			t.Errorf("a writer that fails: %v", err)
 		}
 
 		ctx, cancel := context.WithCancel(t.Context())
-		if _, err := c.SaveSnapshot(ctx, &errWriter{1000, nil, cancel}, client.SnapshotOptions{}); !errors.Is(err,
+		if _, err := admin.New(c).SaveSnapshot(ctx, &errWriter{1000, nil, cancel}, admin.SnapshotOptions{}); !errors.Is(err,
 			context.Canceled) {
 			t.Errorf("a context that ended: %v", err)
 		}
 		cancel()
 	}
 
-	if _, err := c.SaveSnapshot(t.Context(), io.Discard, client.SnapshotOptions{}); err != nil {
+	if _, err := admin.New(c).SaveSnapshot(t.Context(), io.Discard, admin.SnapshotOptions{}); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.SaveSnapshot(t.Context(), &errWriter{1000, io.ErrClosedPipe, n.Close},
-		client.SnapshotOptions{}); err == nil {
+	if _, err := admin.New(c).SaveSnapshot(t.Context(), &errWriter{1000, io.ErrClosedPipe, n.Close},
+		admin.SnapshotOptions{}); err == nil {
 		t.Error("a snapshot is whole although the broker stopped")
 	}
 }

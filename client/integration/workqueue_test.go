@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -395,8 +396,8 @@ func TestHandlerEndsWithItsLease(t *testing.T) {
 		"no connection": {func(_ *workQueue, w *worker) { w.setDown(true) }, 5100 * time.Millisecond},
 		"silence":       {func(q *workQueue, w *worker) { q.Clients.Hold(w.name, "n1.client") }, 6 * time.Second},
 		"revoked": {func(q *workQueue, _ *worker) {
-			check(q.t, errOf(q.admin.Revocations().Add(q.t.Context(),
-				client.Revocation{Identity: "spiffe://test.example/client/a"}, client.RevokeOptions{})))
+			check(q.t, errOf(clientadmin.New(q.admin).Revocations().Add(q.t.Context(),
+				clientadmin.Revocation{Identity: "spiffe://test.example/client/a"}, clientadmin.RevokeOptions{})))
 		}, time.Second},
 		"reset": {func(q *workQueue, _ *worker) {
 			plan, err := q.admin.Groups().PlanReset(q.t.Context(), "billing", client.GroupReset{To: client.Earliest()})

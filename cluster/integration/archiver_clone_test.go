@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -48,7 +49,7 @@ func runBesideClone(t *testing.T, otherCA bool) {
 	locks := &archivetest.LockingBucket{FaultyBucket: s.Bucket}
 	s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = locks }
 	s.Restart()
-	if err := s.Connect().Cluster().ResumeDeletions(t.Context()); !errors.Is(err, client.ErrConflict) {
+	if err := admin.New(s.Connect()).Cluster().ResumeDeletions(t.Context()); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("resuming without a conflict gives %v", err)
 	}
 
@@ -224,7 +225,7 @@ func TestFinalizingBeginsAWriter(t *testing.T) {
 			t.Fatal("cluster version 1 has a writer ID")
 		}
 
-		s.Check(s.Native("admin").Cluster().FinalizeUpgrade(t.Context(), 2))
+		s.Check(admin.New(s.Native("admin")).Cluster().FinalizeUpgrade(t.Context(), 2))
 		s.Work(time.Minute)
 		s.AwaitComplete()
 		if s.Writer() == 0 {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -85,9 +86,9 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 	})
 }
 
-func revoke(s *archivetest.Site, r client.Revocation) {
+func revoke(s *archivetest.Site, r admin.Revocation) {
 	s.T.Helper()
-	_, err := s.Client.Revocations().Add(s.T.Context(), r, client.RevokeOptions{Force: true})
+	_, err := admin.New(s.Client).Revocations().Add(s.T.Context(), r, admin.RevokeOptions{Force: true})
 	s.Check(err)
 }
 
@@ -118,7 +119,7 @@ func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := archivetest.StartSite(t, 0)
 				s.Refuse("/base/")
-				revoke(s, client.Revocation{SPKI: revoked(s)})
+				revoke(s, admin.Revocation{SPKI: revoked(s)})
 				s.VerifyAlways(3 * time.Second)
 				if s.Status().Restorable > 0 || !s.Status().GapOpen() {
 					t.Errorf("without a new base the status is %+v", s.Status())
@@ -148,7 +149,7 @@ func TestTheStatusStaysTrueWhenAnIssuingCAIsRevoked(t *testing.T) {
 		rekey(s)
 		s.Client = s.Native("orders")
 		s.Refuse("/base/")
-		revoke(s, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(old.Issuer()))})
+		revoke(s, admin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(old.Issuer()))})
 		s.VerifyAlways(3 * time.Second)
 		s.Bucket.SetFault(nil)
 		s.AwaitComplete()
@@ -159,7 +160,7 @@ func TestARevokedClientCostsTheArchiveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		before := s.Status().Base
-		revoke(s, client.Revocation{Identity: "spiffe://test.example/client/thief"})
+		revoke(s, admin.Revocation{Identity: "spiffe://test.example/client/thief"})
 		if status := s.AwaitComplete(); status.Base != before || !status.GapFrom.IsZero() {
 			t.Errorf("the base was %d, and the status is %+v", before, status)
 		}
@@ -170,9 +171,9 @@ func TestARevocationThatWasTakenBackEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 0)
 		next := s.PKI.Broker("n1")
-		entry := client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(next.Leaf))}
+		entry := admin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(next.Leaf))}
 		revoke(s, entry)
-		s.Check(s.Client.Revocations().Remove(t.Context(), entry))
+		s.Check(admin.New(s.Client).Revocations().Remove(t.Context(), entry))
 		s.AwaitComplete()
 		s.PKI.Save("n1", next)
 		s.Check(s.Nodes["n1"].Identity.Reload())

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -160,7 +161,7 @@ func TestFollowersKeepTheLogWhileTheBucketIsDown(t *testing.T) {
 // erase returns when deleted records have left the disk of the leader.
 func erase(s *archivetest.Site) {
 	s.T.Helper()
-	index, err := s.Client.Storage().Erase(s.T.Context())
+	index, err := admin.New(s.Client).Storage().Erase(s.T.Context())
 	s.Check(err)
 	s.Await("erasure", func(*protocol.ArchiveStatus) bool {
 		return s.Leader().Replica.Members(s.T.Context()).Members[0].Erased >= index
@@ -427,7 +428,7 @@ func TestALeaderWithoutTheArchiveIsReported(t *testing.T) {
 		s.Stop(id)
 		s.Without[id] = true
 		s.Start(id)
-		s.Check(s.Client.Cluster().TransferLeader(t.Context(), id))
+		s.Check(admin.New(s.Client).Cluster().TransferLeader(t.Context(), id))
 		s.Await("the advice", func(s *protocol.ArchiveStatus) bool { return strings.Contains(s.Error, "on every node") })
 	})
 }

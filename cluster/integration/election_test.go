@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -18,7 +19,7 @@ func TestFormerLeaderIsElectedAfterTheOthersHaveRestarted(t *testing.T) {
 		transferTo := func(node string) {
 			t.Helper()
 			admin := (&historyRun{Cluster: c, t: t}).dial("admin", first)
-			if err := admin.Cluster().TransferLeader(t.Context(), node); err != nil {
+			if err := clientadmin.New(admin).Cluster().TransferLeader(t.Context(), node); err != nil {
 				t.Fatal(err)
 			}
 

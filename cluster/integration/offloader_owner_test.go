@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
@@ -63,7 +64,7 @@ func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
 		s.Change = func(o *node.Options) { o.Replica.Archive.Bucket = other }
 		s.Stop(id)
 		s.Start(id)
-		s.Check(s.Client.Cluster().TransferLeader(t.Context(), id))
+		s.Check(admin.New(s.Client).Cluster().TransferLeader(t.Context(), id))
 		s.Write("a", 5, 1000)
 		s.Purge("a", 5)
 		time.Sleep(archivetest.Keep)
@@ -168,7 +169,7 @@ func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
 		for range 2 {
 			s.AwaitError("only 1 of 3 voters")
 			time.Sleep(archivetest.Keep / 2)
-			s.Check(s.Client.Cluster().TransferLeader(t.Context(), s.Followers()[0].ID))
+			s.Check(admin.New(s.Client).Cluster().TransferLeader(t.Context(), s.Followers()[0].ID))
 			time.Sleep(time.Second)
 		}
 
@@ -443,7 +444,7 @@ func TestAnOpenLossKeepsAllObjectsOfItsPartition(t *testing.T) {
 			t.Errorf("these are deleted: %q; want the object of b", missing)
 		}
 
-		s.Check(s.Connect().Cluster().GiveUpRecords(t.Context(), "a", 0, 20, 24))
+		s.Check(admin.New(s.Connect()).Cluster().GiveUpRecords(t.Context(), "a", 0, 20, 24))
 		s.Until("the sweep", func() bool { return len(s.Missing([]string{deleted})) == 1 && s.TierStatus().Error == "" })
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -26,7 +27,7 @@ func rehearse(s archivetest.TieredSite) archivetest.TieredSite {
 
 func wantRemovalRefused(s archivetest.TieredSite, cluster string, withArchive bool, reason string) {
 	s.T.Helper()
-	deleted, err := s.Connect().Cluster().RemoveObjectsOf(s.T.Context(), cluster, withArchive)
+	deleted, err := admin.New(s.Connect()).Cluster().RemoveObjectsOf(s.T.Context(), cluster, withArchive)
 	if deleted > 0 || !strings.Contains(fmt.Sprint(err), reason) {
 		s.T.Fatalf("removing %s deletes %d objects and ends with %v, want %q", cluster, deleted, err, reason)
 	}
@@ -34,7 +35,7 @@ func wantRemovalRefused(s archivetest.TieredSite, cluster string, withArchive bo
 
 func removeObjectsOf(s archivetest.TieredSite, cluster string) {
 	s.T.Helper()
-	_, err := s.Connect().Cluster().RemoveObjectsOf(s.T.Context(), cluster, true)
+	_, err := admin.New(s.Connect()).Cluster().RemoveObjectsOf(s.T.Context(), cluster, true)
 	s.Check(err)
 
 	if slices.ContainsFunc(s.AllObjects(), func(name string) bool { return strings.Contains(name, cluster) }) {
@@ -105,7 +106,7 @@ func TestTwoRestoresWithoutAFenceLeaveNothingBehind(t *testing.T) {
 		third.AwaitAdvice("delete its folder " + secondID)
 		third.AwaitAdvice("waxwing cluster fence --old " + firstID)
 
-		third.Check(third.Connect().Cluster().FenceAncestor(t.Context(), firstID))
+		third.Check(admin.New(third.Connect()).Cluster().FenceAncestor(t.Context(), firstID))
 		third.AwaitAdvice("waxwing tier rm " + abandonedID)
 		third.Check(os.RemoveAll(third.Path(firstID)))
 		third.Check(os.RemoveAll(third.Path(secondID)))

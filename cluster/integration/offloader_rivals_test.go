@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -117,9 +118,9 @@ func (r *rivals) compete() {
 			r.owner.Restart()
 			r.setOwner(r.owner)
 		case 1:
-			_ = r.rival.Connect().Cluster().ResumeDeletions(ctx)
+			_ = admin.New(r.rival.Connect()).Cluster().ResumeDeletions(ctx)
 		case 2:
-			_, _ = r.rival.Connect().Cluster().RemoveObjectsOf(ctx, r.owner.ClusterID(), true)
+			_, _ = admin.New(r.rival.Connect()).Cluster().RemoveObjectsOf(ctx, r.owner.ClusterID(), true)
 		case 3, 4:
 			r.work(r.rival)
 		default:

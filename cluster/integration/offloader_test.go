@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -317,7 +318,7 @@ func TestNodesCopyOnlyLocalRecordsAndReadAll(t *testing.T) {
 		s.Alter("a", client.TopicSpec{}, "tiered", "local_age")
 		s.Write("a", 2, 1000)
 		s.Publish(1100) // more than nodes keep in their raft log
-		index, err := s.Client.Storage().Erase(t.Context())
+		index, err := admin.New(s.Client).Storage().Erase(t.Context())
 		s.Check(err)
 		s.Until("erasure", func() bool { return s.View().Erasure().Done && s.View().Erasure().Index >= index })
 		time.Sleep(30 * time.Second)
@@ -329,7 +330,10 @@ func TestNodesCopyOnlyLocalRecordsAndReadAll(t *testing.T) {
 		s.Check(os.RemoveAll(filepath.Join(s.DataDir, id)))
 		s.Change = func(o *node.Options) { o.Peers.BootstrapExpect = 0 }
 		replaced := make(chan error)
-		go func() { time.Sleep(5 * time.Second); replaced <- s.Client.Cluster().Replace(t.Context(), id) }()
+		go func() {
+			time.Sleep(5 * time.Second)
+			replaced <- admin.New(s.Client).Cluster().Replace(t.Context(), id)
+		}()
 		s.Start(id)
 		s.Check(<-replaced)
 		check(s, "its replacement", s.Nodes[id])

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
@@ -113,8 +114,8 @@ func newHistory(t *testing.T) *archivedHistory {
 
 	publish()
 	check(t, c.Topics().Delete(ctx, "orders"))
-	must(c.Revocations().Add(ctx, client.Revocation{Identity: thief}, client.RevokeOptions{Force: true}))
-	must(c.Revocations().Add(ctx, client.Revocation{SPKI: h.stolen.Key()}, client.RevokeOptions{Force: true}))
+	must(admin.New(c).Revocations().Add(ctx, admin.Revocation{Identity: thief}, admin.RevokeOptions{Force: true}))
+	must(admin.New(c).Revocations().Add(ctx, admin.Revocation{SPKI: h.stolen.Key()}, admin.RevokeOptions{Force: true}))
 	n.SetPolicy(t, brokertest.Policy+"# changed\n")
 	must(c.Publish(ctx, "last", client.Record{}))
 	n.Cluster.Stop(n.ID)

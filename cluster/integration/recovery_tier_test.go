@@ -20,6 +20,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
@@ -228,7 +229,7 @@ func TestSnapshotLacksTieredRecordsOnlyWithConsent(t *testing.T) {
 		s := newTieredSite(t)
 		save := func(consent bool) (*recovery.SnapshotReport, error) {
 			var file bytes.Buffer
-			saved, err := s.client.SaveSnapshot(t.Context(), &file, client.SnapshotOptions{WithoutTier: consent})
+			saved, err := admin.New(s.client).SaveSnapshot(t.Context(), &file, admin.SnapshotOptions{WithoutTier: consent})
 			if err != nil {
 				return nil, err
 			}
@@ -265,6 +266,6 @@ func TestSnapshotLacksTieredRecordsOnlyWithConsent(t *testing.T) {
 		}
 
 		must(s.client.Topics().Purge(t.Context(), "orders"))
-		must(s.client.SaveSnapshot(t.Context(), io.Discard, client.SnapshotOptions{}))
+		must(admin.New(s.client).SaveSnapshot(t.Context(), io.Discard, admin.SnapshotOptions{}))
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -93,7 +94,7 @@ func (s *twoSites) publish(count, bytes, rate int) {
 
 // join adds the standby, and waits until it has caught up.
 func (s *twoSites) join() {
-	s.check(s.admin.Cluster().JoinStandby(s.b.Context(), s.standby.ID, s.standby.Address))
+	s.check(clientadmin.New(s.admin).Cluster().JoinStandby(s.b.Context(), s.standby.ID, s.standby.Address))
 	s.Start(s.standby.ID)
 	s.check(s.catchUp(s.b.Context()))
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -40,7 +41,7 @@ func (s *tierSite) wantLosses(want ...string) {
 	s.t.Helper()
 	time.Sleep(30 * time.Second)
 
-	info, err := s.native.Cluster().Status(s.t.Context())
+	info, err := admin.New(s.native).Cluster().Status(s.t.Context())
 	s.must(err)
 
 	var got []string
@@ -102,15 +103,16 @@ func TestEveryReaderPassesOverRecordsThatWereGivenUp(t *testing.T) {
 		}
 		s.wantLosses("10-29")
 
-		if err := s.dial("owner").Cluster().GiveUpRecords(ctx, "events", 0, 10, 29); !errors.Is(err, client.ErrDenied) {
+		asOwner := admin.New(s.dial("owner")).Cluster()
+		if err := asOwner.GiveUpRecords(ctx, "events", 0, 10, 29); !errors.Is(err, client.ErrDenied) {
 			s.t.Errorf("without the right admin: %v", err)
 		}
-		if err := s.native.Cluster().GiveUpRecords(ctx, "events", 0, 0, 29); !errors.Is(err, client.ErrConflict) {
+		if err := admin.New(s.native).Cluster().GiveUpRecords(ctx, "events", 0, 0, 29); !errors.Is(err, client.ErrConflict) {
 			s.t.Errorf("with readable records: %v", err)
 		}
 		before := s.partition("events").Tier.Bytes
 		for range 2 {
-			s.must(s.native.Cluster().GiveUpRecords(ctx, "events", 0, 10, 29))
+			s.must(admin.New(s.native).Cluster().GiveUpRecords(ctx, "events", 0, 10, 29))
 		}
 		s.wantLosses()
 		if after := s.partition("events").Tier.Bytes; after < before/3 || after > before*2/3 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/client/topicimport"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -44,7 +45,7 @@ func (r *restore) sendRecords(ctx context.Context) error {
 		}
 	}
 
-	return r.client.ImportRecords(ctx, frames, func(*protocol.ImportAppend) {
+	return topicimport.Records(ctx, r.client, frames, func(*protocol.ImportAppend) {
 		r.stored += inFlight[0]
 		inFlight = inFlight[1:]
 		r.Progress(step, r.stored, r.result.Offsets)

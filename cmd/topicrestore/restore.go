@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/topicimport"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -219,7 +220,7 @@ func (r *restore) complete(ctx context.Context) error {
 
 		for i, chunk := range r.source.View.ExportPositions(r.exportedTopic(), beforeRemoval, r.prunedGroups()...) {
 			request := &protocol.ImportPositions{Name: r.name, ID: r.begun.ID, Number: uint64(i), Piece: chunk}
-			if _, err := r.client.Import(ctx, r.name, request); err != nil {
+			if _, err := topicimport.Step(ctx, r.client, r.name, request); err != nil {
 				return err
 			}
 		}
@@ -252,7 +253,7 @@ func (r *restore) end(ctx context.Context, confirmed *protocol.ImportPlanned) er
 			AllowOthers: r.RepeatForGroups}
 		request.Spec.Queue = confirmed.Queue
 
-		_, refusal := r.client.Import(ctx, r.name, request)
+		_, refusal := topicimport.Step(ctx, r.client, r.name, request)
 		if !errors.Is(refusal, client.ErrConflict) {
 			return refusal
 		}
@@ -289,7 +290,7 @@ func (r *restore) dropOrKeep(ctx context.Context, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 
-	_, err := r.client.Import(ctx, r.name, &protocol.ImportAbort{Name: r.name, ID: r.begun.ID})
+	_, err := topicimport.Step(ctx, r.client, r.name, &protocol.ImportAbort{Name: r.name, ID: r.begun.ID})
 	if err != nil {
 		return fmt.Errorf("%w; drop the import: %w; %w", cause, err, ErrUnfinished)
 	}
@@ -299,7 +300,7 @@ func (r *restore) dropOrKeep(ctx context.Context, cause error) error {
 
 // ask sends a step of the import whose answer has the type A.
 func ask[A protocol.Message](ctx context.Context, r *restore, step protocol.Message) (A, error) {
-	message, err := r.client.Import(ctx, r.name, step)
+	message, err := topicimport.Step(ctx, r.client, r.name, step)
 
 	answer, ok := message.(A)
 	if err == nil && !ok {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -126,7 +127,7 @@ func (r *restore) isReserved(imports []protocol.ImportStatus) bool {
 // withEarlierImport adds ErrUnfinished to an error of openSource if an earlier run has left an import. That is not
 // dropped, because this run may merely have a wrong URL or key.
 func (r *restore) withEarlierImport(ctx context.Context, cause error) error {
-	status, err := r.client.Cluster().Status(ctx)
+	status, err := admin.New(r.client).Cluster().Status(ctx)
 	if err != nil || !r.isReserved(status.Imports) {
 		return cause
 	}
@@ -141,7 +142,7 @@ func (r *restore) lastEntry(ctx context.Context) (index uint64) {
 	}
 
 	// The status needs a right of its own. Without it the search does not wait, and proveNameUnused still does.
-	status, _ := r.client.Cluster().Status(ctx)
+	status, _ := admin.New(r.client).Cluster().Status(ctx)
 
 	// An earlier run has found the removal, and the archive may be busy with the records of that run.
 	if r.isReserved(status.Imports) {

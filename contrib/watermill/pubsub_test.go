@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	waxwingwatermill "github.com/waxwing-mq/waxwing/contrib/watermill"
 	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
@@ -142,8 +143,9 @@ bindings:
 		return err == nil && g.Positions[0].AckFloor == 1
 	}, time.Minute, 10*time.Millisecond)
 
-	_, err = ops.Revocations().Add(t.Context(), client.Revocation{Identity: "spiffe://test.example/client/billing"},
-		client.RevokeOptions{})
+	_, err = admin.New(ops).Revocations().Add(t.Context(),
+		admin.Revocation{Identity: "spiffe://test.example/client/billing"},
+		admin.RevokeOptions{})
 	require.NoError(t, err)
 	require.Nil(t, <-messages)
 }

@@ -33,7 +33,7 @@ func TestPackagesSayWhetherTheyArePromised(t *testing.T) {
 		t.Fatal("the test does not see the package client")
 	}
 	for dir, comment := range comments {
-		promised := dir == "client" || dir == "waxwingtest"
+		promised := dir == "client" || dir == "client/admin" || dir == "waxwingtest"
 		if says := strings.Contains(comment, unstable); says == promised {
 			t.Errorf("%s: promised is %v, and it is %v that its comment says %q", dir, promised, says, unstable)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -102,7 +103,7 @@ func revokeKeys(s *scene) {
 
 	for _, p := range programs {
 		key := hex.EncodeToString(s.firstOfEachKey(s.name, p.Language)[0].PublisherSPKI[:])
-		_, err := s.admin.Revocations().Add(s.ctx, client.Revocation{SPKI: key}, client.RevokeOptions{})
+		_, err := admin.New(s.admin).Revocations().Add(s.ctx, admin.Revocation{SPKI: key}, admin.RevokeOptions{})
 		s.must(err)
 	}
 

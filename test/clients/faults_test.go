@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
 )
@@ -54,7 +54,7 @@ func (f fault) test(s *scene) {
 func (s *scene) beginFault(node string) (programs []*clients.Program) {
 	s.begin()
 	s.Cleanup(s.heal)
-	s.await("the leader", func() error { return s.admin.Cluster().TransferLeader(s.ctx, leader) })
+	s.await("the leader", func() error { return admin.New(s.admin).Cluster().TransferLeader(s.ctx, leader) })
 
 	for _, l := range s.languages {
 		programs = append(programs, s.startAt(l, node))
@@ -72,9 +72,9 @@ func (s *scene) startAt(l clients.Language, node string) *clients.Program {
 
 	for {
 		p := s.start(l, o)
-		list, _, err := s.admin.Cluster().Clients(s.ctx)
+		list, _, err := admin.New(s.admin).Cluster().Clients(s.ctx)
 		s.must(err)
-		if slices.ContainsFunc(list, func(c client.Connection) bool {
+		if slices.ContainsFunc(list, func(c admin.Connection) bool {
 			return c.Principal == s.identityOf(l) && c.Node == node
 		}) {
 			return p

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -43,11 +44,13 @@ func outliveNodes(s *scene) {
 	l := s.startLoad(learning)
 
 	s.cluster.Spawn("n4")
-	s.await("n4 to join", func() error { return s.admin.Cluster().Join(s.ctx, "n4", s.cluster.Address("n4").Peer) })
-	s.await("n4 to lead", func() error { return s.admin.Cluster().TransferLeader(s.ctx, "n4") })
+	s.await("n4 to join", func() error {
+		return clientadmin.New(s.admin).Cluster().Join(s.ctx, "n4", s.cluster.Address("n4").Peer)
+	})
+	s.await("n4 to lead", func() error { return clientadmin.New(s.admin).Cluster().TransferLeader(s.ctx, "n4") })
 	for _, id := range slices.Backward(s.cluster.IDs) {
 		s.await("the removal of "+id, func() error {
-			err := s.admin.Cluster().Remove(s.ctx, id, client.RemoveOptions{Force: true})
+			err := clientadmin.New(s.admin).Cluster().Remove(s.ctx, id, clientadmin.RemoveOptions{Force: true})
 			if errors.Is(err, client.ErrNotFound) { // the answer to an earlier attempt was lost
 				return nil
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -70,7 +71,7 @@ func useOlderCluster(s *scene) {
 	step("not-finalized", refusePostponing)
 
 	step("finalized", func(s *scene) {
-		s.must(s.admin.Cluster().FinalizeUpgrade(s.ctx, 2))
+		s.must(admin.New(s.admin).Cluster().FinalizeUpgrade(s.ctx, 2))
 		settleByHand(s)
 	})
 }

@@ -33,7 +33,8 @@ func run(t *testing.T, dir string, env []string, script string) string {
 	return string(out)
 }
 
-// api is the promised part of the project: client, waxwingtest, the types that they expose, and their constants.
+// api is the promised part of the project: client, client/admin, waxwingtest, the types that they expose, and their
+// constants.
 type api struct {
 	packages map[string]*types.Package // by folder
 	names    map[string]bool           // FOLDER.NAME
@@ -43,7 +44,12 @@ type api struct {
 func loadAPI(t *testing.T, dir string) *api {
 	t.Helper()
 	mode := packages.NeedName | packages.NeedTypes | packages.NeedSyntax | packages.NeedImports | packages.NeedDeps
-	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, "./client", "./waxwingtest")
+	promised := []string{"./client", "./waxwingtest"}
+	if _, err := os.Stat(filepath.Join(dir, "client/admin")); err == nil { // Releases before 0.3.0 lack it.
+		promised = append(promised, "./client/admin")
+	}
+
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, promised...)
 	if err != nil || packages.PrintErrors(loaded) > 0 {
 		t.Fatalf("load %s: %v", dir, err)
 	}
@@ -105,7 +111,7 @@ func (a *api) expose(t types.Type) {
 func (a *api) exposeMembers(t *types.Named) {
 	a.expose(t.Underlying())
 	for m := range t.Methods() {
-		// Only the codec and the command line need these methods.
+		// Only the codec needs Kind. The other two were for the command line, up to 0.2.0.
 		if m.Exported() && !slices.Contains([]string{"Kind", "Import", "ImportRecords"}, m.Name()) {
 			a.expose(m.Type())
 		}
@@ -144,7 +150,7 @@ func breaches(old, now *api) (list []string) {
 
 func TestNoInternalTypeShows(t *testing.T) {
 	a := loadAPI(t, root)
-	public := []string{"client", "waxwingtest", "protocol", "protocol/batch", "protocol/topic", "identity"}
+	public := []string{"client", "client/admin", "waxwingtest", "protocol", "protocol/batch", "protocol/topic", "identity"}
 	for _, name := range slices.Sorted(maps.Keys(a.names)) {
 		dot := strings.LastIndex(name, ".")
 		embedded := name == "client.reader" // programs only see its methods
@@ -163,9 +169,9 @@ func checkout(t *testing.T, commit string) string {
 	return dir
 }
 
-// listedChange is a row of the changelog that shows a change of the Go API: its name as apidiff prints it, the old line
-// and the new one.
-var listedChange = regexp.MustCompile("(?m)^\\| Go: `([^`]+)` \\|[^|`]*`.+`[^|]*\\|[^|`]*`.+`[^|]*\\|$")
+// listedChange is a row of the changelog that shows a change of the Go API: one or more names as apidiff prints them,
+// the old line and the new one.
+var listedChange = regexp.MustCompile("(?m)^\\| Go: `([^|]+)` \\|[^|`]*`.+`[^|]*\\|[^|`]*`.+`[^|]*\\|$")
 
 // unlisted returns the breaches that the changelog does not show above the section of a version.
 func unlisted(breaches []string, changelog, version string) []string {
@@ -173,7 +179,9 @@ func unlisted(breaches []string, changelog, version string) []string {
 
 	listed := map[string]bool{}
 	for _, row := range listedChange.FindAllStringSubmatch(since, -1) {
-		listed[row[1]] = true
+		for name := range strings.SplitSeq(row[1], "`, `") {
+			listed[name] = true
+		}
 	}
 
 	return slices.DeleteFunc(slices.Clone(breaches), func(breach string) bool {
@@ -185,7 +193,7 @@ func unlisted(breaches []string, changelog, version string) []string {
 func TestOnlyListedChangesPass(t *testing.T) {
 	const changelog = `
 ## Unreleased
-| Go: 'client.(*Client).Listed' | 'c.Listed()' | 'c.New()' |
+| Go: 'client.First', 'client.(*Client).Listed' | 'c.Listed()' | 'c.New()' |
 | Go: 'client.NoNewLine' | 'NoNewLine()' | gone |
 A sentence about 'client.Mentioned'.
 ## 0.2.0 (2027-01-02)

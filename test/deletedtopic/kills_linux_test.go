@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -114,14 +115,14 @@ func TestQueueReturnsThroughKills(t *testing.T) {
 
 // erase compacts all topics, and waits until no disk has a record that nobody needs.
 func (s *site) erase() {
-	index, err := s.admin.Storage().Erase(s.t.Context())
+	index, err := admin.New(s.admin).Storage().Erase(s.t.Context())
 	must(s.t, err)
 
 	s.await("the erasure", func() bool {
-		status, err := s.admin.Cluster().Status(s.t.Context())
+		status, err := admin.New(s.admin).Cluster().Status(s.t.Context())
 		must(s.t, err)
 
-		return !slices.ContainsFunc(status.Members, func(m client.MemberInfo) bool { return m.Erased < index })
+		return !slices.ContainsFunc(status.Members, func(m admin.MemberInfo) bool { return m.Erased < index })
 	})
 }
 

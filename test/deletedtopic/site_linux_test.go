@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
@@ -149,7 +150,7 @@ func (s *site) spawnRestoreOf(name, servers string, flags ...string) *launch.Pro
 
 // imports returns the unfinished imports.
 func (s *site) imports() []protocol.ImportStatus {
-	status, err := s.admin.Cluster().Status(s.t.Context())
+	status, err := clientadmin.New(s.admin).Cluster().Status(s.t.Context())
 	must(s.t, err)
 
 	return status.Imports
@@ -180,7 +181,7 @@ func (s *site) checkNoLeftovers() {
 
 // awaitArchived waits until the archive can restore all that was acknowledged so far.
 func (s *site) awaitArchived() {
-	status, err := s.admin.Cluster().Status(s.t.Context())
+	status, err := clientadmin.New(s.admin).Cluster().Status(s.t.Context())
 	must(s.t, err)
 
 	var applied uint64
@@ -189,7 +190,7 @@ func (s *site) awaitArchived() {
 	}
 
 	s.await("the archive", func() bool {
-		status, err := s.admin.Cluster().Status(s.t.Context())
+		status, err := clientadmin.New(s.admin).Cluster().Status(s.t.Context())
 		return err == nil && status.Archive() != nil && status.Archive().Restorable >= applied
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -40,7 +41,7 @@ func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 	archived := func() { // everything so far
 		c, end := s.dial("admin"), time.Now().Add(2*time.Minute)
 		for range tick.NowAndEvery(t.Context(), 50*time.Millisecond) {
-			info, err := c.Cluster().Status(t.Context())
+			info, err := clientadmin.New(c).Cluster().Status(t.Context())
 			if err == nil && info.Archive() != nil && info.Archive().Restorable >= info.Members[0].Applied {
 				return
 			} else if time.Now().After(end) {

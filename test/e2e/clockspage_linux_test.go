@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/wallclock"
@@ -118,7 +118,7 @@ func (s *clockSite) allBootAhead() {
 // allFollowIntoTheFuture makes log time jump by more than the topic keeps its records.
 func (s *clockSite) allFollowIntoTheFuture() {
 	s.bootAt(2*time.Hour, s.hosts...)
-	s.status("log time to jump", func(c *client.ClusterInfo) bool {
+	s.status("log time to jump", func(c *admin.ClusterInfo) bool {
 		return voters(c) == 3 && c.Members[0].AheadMs < time.Hour.Milliseconds()
 	})
 	s.repair()
@@ -133,7 +133,7 @@ func (s *clockSite) leaderIsBehind() {
 	s.admin.await("waxwing cluster transfer-leader node-1")
 
 	s.set(due+time.Hour, s.admin, s.hosts[1], s.hosts[2])
-	s.status("another leader", func(c *client.ClusterInfo) bool { return c.Leader != "node-1" })
+	s.status("another leader", func(c *admin.ClusterInfo) bool { return c.Leader != "node-1" })
 	s.publishAt(s.hosts[1:]...)
 
 	s.set(due+time.Hour, s.hosts[0])

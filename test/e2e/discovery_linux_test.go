@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -15,15 +15,15 @@ func TestCommandsOutliveTheirOnlyServer(t *testing.T) {
 	t.Parallel()
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
-	s.status("all addresses are known", func(c *client.ClusterInfo) bool {
-		unknown := func(m client.MemberInfo) bool { return m.Client == "" }
+	s.status("all addresses are known", func(c *admin.ClusterInfo) bool {
+		unknown := func(m admin.MemberInfo) bool { return m.Client == "" }
 		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, unknown)
 	})
 
 	only := "--server=" + s.client(0)
 	s.must("topic", "create", "orders", only)
 	s.Kill("n1")
-	s.status("another node leads", func(c *client.ClusterInfo) bool { return c.Leader != "n1" })
+	s.status("another node leads", func(c *admin.ClusterInfo) bool { return c.Leader != "n1" })
 
 	s.must("pub", "orders", "hello", only)
 	if said := *s.said.Load(); !strings.Contains(said, "no configured server is available; using node n") {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -75,12 +76,12 @@ func (e *encrypted) awaitKey(old string) (id string) {
 	for _, node := range e.IDs {
 		c := e.node(node)
 		poll.Until(e.t, "a new key on "+node, 100*time.Millisecond, poll.Timeout, func() error {
-			info, err := c.Storage().Status(e.t.Context())
+			info, err := admin.New(c).Storage().Status(e.t.Context())
 			if err != nil {
 				return err
 			}
 
-			keys := slices.DeleteFunc(info.Keys, func(k client.KeyInfo) bool { return !k.Needed })
+			keys := slices.DeleteFunc(info.Keys, func(k admin.KeyInfo) bool { return !k.Needed })
 			if len(keys) != 1 || keys[0].ID == old {
 				return fmt.Errorf("it needs the keys %+v", keys)
 			}
@@ -139,7 +140,7 @@ func TestEncryption(t *testing.T) {
 	settings["encryption.key_file"] = s.path("keys")
 	s.Set(settings)
 	s.must(nil, s.Process("n1").Signal(syscall.SIGHUP))
-	s.awaitMember("n1", "its key", func(m *client.MemberInfo) bool { return len(m.Keys) > 0 })
+	s.awaitMember("n1", "its key", func(m *admin.MemberInfo) bool { return len(m.Keys) > 0 })
 	problems, statusErr := s.program("orders", nil, "cluster", "status", "--wide")
 	if !strings.Contains(problems, "problem: node n2 lacks the") {
 		t.Errorf("cluster status: %v\n%s", statusErr, problems)
@@ -217,7 +218,7 @@ func TestEncryption(t *testing.T) {
 
 	s.writeKeys("keys", "none", second)
 	s.must(nil, s.Process("n1").Signal(syscall.SIGHUP))
-	s.awaitMember("n1", "no key", func(m *client.MemberInfo) bool { return len(m.Keys) > 0 && m.Keys[0] == "none" })
+	s.awaitMember("n1", "no key", func(m *admin.MemberInfo) bool { return len(m.Keys) > 0 && m.Keys[0] == "none" })
 	s.must(s.program("orders", nil, "storage", "erase")) // it waits for the rewrite
 	s.Kill("n1")
 	s.must(s.program("orders", nil, "storage", "verify", s.path("data-n1")))

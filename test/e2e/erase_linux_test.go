@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -133,7 +134,7 @@ func TestErase(t *testing.T) {
 	for _, id := range s.IDs {
 		if id == "n3" {
 			s.Start(id)
-			s.awaitMember(id, "it to erase", func(m *client.MemberInfo) bool { return m.Erased > 0 })
+			s.awaitMember(id, "it to erase", func(m *admin.MemberInfo) bool { return m.Erased > 0 })
 		}
 		if found := gone.in(t, s.path("data-"+id)); len(found) > 0 {
 			t.Errorf("%s still has %q", id, found)
@@ -175,20 +176,20 @@ func TestEraseOnFullDisks(t *testing.T) {
 	var index uint64
 	err := c.Topics().Delete(t.Context(), "removed")
 	for i := 0; err == nil && i < 3; i++ { // the raft log has one file in reserve
-		index, err = c.Storage().Erase(t.Context())
+		index, err = admin.New(c).Storage().Erase(t.Context())
 	}
 
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	s.awaitMember(s.Leader(), "it to erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
-	s.awaitMember(id, "the reason", func(m *client.MemberInfo) bool { return m.Stuck != "" && m.Erased == 0 })
+	s.awaitMember(s.Leader(), "it to erase", func(m *admin.MemberInfo) bool { return m.Erased >= index })
+	s.awaitMember(id, "the reason", func(m *admin.MemberInfo) bool { return m.Stuck != "" && m.Erased == 0 })
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 
-	s.awaitMember(id, "it to erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
+	s.awaitMember(id, "it to erase", func(m *admin.MemberInfo) bool { return m.Erased >= index })
 	if found := gone.in(t, s.path("data-"+id)); len(found) > 0 {
 		t.Errorf("%s still has %q", id, found)
 	}

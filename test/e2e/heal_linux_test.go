@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -47,12 +47,12 @@ func (n *threeNodes) voters(want int, names ...string) {
 	n.Await(names...)
 	for _, name := range names {
 		n.probe(name, "")
-		c := n.status("any status", func(*client.ClusterInfo) bool { return true })
+		c := n.status("any status", func(*admin.ClusterInfo) bool { return true })
 		if r := role(c, name); r != "follower" && r != "leader" {
 			n.t.Fatalf("%s is ready as %q", name, r)
 		}
 	}
-	n.status("all members are known", func(c *client.ClusterInfo) bool { return len(c.Members) == want })
+	n.status("all members are known", func(c *admin.ClusterInfo) bool { return len(c.Members) == want })
 }
 
 func (n *threeNodes) wipe(names ...string) {
@@ -133,7 +133,7 @@ func TestReplaceCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Spawn("n1")
-	s.status("n1 has lost its disk", func(c *client.ClusterInfo) bool {
+	s.status("n1 has lost its disk", func(c *admin.ClusterInfo) bool {
 		return c.Leader != "n1" && strings.Contains(c.Members[0].Error, "waxwing cluster replace n1")
 	})
 	if _, code := s.waxwing("cluster", "join", s.member("n1")); code != cmdtest.ExitFailure {

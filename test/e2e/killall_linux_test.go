@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -71,7 +71,7 @@ func TestMembershipChangesSurviveKills(t *testing.T) {
 			s.Await(name)
 		}
 
-		s.status(name+" votes", func(c *client.ClusterInfo) bool {
+		s.status(name+" votes", func(c *admin.ClusterInfo) bool {
 			return role(c, name) == "follower" ||
 				role(c, name) == "leader"
 		})

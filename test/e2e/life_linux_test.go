@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
@@ -201,7 +201,7 @@ func (l *life) changeRoot() {
 
 // misleadLeader gives the leader a wrong clock. The others must renew the workers' certificates, and serve them.
 func (l *life) misleadLeader(ahead time.Duration) {
-	id := l.status("a leader", func(c *client.ClusterInfo) bool { return c.Leader != "" }).Leader
+	id := l.status("a leader", func(c *admin.ClusterInfo) bool { return c.Leader != "" }).Leader
 	i := slices.IndexFunc(l.voters, func(host *machine) bool { return l.idOf(host) == id })
 	l.clocks[l.voters[i]].Set(ahead)
 

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
@@ -344,7 +345,8 @@ func (s *limitSite) fillIdempotencyKeys() {
 
 func (s *limitSite) fillTokens() {
 	s.each(s.limit("`tokens`"), func(i int) error {
-		return errorOf(s.admin.Certificates().CreateToken(s.ctx, client.TokenSpec{Identity: numberedIdentity("device", i)}))
+		return errorOf(admin.New(s.admin).Certificates().CreateToken(s.ctx,
+			admin.TokenSpec{Identity: numberedIdentity("device", i)}))
 	})
 }
 
@@ -354,10 +356,10 @@ func (s *limitSite) fillCertificates() {
 
 	s.each(s.limit("`certificates`"), func(i int) error {
 		// A token counts against its limit until it expires, even if it was used.
-		spec := client.TokenSpec{Identity: numberedIdentity("device", i), TTL: 20 * time.Second}
-		token, err := s.admin.Certificates().CreateToken(s.ctx, spec)
+		spec := admin.TokenSpec{Identity: numberedIdentity("device", i), TTL: 20 * time.Second}
+		token, err := admin.New(s.admin).Certificates().CreateToken(s.ctx, spec)
 		for errors.Is(err, client.ErrLimit) && tick.Pause(s.ctx, time.Second) {
-			token, err = s.admin.Certificates().CreateToken(s.ctx, spec)
+			token, err = admin.New(s.admin).Certificates().CreateToken(s.ctx, spec)
 		}
 		if err != nil {
 			return err
@@ -387,23 +389,23 @@ func (s *limitSite) fillRevocations() {
 	}
 
 	// The descendants of one thief can fill the list, so the admin must be able to revoke the next one.
-	last := client.Revocation{Identity: numberedIdentity("thief", 0)}
+	last := admin.Revocation{Identity: numberedIdentity("thief", 0)}
 	if *limitsPercent == 100 {
-		_, err := s.admin.Revocations().Add(s.ctx, last, client.RevokeOptions{})
+		_, err := admin.New(s.admin).Revocations().Add(s.ctx, last, admin.RevokeOptions{})
 		if !errors.Is(err, client.ErrLimit) || !strings.Contains(err.Error(), "--descendants") {
 			s.t.Errorf("with a full list: got %v, want a refusal that advises --descendants", err)
 		}
 	}
-	s.must(errorOf(s.admin.Revocations().Add(s.ctx, last, client.RevokeOptions{Descendants: true})))
+	s.must(errorOf(admin.New(s.admin).Revocations().Add(s.ctx, last, admin.RevokeOptions{Descendants: true})))
 
 	const forSteps = 110
 	for i := range forSteps {
-		s.must(s.admin.Revocations().Remove(s.ctx, client.Revocation{Identity: numberedIdentity("thief", i)}))
+		s.must(admin.New(s.admin).Revocations().Remove(s.ctx, admin.Revocation{Identity: numberedIdentity("thief", i)}))
 	}
 }
 
 func (s *limitSite) fillPolicy() {
-	old, err := s.admin.Policy().Get(s.ctx)
+	old, err := admin.New(s.admin).Policy().Get(s.ctx)
 	s.must(err)
 
 	bindings := []byte("\nbindings:\n")
@@ -417,8 +419,8 @@ func (s *limitSite) fillPolicy() {
 	if !found {
 		s.t.Fatalf("the policy has no bindings:\n%s", old.Document)
 	}
-	change := client.PolicyChange{Document: []byte(before + string(bindings) + after), Expect: old.Version}
-	s.must(errorOf(s.admin.Policy().Apply(s.ctx, change)))
+	change := admin.PolicyChange{Document: []byte(before + string(bindings) + after), Expect: old.Version}
+	s.must(errorOf(admin.New(s.admin).Policy().Apply(s.ctx, change)))
 }
 
 // dialKafka connects to the first leader, which coordinates groups and transactions.

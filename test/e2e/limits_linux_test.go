@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -394,19 +395,19 @@ func (s *limitSite) createAndRemoveTopic(ctx context.Context) error {
 }
 
 func (s *limitSite) changePolicy(ctx context.Context) error {
-	old, err := s.admin.Policy().Get(ctx)
+	old, err := clientadmin.New(s.admin).Policy().Get(ctx)
 	if err != nil {
 		return err
 	}
 
-	change := client.PolicyChange{Document: []byte(string(old.Document) + "#\n"), Expect: old.Version}
-	return errorOf(s.admin.Policy().Apply(ctx, change))
+	change := clientadmin.PolicyChange{Document: []byte(string(old.Document) + "#\n"), Expect: old.Version}
+	return errorOf(clientadmin.New(s.admin).Policy().Apply(ctx, change))
 }
 
 func (s *limitSite) revoke(ctx context.Context) error {
 	s.revoked++
-	entry := client.Revocation{Identity: numberedIdentity("thief", s.revoked)}
-	return errorOf(s.admin.Revocations().Add(ctx, entry, client.RevokeOptions{}))
+	entry := clientadmin.Revocation{Identity: numberedIdentity("thief", s.revoked)}
+	return errorOf(clientadmin.New(s.admin).Revocations().Add(ctx, entry, clientadmin.RevokeOptions{}))
 }
 
 func numberedIdentity(name string, i int) string {

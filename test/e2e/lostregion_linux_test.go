@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 const createTieredEvents = "waxwing topic create events --tiered --local-age 1s"
@@ -32,7 +32,7 @@ func TestLostRegionPage(t *testing.T) {
 	s.hosts[3].sh("sed -i s," + bucketDir + "," + replica + ", /etc/waxwing/waxwing.yaml")
 	s.follow(page, "Fail over")
 
-	s.status("the loss", func(c *client.ClusterInfo) bool { return c.Tier() != nil && len(c.Tier().Losses) > 0 })
+	s.status("the loss", func(c *admin.ClusterInfo) bool { return c.Tier() != nil && len(c.Tier().Losses) > 0 })
 	s.find(`cannot be read: events --partition 0 --offsets 3000-3999 \(tier/`,
 		s.follow(page, "See what the replica lacks")[0])
 
@@ -56,8 +56,8 @@ func (m *machines) offload(records int) {
 	m.t.Helper()
 	m.publishKiB("events", records)
 
-	m.status("the offload", func(c *client.ClusterInfo) bool {
-		return c.Tier() != nil && !slices.ContainsFunc(c.Members, func(m client.MemberInfo) bool {
+	m.status("the offload", func(c *admin.ClusterInfo) bool {
+		return c.Tier() != nil && !slices.ContainsFunc(c.Members, func(m admin.MemberInfo) bool {
 			return m.Tier == nil || m.Tier.LocalBytes > 0 || m.Tier.Bytes != c.Tier().Bytes
 		})
 	})

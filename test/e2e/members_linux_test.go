@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -58,7 +58,7 @@ func (n *threeNodes) must(list ...string) string {
 }
 
 // status waits until the members are as expected, which may take an election.
-func (n *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *client.ClusterInfo {
+func (n *threeNodes) status(what string, is func(*clientadmin.ClusterInfo) bool) *clientadmin.ClusterInfo {
 	n.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
 		out, code := n.waxwing("cluster", "status", "-o", "json")
@@ -66,7 +66,7 @@ func (n *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *cli
 			continue
 		}
 
-		var c client.ClusterInfo
+		var c clientadmin.ClusterInfo
 		if err := json.Unmarshal([]byte(out), &c); err != nil {
 			n.t.Fatalf("%v: %s", err, out)
 		}
@@ -79,7 +79,7 @@ func (n *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *cli
 	return nil
 }
 
-func role(c *client.ClusterInfo, node string) string {
+func role(c *clientadmin.ClusterInfo, node string) string {
 	for _, m := range c.Members {
 		if m.ID == node {
 			return string(m.Role)
@@ -104,12 +104,12 @@ func TestJoinAndRemovalLoseNothing(t *testing.T) {
 	s.Add("n4", "n1")
 	s.Spawn("n4")
 	s.must("cluster", "join", "n4@"+s.Address("n4").Peer, "--wait")
-	if role(s.status("any status", func(*client.ClusterInfo) bool { return true }), "n4") == "learner" {
+	if role(s.status("any status", func(*clientadmin.ClusterInfo) bool { return true }), "n4") == "learner" {
 		t.Error("cluster join --wait returned before the node could vote")
 	}
 	s.Await("n4")
 	some()
-	c := s.status("n4 votes", func(c *client.ClusterInfo) bool {
+	c := s.status("n4 votes", func(c *clientadmin.ClusterInfo) bool {
 		return role(c, "n4") == "follower" ||
 			role(c, "n4") == "leader"
 	})
@@ -129,7 +129,7 @@ func TestJoinAndRemovalLoseNothing(t *testing.T) {
 	s.Await(c.Leader)
 
 	s.must("cluster", "transfer-leader", "n4")
-	s.status("n4 leads", func(c *client.ClusterInfo) bool { return c.Leader == "n4" })
+	s.status("n4 leads", func(c *clientadmin.ClusterInfo) bool { return c.Leader == "n4" })
 	some()
 	s.must("cluster", "remove", "n2", "-y")
 	if code := exitCodeOf(s.Process("n2").Wait()); code != cmdtest.ExitRemoved {
@@ -141,7 +141,7 @@ func TestJoinAndRemovalLoseNothing(t *testing.T) {
 		t.Errorf("the removed node, started again, ended with %d", code)
 	}
 	s.must("cluster", "members")
-	c = s.status("n2 is gone", func(c *client.ClusterInfo) bool { return role(c, "n2") == "" })
+	c = s.status("n2 is gone", func(c *clientadmin.ClusterInfo) bool { return role(c, "n2") == "" })
 	if len(c.Removed) != 1 || c.Removed[0].ID != "n2" {
 		t.Errorf("removed: %+v", c.Removed)
 	}
@@ -197,7 +197,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 
 	for end := time.Now().Add(2 * time.Minute); ; {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
-		var c client.ClusterInfo
+		var c clientadmin.ClusterInfo
 		if err := json.Unmarshal([]byte(out), &c); err == nil && code == cmdtest.ExitNoQuorum && c.Leader == "" {
 			if len(c.Members) != 3 || c.Members[0].Error != "" || c.Members[1].Error == "" || c.Members[2].Error == "" {
 				t.Errorf("%s", out)

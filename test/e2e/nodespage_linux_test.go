@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -16,7 +16,7 @@ const nodesPage = "docs/runbooks/nodes.md"
 func (m *machines) awaitRenewal(id string) {
 	m.t.Helper()
 	first := ""
-	m.status("a renewal of "+id, func(c *client.ClusterInfo) bool {
+	m.status("a renewal of "+id, func(c *admin.ClusterInfo) bool {
 		for _, member := range c.Members {
 			if member.ID == id && member.Error == "" {
 				first = cmp.Or(first, member.CertSerial)

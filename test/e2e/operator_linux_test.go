@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
@@ -101,7 +102,7 @@ func (m *machines) find(pattern, out string) string {
 }
 
 // status waits until the admin gets a status that meets a condition.
-func (m *machines) status(what string, is func(*client.ClusterInfo) bool) (info *client.ClusterInfo) {
+func (m *machines) status(what string, is func(*admin.ClusterInfo) bool) (info *admin.ClusterInfo) {
 	m.t.Helper()
 	poll.Until(m.t, what, 250*time.Millisecond, 3*time.Minute, func() error {
 		out, err := m.admin.try("waxwing cluster status -o json")
@@ -109,7 +110,7 @@ func (m *machines) status(what string, is func(*client.ClusterInfo) bool) (info 
 			return err
 		}
 
-		info = new(client.ClusterInfo)
+		info = new(admin.ClusterInfo)
 		m.check(json.Unmarshal([]byte(out), info))
 		if !is(info) {
 			return fmt.Errorf("the status is %s", out)
@@ -120,9 +121,9 @@ func (m *machines) status(what string, is func(*client.ClusterInfo) bool) (info 
 }
 
 // awaitVoters waits until a number of nodes vote and answer.
-func (m *machines) awaitVoters(want int) *client.ClusterInfo {
+func (m *machines) awaitVoters(want int) *admin.ClusterInfo {
 	m.t.Helper()
-	return m.status(fmt.Sprint(want, " voters"), func(c *client.ClusterInfo) bool { return voters(c) == want })
+	return m.status(fmt.Sprint(want, " voters"), func(c *admin.ClusterInfo) bool { return voters(c) == want })
 }
 
 // allowAll gives every client the rights of the admin.
@@ -188,10 +189,10 @@ func (m *machines) setUpArchive(hosts ...*machine) {
 }
 
 // awaitArchive waits until the archive can restore all that was acknowledged before the call.
-func (m *machines) awaitArchive() *client.ClusterInfo {
+func (m *machines) awaitArchive() *admin.ClusterInfo {
 	m.t.Helper()
 	applied := m.lastApplied()
-	return m.status("the archive to catch up", func(c *client.ClusterInfo) bool {
+	return m.status("the archive to catch up", func(c *admin.ClusterInfo) bool {
 		return c.Archive() != nil && c.Archive().Restorable >= applied
 	})
 }
@@ -199,7 +200,7 @@ func (m *machines) awaitArchive() *client.ClusterInfo {
 // lastApplied returns the index of the last entry that any node has applied.
 func (m *machines) lastApplied() (index uint64) {
 	m.t.Helper()
-	info := m.status("the leader's answer", func(c *client.ClusterInfo) bool { return role(c, c.Leader) == "leader" })
+	info := m.status("the leader's answer", func(c *admin.ClusterInfo) bool { return role(c, c.Leader) == "leader" })
 	for _, member := range info.Members {
 		index = max(index, member.Applied)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -35,7 +36,7 @@ func TestRootActsAsTheFoldersOwner(t *testing.T) {
 	admin := s.dial("admin")
 	deadline := time.Now().Add(2 * time.Minute)
 	for now := range tick.NowAndEvery(t.Context(), 50*time.Millisecond) {
-		info, err := admin.Cluster().Status(t.Context())
+		info, err := clientadmin.New(admin).Cluster().Status(t.Context())
 		if archive := info.Archive(); archive != nil && archive.Restorable >= info.Members[0].Applied {
 			break
 		}

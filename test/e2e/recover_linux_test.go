@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -165,7 +166,7 @@ func loseTheMajority(t *testing.T, some int) {
 	}
 	s.recoverOnce(steps, look)
 	s.Start("n1")
-	if c := s.status("n1 leads", func(c *client.ClusterInfo) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
+	if c := s.status("n1 leads", func(c *admin.ClusterInfo) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
 		len(c.Removed) != 2 || c.ID == look.Cluster {
 		t.Errorf("%+v", c)
 	}
@@ -208,8 +209,8 @@ func (n *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 		}
 	}
 
-	n.status("all have everything", func(c *client.ClusterInfo) bool {
-		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m client.MemberInfo) bool {
+	n.status("all have everything", func(c *admin.ClusterInfo) bool {
+		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m admin.MemberInfo) bool {
 			return m.Error != "" || m.Lag > 0
 		})
 	})
@@ -268,7 +269,7 @@ func (n *threeNodes) grow(steps [][]string, book *logBuffer) {
 		n.Await(name)
 	}
 
-	before := n.status("both vote", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
+	before := n.status("both vote", func(c *admin.ClusterInfo) bool { return voters(c) == 3 })
 	if err := os.Rename(n.path("aside"), n.path("data-n2")); err != nil {
 		n.t.Fatal(err)
 	}
@@ -276,7 +277,7 @@ func (n *threeNodes) grow(steps [][]string, book *logBuffer) {
 	n.Spawn("n2")
 	book.await(n.t, "peer link refused (")
 	some()
-	after := n.status("nothing has changed", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
+	after := n.status("nothing has changed", func(c *admin.ClusterInfo) bool { return voters(c) == 3 })
 	if after.Leader != before.Leader || after.Members[0].Term != before.Members[0].Term || role(after, "n2") != "" {
 		n.t.Errorf("with n2: %+v, before: %+v", after, before)
 	}
@@ -361,7 +362,7 @@ func readAnew(t *testing.T, sub *client.Subscription, log [][]byte) {
 	}
 }
 
-func voters(c *client.ClusterInfo) (n int) {
+func voters(c *admin.ClusterInfo) (n int) {
 	for _, m := range c.Members {
 		if m.Voter && m.Error == "" {
 			n++

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -78,7 +79,7 @@ func TestDamagedNodeRepairsItself(t *testing.T) {
 }
 
 // awaitSealed waits until all segments of a node but the newest are sealed, and at least this many.
-func (n *threeNodes) awaitSealed(node string, most int) (sealed []client.SegmentInfo) {
+func (n *threeNodes) awaitSealed(node string, most int) (sealed []admin.SegmentInfo) {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), time.Minute)
 	defer cancel()
@@ -91,7 +92,7 @@ func (n *threeNodes) awaitSealed(node string, most int) (sealed []client.Segment
 
 		var status struct {
 			Node     string
-			Segments []client.SegmentInfo
+			Segments []admin.SegmentInfo
 		}
 
 		if err := json.Unmarshal(out, &status); err != nil || status.Node != node {
@@ -102,9 +103,9 @@ func (n *threeNodes) awaitSealed(node string, most int) (sealed []client.Segment
 		bad := 0
 		for _, seg := range status.Segments {
 			switch seg.State {
-			case client.SegmentSealed:
+			case admin.SegmentSealed:
 				sealed = append(sealed, seg)
-			case client.SegmentActive:
+			case admin.SegmentActive:
 			default:
 				bad++
 			}

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -80,8 +80,8 @@ func TestOlderPolicyFileAsksAtATerminal(t *testing.T) {
 	s.write("older.yaml", []byte(older))
 	s.write("manifest.yaml", []byte("policy: {file: older.yaml}"))
 
-	policy := s.dial("ops").Policy()
-	get := func() client.PolicyDocument {
+	policy := admin.New(s.dial("ops")).Policy()
+	get := func() admin.PolicyDocument {
 		d, err := policy.Get(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +89,7 @@ func TestOlderPolicyFileAsksAtATerminal(t *testing.T) {
 		return d
 	}
 	set := func(text string) {
-		_, err := policy.Apply(t.Context(), client.PolicyChange{Document: []byte(text), Expect: get().Version})
+		_, err := policy.Apply(t.Context(), admin.PolicyChange{Document: []byte(text), Expect: get().Version})
 		if err != nil {
 			t.Fatal(err)
 		}

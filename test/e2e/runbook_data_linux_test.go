@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
@@ -198,4 +198,4 @@ func TestArchiveRunbook(t *testing.T) {
 	s.admin.await("waxwing cluster status --check")
 }
 
-func tierWorks(c *client.ClusterInfo) bool { return c.Tier() != nil && len(c.Tier().Errors) == 0 }
+func tierWorks(c *admin.ClusterInfo) bool { return c.Tier() != nil && len(c.Tier().Errors) == 0 }

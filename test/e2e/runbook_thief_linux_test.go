@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 )
@@ -84,9 +85,9 @@ func (th *thief) createTokens(o client.Options) (created bool) {
 	defer c.Close(th.t.Context())
 
 	name := fmt.Sprint("enrolled-", th.folders)
-	node := client.TokenSpec{Identity: name, Broker: true, Hosts: []string{"n3.example.org"}}
-	for _, spec := range []client.TokenSpec{{Identity: name}, node} {
-		if token, err := c.Certificates().CreateToken(th.t.Context(), spec); err == nil {
+	node := admin.TokenSpec{Identity: name, Broker: true, Hosts: []string{"n3.example.org"}}
+	for _, spec := range []admin.TokenSpec{{Identity: name}, node} {
+		if token, err := admin.New(c).Certificates().CreateToken(th.t.Context(), spec); err == nil {
 			th.tokens, created = append(th.tokens, token.Text), true
 		}
 	}

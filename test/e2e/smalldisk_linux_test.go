@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -77,11 +78,11 @@ func (s *smallDisks) fillDisk(id string) (filler string) {
 }
 
 // awaitMember waits until the status of a node satisfies ok, and fails if the node ends or takes minutes.
-func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bool) {
+func (s *smallDisks) awaitMember(id, what string, ok func(*admin.MemberInfo) bool) {
 	s.t.Helper()
-	var last client.MemberInfo
+	var last admin.MemberInfo
 	poll.Until(s.t, what+" on "+id, 100*time.Millisecond, 3*time.Minute, func() error {
-		info, _ := s.c.Cluster().Status(s.t.Context())
+		info, _ := admin.New(s.c).Cluster().Status(s.t.Context())
 		for _, m := range info.Members {
 			if m.ID == id {
 				last = m
@@ -105,7 +106,7 @@ func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bo
 func (s *smallDisks) awaitCaughtUp(ids ...string) {
 	s.t.Helper()
 	for _, id := range ids {
-		s.awaitMember(id, "it to catch up", func(m *client.MemberInfo) bool { return m.Lag == 0 && m.Stuck == "" })
+		s.awaitMember(id, "it to catch up", func(m *admin.MemberInfo) bool { return m.Lag == 0 && m.Stuck == "" })
 	}
 }
 
@@ -189,7 +190,7 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 	filler := s.fillDisk("n3")
 	s.Spawn("n3")
 	s.awaitMember("n3", "the reason",
-		func(m *client.MemberInfo) bool { return strings.Contains(m.Stuck, "MiB are needed") })
+		func(m *admin.MemberInfo) bool { return strings.Contains(m.Stuck, "MiB are needed") })
 	s.Kill("n3")                                         // it starts without the segments that it has deleted
 	if err := os.Truncate(filler, 115<<20); err != nil { // the disk has room for the current segments, not for all
 		t.Fatal(err)

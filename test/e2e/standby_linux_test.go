@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -65,7 +66,7 @@ func TestStandbyPage(t *testing.T) {
 	for _, host := range firstSite {
 		host.sh("systemctl start waxwing")
 	}
-	s.status("the old site to confirm the fence", func(c *client.ClusterInfo) bool { return len(c.Unfenced) == 0 })
+	s.status("the old site to confirm the fence", func(c *admin.ClusterInfo) bool { return len(c.Unfenced) == 0 })
 	s.admin.await("waxwing cluster status -s n1.example.org --discovery off 2>&1 | grep fenced") // a follower lags
 
 	printed = s.follow(backupPage, "If the old site comes back", "4711", fmt.Sprint(shared))
@@ -103,7 +104,7 @@ func TestStandbyPage(t *testing.T) {
 	stop()
 
 	j.some(300)
-	s.status("the first site to vote", func(c *client.ClusterInfo) bool {
+	s.status("the first site to vote", func(c *admin.ClusterInfo) bool {
 		return voters(c) == 3 && role(c, "node-4") == "standby"
 	})
 	j.verify(nil, j.end())

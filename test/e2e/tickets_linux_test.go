@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -145,7 +145,7 @@ func TestSessionResumesAfterKills(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = s.dial("admin").SaveSnapshot(t.Context(), out, client.SnapshotOptions{})
+	_, err = admin.New(s.dial("admin")).SaveSnapshot(t.Context(), out, admin.SnapshotOptions{})
 	if err := errors.Join(err, out.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -39,7 +40,7 @@ func TestCommandsTellOfTheTier(t *testing.T) {
 		t.Helper()
 		c, end := s.dial("admin"), time.Now().Add(2*time.Minute)
 		for range tick.NowAndEvery(t.Context(), 50*time.Millisecond) {
-			info, err := c.Cluster().Status(t.Context())
+			info, err := clientadmin.New(c).Cluster().Status(t.Context())
 			if tier := info.Tier(); tier != nil && tier.Bytes > 0 && len(tier.Errors) > 0 == fails &&
 				info.Archive() != nil && info.Archive().Restorable >= info.Members[0].Applied {
 				return
@@ -49,7 +50,7 @@ func TestCommandsTellOfTheTier(t *testing.T) {
 		}
 	}
 	clusterID := func() string {
-		info, err := s.dial("admin").Cluster().Status(t.Context())
+		info, err := clientadmin.New(s.dial("admin")).Cluster().Status(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -64,7 +65,7 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 		}
 	}
 
-	if _, err := c.SaveSnapshot(t.Context(), io.Discard, client.SnapshotOptions{}); err != nil { // it seals them
+	if _, err := admin.New(c).SaveSnapshot(t.Context(), io.Discard, admin.SnapshotOptions{}); err != nil { // it seals them
 		t.Fatal(err)
 	}
 	if err := s.process().Stop(t.Context()); err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
@@ -236,14 +237,14 @@ func (u *upgrade) sameSegments(nodes int) {
 	u.eventually(func(ctx context.Context) error {
 		lists := map[string]bool{}
 		for _, c := range clients {
-			info, err := c.Storage().Status(ctx)
+			info, err := admin.New(c).Storage().Status(ctx)
 			if err != nil {
 				return err
 			}
 
 			var list strings.Builder
 			for _, s := range info.Segments {
-				if s.State == client.SegmentSealed {
+				if s.State == admin.SegmentSealed {
 					fmt.Fprintf(&list, "%s %x\n", s.Name, s.Digest)
 				}
 			}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 var vaultProgram = flag.String("vault", "", "the `program` of HashiCorp Vault, for TestVaultPage; see make vault")
@@ -97,7 +97,7 @@ func (s *vaultSite) wantTraffic() {
 // awaitWarning waits until all nodes report a problem of their lists with a text, or none at all.
 func (s *vaultSite) awaitWarning(text string) {
 	s.t.Helper()
-	s.status("the problem "+text, func(c *client.ClusterInfo) bool {
+	s.status("the problem "+text, func(c *admin.ClusterInfo) bool {
 		for _, m := range c.Members {
 			problems := strings.Join(m.CRLProblems, "\n")
 			if m.Error != "" || !strings.Contains(problems, text) || text == "" && problems != "" {
@@ -144,7 +144,7 @@ func (s *vaultSite) replaceIntermediate(steps []string) {
 	}
 
 	s.service.await("waxwing cert inspect /var/lib/vault-agent/tls.pem | grep 'Issuing 2'")
-	s.status("the renewals", func(c *client.ClusterInfo) bool {
+	s.status("the renewals", func(c *admin.ClusterInfo) bool {
 		for _, m := range c.Members {
 			if !strings.Contains(m.CertIssuer, "Issuing 2") {
 				return false

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
 
@@ -53,8 +54,8 @@ func (s *scenario) revokeMember(g *group) {
 	s.logf("revoke %s", m.name)
 	s.locked(func() { g.disturb(time.Second) })
 	s.must("revoke a member", func(ctx context.Context) error {
-		entry := client.Revocation{Identity: "spiffe://test.example/client/member/" + m.name}
-		return clienttest.ErrOf(s.admin.Revocations().Add(ctx, entry, client.RevokeOptions{}))
+		entry := admin.Revocation{Identity: "spiffe://test.example/client/member/" + m.name}
+		return clienttest.ErrOf(admin.New(s.admin).Revocations().Add(ctx, entry, admin.RevokeOptions{}))
 	})
 
 	m.stop()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -177,7 +178,7 @@ func (p *fullParking) checkLimitIsShown() {
 
 // elect changes the leader. The new one knows of no refusal, so the back-off begins again.
 func (p *fullParking) elect() {
-	clienttest.Check(p.t, p.admin.Cluster().TransferLeader(p.t.Context(), ""))
+	clienttest.Check(p.t, admin.New(p.admin).Cluster().TransferLeader(p.t.Context(), ""))
 	p.forgetDeaths()
 
 	// A settlement may be under way, and its lease must expire first.

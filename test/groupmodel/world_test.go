@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -229,7 +230,7 @@ func (w *world) injectFault() {
 	case "election": // Members keep their leases, so this only allows a delay.
 		w.calmAt = time.Now().Add(recoveryTime)
 		w.tellGroups(description, func(m *model) { m.allowExpiry(recoveryTime) })
-		_ = w.admin.Cluster().TransferLeader(w.t.Context(), "") // If it fails, there is one election less.
+		_ = clientadmin.New(w.admin).Cluster().TransferLeader(w.t.Context(), "") // If it fails, there is one election less.
 	case "partition":
 		w.heal = func() { w.changeLinks(id, w.cluster.Peers.Release) }
 		w.noteFault(description)

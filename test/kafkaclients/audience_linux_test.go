@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
@@ -78,7 +79,7 @@ func (c *cell) moveLeader(to string) {
 		if c.cluster.Leader() == to {
 			return nil
 		}
-		return c.native.Cluster().TransferLeader(c.ctx, to)
+		return admin.New(c.native).Cluster().TransferLeader(c.ctx, to)
 	})
 }
 

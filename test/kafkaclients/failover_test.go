@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -44,11 +45,11 @@ func (m *matrix) runFailover(t *testing.T, all []library) {
 // leader returns the node that leads, and waits for one during an election.
 func (m *matrix) leader(ctx context.Context) (*launch.Process, error) {
 	for {
-		if _, err := m.native.Policy().Get(ctx); err != nil { // only answered with a leader
+		if _, err := admin.New(m.native).Policy().Get(ctx); err != nil { // only answered with a leader
 			return nil, err
 		}
 
-		status, err := m.native.Cluster().Status(ctx)
+		status, err := admin.New(m.native).Cluster().Status(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -101,8 +101,8 @@ func staticAndRevoked(c *cell) {
 		c.Errorf("a partition has moved: the first member should only read partition %d", stays)
 	}
 
-	revocation := client.Revocation{Identity: identityOf(first.name)}
-	_, err := c.native.Revocations().Add(c.ctx, revocation, client.RevokeOptions{})
+	revocation := admin.Revocation{Identity: identityOf(first.name)}
+	_, err := admin.New(c.native).Revocations().Add(c.ctx, revocation, admin.RevokeOptions{})
 	c.must(err)
 	secret := c.round(last+1, first, restarted)
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -70,7 +70,8 @@ func revoked(c *cell) {
 	c.await(consumer, "it read a record", func() bool { return consumer.count(driver.Read) > 0 })
 
 	for _, p := range []*process{producer, consumer} {
-		_, err := c.native.Revocations().Add(c.ctx, client.Revocation{Identity: identityOf(p.name)}, client.RevokeOptions{})
+		_, err := admin.New(c.native).Revocations().Add(c.ctx, admin.Revocation{Identity: identityOf(p.name)},
+			admin.RevokeOptions{})
 		c.must(err)
 	}
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
@@ -157,7 +158,7 @@ func TestReplicaReadersLeaveAStandby(t *testing.T) {
 	t.Logf("%s becomes a standby", nearNode)
 	a.whileWriting(func() {
 		poll.Until(t, "a standby", driver.Interval, poll.Timeout, func() error {
-			return a.native.Cluster().JoinStandby(a.ctx, nearNode, cluster.Address(nearNode).Peer)
+			return admin.New(a.native).Cluster().JoinStandby(a.ctx, nearNode, cluster.Address(nearNode).Peer)
 		})
 	})
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
@@ -73,7 +73,7 @@ func TestMatrixAfterARestore(t *testing.T) {
 	arrived[0].Wait()
 	var backup bytes.Buffer
 	file, dir := m.cluster.File("backup"), m.cluster.File("data-n1")
-	_, err := m.native.SaveSnapshot(beforeTimeout(t), &backup, client.SnapshotOptions{})
+	_, err := admin.New(m.native).SaveSnapshot(beforeTimeout(t), &backup, admin.SnapshotOptions{})
 	close(saved)
 	arrived[1].Wait()
 	m.cluster.Kill("n1")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 // dial connects as admin, with the files of the documentation.
@@ -101,7 +102,7 @@ func (l *load) step(name string, voters int, script string) {
 	}
 	defer conn.Close(context.Background())
 
-	status, err := conn.Cluster().Status(l.t.Context())
+	status, err := admin.New(conn).Cluster().Status(l.t.Context())
 	voting := 0
 	for _, m := range status.Members {
 		if m.Voter {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 // TestRestore archives an encrypted cluster, and restores it as docs/operations/kubernetes.md says. No attempt may
@@ -80,7 +82,7 @@ func (c *cluster) clusterOf(pod string, done func(applied, restorable uint64) bo
 
 	var applied uint64
 	c.await("the cluster of "+pod, func() error {
-		status, err := conn.Cluster().Status(c.t.Context())
+		status, err := admin.New(conn).Cluster().Status(c.t.Context())
 		voters := 0
 		for _, m := range status.Members {
 			if m.Voter && len(m.Keys) == 1 && m.Keys[0] != "none" {

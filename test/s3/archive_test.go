@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -250,7 +251,7 @@ func (s *site) awaitArchived() {
 	defer c.Close(s.t.Context())
 
 	await(s.t, "the archive", func() error {
-		status, err := c.Cluster().Status(s.t.Context())
+		status, err := admin.New(c).Cluster().Status(s.t.Context())
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -27,7 +27,7 @@ var endings = []ending{
 }
 
 func freezeStandby(l *load, index uint64, wait time.Duration) {
-	l.awaitMembers(l.admin, []string{standby}, "the standby", func(m *client.MemberInfo) bool {
+	l.awaitMembers(l.admin, []string{standby}, "the standby", func(m *admin.MemberInfo) bool {
 		return m.Applied >= index && m.ToFetch == 0
 	})
 	tick.Pause(l.ctx, wait)

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
@@ -158,14 +158,14 @@ func restart(n *nemesis) {
 
 func replaceDisk(n *nemesis) {
 	id := n.victim(nodes[1:])
-	disk := func(status client.ClusterInfo) string { return status.Members[slices.Index(nodes, id)].Disk }
+	disk := func(status admin.ClusterInfo) string { return status.Members[slices.Index(nodes, id)].Disk }
 	old := disk(n.status())
 	n.kill(id)
 	n.must(os.RemoveAll(n.File("data-" + id)))
 	n.spawn(id)
 
 	n.await("replace "+id, func(ctx context.Context) error {
-		err := n.admin.Cluster().Replace(ctx, id)
+		err := admin.New(n.admin).Cluster().Replace(ctx, id)
 		if status := n.status(); err != nil && len(status.Members) == len(nodes) && disk(status) != old {
 			return nil // an earlier attempt has succeeded
 		}
@@ -174,9 +174,9 @@ func replaceDisk(n *nemesis) {
 }
 
 // status returns the cluster while it has a leader.
-func (l *load) status() (status client.ClusterInfo) {
+func (l *load) status() (status admin.ClusterInfo) {
 	l.await("a leader", func(ctx context.Context) (err error) {
-		if status, err = l.admin.Cluster().Status(ctx); err == nil && status.Leader == "" {
+		if status, err = admin.New(l.admin).Cluster().Status(ctx); err == nil && status.Leader == "" {
 			err = errors.New("there is none")
 		}
 		return err
@@ -190,7 +190,7 @@ func (l *load) committed() (index uint64) {
 		if _, err := l.admin.Topics().Get(ctx, events); err != nil { // the client's next node has applied it all
 			return err
 		}
-		status, err := l.admin.Cluster().Status(ctx)
+		status, err := admin.New(l.admin).Cluster().Status(ctx)
 		for _, m := range status.Members {
 			index = max(index, m.Applied)
 		}
@@ -202,7 +202,7 @@ func (l *load) committed() (index uint64) {
 // awaitCaughtUp waits until nodes have their roles, and everything acknowledged so far.
 func (l *load) awaitCaughtUp(ids []string) {
 	index := l.committed()
-	l.awaitMembers(l.admin, ids, "nodes to catch up", func(m *client.MemberInfo) bool {
-		return m.Applied >= index && m.ToFetch == 0 && m.Role != client.MemberLearner
+	l.awaitMembers(l.admin, ids, "nodes to catch up", func(m *admin.MemberInfo) bool {
+		return m.Applied >= index && m.ToFetch == 0 && m.Role != admin.MemberLearner
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -84,7 +85,9 @@ func (l *load) createTopic(name string, spec client.TopicSpec) {
 
 func transfer(n *nemesis) {
 	to := voters[n.random.IntN(len(voters))]
-	n.await("transfer to "+to, func(ctx context.Context) error { return n.admin.Cluster().TransferLeader(ctx, to) })
+	n.await("transfer to "+to, func(ctx context.Context) error {
+		return admin.New(n.admin).Cluster().TransferLeader(ctx, to)
+	})
 }
 
 // changeKey follows docs/operations/encryption.md.
@@ -92,10 +95,10 @@ func changeKey(n *nemesis) {
 	old := n.key
 	key := newKey()
 	id := ""
-	n.awaitMembers(n.admin, nodes, "one key", func(m *client.MemberInfo) bool { return len(m.Keys) == 1 })
+	n.awaitMembers(n.admin, nodes, "one key", func(m *admin.MemberInfo) bool { return len(m.Keys) == 1 })
 	n.writeKeys(old, key)
 
-	n.awaitMembers(n.admin, nodes, "both keys", func(m *client.MemberInfo) bool {
+	n.awaitMembers(n.admin, nodes, "both keys", func(m *admin.MemberInfo) bool {
 		if len(m.Keys) == 2 {
 			id = m.Keys[1]
 		}
@@ -103,7 +106,7 @@ func changeKey(n *nemesis) {
 	})
 
 	n.writeKeys(key, old)
-	n.awaitMembers(n.admin, nodes, "the new key", func(m *client.MemberInfo) bool { return slices.Index(m.Keys, id) == 0 })
+	n.awaitMembers(n.admin, nodes, "the new key", func(m *admin.MemberInfo) bool { return slices.Index(m.Keys, id) == 0 })
 	n.erase()
 	for _, id := range slices.Concat(nodes, nodes) { // a node may copy an old segment after it was asked
 		n.await("rewrite "+id, func(ctx context.Context) error {
@@ -122,19 +125,20 @@ func changeKey(n *nemesis) {
 func (l *load) erase() {
 	var index uint64
 	l.await("begin to erase", func(ctx context.Context) (err error) {
-		index, err = l.admin.Storage().Erase(ctx)
+		index, err = admin.New(l.admin).Storage().Erase(ctx)
 		return err
 	})
-	l.awaitMembers(l.admin, nodes, "erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
+	l.awaitMembers(l.admin, nodes, "erase", func(m *admin.MemberInfo) bool { return m.Erased >= index })
 }
 
 // changePolicy takes the guest's right away for a while. The checker looks for the records that were denied.
 func changePolicy(n *nemesis) {
 	for _, allowed := range []bool{false, true} {
 		n.await("apply the policy", func(ctx context.Context) error {
-			current, err := n.admin.Policy().Get(ctx)
+			current, err := admin.New(n.admin).Policy().Get(ctx)
 			if err == nil {
-				_, err = n.admin.Policy().Apply(ctx, client.PolicyChange{Document: policy(allowed), Expect: current.Version})
+				_, err = admin.New(n.admin).Policy().Apply(ctx,
+					admin.PolicyChange{Document: policy(allowed), Expect: current.Version})
 			}
 			return err
 		})
@@ -173,9 +177,9 @@ func pauseGroup(n *nemesis) {
 
 func (l *load) abortTransactions() {
 	l.await("abort transactions", func(ctx context.Context) error {
-		for t, err := range l.admin.Transactions(ctx, "") {
+		for t, err := range admin.New(l.admin).Transactions(ctx, "") {
 			if err == nil {
-				err = l.admin.AbortTransaction(ctx, t.ID, t.Identity)
+				err = admin.New(l.admin).AbortTransaction(ctx, t.ID, t.Identity)
 			}
 			if err != nil && !errors.Is(err, client.ErrNotFound) {
 				return err
@@ -188,7 +192,7 @@ func (l *load) abortTransactions() {
 // scrub makes a node check its segments. It logs damage, which fails the test.
 func scrub(n *nemesis) {
 	n.await("scrub", func(ctx context.Context) error {
-		_, err := n.admin.Storage().StartScrub(ctx)
+		_, err := admin.New(n.admin).Storage().StartScrub(ctx)
 		return err
 	})
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -277,16 +278,16 @@ func (s *site) waxwing(args ...string) error {
 }
 
 // awaitMembers waits until each of the nodes answers, and its figures fulfil a condition.
-func (s *site) awaitMembers(admin *client.Client, ids []string, what string, ok func(*client.MemberInfo) bool) {
+func (s *site) awaitMembers(admin *client.Client, ids []string, what string, ok func(*clientadmin.MemberInfo) bool) {
 	s.t.Helper()
 	s.await(what, func(ctx context.Context) error {
-		status, err := admin.Cluster().Status(ctx)
+		status, err := clientadmin.New(admin).Cluster().Status(ctx)
 		if err != nil {
 			return err
 		}
 
 		for _, id := range ids {
-			i := slices.IndexFunc(status.Members, func(m client.MemberInfo) bool { return m.ID == id })
+			i := slices.IndexFunc(status.Members, func(m clientadmin.MemberInfo) bool { return m.ID == id })
 			if i < 0 {
 				return fmt.Errorf("%s is no member", id)
 			} else if m := &status.Members[i]; m.Error != "" || !ok(m) {

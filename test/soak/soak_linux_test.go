@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -49,7 +50,7 @@ func soak(t *testing.T, seed uint64, e ending) {
 	defer old.close()
 	defer s.cancel()
 	s.await("add the standby", func(ctx context.Context) error {
-		return old.admin.Cluster().JoinStandby(ctx, standby, s.Address(standby).Peer)
+		return admin.New(old.admin).Cluster().JoinStandby(ctx, standby, s.Address(standby).Peer)
 	})
 	old.create()
 	old.start(nil)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -170,7 +171,7 @@ func TestNothingToMoveOrElect(t *testing.T) {
 		console{k: k, topic: "orders"}.create(3, 3, "")
 		var p kmsg.MetadataResponseTopicPartition
 		for _, id := range []string{"n2", "n3"} {
-			if err := cluster.Native("a").Cluster().TransferLeader(t.Context(), id); err != nil {
+			if err := admin.New(cluster.Native("a")).Cluster().TransferLeader(t.Context(), id); err != nil {
 				t.Fatal(err)
 			}
 			p = kafkatest.Do[*kmsg.MetadataResponse](k, &kmsg.MetadataRequest{}).Topics[0].Partitions[0]

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
@@ -86,8 +87,9 @@ func withRules(rules string) []byte {
 }
 
 func (s *tierSite) applyRules(rules string) error {
-	now := valueOf(s.native.Policy().Get(s.t.Context()))
-	_, err := s.native.Policy().Apply(s.t.Context(), client.PolicyChange{Expect: now.Version, Document: withRules(rules)})
+	now := valueOf(admin.New(s.native).Policy().Get(s.t.Context()))
+	_, err := admin.New(s.native).Policy().Apply(s.t.Context(),
+		admin.PolicyChange{Expect: now.Version, Document: withRules(rules)})
 	return err
 }
 
@@ -150,11 +152,11 @@ func TestTieringWaitsForTheUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.start()
-		if p := valueOf(s.native.Policy().Get(t.Context())); strings.Contains(p.Document, "tiered") {
+		if p := valueOf(admin.New(s.native).Policy().Get(t.Context())); strings.Contains(p.Document, "tiered") {
 			t.Errorf("a reset has brought the policy\n%s", p.Document)
 		}
 
-		if err := errors.Join(s.native.Cluster().FinalizeUpgrade(t.Context(), 2),
+		if err := errors.Join(admin.New(s.native).Cluster().FinalizeUpgrade(t.Context(), 2),
 			s.applyRules("[{topics: a, tiered: true}]")); err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -226,8 +226,8 @@ func TestSessionsEnd(t *testing.T) {
 		createSampleTopic(thief)
 		wantClosed(t, kafkatest.Dial(t, c.Nodes["n1"], "thief"), time.Second)
 		log.want(t, "refused.*thief.*connections_per_identity")
-		entry := client.Revocation{Identity: "spiffe://test.example/client/thief"}
-		if _, err := c.Native("root").Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
+		entry := admin.Revocation{Identity: "spiffe://test.example/client/thief"}
+		if _, err := admin.New(c.Native("root")).Revocations().Add(t.Context(), entry, admin.RevokeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 

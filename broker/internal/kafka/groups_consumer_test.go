@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -250,7 +251,7 @@ func TestConsumerStaysWithinItsRights(t *testing.T) {
 		want(t, thief.commit("orders", 3, ""), api.UnknownMemberID)
 		want(t, thief.beat(-1), api.UnknownMemberID)
 
-		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+		_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(rights +
 			"  - {identity: spiffe://test.example/client/ops, deny: [{verbs: [consume], topics: [secret]}]}\n")})
 		want(t, err, nil)
 		time.Sleep(6 * time.Second)
@@ -258,8 +259,8 @@ func TestConsumerStaysWithinItsRights(t *testing.T) {
 		want(t, other.subscribe("", "secret"), api.TopicAuthorizationFailed)
 		want(t, len(other.describeConsumers().Members), 1)
 
-		_, err = ops.Revocations().Add(t.Context(), client.Revocation{Identity: "spiffe://test.example/client/app"},
-			client.RevokeOptions{})
+		_, err = admin.New(ops).Revocations().Add(t.Context(), admin.Revocation{Identity: "spiffe://test.example/client/app"},
+			admin.RevokeOptions{})
 		want(t, err, nil)
 		time.Sleep(6 * time.Second)
 		want(t, other.describeConsumers().State, "Empty")
@@ -269,7 +270,7 @@ func TestConsumerStaysWithinItsRights(t *testing.T) {
 func TestOlderEpochCountsOnlyForPartitionsThatStayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ops := start(t, 0, io.Discard)
-		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+		_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(rights +
 			"  - {identity: spiffe://test.example/client/ops, allow: [{verbs: [transact], transactional_ids: [t]}]}\n")})
 		want(t, err, nil)
 

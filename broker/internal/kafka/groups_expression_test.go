@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -33,7 +34,7 @@ func TestStoredExpressionCountsOnlyWithinTheRightsOfItsMember(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, ops := start(t, 0, io.Discard)
-			_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+			_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(rights +
 				"  - {identity: spiffe://test.example/client/app, " + test.rules + "}\n")})
 			want(t, err, nil)
 
@@ -73,7 +74,7 @@ func TestCopyNeedsConsentOnlyForTheExpressionOfAReader(t *testing.T) {
 	for identity, code := range map[string]protocol.Code{"ops": protocol.CodeConflict, "app": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			c, ops := start(t, 0, io.Discard)
-			_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+			_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(rights +
 				`  - {identity: spiffe://test.example/client/ops, allow: [{verbs: [import], topics: [">"]}]}`)})
 			want(t, err, nil)
 			want(t, newConsumer(t, c, identity).subscribe(".*"), 0)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/node"
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -70,8 +70,8 @@ func TestRevokedCertificateEndsItsMembershipAtOnce(t *testing.T) {
 		}
 		revoke := func(cert *ca.Issued) {
 			key := identity.SPKIHash(cert.Leaf)
-			_, err := c.Native("ops").Revocations().Add(t.Context(),
-				client.Revocation{SPKI: hex.EncodeToString(key[:])}, client.RevokeOptions{})
+			_, err := admin.New(c.Native("ops")).Revocations().Add(t.Context(),
+				admin.Revocation{SPKI: hex.EncodeToString(key[:])}, admin.RevokeOptions{})
 			want(t, err, nil)
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -83,7 +84,7 @@ func TestOnlyMembersOfAnEarlierLeaderNeedNotAsk(t *testing.T) {
 			want(t, connect(t, follower, "app", "late").offsets("jobs"), "jobs=0")
 		}
 
-		want(t, w.native.Cluster().TransferLeader(t.Context(), ""), nil)
+		want(t, admin.New(w.native).Cluster().TransferLeader(t.Context(), ""), nil)
 		time.Sleep(time.Second)
 		m.Client = kafkatest.Dial(t, w.AwaitLeader(), "app")
 		want(t, m.commit("jobs", 1, ""), 0)

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -210,8 +211,8 @@ func revokedMember(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
 	want(t, connect(t, c.Nodes["n1"], "stolen", "billing").join("orders"), 0)
 	time.Sleep(6 * time.Second)
 	want(t, m.describe().State, "Stable")
-	_, err := ops.Revocations().Add(t.Context(),
-		client.Revocation{Identity: "spiffe://test.example/client/stolen"}, client.RevokeOptions{})
+	_, err := admin.New(ops).Revocations().Add(t.Context(),
+		admin.Revocation{Identity: "spiffe://test.example/client/stolen"}, admin.RevokeOptions{})
 	want(t, err, nil)
 	time.Sleep(6 * time.Second)
 	want(t, m.describe().State, "Empty")
@@ -224,8 +225,8 @@ func rightLostWhileJoining(t *testing.T, c *brokertest.Cluster, ops *client.Clie
 	want(t, app.Send(q), nil)
 	synctest.Wait()
 	want(t, m.heartbeat(), api.RebalanceInProgress)
-	_, err := ops.Policy().Apply(t.Context(),
-		client.PolicyChange{Expect: 1, Document: []byte(strings.Replace(rights, "billing", "other", 1))})
+	_, err := admin.New(ops).Policy().Apply(t.Context(),
+		admin.PolicyChange{Expect: 1, Document: []byte(strings.Replace(rights, "billing", "other", 1))})
 	want(t, err, nil)
 	want(t, m.join("orders"), 0)
 	a, err := app.Receive(q)
@@ -264,7 +265,7 @@ func TestDenyOfConsumeOnATopicHolds(t *testing.T) {
 		c, ops := start(t, 0, io.Discard)
 		m := connect(t, c.Nodes["n1"], "ops", "g")
 		want(t, m.join("orders", "secret")|m.commit("secret", 1, ""), 0)
-		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+		_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(rights +
 			"  - {identity: spiffe://test.example/client/ops, deny: [{verbs: [consume], topics: [secret]}]}\n")})
 		want(t, err, nil)
 		want(t, m.commit("secret", 2, ""), api.TopicAuthorizationFailed)
@@ -303,7 +304,7 @@ func TestAnyTextIsAGroupID(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		c, ops := start(t, 0, io.Discard)
-		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(document)})
+		_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(document)})
 		want(t, err, nil)
 		web := webtest.DialHTTP1(t, c.Nodes["n1"], "ops")
 		for i, id := range ids {
@@ -337,7 +338,7 @@ func TestAnyTextIsAGroupID(t *testing.T) {
 func TestEveryTopicNameOfKafkaWorks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ops := start(t, 0, io.Discard)
-		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+		_, err := admin.New(ops).Policy().Apply(t.Context(), admin.PolicyChange{Expect: 1, Document: []byte(rights +
 			`  - {identity: spiffe://test.example/client/app, allow: [{verbs: [subscribe], topics: [">"]}],` +
 			` deny: [{verbs: [subscribe], topics: ["a.>", ".x"]}]}` + "\n")})
 		want(t, err, nil)

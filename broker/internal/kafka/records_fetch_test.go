@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -282,7 +283,7 @@ func TestRightsEndWhileAFetchWaits(t *testing.T) {
 		answer := s.poll(1<<20, 0, "secret", "dead")
 		document := strings.Replace(brokertest.Policy, "bindings:",
 			"    deny: [{verbs: [subscribe, publish], topics: [secret]}]\nbindings:", 1)
-		_, err = s.native.Policy().Apply(ctx, client.PolicyChange{Document: []byte(document), Expect: 1})
+		_, err = admin.New(s.native).Policy().Apply(ctx, admin.PolicyChange{Document: []byte(document), Expect: 1})
 		must(t, err)
 		p, took := answer()
 		if p[0].ErrorCode != api.TopicAuthorizationFailed || len(p[0].records) > 0 || p[0].HighWatermark != -1 || took > 0 {
@@ -296,8 +297,8 @@ func TestRightsEndWhileAFetchWaits(t *testing.T) {
 		}
 
 		answer = s.poll(1, 2, "dead")
-		_, err = s.native.Revocations().Add(ctx, client.Revocation{Identity: "spiffe://test.example/client/kafka"},
-			client.RevokeOptions{Force: true})
+		_, err = admin.New(s.native).Revocations().Add(ctx, admin.Revocation{Identity: "spiffe://test.example/client/kafka"},
+			admin.RevokeOptions{Force: true})
 		must(t, err)
 		s.publish("dead", client.Record{})
 		if p, _ := answer(); p != nil {

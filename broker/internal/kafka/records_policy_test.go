@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/client"
+	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -20,7 +20,7 @@ func applyPolicy(document string) protocol.Message {
 }
 
 func revoke(name string) protocol.Message {
-	return &protocol.Revoke{Entry: client.Revocation{Identity: "spiffe://test.example/client/" + name}, Force: true}
+	return &protocol.Revoke{Entry: clientadmin.Revocation{Identity: "spiffe://test.example/client/" + name}, Force: true}
 }
 
 // TestChangeOvertakesWrites: the leader applies a change while writes that were checked before are on their way to its

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -154,7 +155,7 @@ func TestConsumersReadInTheirZone(t *testing.T) {
 			}
 		}
 
-		status, err := z.native.Cluster().Status(t.Context())
+		status, err := admin.New(z.native).Cluster().Status(t.Context())
 		must(t, err)
 		for _, m := range status.Members {
 			want(t, m.Zone, m.ID)
@@ -422,7 +423,7 @@ func TestNoConsumerIsSentToAnAbsentNode(t *testing.T) {
 func TestStandbyHasNoConsumers(t *testing.T) {
 	inZones(t, 3, brokertest.IgnorePeerPort, func(t *testing.T, z *zoned) {
 		id := z.follower.ID
-		must(t, z.native.Cluster().JoinStandby(t.Context(), id, id+brokertest.PeerPort))
+		must(t, admin.New(z.native).Cluster().JoinStandby(t.Context(), id, id+brokertest.PeerPort))
 
 		want(t, z.reader(z.leader, id).fetch(), "x")
 		time.Sleep(reporting)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/broker/node"
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 )
@@ -32,7 +32,8 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 		}})
 		for _, name := range []string{"orders", "billing"} {
 			who := "spiffe://test.example/client/" + name
-			_, err := c.Native("admin").Revocations().Add(t.Context(), client.Revocation{Identity: who}, client.RevokeOptions{})
+			_, err := admin.New(c.Native("admin")).Revocations().Add(t.Context(), admin.Revocation{Identity: who},
+				admin.RevokeOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -24,7 +25,7 @@ import (
 // seal ends the active segment, waits for the background work that follows, and returns a backup.
 func (w *world) seal() []byte {
 	var backup bytes.Buffer
-	_, err := w.native.SaveSnapshot(w.t.Context(), &backup, client.SnapshotOptions{})
+	_, err := admin.New(w.native).SaveSnapshot(w.t.Context(), &backup, admin.SnapshotOptions{})
 	want(w.t, err, nil)
 	tick.Pause(w.t.Context(), 25*time.Second)
 	return backup.Bytes()
@@ -76,7 +77,7 @@ func TestRetentionWaitsForOpenTransactions(t *testing.T) {
 		w.alter("a", client.TopicSpec{MaxRecords: 100})
 		want(t, p.Produce("a", "aborted-1"), 0)
 		w.publish("a", "plain")
-		_, err = w.native.Storage().Erase(t.Context())
+		_, err = admin.New(w.native).Storage().Erase(t.Context())
 		want(t, err, nil)
 		w.seal()
 		k := kafkatest.Dial(t, w.Leader(), "reader")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -270,22 +271,22 @@ func TestClientsWithoutKIP890(t *testing.T) {
 
 func TestBrokerAborts(t *testing.T) {
 	suite.Need(t, suite.Check)
-	revoke := func(entry func(*x509.Certificate) client.Revocation) func(*world, *x509.Certificate) {
+	revoke := func(entry func(*x509.Certificate) admin.Revocation) func(*world, *x509.Certificate) {
 		return func(w *world, leaf *x509.Certificate) {
-			_, err := w.native.Revocations().Add(w.t.Context(), entry(leaf), client.RevokeOptions{})
+			_, err := admin.New(w.native).Revocations().Add(w.t.Context(), entry(leaf), admin.RevokeOptions{})
 			want(w.t, err, nil)
 		}
 	}
 	for name, cause := range map[string]func(*world, *x509.Certificate){
 		"timeout": func(w *world, _ *x509.Certificate) { tick.Pause(w.t.Context(), 50*time.Second) },
-		"identity": revoke(func(*x509.Certificate) client.Revocation {
-			return client.Revocation{Identity: "spiffe://test.example/client/app"}
+		"identity": revoke(func(*x509.Certificate) admin.Revocation {
+			return admin.Revocation{Identity: "spiffe://test.example/client/app"}
 		}),
-		"serial": revoke(func(leaf *x509.Certificate) client.Revocation {
-			return client.Revocation{Serial: leaf.SerialNumber.Text(16), Issuer: leaf.Issuer.String()}
+		"serial": revoke(func(leaf *x509.Certificate) admin.Revocation {
+			return admin.Revocation{Serial: leaf.SerialNumber.Text(16), Issuer: leaf.Issuer.String()}
 		}),
-		"key": revoke(func(leaf *x509.Certificate) client.Revocation {
-			return client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf))}
+		"key": revoke(func(leaf *x509.Certificate) admin.Revocation {
+			return admin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf))}
 		}),
 		"right": func(w *world, _ *x509.Certificate) {
 			w.Leader().SetPolicy(w.t, strings.Replace(brokertest.Policy, `ids: [">"]`, `ids: [other]`, 1))
@@ -441,7 +442,7 @@ func TestOperatorsSeeAndAbortTransactions(t *testing.T) {
 		q := w.producer("other", "shop/1")
 		want(t, p.Produce("a", "committed-1")|p.End(true)|p.Produce("a", "x", "y")|q.Produce("b", "z"), 0)
 		list := func(topic string) (text string) {
-			for i, err := range w.native.Transactions(ctx, topic) {
+			for i, err := range admin.New(w.native).Transactions(ctx, topic) {
 				text += fmt.Sprintln(i.ID, path.Base(i.Identity), i.Deadline.Sub(i.Began), i.Partitions, i.Topics, err)
 			}
 			return text
@@ -455,14 +456,14 @@ func TestOperatorsSeeAndAbortTransactions(t *testing.T) {
 		follower.Do("GET", "/v1/topics/a", "").Want(200, `"held":2`)
 		follower.Do("GET", "/v1/transactions?topic=a", "").Want(200, `"id":"shop/1"`)
 
-		want(t, errors.Is(w.native.AbortTransaction(ctx, "shop/1", ""), client.ErrInvalid), true)
+		want(t, errors.Is(admin.New(w.native).AbortTransaction(ctx, "shop/1", ""), client.ErrInvalid), true)
 		leader.Do("DELETE", "/v1/transactions/shop%2F1?identity=spiffe://test.example/client/app", "").Want(200)
 		want(t, p.End(true), api.InvalidTxnState)
 		w.wantRead("a", "0=committed-1 ", 5)
 		leader.Do("GET", "/metrics", "").Want(200, "aborted_ranges 1", `transactions_total{outcome="admin"} 1`,
 			`transactions_total{outcome="committed"} 1`)
-		want(t, w.native.AbortTransaction(ctx, "shop/1", ""), nil)
-		want(t, errors.Is(w.native.AbortTransaction(ctx, "shop/1", ""), client.ErrNotFound), true)
+		want(t, admin.New(w.native).AbortTransaction(ctx, "shop/1", ""), nil)
+		want(t, errors.Is(admin.New(w.native).AbortTransaction(ctx, "shop/1", ""), client.ErrNotFound), true)
 		want(t, list(""), "")
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -184,7 +185,7 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	see(t, submit("secret", "other", checked), 200, "Not applied")
 	see(t, submit("secret", "us", checked), 200, "Version 2")
 	see(t, submit("secret", "us", checked), 200, "version 2 was applied in the meantime")
-	got, err := s.Ops.Policy().Get(t.Context())
+	got, err := admin.New(s.Ops).Policy().Get(t.Context())
 	if err != nil || string(got.Document) != strings.Replace(pagetest.Policy, "secret", "us", 1) {
 		t.Errorf("policy in force: %s, %v", got.Document, err)
 	}
@@ -193,8 +194,8 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 func revoked(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 	billing := s.Client("billing")
 	get(billing, "groups").Want(200)
-	entry := client.Revocation{Identity: "spiffe://test.example/client/billing"}
-	if _, err := s.Ops.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
+	entry := admin.Revocation{Identity: "spiffe://test.example/client/billing"}
+	if _, err := admin.New(s.Ops).Revocations().Add(t.Context(), entry, admin.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 

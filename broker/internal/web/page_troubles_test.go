@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -225,13 +226,13 @@ func TestGroupWhoseAuthorIsRevokedCannotWriteDeadLetters(t *testing.T) {
 		ops := s.Client("ops")
 		binding := "bindings:\n  - {identity: " + author + ", roles: [operator]}\n"
 		document := strings.Replace(pagetest.Policy, "bindings:\n", binding, 1)
-		_, err := s.Ops.Policy().Apply(s.t.Context(), client.PolicyChange{Document: []byte(document), Expect: 1})
+		_, err := admin.New(s.Ops).Policy().Apply(s.t.Context(), admin.PolicyChange{Document: []byte(document), Expect: 1})
 		clienttest.Check(s.t, err)
 
 		s.Client("author").Do("PATCH", "/v1/groups/billing", `{"dead_letter":"orders.secret"}`).Want(200)
 		s.want()
 
-		_, err = s.Ops.Revocations().Add(s.t.Context(), client.Revocation{Identity: author}, client.RevokeOptions{})
+		_, err = admin.New(s.Ops).Revocations().Add(s.t.Context(), admin.Revocation{Identity: author}, admin.RevokeOptions{})
 		clienttest.Check(s.t, err)
 		s.want(protocol.TroubleNoDeadLetters)
 		see(s.t, get(s.Client("billing"), ""), 200, "!trouble", "!author")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
@@ -91,11 +92,12 @@ func gap(f *fixture) {
 
 // deny applies a policy under which nobody may subscribe to a topic.
 func (f *fixture) deny(name string) {
-	old, err := f.native.Policy().Get(f.t.Context())
+	old, err := admin.New(f.native).Policy().Get(f.t.Context())
 	f.must(nil, err)
 	text := strings.Replace(brokertest.Policy, "bindings:",
 		"    deny: [{verbs: [subscribe], topics: ["+name+"]}]\nbindings:", 1)
-	f.must(f.native.Policy().Apply(f.t.Context(), client.PolicyChange{Document: []byte(text), Expect: old.Version}))
+	f.must(admin.New(f.native).Policy().Apply(f.t.Context(),
+		admin.PolicyChange{Document: []byte(text), Expect: old.Version}))
 }
 
 // forgedCursors: a cursor neither opens nor names a topic that its user may not read.
@@ -187,8 +189,8 @@ func TestSlowReader(t *testing.T) {
 		}
 
 		stop("revoked", func() {
-			f.must(f.native.Revocations().Add(f.t.Context(),
-				client.Revocation{Identity: "spiffe://test.example/client/revoked"}, client.RevokeOptions{}))
+			f.must(admin.New(f.native).Revocations().Add(f.t.Context(),
+				admin.Revocation{Identity: "spiffe://test.example/client/revoked"}, admin.RevokeOptions{}))
 		})
 
 		f.wantRead("big", "key=none", "") // credit is returned up to the end

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -136,7 +137,7 @@ func TestRepeatsAcrossAnUpgrade(t *testing.T) {
 			f.cluster.AwaitLeader()
 		}
 		time.Sleep(10 * time.Second) // The nodes reconnect, and tell each other their versions.
-		f.must(nil, f.native.Cluster().FinalizeUpgrade(f.t.Context(), 2))
+		f.must(nil, admin.New(f.native).Cluster().FinalizeUpgrade(f.t.Context(), 2))
 		time.Sleep(time.Second) // The followers apply it.
 
 		f.Client = webtest.Dial(f.t, f.cluster.Followers()[0], "app")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/uiproxy"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
@@ -55,8 +55,8 @@ func TestProxy(t *testing.T) {
 		}
 	}
 
-	entry := client.Revocation{Identity: "spiffe://test.example/client/shop"}
-	if _, err := s.Ops.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
+	entry := admin.Revocation{Identity: "spiffe://test.example/client/shop"}
+	if _, err := admin.New(s.Ops).Revocations().Add(t.Context(), entry, admin.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	_, err := uiproxy.Open(t.Context(), uiproxy.Options{Brokers: []string{s.Nodes["n1"].HTTPSAddr()},

@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -103,7 +104,7 @@ func export(ctx context.Context, a *cli.App, c *client.Client, match string) err
 	add(file, "topics", topics)
 	add(file, "groups", groups)
 	if match == "" {
-		switch p, err := c.Policy().Get(ctx); {
+		switch p, err := admin.New(c).Policy().Get(ctx); {
 		case errors.Is(err, client.ErrDenied):
 			a.Infof("the policy is omitted, because reading it needs the right 'admin'")
 		case err != nil:

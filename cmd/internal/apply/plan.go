@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	policycmd "github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -97,13 +98,13 @@ func (p *plan) comparePolicy(ctx context.Context) error {
 	if p.policy == nil {
 		return nil
 	}
-	now, err := p.client.Policy().Get(ctx)
+	now, err := admin.New(p.client).Policy().Get(ctx)
 	if lines := policycmd.DiffLines(now.Document, string(p.document)); err == nil && len(lines) > 0 {
 		p.review = policycmd.NewReview(&now, p.policy)
-		next := client.PolicyChange{Document: p.document, Expect: now.Version}
+		next := admin.PolicyChange{Document: p.document, Expect: now.Version}
 		p.changes = append(p.changes, &change{Action: "alter", Kind: "policy", Details: lines,
-			check: func(ctx context.Context) error { return p.client.Policy().Check(ctx, next) },
-			do:    func(ctx context.Context) error { return errorOf(p.client.Policy().Apply(ctx, next)) }})
+			check: func(ctx context.Context) error { return admin.New(p.client).Policy().Check(ctx, next) },
+			do:    func(ctx context.Context) error { return errorOf(admin.New(p.client).Policy().Apply(ctx, next)) }})
 	}
 	return err
 }
@@ -431,7 +432,7 @@ func (p *plan) previewDeletions(ctx context.Context) error {
 
 		// The caller may lack the right in a dry run, or get it only from the policy in the files. A denied preview would
 		// leave a line in the audit log.
-		manages, err := p.client.Policy().Explain(ctx, "", policy.Manage.String(), c.Name)
+		manages, err := admin.New(p.client).Policy().Explain(ctx, "", policy.Manage.String(), c.Name)
 		if err != nil {
 			return err
 		}
@@ -497,8 +498,8 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 			return d.Allow
 		}
 
-		var d client.Decision
-		d, err = p.client.Policy().Explain(ctx, "", verb.String(), resource)
+		var d admin.Decision
+		d, err = admin.New(p.client).Policy().Explain(ctx, "", verb.String(), resource)
 		return d.Allow
 	}
 

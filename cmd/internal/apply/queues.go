@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -91,7 +92,7 @@ func (p *plan) mayBeEmptied(ctx context.Context, queue string) (bool, error) {
 	}
 
 	// The broker lists all attached groups only for a caller who may manage the queue, and version 0.1.0 never does.
-	manages, err := p.client.Policy().Explain(ctx, "", policy.Manage.String(), queue)
+	manages, err := admin.New(p.client).Policy().Explain(ctx, "", policy.Manage.String(), queue)
 	if err != nil || !manages.Allow || !p.brokerChecks(ctx) {
 		return true, err
 	}

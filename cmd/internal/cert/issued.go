@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -24,7 +25,7 @@ func newCertList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the certificates that the brokers have issued or renewed",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, err := client.Collect(c.Certificates().List(ctx))
+			list, err := client.Collect(admin.New(c).Certificates().List(ctx))
 			if err != nil {
 				return err
 			}
@@ -32,8 +33,8 @@ func newCertList(a *cli.App) *cobra.Command {
 		})}
 }
 
-func printIssued(a *cli.App, list []client.Certificate) error {
-	slices.SortStableFunc(list, func(a, b client.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
+func printIssued(a *cli.App, list []admin.Certificate) error {
+	slices.SortStableFunc(list, func(a, b admin.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
 	t := &cli.Table{
 		Head:     []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS", "SINCE", "BY"},
 		Optional: []string{"SERIAL", "SINCE", "BY"},
@@ -49,7 +50,7 @@ func printIssued(a *cli.App, list []client.Certificate) error {
 			cmp.Or(c.By, "unverified"))
 	}
 
-	return a.Print(append([]client.Certificate{}, list...), t)
+	return a.Print(append([]admin.Certificate{}, list...), t)
 }
 
 // newCertRevoke returns `waxwing cert revoke`. It revokes at the brokers or, with --pki, in the revocation list of a
@@ -83,8 +84,8 @@ With --pki, it is added to the CA's revocation list crl.pem instead, which broke
 			}
 
 			how.leaf = leaf
-			return how.run(c.Context(), a, func(ctx context.Context, c *client.Client) (client.Revocation, error) {
-				return withIssuer(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
+			return how.run(c.Context(), a, func(ctx context.Context, c *client.Client) (admin.Revocation, error) {
+				return withIssuer(ctx, c, admin.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
 			})
 		},
 	}
@@ -145,17 +146,17 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 
 // withIssuer fills in the issuer of a revocation that has only a serial number. It looks the number up in the brokers'
 // list of certificates.
-func withIssuer(ctx context.Context, c *client.Client, r client.Revocation) (client.Revocation, error) {
+func withIssuer(ctx context.Context, c *client.Client, r admin.Revocation) (admin.Revocation, error) {
 	if r.Issuer != "" {
 		return r, nil
 	}
 
-	list, err := client.Collect(c.Certificates().List(ctx))
+	list, err := client.Collect(admin.New(c).Certificates().List(ctx))
 	if err != nil {
 		return r, err
 	}
 
-	i := slices.IndexFunc(list, func(c client.Certificate) bool { return c.Serial == r.Serial })
+	i := slices.IndexFunc(list, func(c admin.Certificate) bool { return c.Serial == r.Serial })
 	if i < 0 {
 		return r, &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("'waxwing cert ls' has no certificate with "+
 			"serial %s; revoke others with 'waxwing revoke add --serial SERIAL --issuer NAME'", r.Serial)}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -229,7 +230,7 @@ func nodeOf(c *x509.Certificate) string {
 
 // findRefusal returns why a chain may not be renewed, or nil.
 func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificate) (refusal, err error) {
-	list, err := client.Collect(c.Revocations().List(ctx))
+	list, err := client.Collect(admin.New(c).Revocations().List(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -245,7 +246,7 @@ func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificat
 		return nil, nil
 	}
 
-	info, err := c.Cluster().Status(ctx)
+	info, err := admin.New(c).Cluster().Status(ctx)
 	for _, removed := range info.Removed {
 		if removed.ID == node {
 			return fmt.Errorf("node %s was removed from the cluster; join it again first", node), nil
@@ -255,7 +256,7 @@ func findRefusal(ctx context.Context, c *client.Client, chain []*x509.Certificat
 }
 
 // revokes reports whether a revocation covers a certificate.
-func revokes(r *client.Revocation, c *x509.Certificate) bool {
+func revokes(r *admin.Revocation, c *x509.Certificate) bool {
 	key := identity.SPKIHash(c)
 	return len(c.URIs) == 1 && r.Identity == c.URIs[0].String() || r.SPKI == hex.EncodeToString(key[:]) ||
 		renewalchain.Same(dname.Key(r.Issuer), r.Serial, dname.Key(c.Issuer.String()), identity.SerialText(c.SerialNumber))

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -45,7 +45,7 @@ unless 'waxwing revoke add --descendants' has made them your own.`,
 			}
 
 			// Naming a stolen identity, key or certificate is optional.
-			if f.entry != (client.Revocation{}) {
+			if f.entry != (admin.Revocation{}) {
 				if _, err := f.revocation(); err != nil {
 					return err
 				}

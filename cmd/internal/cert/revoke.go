@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/dname"
 	"github.com/waxwing-mq/waxwing/internal/units"
@@ -23,7 +24,7 @@ func NewRevokeCommand(a *cli.App) *cobra.Command {
 }
 
 // revokeFlags name the entry of the revocation list.
-type revokeFlags struct{ entry client.Revocation }
+type revokeFlags struct{ entry admin.Revocation }
 
 func (f *revokeFlags) add(c *cobra.Command) {
 	flags := c.Flags()
@@ -34,7 +35,7 @@ func (f *revokeFlags) add(c *cobra.Command) {
 }
 
 // revocation returns the entry that the flags name. They must name exactly one.
-func (f *revokeFlags) revocation() (client.Revocation, error) {
+func (f *revokeFlags) revocation() (admin.Revocation, error) {
 	if _, _, err := f.entry.Target(); err != nil {
 		return f.entry, cli.UsageError("revoke: set exactly one of --identity, --spki, or --serial with --issuer")
 	}
@@ -58,14 +59,14 @@ func newRevokeAdd(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return how.run(c.Context(), a, func(context.Context, *client.Client) (client.Revocation, error) { return e, nil })
+		return how.run(c.Context(), a, func(context.Context, *client.Client) (admin.Revocation, error) { return e, nil })
 	}
 	return c
 }
 
 // revokeOptions are the flags that say how an entry is added.
 type revokeOptions struct {
-	client.RevokeOptions
+	admin.RevokeOptions
 	since string
 	leaf  *x509.Certificate // the certificate to revoke, if the user has named its file
 }
@@ -83,7 +84,7 @@ func addRevokeOptions(c *cobra.Command) *revokeOptions {
 
 // run adds the revocation that find returns, and reports who is affected.
 func (o *revokeOptions) run(ctx context.Context, a *cli.App,
-	find func(context.Context, *client.Client) (client.Revocation, error)) (err error) {
+	find func(context.Context, *client.Client) (admin.Revocation, error)) (err error) {
 	if o.since != "" && !o.Descendants {
 		return cli.UsageError("--since needs --descendants")
 	}
@@ -99,16 +100,16 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 
 		// With --force the caller may revoke itself, and then loses the connection before the answer arrives. A dry run
 		// fetches the answer beforehand.
-		var preview client.Revoked
+		var preview admin.Revoked
 		if o.Force && !o.DryRun {
 			dry := o.RevokeOptions
 			dry.DryRun = true
-			if preview, err = c.Revocations().Add(ctx, entry, dry); err != nil {
+			if preview, err = admin.New(c).Revocations().Add(ctx, entry, dry); err != nil {
 				return err
 			}
 		}
 
-		done, err := c.Revocations().Add(ctx, entry, o.RevokeOptions)
+		done, err := admin.New(c).Revocations().Add(ctx, entry, o.RevokeOptions)
 		if preview.CutsCaller && errors.Is(err, client.ErrRevoked) {
 			done, err = preview, nil // being refused as revoked shows that the revocation is in force
 		}
@@ -126,7 +127,7 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 
 // suspects returns the identities that a thief can have used, except one that is revoked as a whole. all is false
 // if nobody knows to which identity the revoked key or serial belongs.
-func (o *revokeOptions) suspects(entry *client.Revocation, r *client.Revoked) (identities []string, all bool) {
+func (o *revokeOptions) suspects(entry *admin.Revocation, r *admin.Revoked) (identities []string, all bool) {
 	all = entry.Identity != "" || r.Identity != "" || o.leaf != nil
 	identities = append(identitiesOf(o.leaf), r.Identity)
 	if o.Descendants {
@@ -140,7 +141,7 @@ func (o *revokeOptions) suspects(entry *client.Revocation, r *client.Revoked) (i
 
 // checkRenewalsFound fails if the descendants of a key cannot be known. The cluster forgets the keys of expired
 // certificates, so a thief may have renewed one, and have another key now.
-func (o *revokeOptions) checkRenewalsFound(entry *client.Revocation, r *client.Revoked) error {
+func (o *revokeOptions) checkRenewalsFound(entry *admin.Revocation, r *admin.Revoked) error {
 	if !o.Descendants || entry.SPKI == "" || r.Issued > 0 {
 		return nil
 	}
@@ -157,7 +158,7 @@ func (o *revokeOptions) checkRenewalsFound(entry *client.Revocation, r *client.R
 
 // report prints the effects of a revocation: who loses access and, with --descendants, the list of descendants. These
 // are the tokens and certificates that the revoked identity has authorised, directly or through others.
-func (o *revokeOptions) report(a *cli.App, cluster string, entry *client.Revocation, r *client.Revoked) error {
+func (o *revokeOptions) report(a *cli.App, cluster string, entry *admin.Revocation, r *admin.Revoked) error {
 	outcome := "revoked"
 	count := len(r.Certificates) + len(r.Tokens) + int(r.Omitted)
 	if o.DryRun {
@@ -183,7 +184,7 @@ func (o *revokeOptions) report(a *cli.App, cluster string, entry *client.Revocat
 	}
 
 	if !o.Descendants {
-		valid := slices.DeleteFunc(slices.Clone(r.Certificates), func(c client.Certificate) bool { return c.Revoked })
+		valid := slices.DeleteFunc(slices.Clone(r.Certificates), func(c admin.Certificate) bool { return c.Revoked })
 		if len(valid) > 0 {
 			a.Infof("it has authorised %s, which this does not revoke; if it was stolen, repeat with --descendants",
 				cli.Plural(len(valid), "certificate"))
@@ -211,7 +212,7 @@ func (o *revokeOptions) report(a *cli.App, cluster string, entry *client.Revocat
 }
 
 // adviceIfUnseen says how to check a target that the cluster does not know.
-func (o *revokeOptions) adviceIfUnseen(entry *client.Revocation) string {
+func (o *revokeOptions) adviceIfUnseen(entry *admin.Revocation) string {
 	switch {
 	case o.leaf != nil: // The user has typed nothing.
 		return ""
@@ -250,14 +251,14 @@ func newRevokeRemove(a *cli.App) *cobra.Command {
 }
 
 // removeRevocation removes an entry. A missing entry is an error, so that a typo does not look like success.
-func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation) error {
-	list, err := client.Collect(c.Revocations().List(ctx))
+func removeRevocation(ctx context.Context, c *client.Client, e admin.Revocation) error {
+	list, err := client.Collect(admin.New(c).Revocations().List(ctx))
 	if err != nil {
 		return err
 	}
 
 	kind, value, _ := e.Target()
-	matching := slices.DeleteFunc(list, func(r client.Revocation) bool {
+	matching := slices.DeleteFunc(list, func(r admin.Revocation) bool {
 		k, v, _ := r.Target()
 		return k != kind || v != value || dname.Key(r.Issuer) != dname.Key(e.Issuer)
 	})
@@ -268,7 +269,7 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 	// The list may have one certificate under several notations of its issuer.
 	for _, listed := range matching {
 		e.Issuer = listed.Issuer
-		if err := c.Revocations().Remove(ctx, e); err != nil {
+		if err := admin.New(c).Revocations().Remove(ctx, e); err != nil {
 			return err
 		}
 	}
@@ -278,7 +279,7 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 func newRevokeList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the revocations", Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, err := client.Collect(c.Revocations().List(ctx))
+			list, err := client.Collect(admin.New(c).Revocations().List(ctx))
 			if err != nil {
 				return err
 			}
@@ -297,6 +298,6 @@ func newRevokeList(a *cli.App) *cobra.Command {
 				t.Add(what, val, cli.OrDash(r.Issuer), cli.OrDash(r.Reason), r.By, cli.FormatTime(r.At))
 			}
 
-			return a.Print(append([]client.Revocation{}, list...), t)
+			return a.Print(append([]admin.Revocation{}, list...), t)
 		})}
 }

@@ -9,11 +9,12 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
 // describeTarget names what an entry revokes.
-func describeTarget(entry *client.Revocation) string {
+func describeTarget(entry *admin.Revocation) string {
 	switch {
 	case entry.SPKI != "":
 		return "the key " + entry.SPKI
@@ -24,7 +25,7 @@ func describeTarget(entry *client.Revocation) string {
 }
 
 // describeMatches says what the cluster knows of a revocation's target. It returns "" if it knows nothing.
-func describeMatches(r *client.Revoked, descendants int) string {
+func describeMatches(r *admin.Revoked, descendants int) string {
 	var matches []string
 	if r.Seen {
 		matches = append(matches, "a client or node that has connected")

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -181,8 +182,8 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 
 	for _, cert := range old {
 		// Never forced: cutting off the caller or the cluster is a decision for 'revoke add --force'.
-		_, err := c.Revocations().Add(ctx, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(cert)),
-			Reason: ca.RetiredPrefix + cert.Subject.String()}, client.RevokeOptions{})
+		_, err := admin.New(c).Revocations().Add(ctx, admin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(cert)),
+			Reason: ca.RetiredPrefix + cert.Subject.String()}, admin.RevokeOptions{})
 		if err != nil {
 			return fmt.Errorf("retire %s: %w", cert.Subject, err)
 		}
@@ -217,9 +218,9 @@ func printUsers(a *cli.App, users []oldUser) error {
 // oldUsers lists the nodes, connections and valid certificates that depend on a replaced CA. A node that does not
 // answer is listed, too, because it might.
 func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (users []oldUser, err error) {
-	status, statusErr := c.Cluster().Status(ctx)
-	connections, silent, clientsErr := c.Cluster().Clients(ctx)
-	issued, err := client.Collect(c.Certificates().List(ctx))
+	status, statusErr := admin.New(c).Cluster().Status(ctx)
+	connections, silent, clientsErr := admin.New(c).Cluster().Clients(ctx)
+	issued, err := client.Collect(admin.New(c).Certificates().List(ctx))
 	if err := cmp.Or(statusErr, clientsErr, err); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 )
@@ -37,12 +38,12 @@ func newTokenList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the tokens that can still be used, and who has created them",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, err := client.Collect(c.Certificates().ListTokens(ctx))
+			list, err := client.Collect(admin.New(c).Certificates().ListTokens(ctx))
 			if err != nil {
 				return err
 			}
 
-			slices.SortFunc(list, func(a, b client.PendingToken) int { return a.At.Compare(b.At) })
+			slices.SortFunc(list, func(a, b admin.PendingToken) int { return a.At.Compare(b.At) })
 			t := &cli.Table{
 				Head:     []string{"ID", "IDENTITY", "EXPIRES", "BY", "AT"},
 				Optional: []string{"EXPIRES", "BY", "AT"},
@@ -50,14 +51,14 @@ func newTokenList(a *cli.App) *cobra.Command {
 			for _, token := range list {
 				t.Add(token.ID, token.Identity, cli.FormatTime(token.Expires), token.By, cli.FormatTime(token.At))
 			}
-			return a.Print(append([]client.PendingToken{}, list...), t)
+			return a.Print(append([]admin.PendingToken{}, list...), t)
 		})}
 }
 
 func newTokenRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm ID|TOKEN", Short: "Make a token unusable", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			return c.Certificates().RemoveToken(ctx, args[0])
+			return admin.New(c).Certificates().RemoveToken(ctx, args[0])
 		})}
 }
 
@@ -73,14 +74,14 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 		return err
 	}
 
-	spec := client.TokenSpec{Identity: f.id, Broker: r.Role == identity.RoleBroker, Hosts: slices.Concat(f.dns, f.ips),
+	spec := admin.TokenSpec{Identity: f.id, Broker: r.Role == identity.RoleBroker, Hosts: slices.Concat(f.dns, f.ips),
 		TTL: r.TTL, LastDay: r.LastDay, NoRenew: r.NoRenew}
 	if spec.Lifetime, err = parseLifetime("--cert-ttl", lifetime); err != nil {
 		return err
 	}
 
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		t, err := c.Certificates().CreateToken(ctx, spec)
+		t, err := admin.New(c).Certificates().CreateToken(ctx, spec)
 		if err != nil {
 			return err
 		}

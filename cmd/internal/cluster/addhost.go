@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -147,22 +147,22 @@ func (o *addHost) describe(s hostSettings, given string) (*hostFolder, error) {
 }
 
 // members returns the cluster as the flags describe it, or else as it describes itself.
-func (o *addHost) members(ctx context.Context, a *cli.App, authority *ca.Authority) (client.ClusterInfo, error) {
+func (o *addHost) members(ctx context.Context, a *cli.App, authority *ca.Authority) (admin.ClusterInfo, error) {
 	if !o.alone && len(o.join) == 0 {
 		return askCluster(ctx, a, authority, "without a cluster, use --join or --alone")
 	}
 
-	var info client.ClusterInfo
+	var info admin.ClusterInfo
 	for _, entry := range o.join {
 		n, err := config.ParseNode(entry)
 		if err != nil {
 			return info, cli.UsageError("--join: %w", err)
 		}
-		if slices.ContainsFunc(info.Members, func(m client.MemberInfo) bool { return m.ID == n.ID }) {
+		if slices.ContainsFunc(info.Members, func(m admin.MemberInfo) bool { return m.ID == n.ID }) {
 			return info, cli.UsageError("--join: node %s is named twice", n.ID)
 		}
 
-		info.Members = append(info.Members, client.MemberInfo{ID: n.ID, Peer: n.Address, Voter: true})
+		info.Members = append(info.Members, admin.MemberInfo{ID: n.ID, Peer: n.Address, Voter: true})
 	}
 	return info, nil
 }
@@ -188,7 +188,7 @@ func (o *addHost) permit(a *cli.App, authority *ca.Authority, pki string, hosts 
 }
 
 // memberHost returns the host of a member, or "". Its certificate has the host of its client address.
-func memberHost(m *client.MemberInfo) string { return cmp.Or(hostOf(m.Client), hostOf(m.Peer)) }
+func memberHost(m *admin.MemberInfo) string { return cmp.Or(hostOf(m.Client), hostOf(m.Peer)) }
 
 // nodeNumber returns the N of node-N, and 0 for other IDs.
 func nodeNumber(id string) int {
@@ -197,7 +197,7 @@ func nodeNumber(id string) int {
 }
 
 // chooseID gives the host the ID of the member that is there, or else one that no member has ever had.
-func (h *hostFolder) chooseID(info *client.ClusterInfo) error {
+func (h *hostFolder) chooseID(info *admin.ClusterInfo) error {
 	var used []string
 	for _, r := range info.Removed {
 		used = append(used, r.ID)
@@ -228,7 +228,7 @@ func (h *hostFolder) chooseID(info *client.ClusterInfo) error {
 }
 
 // place fills in the host's ID, its role, its settings and the other nodes. It returns the operator's next step.
-func (h *hostFolder) place(info *client.ClusterInfo) (next string, err error) {
+func (h *hostFolder) place(info *admin.ClusterInfo) (next string, err error) {
 	if err := h.chooseID(info); err != nil {
 		return "", err
 	}
@@ -240,8 +240,8 @@ func (h *hostFolder) place(info *client.ClusterInfo) (next string, err error) {
 		host := memberHost(&m)
 		switch {
 		case m.ID == h.id:
-			h.standby = h.standby || m.Role == client.MemberStandby
-			replaces = host == h.host && h.standby == (m.Role == client.MemberStandby)
+			h.standby = h.standby || m.Role == admin.MemberStandby
+			replaces = host == h.host && h.standby == (m.Role == admin.MemberStandby)
 			continue
 		case host == "" || isLoopback(host):
 			return "", fmt.Errorf("other hosts cannot reach node %[1]s at %[2]q; first give it a folder with a name that "+
@@ -277,7 +277,7 @@ func (h *hostFolder) place(info *client.ClusterInfo) (next string, err error) {
 }
 
 // warn names what the operator must bring or change by hand.
-func (h *hostFolder) warn(a *cli.App, members []client.MemberInfo) {
+func (h *hostFolder) warn(a *cli.App, members []admin.MemberInfo) {
 	for _, line := range h.shared.advice() {
 		a.Infof("%s", cli.Printable(line))
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -30,9 +31,9 @@ const waitUsage = "wait until the node can vote or, as a standby, has caught up,
 
 // awaitNode shows the progress of a new node, and returns once it can vote or, as a standby, has caught up. standby
 // says that the node is meant to become a standby, so a vote that it still has does not end the wait.
-func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (client.ClusterInfo, error), node string,
+func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (admin.ClusterInfo, error), node string,
 	standby bool) (err error) {
-	var info client.ClusterInfo
+	var info admin.ClusterInfo
 
 	// A missing encryption key would explain a node that never catches up, so warn on every way out.
 	defer func() { warnOfKeys(a, info.Members) }()
@@ -65,13 +66,13 @@ func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (cl
 		// The goal of a standby is fixed at the first status. Under load it might never reach a goal that moves.
 		if goal == 0 {
 			goal = slices.MaxFunc(info.Members,
-				func(x, y client.MemberInfo) int { return cmp.Compare(x.Applied, y.Applied) }).Applied
+				func(x, y admin.MemberInfo) int { return cmp.Compare(x.Applied, y.Applied) }).Applied
 		}
 
 		for _, m := range info.Members {
 			switch {
 			case m.ID != node:
-			case m.Role == client.MemberStandby && m.Applied >= goal:
+			case m.Role == admin.MemberStandby && m.Applied >= goal:
 				progress.Infof("the standby %s has caught up", node)
 				return nil
 			case m.Voter && !standby:
@@ -102,15 +103,15 @@ func replaceNode(ctx context.Context, a *cli.App, c *client.Client, node string,
 	end := time.Now().Add(startTimeout)
 	for {
 		request, cancel := a.SlowRequest(ctx)
-		err := c.Cluster().Replace(request, node)
+		err := admin.New(c).Cluster().Replace(request, node)
 		cancel()
 		if !wait || !errors.Is(err, client.ErrConflict) || time.Now().After(end) {
 			return err
 		}
 
 		// A member that answers still has its disk, which waiting does not change.
-		info, _ := c.Cluster().Status(ctx)
-		if slices.ContainsFunc(info.Members, func(m client.MemberInfo) bool { return m.ID == node && m.Error == "" }) {
+		info, _ := admin.New(c).Cluster().Status(ctx)
+		if slices.ContainsFunc(info.Members, func(m admin.MemberInfo) bool { return m.ID == node && m.Error == "" }) {
 			return err
 		}
 		if !tick.Pause(ctx, statusInterval) {

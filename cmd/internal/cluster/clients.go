@@ -11,14 +11,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
 // clientsJSON is what the command clients prints.
 type clientsJSON struct {
-	Clients []client.Connection      `json:"clients"`
-	Traffic []client.IdentityTraffic `json:"traffic"`
-	Silent  []string                 `json:"silent_nodes"`
+	Clients []admin.Connection      `json:"clients"`
+	Traffic []admin.IdentityTraffic `json:"traffic"`
+	Silent  []string                `json:"silent_nodes"`
 }
 
 // NewClientsCommand makes the command that lists client connections.
@@ -33,11 +34,11 @@ identity that has traffic but no connection just now has a row, too.
 If a node does not answer, the clients of the others are listed and the exit code is 1.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, silent, err := c.Cluster().Clients(ctx)
+			list, silent, err := admin.New(c).Cluster().Clients(ctx)
 			if err != nil {
 				return err
 			}
-			traffic, missing, err := c.Cluster().Traffic(ctx)
+			traffic, missing, err := admin.New(c).Cluster().Traffic(ctx)
 			if err != nil {
 				return err
 			}
@@ -47,20 +48,20 @@ If a node does not answer, the clients of the others are listed and the exit cod
 
 // showClients prints the connections with the traffic of their identities. silent are the nodes that did not answer; if
 // there are any, it fails after printing.
-func showClients(a *cli.App, list []client.Connection, traffic []client.IdentityTraffic, silent []string) error {
-	slices.SortStableFunc(list, func(a, b client.Connection) int {
+func showClients(a *cli.App, list []admin.Connection, traffic []admin.IdentityTraffic, silent []string) error {
+	slices.SortStableFunc(list, func(a, b admin.Connection) int {
 		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal))
 	})
 
 	// Appending to empty slices makes the JSON have [] instead of null.
-	out := clientsJSON{append([]client.Connection{}, list...), append([]client.IdentityTraffic{}, traffic...),
+	out := clientsJSON{append([]admin.Connection{}, list...), append([]admin.IdentityTraffic{}, traffic...),
 		append([]string{}, silent...)}
 	t := &cli.Table{
 		Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES", "PUBLISH/S",
 			"READ/S"},
 		Optional: []string{"NODE", "PUBLISH/S", "READ/S", "EXPIRES", "VERSION", "KEY_EXCHANGE"},
 	}
-	byIdentity := map[string]client.IdentityTraffic{}
+	byIdentity := map[string]admin.IdentityTraffic{}
 	for _, rates := range traffic {
 		byIdentity[rates.Identity] = rates
 	}

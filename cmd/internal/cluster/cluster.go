@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -30,7 +31,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 }
 
 // statusTable is the table of cluster status --wide.
-func statusTable(c *client.ClusterInfo) *cli.Table {
+func statusTable(c *admin.ClusterInfo) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "BEHIND_MS", "TO_FETCH", "CONTACT_MS",
 		"VERSION", "PID", "CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
 	for _, m := range c.Members {
@@ -54,7 +55,7 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 }
 
 // problemsOf returns the column ERROR of a node.
-func problemsOf(m *client.MemberInfo) string {
+func problemsOf(m *admin.MemberInfo) string {
 	problems := []string{m.Error, m.Stuck, m.BreakingLinks}
 	if m.SlowDisk {
 		problems = append(problems, fmt.Sprintf("its disk is slow: a write takes up to %d ms", m.AppendUs/1000))
@@ -112,7 +113,7 @@ func tierLines(s *protocol.TierSummary) []string {
 	return lines
 }
 
-func membersTable(c *client.ClusterInfo) *cli.Table {
+func membersTable(c *admin.ClusterInfo) *cli.Table {
 	t := &cli.Table{
 		Head:     []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"},
 		Optional: []string{"CLIENT", "CHANGED", "DISK"},
@@ -133,7 +134,7 @@ func newClusterMembers(a *cli.App) *cobra.Command {
 		Short: "List the nodes with their votes, addresses and disks, and the IDs of removed nodes",
 		Args:  cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return printCluster(c.Context(), a, func(info *client.ClusterInfo) error {
+			return printCluster(c.Context(), a, func(info *admin.ClusterInfo) error {
 				if err := a.Print(info, membersTable(info)); err != nil {
 					return err
 				}
@@ -150,7 +151,7 @@ func newClusterMembers(a *cli.App) *cobra.Command {
 
 // printCluster fetches the status of the cluster and lets show print it, followed by the tier and the archive.
 // It also works without a quorum, when an operator needs it most, and then fails after printing.
-func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo) error) error {
+func printCluster(ctx context.Context, a *cli.App, show func(*admin.ClusterInfo) error) error {
 	dial := func(ctx context.Context, o client.Options) (*client.Client, error) {
 		o.WithoutQuorum = true
 		return client.Dial(ctx, o)
@@ -158,7 +159,7 @@ func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo
 
 	return a.WithDial(ctx, dial,
 		func(ctx context.Context, c *client.Client) error {
-			info, err := c.Cluster().Status(ctx)
+			info, err := admin.New(c).Cluster().Status(ctx)
 			if err != nil {
 				return err
 			}
@@ -187,7 +188,7 @@ func printCluster(ctx context.Context, a *cli.App, show func(*client.ClusterInfo
 }
 
 // printImports prints a line for each topic that is being restored.
-func printImports(a *cli.App, info *client.ClusterInfo) {
+func printImports(a *cli.App, info *admin.ClusterInfo) {
 	for _, s := range info.Imports {
 		line := fmt.Sprintf("restoring topic %s: %d of %d offsets, last step at %s, by %s", cli.OrDash(s.Topic), s.Offsets,
 			s.Total, cli.FormatTime(s.Progress), cli.Printable(s.By))
@@ -195,7 +196,7 @@ func printImports(a *cli.App, info *client.ClusterInfo) {
 	}
 }
 
-func warnOfKeys(a *cli.App, members []client.MemberInfo) {
+func warnOfKeys(a *cli.App, members []admin.MemberInfo) {
 	for _, problem := range keyProblems(members) {
 		a.Infof("warning: %s", problem)
 	}
@@ -203,9 +204,9 @@ func warnOfKeys(a *cli.App, members []client.MemberInfo) {
 
 // keyProblems names each node that lacks the current encryption key of another node, and so cannot copy its segments.
 // A node's current key is the first in its list.
-func keyProblems(members []client.MemberInfo) (problems []string) {
+func keyProblems(members []admin.MemberInfo) (problems []string) {
 	for _, m := range members {
-		i := slices.IndexFunc(members, func(o client.MemberInfo) bool {
+		i := slices.IndexFunc(members, func(o admin.MemberInfo) bool {
 			return len(o.Keys) > 0 && o.Keys[0] != "none" && !slices.Contains(m.Keys, o.Keys[0])
 		})
 		if i >= 0 && m.Error == "" {
@@ -251,14 +252,14 @@ node stays a standby until it is removed.`,
 			}
 
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				join := c.Cluster().Join
+				join := admin.New(c).Cluster().Join
 				role := "it votes once it runs and has caught up"
 				if standby {
-					join = c.Cluster().JoinStandby
+					join = admin.New(c).Cluster().JoinStandby
 					role = "it is a standby"
 				}
 				if force {
-					join = c.Cluster().ForceStandby
+					join = admin.New(c).Cluster().ForceStandby
 				}
 
 				// --timeout limits only this request, not the wait for the node.
@@ -271,13 +272,13 @@ node stays a standby until it is removed.`,
 				a.Infof("node %s is expected at %s; %s; see: waxwing cluster status", n.ID, n.Address, role)
 
 				if standby {
-					info, _ := c.Cluster().Status(request) // an admin may lack the right to observe
+					info, _ := admin.New(c).Cluster().Status(request) // an admin may lack the right to observe
 					warnOfIssuingStandby(a, info.Members, n.ID)
 				}
 				if !wait {
 					return nil
 				}
-				return awaitNode(ctx, a, c.Cluster().Status, n.ID, standby)
+				return awaitNode(ctx, a, admin.New(c).Cluster().Status, n.ID, standby)
 			})
 		},
 	}
@@ -289,8 +290,8 @@ node stays a standby until it is removed.`,
 }
 
 // warnOfIssuingStandby says that a former voter still has the issuing key, which only an operator can take away.
-func warnOfIssuingStandby(a *cli.App, members []client.MemberInfo, node string) {
-	if slices.ContainsFunc(members, func(m client.MemberInfo) bool { return m.ID == node && m.IssuingCA != "" }) {
+func warnOfIssuingStandby(a *cli.App, members []admin.MemberInfo, node string) {
+	if slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return m.ID == node && m.IssuingCA != "" }) {
 		a.Infof("warning: the standby %s still has the issuing key; docs/runbooks/nodes.md says how to remove it", node)
 	}
 }
@@ -317,7 +318,7 @@ cluster.replace_lost_nodes the leader does all this by itself.`,
 			if !wait {
 				return nil
 			}
-			return awaitNode(ctx, a, c.Cluster().Status, args[0], false)
+			return awaitNode(ctx, a, admin.New(c).Cluster().Status, args[0], false)
 		}),
 	}
 
@@ -361,7 +362,7 @@ removed. It also takes --force to remove the last voter that issues certificates
 
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				if len(keep) > 0 {
-					info, err := c.Cluster().Status(ctx)
+					info, err := admin.New(c).Cluster().Status(ctx)
 					if err != nil {
 						return err
 					}
@@ -385,7 +386,7 @@ removed. It also takes --force to remove the last voter that issues certificates
 				}
 
 				for _, node := range nodes {
-					if err := removeNode(ctx, a, c, node, client.RemoveOptions{Force: force}, revoke); err != nil {
+					if err := removeNode(ctx, a, c, node, admin.RemoveOptions{Force: force}, revoke); err != nil {
 						return err
 					}
 				}
@@ -402,12 +403,12 @@ removed. It also takes --force to remove the last voter that issues certificates
 }
 
 // removeNode removes a node. It revokes it, or says that its certificate is still valid.
-func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, o client.RemoveOptions,
+func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, o admin.RemoveOptions,
 	revoke bool) error {
 	remove := func() error {
 		request, cancel := a.SlowRequest(ctx)
 		defer cancel()
-		return c.Cluster().Remove(request, node, o)
+		return admin.New(c).Cluster().Remove(request, node, o)
 	}
 
 	if !revoke {
@@ -426,7 +427,7 @@ func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, 
 		return err
 	}
 
-	entry := client.Revocation{Identity: identity.BrokerID(domain, node), Reason: "removed from the cluster"}
+	entry := admin.Revocation{Identity: identity.BrokerID(domain, node), Reason: "removed from the cluster"}
 	if err := revokeRemoved(ctx, a, c, node, entry); err != nil {
 		return fmt.Errorf("node %s is removed, but not revoked; repeat the command at another node: %w", node, err)
 	}
@@ -442,13 +443,13 @@ func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, 
 
 // revokeRemoved adds the revocation of a removed node. If the client is connected to that node, it is refused there
 // until the node exits, and the client moves to another one.
-func revokeRemoved(ctx context.Context, a *cli.App, c *client.Client, node string, entry client.Revocation) error {
+func revokeRemoved(ctx context.Context, a *cli.App, c *client.Client, node string, entry admin.Revocation) error {
 	ctx, cancel := a.SlowRequest(ctx)
 	defer cancel()
 
 	for {
 		asked := c.Welcome().Node
-		_, err := c.Revocations().Add(ctx, entry, client.RevokeOptions{})
+		_, err := admin.New(c).Revocations().Add(ctx, entry, admin.RevokeOptions{})
 		if err == nil || asked != node || !tick.Pause(ctx, 200*time.Millisecond) {
 			return err
 		}
@@ -474,7 +475,7 @@ func trustDomainOf(ctx context.Context, c *client.Client) (string, error) {
 // allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them
 // for a majority. The leader comes late, so that leadership seldom moves. The node that was asked comes last, because
 // it may be the only one that this client knows.
-func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
+func allBut(info *admin.ClusterInfo, keep []string) ([]string, error) {
 	var silent, others, leader, asked []string
 	voterStays := false
 	for _, m := range info.Members {
@@ -509,7 +510,7 @@ func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 }
 
 // removesAllIssuers reports whether the leader would refuse one of the removals, when others have already been made.
-func removesAllIssuers(members []client.MemberInfo, keep []string) (removes bool) {
+func removesAllIssuers(members []admin.MemberInfo, keep []string) (removes bool) {
 	for _, m := range members {
 		switch {
 		case m.IssuingCA == "":
@@ -541,7 +542,7 @@ of the stop.`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
-				if err := c.Cluster().AcceptClock(request); err != nil {
+				if err := admin.New(c).Cluster().AcceptClock(request); err != nil {
 					return err
 				}
 				a.Infof("log time now follows the clocks")
@@ -560,7 +561,7 @@ func newClusterTransfer(a *cli.App) *cobra.Command {
 			request, cancel := a.SlowRequest(ctx)
 			defer cancel()
 
-			err := c.Cluster().TransferLeader(request, cmp.Or(args...))
+			err := admin.New(c).Cluster().TransferLeader(request, cmp.Or(args...))
 			if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
 				return fmt.Errorf("%w; 'waxwing cluster status' shows the leader", err)
 			}

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func TestAllBut(t *testing.T) {
-	info := &client.ClusterInfo{Node: "n1", Leader: "n3"}
+	info := &admin.ClusterInfo{Node: "n1", Leader: "n3"}
 	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
 		info.Members = append(info.Members, protocol.MemberInfo{ID: id, Voter: true})
 	}
@@ -37,7 +37,7 @@ func TestTierLines(t *testing.T) {
 		"n3": "3 B on the disk of n3\ntier: it fails on node n3: no marker",
 		"":   "1 B on the disk of n1\ntier: it fails on node n3: no marker",
 	} {
-		info := &client.ClusterInfo{Leader: leader, Members: []protocol.MemberInfo{{ID: "n0", Error: "no answer"}}}
+		info := &admin.ClusterInfo{Leader: leader, Members: []protocol.MemberInfo{{ID: "n0", Error: "no answer"}}}
 		for i, s := range []protocol.TierStatus{{}, {BacklogBytes: 7, Advice: []string{"not swept"}}, {Error: "no marker"}} {
 			s.Bytes, s.LocalBytes = 9, uint64(i+1)
 			info.Members = append(info.Members,
@@ -65,7 +65,7 @@ func TestArchiveLine(t *testing.T) {
 
 func TestStatusShowsBreakingLinks(t *testing.T) {
 	member := protocol.MemberInfo{NodeFigures: protocol.NodeFigures{Stuck: "no space", BreakingLinks: "a link breaks"}}
-	table := fmt.Sprint(statusTable(&client.ClusterInfo{Members: []protocol.MemberInfo{member}}))
+	table := fmt.Sprint(statusTable(&admin.ClusterInfo{Members: []protocol.MemberInfo{member}}))
 	if !strings.Contains(table, "no space; a link breaks") {
 		t.Errorf("got %s, want both problems", table)
 	}

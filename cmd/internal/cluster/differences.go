@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
 // differenceWarnings names the voters that could not take the place of another. These are no problems, because a change
 // that goes node by node passes through each of them. The leader itself reports nodes with other archive settings.
-func differenceWarnings(members []client.MemberInfo) (warnings []string) {
+func differenceWarnings(members []admin.MemberInfo) (warnings []string) {
 	for _, port := range []struct{ key, effect string }{
 		{"listen.kafka", "Kafka's groups stop while it leads"},
 		{"listen.https", "it has no HTTPS API, metrics or health checks"},

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -13,7 +13,7 @@ func TestStatusWarnsOfVotersThatDiffer(t *testing.T) {
 	standby := clusterWith(withKafka, withoutKafka)
 	standby.Members[1].Voter = false
 
-	withKeys := func(first, second string) *client.ClusterInfo {
+	withKeys := func(first, second string) *admin.ClusterInfo {
 		info := clusterWith(nil, nil)
 		info.Members[0].Keys = strings.Fields(first)
 		info.Members[1].Keys = strings.Fields(second)
@@ -21,7 +21,7 @@ func TestStatusWarnsOfVotersThatDiffer(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		info *client.ClusterInfo
+		info *admin.ClusterInfo
 		want string // empty if there must be no warning
 	}{
 		"no Kafka port":  {clusterWith(withKafka, withoutKafka), "node node-2 lacks listen.kafka"},

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -37,12 +38,12 @@ deletes none, even if the statement never reaches it.`,
 				// Without --old, Fence chooses the direct predecessor and returns its ID.
 				var err error
 				if old == "" {
-					old, err = c.Cluster().Fence(request)
+					old, err = admin.New(c).Cluster().Fence(request)
 				} else {
-					err = c.Cluster().FenceAncestor(request, old)
+					err = admin.New(c).Cluster().FenceAncestor(request, old)
 				}
 				if err == nil && gone {
-					err = c.Cluster().FenceGone(request, old)
+					err = admin.New(c).Cluster().FenceGone(request, old)
 				}
 				if err != nil {
 					return err
@@ -76,7 +77,7 @@ missing if you have deleted this cluster's archive meanwhile.`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
-				if err := c.Cluster().Unfence(request); err != nil {
+				if err := admin.New(c).Cluster().Unfence(request); err != nil {
 					return err
 				}
 				a.Infof("the cluster serves again")
@@ -89,13 +90,13 @@ missing if you have deleted this cluster's archive meanwhile.`,
 
 // noteIfTiered prints a note if the cluster has records in the bucket, and the caller may know that.
 func noteIfTiered(ctx context.Context, a *cli.App, c *client.Client, note string) {
-	if info, err := c.Cluster().Status(ctx); err == nil && info.Tier() != nil && info.Tier().Bytes > 0 {
+	if info, err := admin.New(c).Cluster().Status(ctx); err == nil && info.Tier() != nil && info.Tier().Bytes > 0 {
 		a.Infof("%s", note)
 	}
 }
 
 // fenceProblems says whether this cluster is fenced, and names each old cluster that has not confirmed its fence.
-func fenceProblems(info *client.ClusterInfo) (problems []string) {
+func fenceProblems(info *admin.ClusterInfo) (problems []string) {
 	if info.ReplacedBy != "" {
 		problems = append(problems, "this cluster is fenced, and takes no writes: cluster "+info.ReplacedBy+" replaces it")
 	}

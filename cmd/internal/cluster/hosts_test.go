@@ -13,15 +13,16 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-func voterAndStandby() *client.ClusterInfo {
-	return &client.ClusterInfo{Removed: []protocol.RemovedMember{{ID: "node-7"}}, Members: []client.MemberInfo{
+func voterAndStandby() *admin.ClusterInfo {
+	return &admin.ClusterInfo{Removed: []protocol.RemovedMember{{ID: "node-7"}}, Members: []admin.MemberInfo{
 		{ID: "node-1", Peer: "a:7421", Client: "a:7420", Voter: true},
-		{ID: "node-2", Peer: "b:7421", Client: "b:7420", Role: client.MemberStandby},
+		{ID: "node-2", Peer: "b:7421", Client: "b:7420", Role: admin.MemberStandby},
 	}}
 }
 
@@ -75,13 +76,13 @@ func TestWaitOutlastsASlowStatus(t *testing.T) {
 		client.ErrTimeout: slices.Repeat([]error{client.ErrTimeout}, unansweredMax+1),
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			status := func(context.Context) (client.ClusterInfo, error) {
+			status := func(context.Context) (admin.ClusterInfo, error) {
 				if len(failures) == 0 {
 					return *voterAndStandby(), nil
 				}
 				err := failures[0]
 				failures = failures[1:]
-				return client.ClusterInfo{}, err
+				return admin.ClusterInfo{}, err
 			}
 
 			err := awaitNode(t.Context(), &cli.App{Stderr: io.Discard}, status, "node-1", false)
@@ -135,8 +136,8 @@ func TestWaitTellsAScriptWhatIsWrong(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
-		status := func(context.Context) (client.ClusterInfo, error) {
-			return client.ClusterInfo{Members: []client.MemberInfo{{ID: "node-4", Error: "it is node-5"}}}, nil
+		status := func(context.Context) (admin.ClusterInfo, error) {
+			return admin.ClusterInfo{Members: []admin.MemberInfo{{ID: "node-4", Error: "it is node-5"}}}, nil
 		}
 
 		var out strings.Builder

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 )
@@ -21,7 +21,7 @@ type sharedSettings struct {
 
 // sharedSettingsOf returns the settings that most voters have. They all come from one voter, because a mixture might
 // be invalid. In a tie the longer list wins, because a setting is more often forgotten than added by mistake.
-func sharedSettingsOf(members []client.MemberInfo) sharedSettings {
+func sharedSettingsOf(members []admin.MemberInfo) sharedSettings {
 	var voters []sharedSettings
 	for _, m := range members {
 		if shared := config.ParseShared(m.Settings); m.Voter && len(shared) > 0 {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -16,7 +16,7 @@ var (
 )
 
 // clusterWith returns a healthy cluster with a voter for each list of settings. A node of 0.2.0 has none.
-func clusterWith(settings ...[]string) *client.ClusterInfo {
+func clusterWith(settings ...[]string) *admin.ClusterInfo {
 	info := healthyCluster()
 	m := info.Members[1]
 	info.Members = nil
@@ -37,7 +37,7 @@ func TestANewHostGetsTheSharedSettings(t *testing.T) {
 	narrow := []string{`issuer.hosts: ["*.example.org"]`}
 
 	for name, c := range map[string]struct {
-		info      *client.ClusterInfo
+		info      *admin.ClusterInfo
 		standby   bool
 		want, not []string // in the configuration or the output
 	}{

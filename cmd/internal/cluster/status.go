@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -47,7 +47,7 @@ Exit code 7 means that the connected node knows no leader. The table is printed 
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			var problems []string
-			err := printCluster(c.Context(), a, func(info *client.ClusterInfo) error {
+			err := printCluster(c.Context(), a, func(info *admin.ClusterInfo) error {
 				problems = clusterProblems(info)
 				return printStatus(a, info, problems)
 			})
@@ -64,13 +64,13 @@ Exit code 7 means that the connected node knows no leader. The table is printed 
 }
 
 // printStatus prints the verdict, the table of nodes, and the problems.
-func printStatus(a *cli.App, info *client.ClusterInfo, problems []string) error {
+func printStatus(a *cli.App, info *admin.ClusterInfo, problems []string) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(struct {
 			OK       bool     `json:"ok"`
 			Problems []string `json:"problems"`
 			Warnings []string `json:"warnings,omitempty"`
-			*client.ClusterInfo
+			*admin.ClusterInfo
 		}{len(problems) == 0, problems, clusterWarnings(info), info})
 	}
 
@@ -103,7 +103,7 @@ func printStatus(a *cli.App, info *client.ClusterInfo, problems []string) error 
 
 // clusterWarnings lists what an operator should know, but what must not make --check fail. A rolling restart waits for
 // that check, before the policy is applied and while the nodes get their zones.
-func clusterWarnings(info *client.ClusterInfo) (warnings []string) {
+func clusterWarnings(info *admin.ClusterInfo) (warnings []string) {
 	for _, m := range info.Members {
 		if m.PolicyWarning != "" {
 			warnings = append(warnings, "node "+m.ID+": "+m.PolicyWarning)
@@ -124,7 +124,7 @@ func clusterWarnings(info *client.ClusterInfo) (warnings []string) {
 }
 
 // shortTable has the figures that an operator needs every day.
-func shortTable(info *client.ClusterInfo) *cli.Table {
+func shortTable(info *admin.ClusterInfo) *cli.Table {
 	t := &cli.Table{
 		WidthMax: statusColumns,
 		Head:     []string{"NODE", "ROLE", "LAG", "BEHIND_MS", "CLOCK_MS", "CERT_UNTIL", "DISK_FREE", "VERSION"},

@@ -8,25 +8,25 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-func healthyCluster() *client.ClusterInfo {
+func healthyCluster() *admin.ClusterInfo {
 	figures := protocol.NodeFigures{Leader: "node-1", ClockMs: 1e12, CertUntil: time.UnixMilli(2e12), DiskFree: 1000 << 30,
 		AppliedMs: 1e12, Version: "v0.1.1-0.20261230120000-0123456789ab+dirty"}
 
-	return &client.ClusterInfo{Node: "node-1", Leader: "node-1", Members: []client.MemberInfo{
-		{ID: "node-1", Role: client.MemberLeader, NodeFigures: figures},
-		{ID: "node-2", Role: client.MemberFollower, NodeFigures: figures},
-		{ID: "far-standby-0", Role: client.MemberStandby, NodeFigures: figures}}}
+	return &admin.ClusterInfo{Node: "node-1", Leader: "node-1", Members: []admin.MemberInfo{
+		{ID: "node-1", Role: admin.MemberLeader, NodeFigures: figures},
+		{ID: "node-2", Role: admin.MemberFollower, NodeFigures: figures},
+		{ID: "far-standby-0", Role: admin.MemberStandby, NodeFigures: figures}}}
 }
 
 func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 	const ok = "ok: 2 voters, 1 standby; node-1 leads\nNODE  "
-	var info *client.ClusterInfo
-	var m *client.MemberInfo
+	var info *admin.ClusterInfo
+	var m *admin.MemberInfo
 
 	for _, c := range []struct {
 		problem string // empty if all is well
@@ -40,12 +40,12 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		{"", func() { info.NearLimits = []string{"certificates (81 %)"} }},
 		{"node-1 knows no leader", func() { info.Leader, m.Leader = "", "" }},
 		{"disks are lost", func() { info.Advice = "disks are lost" }},
-		{"node-2: no answer", func() { *m = client.MemberInfo{ID: m.ID, Error: strings.Repeat("no answer ", 40)} }},
+		{"node-2: no answer", func() { *m = admin.MemberInfo{ID: m.ID, Error: strings.Repeat("no answer ", 40)} }},
 		{`node-2: no\x1bspace`, func() { m.Stuck = "no\x1bspace" }},
 		{"no contact", func() { m.Leader = "" }},
 		{"no contact", func() { m.ContactMs = 60_000 }},
 		{"left to copy", func() { m.ToFetch = 1 }},
-		{"does not vote", func() { m.Role = client.MemberLearner }},
+		{"does not vote", func() { m.Role = admin.MemberLearner }},
 		{"", func() { m.Lag, m.LagMs = 50_000, 2000 }},
 		{"50s behind", func() { m.Lag, m.LagMs = 500, 50_000 }},
 		{"50000 entries behind", func() { m.Lag, m.BehindMs = 50_000, 60_000 }},
@@ -101,9 +101,9 @@ func TestStatusShowsZonesAndWarnsOfAMajority(t *testing.T) {
 		"a a a b ?":   "zone a has 3 of 5 voters",
 		"a b -":       "node n2 has no zone",
 	} {
-		info := &client.ClusterInfo{Leader: "n0"}
+		info := &admin.ClusterInfo{Leader: "n0"}
 		for i, zone := range strings.Fields(zones) {
-			m := client.MemberInfo{ID: fmt.Sprint("n", i), Role: client.MemberFollower, Voter: zone[0] != '+'}
+			m := admin.MemberInfo{ID: fmt.Sprint("n", i), Role: admin.MemberFollower, Voter: zone[0] != '+'}
 			m.Zone = strings.Trim(zone, "+-?")
 			if zone == "?" {
 				m.Error = "no answer"

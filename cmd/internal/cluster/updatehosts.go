@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
@@ -90,7 +91,7 @@ func updateHosts(ctx context.Context, a *cli.App, dir, pki string, hosts []strin
 	}
 
 	for _, m := range members {
-		if m.Role == client.MemberStandby && m.IssuingCA != "" {
+		if m.Role == admin.MemberStandby && m.IssuingCA != "" {
 			a.Infof("warning: the standby %s issues from the old CA, and gets no new key; give it the folder of: waxwing "+
 				"cluster add-host %s %s", m.ID, dir, memberHost(&m))
 		}
@@ -99,20 +100,20 @@ func updateHosts(ctx context.Context, a *cli.App, dir, pki string, hosts []strin
 }
 
 // membersAt returns the members at the hosts, or all if no host is named.
-func membersAt(all []client.MemberInfo, hosts []string, authority *ca.Authority) ([]client.MemberInfo, error) {
+func membersAt(all []admin.MemberInfo, hosts []string, authority *ca.Authority) ([]admin.MemberInfo, error) {
 	var named []string
 	for _, given := range hosts {
 		host, err := parseHost(given)
 		if err != nil {
 			return nil, err
 		}
-		if !slices.ContainsFunc(all, func(m client.MemberInfo) bool { return memberHost(&m) == host }) {
+		if !slices.ContainsFunc(all, func(m admin.MemberInfo) bool { return memberHost(&m) == host }) {
 			return nil, fmt.Errorf("no member is at %s; list them: waxwing cluster members", host)
 		}
 		named = append(named, host)
 	}
 
-	var members []client.MemberInfo
+	var members []admin.MemberInfo
 	for _, m := range all {
 		host := memberHost(&m)
 		switch {
@@ -122,7 +123,7 @@ func membersAt(all []client.MemberInfo, hosts []string, authority *ca.Authority)
 			// Any admin can join a node at any address. That must not be enough to be sent the issuing key.
 			return nil, fmt.Errorf("node %s is at %q, which the CA does not permit; remove the node, or name the other "+
 				"hosts, or run 'waxwing pki add-host'", m.ID, host)
-		case slices.ContainsFunc(members, func(o client.MemberInfo) bool { return memberHost(&o) == host }):
+		case slices.ContainsFunc(members, func(o admin.MemberInfo) bool { return memberHost(&o) == host }):
 			return nil, fmt.Errorf("several nodes are at %s; write their files with 'waxwing pki export'", host)
 		}
 
@@ -132,7 +133,7 @@ func membersAt(all []client.MemberInfo, hosts []string, authority *ca.Authority)
 }
 
 // writeUpdate creates a folder with the files of a member that a rotation changes.
-func (s *hostSettings) writeUpdate(dir string, authority *ca.Authority, pki string, m *client.MemberInfo) error {
+func (s *hostSettings) writeUpdate(dir string, authority *ca.Authority, pki string, m *admin.MemberInfo) error {
 	err := safefile.Mkdir(dir, 0o700)
 	if err != nil {
 		return err
@@ -140,7 +141,7 @@ func (s *hostSettings) writeUpdate(dir string, authority *ca.Authority, pki stri
 
 	// A silent node cannot say whether it issues. The voters of cluster init and add-host all do.
 	issues := m.IssuingCA != "" || m.Error != "" && m.Voter
-	if issues && m.Role != client.MemberStandby {
+	if issues && m.Role != admin.MemberStandby {
 		err = writeIssuer(dir, authority)
 	} else if !authority.Stolen().IsZero() {
 		// Its certificate cannot be told from a forged one, so no node will renew it.
@@ -172,10 +173,10 @@ func openCA(a *cli.App, pki string) (*ca.Authority, error) {
 
 // askCluster returns the status of the cluster, if that belongs to the authority. advice follows an error of the
 // request.
-func askCluster(ctx context.Context, a *cli.App, authority *ca.Authority, advice string) (client.ClusterInfo, error) {
-	var info client.ClusterInfo
+func askCluster(ctx context.Context, a *cli.App, authority *ca.Authority, advice string) (admin.ClusterInfo, error) {
+	var info admin.ClusterInfo
 	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		info, err = c.Cluster().Status(ctx)
+		info, err = admin.New(c).Cluster().Status(ctx)
 
 		// A node without peers does not record its address, but announces it as that of the leader.
 		if len(info.Members) == 1 {
@@ -200,13 +201,13 @@ func askCluster(ctx context.Context, a *cli.App, authority *ca.Authority, advice
 
 // checkCAFits refuses a CA that would do harm on the members. The context may be that of another cluster, the folder a
 // copy from before a rotation, or the clock of the offline machine wrong.
-func checkCAFits(authority *ca.Authority, members []client.MemberInfo) error {
+func checkCAFits(authority *ca.Authority, members []admin.MemberInfo) error {
 	known := []string{authority.Issuer().Subject.String()}
 	for _, former := range authority.Former() {
 		known = append(known, former.Subject.String())
 	}
 
-	if !slices.ContainsFunc(members, func(m client.MemberInfo) bool { return slices.Contains(known, m.CertIssuer) }) {
+	if !slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return slices.Contains(known, m.CertIssuer) }) {
 		return fmt.Errorf("no node has a certificate of this CA (%s); use the latest copy of its folder, and the admin "+
 			"of the same cluster; if the nodes' CA is lost, use 'waxwing pki export'", known[0])
 	}
@@ -220,7 +221,7 @@ func checkCAFits(authority *ca.Authority, members []client.MemberInfo) error {
 		}
 	}
 
-	isFinalized := func(m client.MemberInfo) bool { return m.ClusterVersion > 1 }
+	isFinalized := func(m admin.MemberInfo) bool { return m.ClusterVersion > 1 }
 	if !ca.HasURIConstraint(authority.Issuer()) && !slices.ContainsFunc(members, isFinalized) {
 		return errors.New("release 0.1.0 cannot start with this CA, which has no name constraint on URIs, and the " +
 			"upgrade is not finalized; first run 'waxwing cluster finalize-upgrade', or rotate an earlier copy of the " +
@@ -228,7 +229,7 @@ func checkCAFits(authority *ca.Authority, members []client.MemberInfo) error {
 	}
 
 	begins := authority.Issuer().NotBefore
-	if !slices.ContainsFunc(members, func(m client.MemberInfo) bool { return m.ClockMs >= begins.UnixMilli() }) {
+	if !slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return m.ClockMs >= begins.UnixMilli() }) {
 		return fmt.Errorf("the issuing CA begins at %s, which no node's clock has reached, so nothing would be renewed; "+
 			"wait until then, or set the wrong clock and rotate an earlier copy of the folder", cli.FormatTime(begins))
 	}

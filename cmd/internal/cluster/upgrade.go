@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -37,7 +38,7 @@ silent. It can be repeated.`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
-				if err := c.Cluster().FinalizeUpgrade(request, uint8(version)); err != nil {
+				if err := admin.New(c).Cluster().FinalizeUpgrade(request, uint8(version)); err != nil {
 					return err
 				}
 				a.Infof("the cluster version is %d", version)
@@ -48,7 +49,7 @@ silent. It can be repeated.`,
 }
 
 // clusterVersion is the cell of a node in the table of cluster status.
-func clusterVersion(m *client.MemberInfo) any {
+func clusterVersion(m *admin.MemberInfo) any {
 	if m.ClusterVersionMax <= m.ClusterVersion {
 		return m.ClusterVersion
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -19,14 +19,14 @@ const (
 )
 
 // verdict is the first line of the status.
-func verdict(info *client.ClusterInfo, problems []string) string {
+func verdict(info *admin.ClusterInfo, problems []string) string {
 	if len(problems) > 0 {
 		return "NOT OK: " + cli.Plural(len(problems), "problem")
 	}
 
 	standbys := 0
 	for _, m := range info.Members {
-		if m.Role == client.MemberStandby {
+		if m.Role == admin.MemberStandby {
 			standbys++
 		}
 	}
@@ -40,7 +40,7 @@ func verdict(info *client.ClusterInfo, problems []string) string {
 
 // clusterProblems lists the cluster's own troubles, which need an operator's attention or patience. Runbooks wait
 // until there are none, so a tenant must not be able to cause one.
-func clusterProblems(info *client.ClusterInfo) []string {
+func clusterProblems(info *admin.ClusterInfo) []string {
 	problems := []string{}
 	if info.Leader == "" {
 		problems = append(problems, "node "+info.Node+" knows no leader") // the command's error has the advice
@@ -82,15 +82,15 @@ func clusterProblems(info *client.ClusterInfo) []string {
 
 // lacksIssuer reports whether nodes depend on an issuer, and no voter can be one. After a failover the nodes may not
 // notice that, because what is left of the old cluster still renews their own certificates.
-func lacksIssuer(members []client.MemberInfo) bool {
-	needs := func(m client.MemberInfo) bool { return m.NeedsIssuer }
-	mayIssue := func(m client.MemberInfo) bool { return m.Voter && (m.IssuingCA != "" || m.Error != "") }
+func lacksIssuer(members []admin.MemberInfo) bool {
+	needs := func(m admin.MemberInfo) bool { return m.NeedsIssuer }
+	mayIssue := func(m admin.MemberInfo) bool { return m.Voter && (m.IssuingCA != "" || m.Error != "") }
 	return slices.ContainsFunc(members, needs) && !slices.ContainsFunc(members, mayIssue)
 }
 
 // logTimeLeadMs returns how far log time is ahead of the median clock, if most nodes answer and it is ahead. That lasts
 // for hours after wrong clocks were corrected, and no operator can shorten it.
-func logTimeLeadMs(members []client.MemberInfo) int64 {
+func logTimeLeadMs(members []admin.MemberInfo) int64 {
 	var ahead []int64
 	for _, m := range members {
 		if m.Error == "" {
@@ -106,7 +106,7 @@ func logTimeLeadMs(members []client.MemberInfo) int64 {
 }
 
 // nodeProblems returns the problems that a node reports, and those that its figures show.
-func nodeProblems(m *client.MemberInfo, clusterHasLeader bool) (problems []string) {
+func nodeProblems(m *admin.MemberInfo, clusterHasLeader bool) (problems []string) {
 	add := func(format string, values ...any) { problems = append(problems, fmt.Sprintf(format, values...)) }
 
 	if reported := problemsOf(m); reported != "" {
@@ -122,7 +122,7 @@ func nodeProblems(m *client.MemberInfo, clusterHasLeader bool) (problems []strin
 		add("it has no contact with the leader; check that the leader reaches its peer port")
 	case m.ToFetch > 0:
 		add("it is catching up, and has %v of segments left to copy", cli.Bytes(m.ToFetchBytes))
-	case m.Role == client.MemberLearner:
+	case m.Role == admin.MemberLearner:
 		add("it is catching up, and does not vote yet")
 	case milliseconds(m.LagMs) >= protocol.NodeLagMax:
 		add("it is %v behind; if this lasts, check its disk and its network", milliseconds(m.LagMs).Round(time.Second))

@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 )
 
 // hasZones reports whether any node has named its zone.
-func hasZones(members []client.MemberInfo) bool {
-	return slices.ContainsFunc(members, func(m client.MemberInfo) bool { return m.Zone != "" })
+func hasZones(members []admin.MemberInfo) bool {
+	return slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return m.Zone != "" })
 }
 
 // zoneWarnings says where the zones of the voters fall short. Voters that are all in one zone get no warning, because
 // nobody expects them to outlive it.
-func zoneWarnings(members []client.MemberInfo) (warnings []string) {
-	voters := slices.DeleteFunc(slices.Clone(members), func(m client.MemberInfo) bool { return !m.Voter })
+func zoneWarnings(members []admin.MemberInfo) (warnings []string) {
+	voters := slices.DeleteFunc(slices.Clone(members), func(m admin.MemberInfo) bool { return !m.Voter })
 	if !hasZones(voters) {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/tlstrace"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -238,7 +239,7 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 			continue
 		}
 
-		d, err := e.client.Policy().Explain(ctx, "", wanted.verb, wanted.topic)
+		d, err := admin.New(e.client).Policy().Explain(ctx, "", wanted.verb, wanted.topic)
 		if err != nil {
 			return "", &problem{err.Error(), "check the name of the topic"}
 		}
@@ -256,12 +257,12 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 }
 
 // status returns the status of the cluster. It is empty without the right to see it.
-func (e *examination) status(ctx context.Context) (client.ClusterInfo, error) {
+func (e *examination) status(ctx context.Context) (admin.ClusterInfo, error) {
 	// Ask the policy first, because a denied request would leave a line in the audit log.
-	if d, err := e.client.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
-		return client.ClusterInfo{}, nil
+	if d, err := admin.New(e.client).Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
+		return admin.ClusterInfo{}, nil
 	}
-	return e.client.Cluster().Status(ctx)
+	return admin.New(e.client).Cluster().Status(ctx)
 }
 
 // tier checks that no node has trouble with the bucket of tiered topics. It is skipped without a tier, or without the

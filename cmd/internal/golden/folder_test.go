@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
@@ -92,7 +93,7 @@ func (s *site) write(dir, to, name string) {
 	time.Sleep(time.Minute) // for retention, merges and compaction
 	s.checkFeatures()
 	var backup bytes.Buffer
-	must(s.c.SaveSnapshot(ctx, &backup, client.SnapshotOptions{}))
+	must(admin.New(s.c).SaveSnapshot(ctx, &backup, admin.SnapshotOptions{}))
 	save(to, name+".wsnap", backup.Bytes())
 	save(to, name+".wsnap.txt", s.describe())
 

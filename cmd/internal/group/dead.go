@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -118,7 +119,7 @@ func (f *deadFilter) checkComplete(ctx context.Context, c *client.Client, group 
 	}
 
 	for _, name := range []string{f.topic, cmp.Or(info.DeadLetter, f.topic)} {
-		decision, err := c.Policy().Explain(ctx, "", policy.Consume.String(), name)
+		decision, err := admin.New(c).Policy().Explain(ctx, "", policy.Consume.String(), name)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -105,7 +106,7 @@ func (p *republisher) checkTopic(ctx context.Context, group *client.GroupInfo, n
 			"with 'waxwing group alter', or choose another with --topic", p.group, name)
 	}
 
-	decision, err := p.client.Policy().Explain(ctx, "", policy.Publish.String(), name)
+	decision, err := admin.New(p.client).Policy().Explain(ctx, "", policy.Publish.String(), name)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 )
@@ -141,7 +142,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 	return c
 }
 
-func decisionTable(d *client.Decision) *cli.Table {
+func decisionTable(d *admin.Decision) *cli.Table {
 	t := &cli.Table{}
 	word := "denied"
 	if d.Allow {
@@ -164,13 +165,13 @@ func decisionTable(d *client.Decision) *cli.Table {
 }
 
 // explain asks the broker, or evaluates a local document.
-func explain(ctx context.Context, a *cli.App, identity, action, resource, file string) (*client.Decision, error) {
+func explain(ctx context.Context, a *cli.App, identity, action, resource, file string) (*admin.Decision, error) {
 	if file != "" {
 		return explainOffline(a, identity, action, resource, file)
 	}
-	var out *client.Decision
+	var out *admin.Decision
 	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		d, err := c.Policy().Explain(ctx, identity, action, resource)
+		d, err := admin.New(c).Policy().Explain(ctx, identity, action, resource)
 		out = &d
 		return err
 	})
@@ -179,7 +180,7 @@ func explain(ctx context.Context, a *cli.App, identity, action, resource, file s
 
 // explainOffline evaluates a policy file without a broker. There is no connection to take an identity from, so the
 // caller must name one.
-func explainOffline(a *cli.App, identity, action, resource, file string) (*client.Decision, error) {
+func explainOffline(a *cli.App, identity, action, resource, file string) (*admin.Decision, error) {
 	if identity == "" {
 		return nil, cli.UsageError("policy explain -f: --identity is required")
 	}
@@ -205,7 +206,7 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*clien
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
 
-	out := &client.Decision{Allow: d.Allow, Rule: d.Rule,
+	out := &admin.Decision{Allow: d.Allow, Rule: d.Rule,
 		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
 		Require: p.For(identity).Requirements().List()}
 	if d.Allow {
@@ -239,7 +240,7 @@ somebody else changes the policy before you answer, the command fails and change
 			}
 
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				now, err := c.Policy().Get(ctx)
+				now, err := admin.New(c).Policy().Get(ctx)
 				if err != nil {
 					return err
 				}
@@ -262,7 +263,7 @@ somebody else changes the policy before you answer, the command fails and change
 				}
 
 				// The broker replaces only the version that was shown, so that a concurrent change is not overwritten.
-				d, err := c.Policy().Apply(ctx, client.PolicyChange{Document: doc, Expect: version, Force: force})
+				d, err := admin.New(c).Policy().Apply(ctx, admin.PolicyChange{Document: doc, Expect: version, Force: force})
 				if err != nil {
 					return err
 				}
@@ -284,7 +285,7 @@ func newPolicyShow(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "show", Short: "Show the policy in force", Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			p := c.Policy()
+			p := admin.New(c).Policy()
 			if local {
 				p = p.Local()
 			}
@@ -321,7 +322,7 @@ func newPolicyDiff(a *cli.App) *cobra.Command {
 			}
 
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				d, err := c.Policy().Get(ctx)
+				d, err := admin.New(c).Policy().Get(ctx)
 				if err != nil {
 					return err
 				}

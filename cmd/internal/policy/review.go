@@ -3,7 +3,7 @@ package policy
 import (
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 )
@@ -17,7 +17,7 @@ type Review struct {
 }
 
 // NewReview compares the policy in force with the next one.
-func NewReview(now *client.PolicyDocument, next *policy.Policy) Review {
+func NewReview(now *admin.PolicyDocument, next *policy.Policy) Review {
 	if now.Document == "" {
 		return Review{policy.Changes(policy.DenyAll(0), next), "a cluster without a policy"}
 	}

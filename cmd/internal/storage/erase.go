@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -30,7 +31,7 @@ The exit code is 1 if a node does not answer. That node erases as soon as it has
 // erase starts an erasure, and polls the nodes until each has erased up to the request's raft index. It does not wait
 // for nodes that do not answer; printErased reports those as a failure.
 func erase(ctx context.Context, a *cli.App, c *client.Client) error {
-	index, err := c.Storage().Erase(ctx)
+	index, err := admin.New(c).Storage().Erase(ctx)
 	if err != nil {
 		return err
 	}
@@ -39,12 +40,12 @@ func erase(ctx context.Context, a *cli.App, c *client.Client) error {
 	defer progress.Stop()
 
 	for range tick.Every(ctx, scrubPollInterval) {
-		info, err := c.Cluster().Status(ctx)
+		info, err := admin.New(c).Cluster().Status(ctx)
 		if err != nil {
 			return fmt.Errorf("the nodes are erasing, but their progress is unknown: %w", err)
 		}
 
-		waiting := slices.DeleteFunc(slices.Clone(info.Members), func(m client.MemberInfo) bool {
+		waiting := slices.DeleteFunc(slices.Clone(info.Members), func(m admin.MemberInfo) bool {
 			return m.Error != "" || m.Erased >= index
 		})
 		if len(waiting) == 0 {
@@ -53,14 +54,14 @@ func erase(ctx context.Context, a *cli.App, c *client.Client) error {
 		}
 
 		// There is only one line of progress, so prefer a node that says why it is stuck.
-		m := slices.MaxFunc(waiting, func(x, y client.MemberInfo) int { return len(x.Stuck) - len(y.Stuck) })
+		m := slices.MaxFunc(waiting, func(x, y admin.MemberInfo) int { return len(x.Stuck) - len(y.Stuck) })
 		progress.Setf("node %s is erasing %s", m.ID, m.Stuck)
 	}
 
 	return context.Cause(ctx)
 }
 
-func printErased(a *cli.App, members []client.MemberInfo) (err error) {
+func printErased(a *cli.App, members []admin.MemberInfo) (err error) {
 	type node struct {
 		ID     string `json:"id"`
 		Erased bool   `json:"erased"`

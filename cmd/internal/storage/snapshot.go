@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
@@ -183,10 +184,10 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	progress := a.StartProgress("the broker prepares the backup")
 	defer progress.Stop()
 
-	var saved client.Snapshot
+	var saved admin.Snapshot
 	download := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
-		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{Recipients: f.recipients,
+		saved, err = admin.New(c).SaveSnapshot(ctx, buffered, admin.SnapshotOptions{Recipients: f.recipients,
 			WithoutTier: f.withoutTier, Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
 		return errors.Join(err, buffered.Flush())
 	}

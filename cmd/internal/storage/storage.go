@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -22,7 +23,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 var segmentHead = []string{"SEGMENT", "STATE", "ENTRIES", "PARTITIONS", "RECORDS", "BATCHES", "BYTES", "DISK", "DIGEST",
 	"CHECKED", "ERROR"}
 
-func segmentCells(s *client.SegmentInfo) []any {
+func segmentCells(s *admin.SegmentInfo) []any {
 	entries := "-"
 	if s.Index > 0 {
 		entries = fmt.Sprintf("%d..%d", s.From, s.Index)
@@ -44,13 +45,15 @@ func newStorageStatus(a *cli.App) *cobra.Command {
 }
 
 func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bool) error {
-	info, err := c.Storage().Status(ctx)
+	info, err := admin.New(c).Storage().Status(ctx)
 	if err != nil {
 		return err
 	}
 
 	for i := 0; extents && i < len(info.Segments); i++ {
-		if info.Segments[i].Extents, err = client.Collect(c.Storage().Extents(ctx, info.Segments[i].Name)); err != nil {
+		segment := &info.Segments[i]
+		segment.Extents, err = client.Collect(admin.New(c).Storage().Extents(ctx, segment.Name))
+		if err != nil {
 			return err
 		}
 	}
@@ -72,7 +75,7 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 }
 
 // describeKey says what an operator may do with an encryption key.
-func describeKey(k *client.KeyInfo) string {
+func describeKey(k *admin.KeyInfo) string {
 	use := cli.Plural(k.Segments, "segment")
 	if k.RaftLog {
 		use += " and the raft log"
@@ -92,7 +95,7 @@ func describeKey(k *client.KeyInfo) string {
 	return "still needed by " + use
 }
 
-func segmentTable(list []client.SegmentInfo) *cli.Table {
+func segmentTable(list []admin.SegmentInfo) *cli.Table {
 	t := &cli.Table{
 		Head:     segmentHead,
 		Optional: []string{"RECORDS", "DISK", "ENTRIES", "CHECKED", "BYTES", "PARTITIONS", "BATCHES", "DIGEST"},
@@ -134,9 +137,9 @@ const scrubPollInterval = time.Second
 // storageScrub prints the state of the node's scrub. With start it begins a new one first, and with wait it waits for
 // the end.
 func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait bool) error {
-	first := c.Storage().ScrubStatus
+	first := admin.New(c).Storage().ScrubStatus
 	if start {
-		first = c.Storage().StartScrub
+		first = admin.New(c).Storage().StartScrub
 	}
 
 	s, err := first(ctx)
@@ -145,7 +148,7 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 		if !tick.Pause(ctx, scrubPollInterval) {
 			return context.Cause(ctx)
 		}
-		s, err = c.Storage().ScrubStatus(ctx)
+		s, err = admin.New(c).Storage().ScrubStatus(ctx)
 	}
 
 	if err != nil {

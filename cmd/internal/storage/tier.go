@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -45,7 +46,7 @@ pass over its offsets. It needs the right "admin".`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
-				if err := c.Cluster().GiveUpRecords(request, args[0], partition, first, last); err != nil {
+				if err := admin.New(c).Cluster().GiveUpRecords(request, args[0], partition, first, last); err != nil {
 					return err
 				}
 
@@ -90,7 +91,7 @@ archive.keep, if that is shorter). If the command is interrupted, run it again. 
 			question := "Delete the objects of cluster " + args[0] + " for good?"
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				// A failure may come after some objects were deleted. The user is told of those, too.
-				deleted, err := c.Cluster().RemoveObjectsOf(ctx, args[0], withArchive)
+				deleted, err := admin.New(c).Cluster().RemoveObjectsOf(ctx, args[0], withArchive)
 				if err == nil || deleted > 0 {
 					a.Infof("deleted %s", cli.Plural(int(deleted), "object"))
 				}
@@ -123,7 +124,7 @@ one are deleted after archive.keep. It needs the right "admin".`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
-				if err := c.Cluster().ResumeDeletions(request); err != nil {
+				if err := admin.New(c).Cluster().ResumeDeletions(request); err != nil {
 					return err
 				}
 

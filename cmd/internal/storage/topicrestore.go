@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/topicimport"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -112,7 +113,7 @@ func (r *topicRestore) run(c *cobra.Command, args []string) error {
 	case r.abort:
 		question := "Give up the restore of " + name + ", and free its name?"
 		return r.a.WithConfirmation(ctx, question, func(ctx context.Context, c *client.Client) error {
-			_, err := c.Import(ctx, name, &protocol.ImportAbort{Name: name})
+			_, err := topicimport.Step(ctx, c, name, &protocol.ImportAbort{Name: name})
 			return err
 		})
 	case len(args) < 2:

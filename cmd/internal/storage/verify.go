@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
@@ -73,12 +74,12 @@ func errDamaged(n int) error {
 // verifyNode makes a running broker check its segments, with one request for each. It goes on after a damaged segment,
 // so that all damage is listed, and fails at the end.
 func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uint64) error {
-	info, err := c.Storage().Status(ctx)
+	info, err := admin.New(c).Storage().Status(ctx)
 	if err != nil {
 		return err
 	}
 
-	list := []client.SegmentInfo{}
+	list := []admin.SegmentInfo{}
 	damaged := 0
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
@@ -86,7 +87,8 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 	for i := range info.Segments {
 		progress.Setf("verifying segment %d of %d", i+1, len(info.Segments))
 		request, cancel := a.SlowRequest(ctx)
-		s, err := c.Storage().Verify(request, info.Segments[i].Name, client.VerifyOptions{BytesPerSecond: perSecond})
+		s, err := admin.New(c).Storage().Verify(request, info.Segments[i].Name,
+			admin.VerifyOptions{BytesPerSecond: perSecond})
 		cancel()
 		if errors.Is(err, client.ErrNotFound) {
 			progress.Infof("%s was deleted or merged in the meantime", info.Segments[i].Name)
@@ -106,9 +108,9 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 
 	progress.Stop()
 	out := struct {
-		Node     string               `json:"node"`
-		Damaged  int                  `json:"damaged"`
-		Segments []client.SegmentInfo `json:"segments"`
+		Node     string              `json:"node"`
+		Damaged  int                 `json:"damaged"`
+		Segments []admin.SegmentInfo `json:"segments"`
 	}{info.Node, damaged, list}
 
 	if err := a.Print(out, segmentTable(list)); err != nil || damaged == 0 {
@@ -119,12 +121,12 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 
 // folderJSON is a stopped node's data folder as -o json prints it.
 type folderJSON struct {
-	Dir      string               `json:"dir"`
-	Node     string               `json:"node"`
-	Damaged  int                  `json:"damaged"`
-	Errors   []string             `json:"errors"` // damage outside the segments
-	Log      folderLogJSON        `json:"log"`
-	Segments []client.SegmentInfo `json:"segments"`
+	Dir      string              `json:"dir"`
+	Node     string              `json:"node"`
+	Damaged  int                 `json:"damaged"`
+	Errors   []string            `json:"errors"` // damage outside the segments
+	Log      folderLogJSON       `json:"log"`
+	Segments []admin.SegmentInfo `json:"segments"`
 }
 
 type folderLogJSON struct {
@@ -151,7 +153,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Rin
 	}
 	defer lock.Close()
 
-	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []client.SegmentInfo{}}
+	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []admin.SegmentInfo{}}
 	progress := a.StartProgress("verifying the segments")
 	defer progress.Stop()
 

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/group"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -88,11 +89,11 @@ func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Dura
 
 // view is one update. The lists begin with the busiest.
 type view struct {
-	Time    time.Time                `json:"time"`
-	Topics  []client.TopicInfo       `json:"topics"`
-	Traffic []client.IdentityTraffic `json:"traffic"` // null without the right observe
-	Groups  []client.GroupInfo       `json:"groups"`
-	Silent  []string                 `json:"silent_nodes,omitempty"`
+	Time    time.Time               `json:"time"`
+	Topics  []client.TopicInfo      `json:"topics"`
+	Traffic []admin.IdentityTraffic `json:"traffic"` // null without the right observe
+	Groups  []client.GroupInfo      `json:"groups"`
+	Silent  []string                `json:"silent_nodes,omitempty"`
 
 	note string // shown in the title: an error, or why a part is missing
 }
@@ -113,12 +114,12 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 	slices.SortStableFunc(v.Groups, troubleFirst)
 
 	// Ask the policy first, because a denied request would leave a line in the audit log at each update.
-	if d, err := c.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
+	if d, err := admin.New(c).Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
 		v.note = "identities need the right observe"
 		return v, err
 	}
 
-	v.Traffic, v.Silent, err = c.Cluster().Traffic(ctx)
+	v.Traffic, v.Silent, err = admin.New(c).Cluster().Traffic(ctx)
 	if len(v.Silent) > 0 {
 		v.note = "no answer from " + strings.Join(v.Silent, ", ")
 	}

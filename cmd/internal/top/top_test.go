@@ -7,12 +7,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // A line too many or too long would scroll the terminal.
 func TestScreenFitsTheTerminal(t *testing.T) {
-	v := view{Traffic: []client.IdentityTraffic{{Identity: "cn:\x1b[2J" + strings.Repeat("x", 200)}}}
+	v := view{Traffic: []admin.IdentityTraffic{{Identity: "cn:\x1b[2J" + strings.Repeat("x", 200)}}}
 	for i := range 100 {
 		v.Topics = append(v.Topics, client.TopicInfo{Name: fmt.Sprint("t", i)})
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -23,12 +24,12 @@ func newTransactionList(a *cli.App) *cobra.Command {
 		Long: `List open transactions. The readers of their partitions wait until they end, at the latest at DEADLINE.
 Those of other identities need the right 'observe' or 'admin'.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list := []client.TransactionInfo{}
+			list := []admin.TransactionInfo{}
 			t := &cli.Table{
 				Head:     []string{"ID", "IDENTITY", "BEGAN", "DEADLINE", "PARTITIONS", "TOPICS"},
 				Optional: []string{"BEGAN", "TOPICS", "DEADLINE", "PARTITIONS"},
 			}
-			for info, err := range c.Transactions(ctx, name) {
+			for info, err := range admin.New(c).Transactions(ctx, name) {
 				if err != nil {
 					return err
 				}
@@ -50,7 +51,7 @@ func newTransactionAbort(a *cli.App) *cobra.Command {
 		Long: `Abort the transaction that is open under a transactional id. Its records stay hidden, and its producer gets an
 error. The producer can begin another one: to stop it, revoke its certificate or its right 'transact'.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			return c.AbortTransaction(ctx, args[0], identity)
+			return admin.New(c).AbortTransaction(ctx, args[0], identity)
 		})}
 	c.Flags().StringVar(&identity, "identity", "", "the owner's `identity`, if several use the id")
 	return c

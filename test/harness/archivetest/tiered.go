@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -370,7 +371,7 @@ func (s TieredSite) Restore(oldest bool) TieredSite {
 // Fence fences the cluster from which this one was restored.
 func (s TieredSite) Fence() {
 	s.T.Helper()
-	_, err := s.Connect().Cluster().Fence(s.T.Context())
+	_, err := admin.New(s.Connect()).Cluster().Fence(s.T.Context())
 	s.Check(err)
 }
 
@@ -415,7 +416,7 @@ func (s TieredSite) AwaitCloneConflict() {
 // Resume resumes the deletions.
 func (s TieredSite) Resume() {
 	s.T.Helper()
-	s.Check(s.Connect().Cluster().ResumeDeletions(s.T.Context()))
+	s.Check(admin.New(s.Connect()).Cluster().ResumeDeletions(s.T.Context()))
 }
 
 // AllObjects returns the names of all objects in the bucket.

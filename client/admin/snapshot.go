@@ -1,4 +1,4 @@
-package client
+package admin
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
@@ -45,31 +46,27 @@ type SnapshotOptions struct {
 	Recipients []string
 
 	// WithoutTier accepts a snapshot that lacks the records of tiered topics which only the bucket has. Without it, a
-	// cluster that has such records refuses with ErrInvalid.
+	// cluster that has such records refuses with client.ErrInvalid.
 	WithoutTier bool
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
 // revocations, producers. It includes everything acknowledged before the call, except tiered records that only the
-// bucket has; see SnapshotOptions.WithoutTier. It needs the right "backup". It is a backup: `waxwing snapshot restore`
-// makes a data folder of it.
+// bucket has; see SnapshotOptions.WithoutTier. It needs the permission "backup". It is a backup: `waxwing snapshot
+// restore` makes a data folder of it.
 //
 // Unless it is encrypted, the stream is checked as it arrives: checksums, order, digest, end. After an error discard
 // what was written to w. A snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted
 // only with o.Recipients, or if the node has an archive.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOptions) (Snapshot, error) {
-	connecting, cancel := c.bounded(ctx)
-	s, err := c.session(connecting)
-	cancel()
+	// The snapshot belongs to one connection, so all requests must use the same.
+	s, err := c.caller.Session(ctx)
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
+	defer s.Release()
 
-	// The snapshot belongs to this session, so keep that open even if the client moves to a new certificate.
-	s.calls.Add(1)
-	defer s.calls.Add(-1)
-
-	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout,
+	opened, err := rpc.Ask[*protocol.Snapshot](ctx, s, "snapshot", snapshotOpenTimeout,
 		&protocol.SnapshotOpen{Recipients: o.Recipients, WithoutTier: o.WithoutTier})
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
@@ -77,7 +74,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 
 	stream := &snapshotStream{ctx: ctx, session: s, token: opened.Token, estimatedBytes: opened.Bytes,
 		progress: o.Progress}
-	saved := Snapshot{Cluster: s.welcome.Cluster, Index: opened.Index, Records: opened.Records}
+	saved := Snapshot{Cluster: s.Welcome().Cluster, Index: opened.Index, Records: opened.Records}
 
 	// The first bytes show whether the stream is encrypted; the node may do that without being asked. An encrypted stream
 	// can only be copied, while a plain one is checked on its way to w.
@@ -99,7 +96,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 		// Let the broker free the snapshot now, even if ctx has ended. If this fails, the snapshot ends by itself later.
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = s.ask(closing, &protocol.SnapshotClose{Token: opened.Token})
+		_, _ = s.Ask(closing, "snapshot", &protocol.SnapshotClose{Token: opened.Token})
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
 
@@ -107,31 +104,10 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	return saved, nil
 }
 
-// ask sends one request over a session; d bounds it if ctx has no deadline.
-func ask[T protocol.Message](ctx context.Context, s *session, d time.Duration, m protocol.Message) (T, error) {
-	var none T
-	ctx, cancel := withDefaultTimeout(ctx, d)
-	defer cancel()
-
-	answer, err := s.ask(ctx, m)
-	if err != nil {
-		return none, err
-	}
-	if e, failed := answer.(*protocol.Error); failed {
-		return none, translate("snapshot", "", s.welcome.Identity, e)
-	}
-
-	t, ok := answer.(T)
-	if !ok {
-		return none, fmt.Errorf("%w: %v", errUnexpectedAnswer, answer.Kind())
-	}
-	return t, nil
-}
-
 // snapshotStream reads a snapshot part by part.
 type snapshotStream struct {
 	ctx            context.Context
-	session        *session
+	session        rpc.Session
 	token          uint64
 	estimatedBytes uint64
 	progress       func(bytes, about uint64)
@@ -148,7 +124,7 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 
-		m, err := ask[*protocol.SnapshotData](s.ctx, s.session, snapshotReadTimeout,
+		m, err := rpc.Ask[*protocol.SnapshotData](s.ctx, s.session, "snapshot", snapshotReadTimeout,
 			&protocol.SnapshotRead{Token: s.token, Offset: s.offset, Max: snapshotPartBytes})
 		if err != nil {
 			s.err = err
@@ -161,7 +137,7 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 			s.progress(s.offset, max(s.estimatedBytes, s.offset))
 		}
 		if len(m.Data) == 0 && !m.Last {
-			return 0, fmt.Errorf("%w: an empty part that is not the last", errUnexpectedAnswer)
+			return 0, fmt.Errorf("%w: an empty part that is not the last", rpc.ErrUnexpectedResponse)
 		}
 	}
 

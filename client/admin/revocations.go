@@ -1,10 +1,11 @@
-package client
+package admin
 
 import (
 	"context"
 	"iter"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -16,20 +17,20 @@ type Revocation = protocol.Revocation
 // Revocations manages the replicated revocation list. Get it from Client.Revocations. All its requests need the right
 // "admin".
 type Revocations struct {
-	c     *Client
-	local bool
+	caller rpc.Caller
+	local  bool
 }
 
 // Revocations returns the part of the client that handles the revocation list.
-func (c *Client) Revocations() *Revocations { return &Revocations{c: c} }
+func (c *Client) Revocations() *Revocations { return &Revocations{caller: c.caller} }
 
-// Local returns a Revocations whose List reads the state of the connected node; see Topics.Local.
-func (r *Revocations) Local() *Revocations { return &Revocations{r.c, true} }
+// Local returns a Revocations whose List reads the state of the connected node; see client.Topics.Local.
+func (r *Revocations) Local() *Revocations { return &Revocations{r.caller, true} }
 
 // RevokeOptions are the options of Revocations.Add.
 type RevokeOptions struct {
-	// Force allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout. It also allows an
-	// issuer that no node knows, and an identity that the node gives to no certificate.
+	// Force allows cutting off the caller or a majority of the nodes, which otherwise is client.ErrLockout. It also allows
+	// an issuer that no node knows, and an identity that the node gives to no certificate.
 	Force bool
 
 	// Descendants also removes the tokens that the revoked party has created, and revokes the certificates that were
@@ -62,15 +63,15 @@ func (r *Revocations) Remove(ctx context.Context, entry Revocation) error {
 
 func (r *Revocations) change(ctx context.Context, op string, m *protocol.Revoke) (Revoked, error) {
 	_, target, _ := m.Entry.Target() // the broker refuses an entry without one
-	return value(call[*Revoked](ctx, r.c, op, target, again, m))
+	return rpc.Value(rpc.Call[*Revoked](ctx, r.caller, op, target, rpc.Again, m))
 }
 
 // List iterates over all entries, with every change that was acknowledged before the call; see Local. An error ends the
 // iteration.
 func (r *Revocations) List(ctx context.Context) iter.Seq2[Revocation, error] {
-	return pages(func(skip *uint32) ([]Revocation, bool, error) {
-		page, err := call[*protocol.Revocations](ctx, r.c, "list revocations", "", again,
-			&protocol.RevokeList{After: r.c.after(r.local), Skip: *skip})
+	return rpc.Pages(func(skip *uint32) ([]Revocation, bool, error) {
+		page, err := rpc.Call[*protocol.Revocations](ctx, r.caller, "list revocations", "", rpc.Again,
+			&protocol.RevokeList{After: r.caller.After(r.local), Skip: *skip})
 		if err != nil || len(page.Entries) == 0 {
 			return nil, false, err
 		}

@@ -1,11 +1,10 @@
-package client
+package admin
 
 import (
 	"context"
-	"runtime/debug"
 	"slices"
-	"sync"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -15,11 +14,11 @@ import (
 type Connection = protocol.ClientInfo
 
 // Clients lists the client connections of all nodes. It also returns the nodes that did not answer, whose connections
-// are missing. It needs the right "observe".
+// are missing. It needs the permission "observe".
 func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []string, err error) {
 	// The first request goes to the connected node, whose answer names the others. Each answer may add requests.
 	for todo := []protocol.ClientList{{}}; len(todo) > 0; todo = todo[1:] {
-		page, err := call[*protocol.Clients](ctx, c.c, "list clients", "", again, &todo[0])
+		page, err := rpc.Call[*protocol.Clients](ctx, c.caller, "list clients", "", rpc.Again, &todo[0])
 		if err != nil {
 			return nil, nil, err
 		}
@@ -46,10 +45,11 @@ func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []stri
 type IdentityTraffic = protocol.IdentityTraffic
 
 // Traffic lists the identities that are connected or have had traffic, sorted by identity. It also returns the nodes
-// that did not answer, whose share is missing. It needs the right "observe".
+// that did not answer, whose share is missing. It needs the permission "observe".
 func (c *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent []string, err error) {
 	for from := ""; ; from = list[len(list)-1].Identity {
-		page, err := call[*protocol.Traffic](ctx, c.c, "list traffic", "", again, &protocol.TrafficList{From: from})
+		page, err := rpc.Call[*protocol.Traffic](ctx, c.caller, "list traffic", "", rpc.Again,
+			&protocol.TrafficList{From: from})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -62,15 +62,3 @@ func (c *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent [
 		}
 	}
 }
-
-// defaultName is the name and version of this library.
-var defaultName = sync.OnceValue(func() string {
-	if build, ok := debug.ReadBuildInfo(); ok {
-		for _, module := range append(build.Deps, &build.Main) {
-			if module.Path == "github.com/waxwing-mq/waxwing" {
-				return "waxwing-go/" + module.Version
-			}
-		}
-	}
-	return "waxwing-go"
-})

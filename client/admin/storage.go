@@ -1,10 +1,11 @@
-package client
+package admin
 
 import (
 	"context"
 	"iter"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -53,16 +54,16 @@ type ScrubInfo = protocol.ScrubInfo
 type StorageInfo = protocol.StorageInfo
 
 // Storage inspects the log of the node that the client is connected to. Get it from Client.Storage.
-type Storage struct{ c *Client }
+type Storage struct{ caller rpc.Caller }
 
 // Storage returns the part of the client that inspects a node's log.
-func (c *Client) Storage() *Storage { return &Storage{c} }
+func (c *Client) Storage() *Storage { return &Storage{c.caller} }
 
-// Status lists the node's segments. It needs the right "observe".
+// Status lists the node's segments. It needs the permission "observe".
 func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 	info := StorageInfo{Segments: []SegmentInfo{}}
 	for after := uint64(0); ; {
-		page, err := call[*protocol.Storage](ctx, s.c, "storage status", "", again,
+		page, err := rpc.Call[*protocol.Storage](ctx, s.caller, "storage status", "", rpc.Again,
 			&protocol.StorageStatus{After: after})
 		if err != nil {
 			return info, err
@@ -78,11 +79,11 @@ func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 	}
 }
 
-// Extents iterates over the range of records that a segment holds of each partition. It needs the right "observe". An
-// error ends the iteration; ErrNotFound means that the segment was deleted or merged.
+// Extents iterates over the range of records that a segment holds of each partition. It needs the permission "observe".
+// An error ends the iteration; client.ErrNotFound means that the segment was deleted or merged.
 func (s *Storage) Extents(ctx context.Context, segment string) iter.Seq2[SegmentExtent, error] {
-	return pages(func(from *uint64) ([]SegmentExtent, bool, error) {
-		page, err := call[*protocol.Extents](ctx, s.c, "storage extents", segment, again,
+	return rpc.Pages(func(from *uint64) ([]SegmentExtent, bool, error) {
+		page, err := rpc.Call[*protocol.Extents](ctx, s.caller, "storage extents", segment, rpc.Again,
 			&protocol.StorageExtents{Segment: segment, From: *from})
 		if err != nil || len(page.Extents) == 0 {
 			return nil, false, err
@@ -101,12 +102,12 @@ type VerifyOptions struct {
 }
 
 // Verify reads a whole segment now, and returns the result: Error says what is wrong. A segment that is not sealed is
-// described, but not read. Verify needs the right "admin", because it loads the disk. ErrNotFound means that the
-// segment was deleted or merged.
+// described, but not read. Verify needs the permission "admin", because it loads the disk. client.ErrNotFound means
+// that the segment was deleted or merged.
 func (s *Storage) Verify(ctx context.Context, segment string, o VerifyOptions) (SegmentInfo, error) {
-	ctx, cancel := withDefaultTimeout(ctx, verifyTimeout)
+	ctx, cancel := rpc.WithDefaultTimeout(ctx, verifyTimeout)
 	defer cancel()
-	answer, err := call[*protocol.StorageVerified](ctx, s.c, "storage verify", segment, again,
+	answer, err := rpc.Call[*protocol.StorageVerified](ctx, s.caller, "storage verify", segment, rpc.Again,
 		&protocol.StorageVerify{Segment: segment, BytesPerSecond: o.BytesPerSecond})
 	if err != nil {
 		return SegmentInfo{}, err
@@ -114,14 +115,14 @@ func (s *Storage) Verify(ctx context.Context, segment string, o VerifyOptions) (
 	return answer.Segment, nil
 }
 
-// StartScrub reads all sealed segments again now, in the background. It needs the right "admin".
+// StartScrub reads all sealed segments again now, in the background. It needs the permission "admin".
 func (s *Storage) StartScrub(ctx context.Context) (ScrubInfo, error) { return s.scrub(ctx, true) }
 
-// ScrubStatus returns the scrub's progress. It needs the right "admin".
+// ScrubStatus returns the scrub's progress. It needs the permission "admin".
 func (s *Storage) ScrubStatus(ctx context.Context) (ScrubInfo, error) { return s.scrub(ctx, false) }
 
 func (s *Storage) scrub(ctx context.Context, start bool) (ScrubInfo, error) {
-	answer, err := call[*protocol.StorageScrubbed](ctx, s.c, "storage scrub", "", again,
+	answer, err := rpc.Call[*protocol.StorageScrubbed](ctx, s.caller, "storage scrub", "", rpc.Again,
 		&protocol.StorageScrub{Start: start})
 	if err != nil {
 		return ScrubInfo{}, err
@@ -130,9 +131,9 @@ func (s *Storage) scrub(ctx context.Context, start bool) (ScrubInfo, error) {
 }
 
 // Erase begins to take all deleted and expired records off the disks of all nodes. A node is done when its
-// MemberInfo.Erased has reached the returned index. It needs the right "admin".
+// MemberInfo.Erased has reached the returned index. It needs the permission "admin".
 func (s *Storage) Erase(ctx context.Context) (index uint64, err error) {
-	answer, err := call[*protocol.OK](ctx, s.c, "storage erase", "", again, &protocol.StorageErase{})
+	answer, err := rpc.Call[*protocol.OK](ctx, s.caller, "storage erase", "", rpc.Again, &protocol.StorageErase{})
 	if err != nil {
 		return 0, err
 	}

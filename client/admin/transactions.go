@@ -1,9 +1,10 @@
-package client
+package admin
 
 import (
 	"context"
 	"iter"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -14,11 +15,11 @@ import (
 type TransactionInfo = protocol.TransactionInfo
 
 // Transactions iterates over the open transactions with records in a topic, sorted by ID. An empty topic stands for all
-// topics. Seeing those of other identities needs the right "observe" or "admin". An error ends the iteration.
+// topics. Seeing those of other identities needs the permission "observe" or "admin". An error ends the iteration.
 func (c *Client) Transactions(ctx context.Context, topic string) iter.Seq2[TransactionInfo, error] {
-	return pages(func(from *string) ([]TransactionInfo, bool, error) {
-		page, err := call[*protocol.Transactions](ctx, c, "list transactions", topic, again,
-			&protocol.TransactionList{Topic: topic, From: *from, After: c.after(false)})
+	return rpc.Pages(func(from *string) ([]TransactionInfo, bool, error) {
+		page, err := rpc.Call[*protocol.Transactions](ctx, c.caller, "list transactions", topic, rpc.Again,
+			&protocol.TransactionList{Topic: topic, From: *from, After: c.caller.After(false)})
 		if err != nil {
 			return nil, false, err
 		}
@@ -28,7 +29,8 @@ func (c *Client) Transactions(ctx context.Context, topic string) iter.Seq2[Trans
 }
 
 // AbortTransaction aborts the transaction that is open under a transactional id; if there is none, the error is
-// ErrNotFound. identity may be empty unless several identities have one. It needs the right "admin".
+// client.ErrNotFound. identity may be empty unless several identities have one. It needs the permission "admin".
 func (c *Client) AbortTransaction(ctx context.Context, id, identity string) error {
-	return c.change(ctx, "abort transaction", id, once, &protocol.TransactionAbort{ID: id, Identity: identity})
+	return rpc.Change(ctx, c.caller, "abort transaction", id, rpc.Once,
+		&protocol.TransactionAbort{ID: id, Identity: identity})
 }

@@ -1,9 +1,10 @@
-package client
+package admin
 
 import (
 	"context"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -31,15 +32,15 @@ type MemberInfo = protocol.MemberInfo
 type ClusterInfo = protocol.Cluster
 
 // Cluster shows and changes the nodes of the cluster. Get it from Client.Cluster.
-type Cluster struct{ c *Client }
+type Cluster struct{ caller rpc.Caller }
 
 // Cluster returns the part of the client for the nodes of the cluster.
-func (c *Client) Cluster() *Cluster { return &Cluster{c} }
+func (c *Client) Cluster() *Cluster { return &Cluster{c.caller} }
 
-// Status lists the nodes. It needs the right "observe". With Options.WithoutQuorum a node answers even if there is no
-// leader.
+// Status lists the nodes. It needs the permission "observe". With client.Options.WithoutQuorum a node answers even if
+// there is no leader.
 func (c *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
-	return value(call[*ClusterInfo](ctx, c.c, "cluster status", "", again, &protocol.ClusterStatus{}))
+	return rpc.Value(rpc.Call[*ClusterInfo](ctx, c.caller, "cluster status", "", rpc.Again, &protocol.ClusterStatus{}))
 }
 
 // changeTimeout bounds a change of members if ctx does not: the leader may have to transfer its leadership first.
@@ -48,23 +49,24 @@ const changeTimeout = 30 * time.Second
 // Join adds a node to the cluster. address is the "host:port" of its peer port. The node votes once it has caught up; a
 // node that was removed needs an empty data folder. If the node is a member already, Join changes its address.
 //
-// Join fails with ErrConflict if the node is a standby, or if it is running and the cluster would refuse it. Repeating
-// the call is harmless. It needs the right "admin".
+// Join fails with client.ErrConflict if the node is a standby, or if it is running and the cluster would refuse it.
+// Repeating the call is harmless. It needs the permission "admin".
 func (c *Cluster) Join(ctx context.Context, node, address string) error {
-	return c.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
+	return c.change(ctx, "cluster join", node, rpc.Again, &protocol.MemberJoin{Node: node, Address: address})
 }
 
 // JoinStandby is Join for a node that gets all data and never votes, so that no acknowledgement waits for it. A member
-// that votes loses its vote and keeps its data; that fails with ErrConflict unless a majority of the other voters is in
-// contact. The node stays a standby until it is removed.
+// that votes loses its vote and keeps its data; that fails with client.ErrConflict unless a majority of the other
+// voters is in contact. The node stays a standby until it is removed.
 func (c *Cluster) JoinStandby(ctx context.Context, node, address string) error {
-	return c.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address, Standby: true})
+	return c.change(ctx, "cluster join", node, rpc.Again,
+		&protocol.MemberJoin{Node: node, Address: address, Standby: true})
 }
 
 // ForceStandby is JoinStandby, but also takes the vote of the last voter that issues certificates.
 func (c *Cluster) ForceStandby(ctx context.Context, node, address string) error {
 	join := &protocol.MemberJoin{Node: node, Address: address, Standby: true, Force: true}
-	return c.change(ctx, "cluster join", node, again, join)
+	return c.change(ctx, "cluster join", node, rpc.Again, join)
 }
 
 // RemoveOptions are the options of Cluster.Remove.
@@ -75,39 +77,39 @@ type RemoveOptions struct {
 // Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. It needs the
 // right "admin".
 func (c *Cluster) Remove(ctx context.Context, node string, o RemoveOptions) error {
-	return c.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: o.Force})
+	return c.change(ctx, "cluster remove", node, rpc.Again, &protocol.MemberRemove{Node: node, Force: o.Force})
 }
 
 // Replace admits a member again that has lost its disk and now runs with an empty data folder. The old folder is
 // refused for ever. The node votes once it has caught up, and repeating the call until then is harmless.
 //
-// Replace fails with ErrConflict if the node does not answer with an empty folder, if no majority is in contact without
-// it, or if another node is catching up. It needs the right "admin".
+// Replace fails with client.ErrConflict if the node does not answer with an empty folder, if no majority is in contact
+// without it, or if another node is catching up. It needs the permission "admin".
 func (c *Cluster) Replace(ctx context.Context, node string) error {
-	return c.change(ctx, "cluster replace", node, again, &protocol.MemberReplace{Node: node})
+	return c.change(ctx, "cluster replace", node, rpc.Again, &protocol.MemberReplace{Node: node})
 }
 
 // TransferLeader transfers leadership to another node. If node is empty, the one with the most complete log is chosen.
-// It needs the right "admin".
+// It needs the permission "admin".
 func (c *Cluster) TransferLeader(ctx context.Context, node string) error {
-	return c.change(ctx, "cluster transfer-leader", node, once, &protocol.LeaderTransfer{Node: node})
+	return c.change(ctx, "cluster transfer-leader", node, rpc.Once, &protocol.LeaderTransfer{Node: node})
 }
 
 // AcceptClock advances log time to the time of the nodes' clocks. That is needed after the whole cluster was stopped
-// for more than 7 days. Check the clocks first: log time never goes back. It needs the right "admin".
+// for more than 7 days. Check the clocks first: log time never goes back. It needs the permission "admin".
 func (c *Cluster) AcceptClock(ctx context.Context) error {
-	return c.change(ctx, "cluster accept-clock", "", once, &protocol.ClockAccept{})
+	return c.change(ctx, "cluster accept-clock", "", rpc.Once, &protocol.ClockAccept{})
 }
 
 // FinalizeUpgrade raises the cluster version. From then on the nodes write its formats, and none can go back to an
-// older program. It fails with ErrConflict unless every member answers and runs a program that knows the version; only
-// a standby may be silent. Repeating it is harmless. It needs the right "admin".
+// older program. It fails with client.ErrConflict unless every member answers and runs a program that knows the
+// version; only a standby may be silent. Repeating it is harmless. It needs the permission "admin".
 func (c *Cluster) FinalizeUpgrade(ctx context.Context, version uint8) error {
-	return c.change(ctx, "cluster finalize-upgrade", "", again, &protocol.UpgradeFinalize{Version: version})
+	return c.change(ctx, "cluster finalize-upgrade", "", rpc.Again, &protocol.UpgradeFinalize{Version: version})
 }
 
-func (c *Cluster) change(ctx context.Context, op, node string, r repeat, request protocol.Message) error {
-	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
+func (c *Cluster) change(ctx context.Context, op, node string, r rpc.Repeat, request protocol.Message) error {
+	ctx, cancel := rpc.WithDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
-	return c.c.change(ctx, op, node, r, request)
+	return rpc.Change(ctx, c.caller, op, node, r, request)
 }
