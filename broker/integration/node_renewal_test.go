@@ -155,3 +155,22 @@ func TestAFailedEnrolmentLeavesNoRoots(t *testing.T) {
 		wantError(t, err, nil)
 	})
 }
+
+// A link ends with the certificate that has opened it, even if the node has a new one by then.
+func TestNoNodeIsSilentWhileItsLinkIsReplaced(t *testing.T) {
+	suite.Need(t, suite.Check)
+	const lifetime = 30 * time.Second
+	withIssuingCluster(t, three, lifetime, func(t *testing.T, c *issuingCluster) {
+		time.Sleep(5 * time.Second) // The nodes open their links.
+
+		wantError(t, c.atNode("n1", func(cluster *admin.Cluster) error {
+			for end := time.Now().Add(lifetime); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+				_, silent, err := cluster.Clients(t.Context())
+				if err != nil || len(silent) > 0 {
+					t.Fatalf("silent nodes %v: %v", silent, err)
+				}
+			}
+			return nil
+		}), nil)
+	})
+}

@@ -8,11 +8,14 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// queryTimeout is how long another node may take to answer.
-const queryTimeout = 2 * time.Second
+const (
+	queryTimeout = 2 * time.Second       // How long another node may take to answer.
+	queryPause   = 50 * time.Millisecond // The pause between two attempts.
+)
 
 // Service asks and answers for one node. Many goroutines may use it.
 type Service struct {
@@ -60,19 +63,25 @@ func (s *Service) Answer(from string, m protocol.Message, isCongested bool) (pro
 }
 
 // query asks another node. It returns nil if the node does not answer.
+//
+// A link ends with the certificate that has opened it, and is then opened again. A healthy node must not count as
+// silent in that moment, so query tries until the node is lost. No query changes anything, so a repeat is safe.
 func (s *Service) query(ctx context.Context, node string, m protocol.Message) protocol.Message {
-	link := s.linkTo(node)
-	if link == nil {
-		return nil
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	answer, err := link.Call(ctx, m)
-	if err != nil {
-		return nil
+
+	for {
+		if link := s.linkTo(node); link != nil {
+			answer, err := link.Call(ctx, m)
+			if err == nil {
+				return answer
+			}
+		}
+
+		if s.node.Lost(node) || !tick.Pause(ctx, queryPause) {
+			return nil
+		}
 	}
-	return answer
 }
 
 // Client handles the requests of one connection.
