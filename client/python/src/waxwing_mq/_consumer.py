@@ -39,8 +39,12 @@ class ConsumerOptions(TypedDict, total=False):
 
 def _current_caller() -> object:
     """Returns the task, greenlet or thread that is running."""
-    loop = asyncio._get_running_loop()  # Unlike get_running_loop, it costs no exception in an ordinary thread.
-    callers = asyncio.current_task(loop) if loop else None, current_greenlet()
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:  # No event loop runs in this thread.
+        task = None
+
+    callers = task, current_greenlet()
     for caller in callers:
         if caller is not None:
             return caller

@@ -17,9 +17,10 @@ from typing import Any, Literal, Protocol, TypeVar
 from . import _wire as wire
 from ._config import Config, Server
 from ._connection import TICK, Connection
+from ._internals import is_held
 from ._log import LogThread, log
 from ._loop import Loop
-from ._native import Lock, is_held, monotonic, start_thread, thread_id
+from ._native import Lock, monotonic, start_thread, thread_id
 from ._outage import Outage
 from ._pending import Pending
 from ._round import Round

@@ -54,9 +54,6 @@ It is reentrant, because a signal handler or a destructor may use the client whi
 Keep it in a slot: when eventlet patches, it replaces the locks that it finds in the __dict__ of any object.
 """
 
-is_held: Callable[[Lock], bool] = Lock._is_owned  # type: ignore[attr-defined]
-"""Whether the calling thread holds the lock."""
-
 
 def start_thread(name: str, function: Callable[[], object], *, native: bool) -> None:
     """Starts a daemon thread in an empty context. In a patched process it is a greenlet, unless it must be `native`."""

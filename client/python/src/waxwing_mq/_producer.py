@@ -22,8 +22,9 @@ import msgpack
 from . import _wire as wire
 from ._connection import Answer
 from ._engine import Engine, backoff
+from ._internals import is_held
 from ._log import Sender, log
-from ._native import Lock, is_held, monotonic
+from ._native import Lock, monotonic
 from ._pending import STALLED, Watchdog
 from ._signal import Signal
 from ._unread import Tally, UnreadFailures

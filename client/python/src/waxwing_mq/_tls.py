@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ._config import Config, Pem, Server
+from ._internals import verified_chain
 from .errors import ConfigError, RefusedError
 
 ALPN = "waxwing/1"
@@ -203,13 +204,7 @@ def _next_ticket(tls: ssl.SSLObject, resumed: Ticket | None) -> Ticket | None:
     # A resumed session has no chain, so it inherits the expiry.
     if resumed:
         return Ticket(session, resumed.expires, now)
-    return Ticket(session, min(ssl.cert_time_to_seconds(cert["notAfter"]) for cert in _verified_chain(tls)), now)
-
-
-def _verified_chain(tls: Any) -> list[dict[str, Any]]:
-    """The server's certificate and its CAs, after a full handshake."""
-    # The public method of this name needs Python 3.13, and does not decode the certificates.
-    return [cert.get_info() for cert in tls._sslobj.get_verified_chain()]
+    return Ticket(session, min(ssl.cert_time_to_seconds(cert["notAfter"]) for cert in verified_chain(tls)), now)
 
 
 def _check_issuers(tls: ssl.SSLObject, trust_domain: str) -> None:
@@ -220,7 +215,7 @@ def _check_issuers(tls: ssl.SSLObject, trust_domain: str) -> None:
 
     domain = "spiffe://" + trust_domain
 
-    for issuer in _verified_chain(tls)[1:]:
+    for issuer in verified_chain(tls)[1:]:
         units = _subject(issuer, "organizationalUnitName")
         others = [unit for unit in units if unit.startswith("spiffe://") and unit != domain]
         if others:

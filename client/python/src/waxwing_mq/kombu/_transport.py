@@ -11,10 +11,12 @@ from contextlib import suppress
 from importlib import metadata
 from typing import Any, Self
 
+import celery
 from kombu.transport import base
 
 from .._config import Options
 from .._engine import Engine
+from .._internals import CELERY_PARTS, require
 from .._log import log
 from .._native import Lock
 from .._process import CLOSE_SECONDS
@@ -22,7 +24,7 @@ from .._signal import Signal
 from ..errors import RefusedError, UnavailableError, UnknownOutcomeError, WaxwingError
 from ._channel import EXCHANGE_TYPES, Channel, Reader
 from ._namespace import Namespace
-from ._patience import connect, patience_for
+from ._patience import connect, is_worker, patience_for
 from ._private import PrivateQueue
 from ._settings import settings_of, with_paths_as_text
 
@@ -102,6 +104,9 @@ class Transport(base.Transport):
         return metadata.version("waxwing-mq")
 
     def establish_connection(self) -> Self:
+        if is_worker():
+            require(CELERY_PARTS, f"Celery {celery.__version__}")
+
         settings: Any = self.client
         settings.transport_options = with_paths_as_text(settings.transport_options)
         name, options = settings_of(settings)

@@ -1,0 +1,116 @@
+"""The parts of Python and of Celery that this library needs, but that their makers do not promise.
+
+None of them has a public substitute. If a new release lacks one, the program fails at its start with an error that
+names the part, and not later in the middle of its work.
+"""
+
+import asyncio
+import logging
+import pkgutil
+import select
+import selectors
+import socket
+import sys
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from ._native import Lock, original
+
+# Each part is written as "module:attribute".
+PYTHON_PARTS = (
+    "_asyncio:Task",
+    "_ssl:Certificate.get_info",
+    "_ssl:_SSLSocket.get_verified_chain",
+    "_thread:RLock._is_owned",
+    "asyncio.selector_events:BaseSelectorEventLoop._add_reader",
+    "asyncio.selector_events:BaseSelectorEventLoop._make_self_pipe",
+    "asyncio.selector_events:BaseSelectorEventLoop._read_from_self",
+    "selectors:_PollLikeSelector._selector_cls",
+)
+
+# Only a worker needs these, in kombu/_guard.py and kombu/_patience.py.
+CELERY_PARTS = (
+    "celery.concurrency.base:BasePool.is_green",
+    "celery.concurrency.base:BasePool.on_apply",
+    "celery.concurrency.base:BasePool.uses_semaphore",
+    "celery.worker.consumer:Consumer.call_soon",
+    "celery.worker.request:Request.acknowledge",
+    "celery.worker.request:Request.acknowledged",
+    "celery.worker.request:Request.execute_using_pool",
+    "celery.worker.request:Request.on_accepted",
+    "celery.worker.request:Request.on_failure",
+    "celery.worker.request:Request.on_timeout",
+    "celery.worker.request:Request.reject",
+    "celery.worker.state:should_stop",
+    "celery.worker.state:should_terminate",
+    "celery.worker.state:task_ready",
+    "celery.worker:WorkController.semaphore",
+    "kombu.utils.limits:TokenBucket.pop",
+)
+
+
+def require(parts: Iterable[str], product: str) -> None:
+    """Raises ImportError unless all parts exist. `product` names their owner and its release, such as "Celery 5.5"."""
+    for part in parts:
+        try:
+            pkgutil.resolve_name(part)
+        except (ImportError, AttributeError) as error:
+            text = f"waxwing-mq needs {part.replace(':', '.')}, which {product} lacks"
+            raise ImportError(f"{text}; upgrade waxwing-mq, or go back to the release that you used before") from error
+
+
+require(PYTHON_PARTS, f"Python {sys.version.split()[0]}")
+
+# These imports follow the check, so that its error comes first.
+import _asyncio  # noqa: E402
+import _socket  # noqa: E402
+from asyncio.selector_events import BaseSelectorEventLoop  # noqa: E402
+
+is_held: Callable[[Lock], bool] = Lock._is_owned  # type: ignore[attr-defined]
+"""Whether the calling thread holds the lock."""
+
+
+def verified_chain(tls: Any) -> list[dict[str, Any]]:
+    """The server's certificate and its CAs, after a full handshake."""
+    # The public method of this name needs Python 3.13, and does not decode the certificates.
+    return [cert.get_info() for cert in tls._sslobj.get_verified_chain()]
+
+
+if hasattr(select, "POLLIN"):
+
+    class WaxwingSelector(selectors._PollLikeSelector):
+        """Uses poll. A forked child shares an epoll instance with its parent, and could remove sockets from it."""
+
+        _selector_cls = original("select", "poll")
+        _EVENT_READ = select.POLLIN
+        _EVENT_WRITE = select.POLLOUT
+
+else:
+
+    class WaxwingSelector(selectors.SelectSelector):  # type: ignore[no-redef]
+        """Windows has no poll."""
+
+
+# asyncio logs the selector of each new loop. A logging handler that publishes would then start clients without end.
+logging.getLogger("asyncio").addFilter(lambda record: record.args != (WaxwingSelector.__name__,))
+
+
+class UnpatchedLoop(BaseSelectorEventLoop):
+    """It is no SelectorEventLoop, because nest_asyncio and others patch that class."""
+
+    def __init__(self) -> None:
+        super().__init__(WaxwingSelector())
+        self.set_debug(False)  # In debug mode asyncio would call logging handlers in the engine's thread.
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        """nest_asyncio replaces asyncio.Task with a class in which timeouts fail since Python 3.14."""
+        return _asyncio.Task(coro, loop=self, **options)
+
+    def _make_self_pipe(self) -> None:
+        """Creates the sockets through which other threads wake the loop. Those of gevent belong to one thread."""
+        pair: tuple[Any, Any] = getattr(_socket, "socketpair", socket.socketpair)()
+        self._ssock, self._csock = pair
+        self._ssock.setblocking(False)
+        self._csock.setblocking(False)
+        self._internal_fds = 1
+        self._add_reader(self._ssock.fileno(), self._read_from_self)  # type: ignore[attr-defined]
