@@ -3,5 +3,5 @@
 // sends this node's reports: what identities have used of their quotas, and whether Kafka's consumers may read here.
 //
 // It shares the links of package reqreply. A node without a link, or with a congested one, misses reports. If that
-// lasts for the 2 s of a query, the node is listed as silent. Nothing is stored.
+// lasts for most of a second, the node is listed as silent. Nothing is stored.
 package nodequery

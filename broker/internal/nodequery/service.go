@@ -13,8 +13,12 @@ import (
 )
 
 const (
-	queryTimeout = 2 * time.Second       // How long another node may take to answer.
-	queryPause   = 50 * time.Millisecond // The pause between two attempts.
+	queryTimeout = 2 * time.Second // How long another node may take to answer.
+
+	// linkWait is how long a query waits for a link. It covers a new handshake, but a node that has just stopped holds up
+	// a list for less than a second.
+	linkWait  = 750 * time.Millisecond
+	linkPause = 50 * time.Millisecond // The pause between two attempts.
 )
 
 // Service asks and answers for one node. Many goroutines may use it.
@@ -65,12 +69,12 @@ func (s *Service) Answer(from string, m protocol.Message, isCongested bool) (pro
 // query asks another node. It returns nil if the node does not answer.
 //
 // A link ends with the certificate that has opened it, and is then opened again. A healthy node must not count as
-// silent in that moment, so query tries until the node is lost. No query changes anything, so a repeat is safe.
+// silent in that moment, so query waits for the link. No query changes anything, so a repeat is safe.
 func (s *Service) query(ctx context.Context, node string, m protocol.Message) protocol.Message {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
-	for {
+	for end := time.Now().Add(linkWait); ; {
 		if link := s.linkTo(node); link != nil {
 			answer, err := link.Call(ctx, m)
 			if err == nil {
@@ -78,7 +82,7 @@ func (s *Service) query(ctx context.Context, node string, m protocol.Message) pr
 			}
 		}
 
-		if s.node.Lost(node) || !tick.Pause(ctx, queryPause) {
+		if s.node.Lost(node) || time.Now().After(end) || !tick.Pause(ctx, linkPause) {
 			return nil
 		}
 	}
