@@ -30,6 +30,31 @@ import (
 // The folder is the truth: the operator drops a list by removing its file, and can add one from another node.
 type listFolder string
 
+// fetchedFile, in a listFolder, has a line for each file or URL that has ever delivered a list.
+const fetchedFile = "fetched"
+
+// loadFetched returns the lines of fetchedFile. If that cannot be read, each source must deliver a list again.
+func (f listFolder) loadFetched() []string {
+	if f == "" {
+		return nil
+	}
+
+	text, _ := safefile.ReadFile(filepath.Join(string(f), fetchedFile))
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+}
+
+// saveFetched writes fetchedFile, unless it has these lines already.
+func (f listFolder) saveFetched(sources []string) error {
+	if f == "" || slices.Equal(f.loadFetched(), sources) {
+		return nil
+	}
+
+	if err := safefile.MkdirAll(string(f), 0o700); err != nil {
+		return err
+	}
+	return durable.ReplaceFile(filepath.Join(string(f), fetchedFile), []byte(strings.Join(sources, "\n")+"\n"))
+}
+
 // load returns the lists that have a file, and those of known that were never saved. It reads only the files that are
 // new or have changed.
 func (f listFolder) load(known []*keptList) (lists []*keptList, _ error) {

@@ -29,6 +29,10 @@ type listStore struct {
 	kept    []*keptList            // in the order of their arrival
 	log     listLog
 
+	// fetched has the sources that have ever delivered a list. The lists cannot tell that, because two sources may offer
+	// the same one, and a list outlives its source.
+	fetched []string
+
 	// verified gets a signal when a handshake has verified a list. Its signer must be saved before a crash loses it.
 	verified chan struct{}
 }
@@ -66,6 +70,7 @@ type activeList struct {
 func newListStore(o *Options) *listStore {
 	s := &listStore{folder: listFolder(o.CRLDir), sources: map[string]*listSource{},
 		log: listLog{logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}, verified: make(chan struct{}, 1)}
+	s.fetched = s.folder.loadFetched()
 	s.setSources(o.CRLFile, o.CRLURLs)
 	return s
 }
@@ -134,8 +139,14 @@ func (s *listStore) update(issuers []*x509.Certificate) (problems []string, err 
 	s.dropReplaced()
 	s.noteSources()
 	s.dropUnverified()
+	s.noteFetched()
 
-	if saveErr := s.folder.save(s.kept, loaded); saveErr != nil {
+	// The lists come first, so that a crash never leaves a source marked as fetched without its list.
+	saveErr := s.folder.save(s.kept, loaded)
+	if saveErr == nil {
+		saveErr = s.folder.saveFetched(s.fetched)
+	}
+	if saveErr != nil {
 		problems = append(problems, "a revocation list is in force, but would not survive a "+
 			"restart: "+saveErr.Error()+"; check the free space and the permissions of the data folder")
 	}
@@ -157,6 +168,15 @@ func (s *listStore) addOffered() {
 			} else {
 				lists[i] = s.kept[same].revocationList // That one may know its signer already.
 			}
+		}
+	}
+}
+
+// noteFetched adds the sources that offer a list now to fetched.
+func (s *listStore) noteFetched() {
+	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
+		if len(s.sources[name].lists) > 0 && !slices.Contains(s.fetched, name) {
+			s.fetched = append(s.fetched, name)
 		}
 	}
 }
@@ -302,10 +322,6 @@ func (s *listStore) intermediates() (signers []*x509.Certificate) {
 	return signers
 }
 
-func (s *listStore) keepsListFrom(source string) bool {
-	return slices.ContainsFunc(s.kept, func(l *keptList) bool { return l.source == source })
-}
-
 // sourceProblems says which sources fail, and which of their lists do not count.
 func (s *listStore) sourceProblems() (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
@@ -314,7 +330,7 @@ func (s *listStore) sourceProblems() (problems []string) {
 		}
 
 		// After a restart, the list that was kept covers the time until the first answer.
-		if s.sources[name].isUnread() && !s.keepsListFrom(name) {
+		if s.sources[name].isUnread() && !slices.Contains(s.fetched, name) {
 			problems = append(problems, name+" has not been fetched yet, so the node may accept certificates that it "+
 				"revokes; if this lasts, check that the node can reach that URL")
 		}

@@ -298,19 +298,13 @@ func (s *Source) ListURLs() []string {
 	return s.listURLs
 }
 
-// HasListsOfAllURLs reports whether the node has kept a revocation list from each of the ListURLs. A new node has none.
-func (s *Source) HasListsOfAllURLs() bool {
-	urls := s.ListURLs()
+// UnfetchedListURLs returns those of the ListURLs from which the node has never got a revocation list.
+func (s *Source) UnfetchedListURLs() []string {
+	urls := slices.Clone(s.ListURLs())
 
 	s.loading.Lock()
 	defer s.loading.Unlock()
-
-	for _, address := range urls {
-		if !s.options.lists.keepsListFrom(address) {
-			return false
-		}
-	}
-	return true
+	return slices.DeleteFunc(urls, func(url string) bool { return slices.Contains(s.options.lists.fetched, url) })
 }
 
 // SetListURLs replaces Options.CRLURLs. The lists from a URL that is left out stay in force.

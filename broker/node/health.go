@@ -40,6 +40,9 @@ func (n *Node) checks() []web.Check {
 func (n *Node) replicaError() error {
 	store := n.opened.Load()
 	a := n.authority()
+	if store == nil && len(n.identity.UnfetchedListURLs()) > 0 {
+		return errors.New(waitingForListsText)
+	}
 	if store == nil {
 		return errors.New("storage and the raft log are being opened")
 	}

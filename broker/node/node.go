@@ -214,7 +214,8 @@ func (n *Node) openIdentity() (err error) {
 	return err
 }
 
-// startFetchingCRLs starts to fetch tls.crl_urls. On a new node, it waits until each URL has answered or failed.
+// startFetchingCRLs starts to fetch tls.crl_urls. On a new node, it waits until each URL has delivered a list.
+// A revoked admin who got in only once could make credentials that no list names.
 func (n *Node) startFetchingCRLs(ctx, background context.Context) error {
 	if n.options.Source != nil { // A Source comes from a test, which offers the lists itself.
 		return nil
@@ -223,13 +224,24 @@ func (n *Node) startFetchingCRLs(ctx, background context.Context) error {
 	ready := make(chan struct{})
 	n.work.Go(func() { crlfetch.Run(background, n.identity, ready) })
 
-	select {
-	case <-ready:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("wait for the lists of tls.crl_urls: %w", context.Cause(ctx))
+	// The first reminder comes soon, but after a server that works has answered.
+	remind := time.After(5 * time.Second)
+	for {
+		select {
+		case <-ready:
+			return nil
+		case <-remind:
+			n.log.Error(waitingForListsText, "urls", n.identity.UnfetchedListURLs())
+			remind = time.After(remindInterval)
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the lists of tls.crl_urls: %w", context.Cause(ctx))
+		}
 	}
 }
+
+const waitingForListsText = "the node waits until each URL in tls.crl_urls has delivered a revocation list, " +
+	"because it would accept revoked certificates; repair that server, or start the node again with a corrected " +
+	"URL, or with a copy of another node's folder crl"
 
 // listen opens the ports besides HTTPS. It runs early, so that an address in use is reported before a long replay.
 func (n *Node) listen() error {

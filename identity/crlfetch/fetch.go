@@ -43,20 +43,23 @@ func CheckURL(text string) error {
 
 // Run fetches the URLs of a source at once, and then twice a minute, until ctx ends. The source reports the failures.
 //
-// It closes ready when the node may admit clients. A node that has kept a list from each URL need not wait for its CA.
-// Any other would admit revoked clients, so it waits until each URL has answered or failed.
+// It closes ready once each URL has delivered a list, in this run or an earlier one. Before that, the node would accept
+// certificates that the CA has revoked.
 func Run(ctx context.Context, source *identity.Source, ready chan<- struct{}) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 
 	markReady := sync.OnceFunc(func() { close(ready) })
-	if source.HasListsOfAllURLs() {
-		markReady()
+	checkReady := func() {
+		if len(source.UnfetchedListURLs()) == 0 {
+			markReady()
+		}
 	}
 
+	checkReady()
 	for {
 		fetchAll(ctx, source)
-		markReady()
+		checkReady()
 
 		select {
 		case <-ticker.C:
