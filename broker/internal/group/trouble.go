@@ -2,10 +2,12 @@ package group
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 const (
@@ -103,7 +105,7 @@ func (j *judge) failing() *protocol.GroupTrouble {
 	return &protocol.GroupTrouble{Kind: protocol.TroubleFailing, Jobs: waiting,
 		Text: "Most of its recent deliveries have failed.",
 		Next: fmt.Sprintf("Read the errors with 'waxwing %s %s', and repair the worker or what it calls.", command,
-			j.Group.Name())}
+			j.argument())}
 }
 
 func (j *judge) stalled() *protocol.GroupTrouble {
@@ -127,7 +129,7 @@ func (j *judge) stalled() *protocol.GroupTrouble {
 	trouble := &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
 		Text: fmt.Sprintf("It has workers and a backlog of %s, but nothing is being worked on.", jobs(waiting)),
 		Next: fmt.Sprintf("Check that the workers ask for jobs and may consume the topic. 'waxwing group show %s' shows "+
-			"a limit or an earlier job that holds the others back.", j.Group.Name())}
+			"a limit or an earlier job that holds the others back.", j.argument())}
 	if j.Group.Kafka != nil {
 		trouble.Text = fmt.Sprintf("It has members and a backlog of %s, but its offsets do not move.", jobs(waiting))
 		trouble.Next = "Look for errors in the logs of its consumers, and check that they commit."
@@ -143,7 +145,7 @@ func (j *judge) noWorker() *protocol.GroupTrouble {
 
 	return &protocol.GroupTrouble{Kind: protocol.TroubleNoWorker, Jobs: j.Lag.Records,
 		Text: fmt.Sprintf("It has a backlog of %s, and no worker is connected.", jobs(j.Lag.Records)),
-		Next: fmt.Sprintf("Start a worker. If nobody needs the group, run 'waxwing group rm %s'.", j.Group.Name())}
+		Next: fmt.Sprintf("Start a worker. If nobody needs the group, run 'waxwing group rm %s'.", j.argument())}
 }
 
 func (j *judge) noDeadLetters() *protocol.GroupTrouble {
@@ -155,7 +157,7 @@ func (j *judge) noDeadLetters() *protocol.GroupTrouble {
 	options := &j.coordinators.options
 	name := g.Spec.DeadLetterTopic()
 	next := fmt.Sprintf("Choose a dead-letter topic again, as an identity that may manage it: "+
-		"'waxwing group alter %s --dead-letter TOPIC'.", g.Name)
+		"'waxwing group alter %s --dead-letter TOPIC'.", j.argument())
 
 	_, cause := deadLetterTarget(j.view, options.Authority.Policy(), g)
 	if cause == "" {
@@ -178,7 +180,18 @@ func (j *judge) deadJobs() *protocol.GroupTrouble {
 
 	return &protocol.GroupTrouble{Kind: protocol.TroubleDeadJobs, Jobs: j.Dead,
 		Text: fmt.Sprintf("It has given up on %s.", jobs(j.Dead)),
-		Next: fmt.Sprintf("Read why with 'waxwing dlq ls %s'. Then use 'dlq replay' or 'dlq purge'.", j.Group.Name())}
+		Next: fmt.Sprintf("Read why with 'waxwing dlq ls %s'. Then use 'dlq replay' or 'dlq purge'.", j.argument())}
+}
+
+// argument returns the group's name for a command that somebody may paste into a shell. Whoever creates a group chooses
+// its name, and a Kafka client may choose any text. So a name that could mean something else becomes a placeholder.
+func (j *judge) argument() string {
+	name := string(j.Group.Name())
+	_, err := topic.ParseName(name)
+	if err != nil || strings.HasPrefix(name, "-") {
+		return "GROUP"
+	}
+	return name
 }
 
 func (j *judge) isPaused() bool { return j.Group.Native != nil && j.Group.Native.Paused }

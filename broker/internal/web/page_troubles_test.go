@@ -365,3 +365,30 @@ func TestGroupPageShowsTheAddressesOfWorkers(t *testing.T) {
 		}
 	})
 }
+
+// TestNextStepIsSafeToPaste: a tenant chooses the name of its group, and the admin runs the command.
+func TestNextStepIsSafeToPaste(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.Publish("orders.eu", pagetest.Orders(5)...)
+
+		commands := map[string]string{
+			"old.v2":         "'waxwing group rm old.v2'",
+			"old$(touch it)": "'waxwing group rm GROUP'",
+			"--yes":          "'waxwing group rm GROUP'",
+		}
+		for name := range commands {
+			kafkatest.Do[kmsg.Response](kafkatest.Dial(s.t, s.Leader(), "ops"), &kmsg.OffsetCommitRequest{Version: 5,
+				Group: name, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders.eu",
+					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2}}}}})
+		}
+		time.Sleep(6 * time.Minute)
+
+		for name, want := range commands {
+			info, err := s.Ops.Groups().Get(s.t.Context(), name)
+			clienttest.Check(s.t, err)
+			if len(info.Troubles) != 1 || !strings.Contains(info.Troubles[0].Next, want) {
+				s.t.Errorf("the group %q has the troubles %+v, want one that advises %s", name, info.Troubles, want)
+			}
+		}
+	})
+}
