@@ -23,7 +23,7 @@ type limitedQueue struct {
 
 func startLimitedQueue(t *testing.T, spec client.TopicSpec, deadLetter string) *limitedQueue {
 	q := &limitedQueue{t: t, dir: t.TempDir()}
-	q.node = brokertest.Start(t, brokertest.Options{Memory: true, Dir: q.dir})
+	q.node = brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true, Dir: q.dir})
 	q.Client = q.node.Cluster.Native("admin")
 
 	spec.Queue = true
@@ -185,5 +185,75 @@ func TestLimitOfAQueueHoldsForManyBytesBeforeRemovedJobs(t *testing.T) {
 		if low := q.lowAfterRetention(); low != 10 {
 			t.Errorf("the queue begins at %d, want 10: the limit has room for 40 dead jobs", low)
 		}
+	})
+}
+
+// A group that only looks at a queue holds back finished jobs. These must not push out a dead job of the workers.
+func TestLimitsOfAQueueIgnoreOnlookers(t *testing.T) {
+	onlookers := map[string]func(*limitedQueue){
+		"filters without a worker": func(q *limitedQueue) {
+			spec := client.GroupSpec{Topics: []string{"jobs"}, Filters: []client.HeaderFilter{{Name: "a", Value: []byte("b")}}}
+			q.must(q.Groups().Create(q.t.Context(), "look", spec, client.Earliest()))
+		},
+		"Kafka with only subscribe": func(q *limitedQueue) {
+			q.node.SetPolicy(q.t, brokertest.PolicyFor("reader", "subscribe", "jobs")+
+				"      - {verbs: [consume], topics: [other], groups: [look]}\n")
+			queueTest{T: q.t, cluster: q.node.Cluster}.joinAndLeaveTopic("reader", "look", "jobs")
+		},
+	}
+
+	for name, addOnlooker := range onlookers {
+		for limit, spec := range map[string]client.TopicSpec{"records": {MaxRecords: 10}, "bytes": {MaxBytes: 1_000_000}} {
+			t.Run(name+", "+limit, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					q := startLimitedQueue(t, spec, "")
+					addOnlooker(q)
+
+					// Without an unfinished job, the limit still bounds what the onlooker holds back.
+					for range 4 {
+						q.publish("succeeds", 5, 100_000)
+						q.work(5)
+					}
+					if low := q.lowAfterRetention(); low < 5 || low > 10 {
+						t.Fatalf("the queue begins at %d, want 5 to 10: the limit has room for ten of 20 jobs", low)
+					}
+
+					q.publish("dies", 1, 100_000)
+					q.work(1)
+					for range 4 {
+						q.publish("succeeds", 5, 100_000)
+						q.work(5)
+					}
+					if low := q.lowAfterRetention(); low != 20 {
+						t.Fatalf("the queue begins at %d, want the only unfinished job, 20", low)
+					}
+
+					q.publish("waits", 30, 100_000)
+					if low := q.lowAfterRetention(); low < 41 {
+						t.Errorf("30 waiting jobs exceed the limit, but the queue begins at %d, before all of them", low)
+					}
+				})
+			})
+		}
+	}
+}
+
+// A queue can store more than its limits. As a plain topic, it would delete its oldest records at once.
+func TestEndingALimitedQueueCountsAsShortening(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := startLimitedQueue(t, client.TopicSpec{MaxRecords: 5, Protected: true}, "")
+		q.publish("dies", 1, 10)
+		q.publish("succeeds", 20, 10)
+		q.work(21)
+
+		_, err := q.Topics().Alter(t.Context(), "jobs", client.TopicSpec{}, "queue")
+		wantError(t, err, client.ErrConflict)
+
+		q.must(q.Topics().Unprotect(t.Context(), "jobs"))
+		loss, err := q.Topics().PreviewAlter(t.Context(), "jobs", client.TopicSpec{}, "queue")
+		if err != nil || !strings.Contains(strings.Join(loss.Lines, " "), "up to 16 of 21") {
+			t.Errorf("the preview says %q, %v; want the 16 records beyond the limit", loss.Lines, err)
+		}
+		q.must(q.Topics().Alter(t.Context(), "jobs", client.TopicSpec{}, "queue"))
 	})
 }

@@ -14,6 +14,10 @@ import (
 type Needs struct {
 	Ranges []OffsetRange // as Queue.Needed returns them
 
+	// Certain leaves out the records that may be nobody's job; see certainGroups. It is nil if no group of the queue can
+	// need such records.
+	Certain *Needs
+
 	before []topic.Offset // for each range, the number of offsets in the earlier ones
 
 	// The ranges stay right while these and the groups of the queue stay the same.
@@ -27,6 +31,12 @@ func (n *Needs) Count(from, end topic.Offset) topic.Offset {
 		return max(end-from, 0)
 	}
 	return max(n.countBelow(end)-n.countBelow(from), 0)
+}
+
+// First returns the first needed offset from the given one on. The needs must not be nil.
+func (n *Needs) First(from topic.Offset) topic.Offset {
+	i := sort.Search(len(n.Ranges), func(i int) bool { return n.Ranges[i].End > from })
+	return max(from, n.Ranges[i].From)
 }
 
 // Within yields the needed parts of a range, in order.
@@ -50,15 +60,72 @@ func (n *Needs) countBelow(end topic.Offset) topic.Offset {
 	return n.before[i] + max(end-n.Ranges[i].From, 0)
 }
 
-func newNeeds(q *Queue, id topic.PartitionID) *Needs {
+func newNeeds(q *Queue, certain *certainGroups, id topic.PartitionID) *Needs {
 	cursors := cursorReader{view: q.view}
-	n := &Needs{Ranges: q.needed(id, &cursors), stable: q.view.Stable(id), cursors: cursors.versions}
+	n := needsOf(q.needed(id, &cursors))
+	if certain != nil {
+		n.Certain = needsOf(certain.needed(id, &cursors))
+	}
 
-	n.before = make([]topic.Offset, len(n.Ranges))
-	for i, r := range n.Ranges[:len(n.Ranges)-1] {
+	n.stable = q.view.Stable(id)
+	n.cursors = cursors.versions
+	return n
+}
+
+func needsOf(ranges []OffsetRange) *Needs {
+	n := &Needs{Ranges: ranges, before: make([]topic.Offset, len(ranges))}
+	for i, r := range ranges[:len(ranges)-1] {
 		n.before[i+1] = n.before[i] + r.End - r.From
 	}
 	return n
+}
+
+// certainGroups finds the records of a queue that are surely jobs. Two kinds of groups also hold back others: a Kafka
+// group that only looks at the queue, and a group with filters, for the records that it has not checked yet.
+type certainGroups struct {
+	others   Queue              // without the groups of these two kinds
+	filtered map[GroupID]*Group // the groups with filters
+}
+
+// newCertainGroups returns nil if a queue has no group of the two kinds.
+func newCertainGroups(q *Queue) *certainGroups {
+	c := &certainGroups{others: Queue{Topic: q.Topic, view: q.view}, filtered: map[GroupID]*Group{}}
+	for _, g := range q.kafka {
+		if q.emptiedByKafka(g) {
+			c.others.kafka = append(c.others.kafka, g)
+		}
+	}
+	for _, g := range q.groups {
+		if len(g.Spec.Filters) > 0 && g.Spec.Matches(q.Name) {
+			c.filtered[g.ID] = g
+		} else {
+			c.others.groups = append(c.others.groups, g)
+		}
+	}
+
+	if len(c.filtered) == 0 && len(c.others.kafka) == len(q.kafka) {
+		return nil
+	}
+	return c
+}
+
+// needed is like Queue.Needed. It visits only stored cursors, so its work does not grow with groups times partitions.
+func (c *certainGroups) needed(id topic.PartitionID, cursors *cursorReader) []OffsetRange {
+	list := c.others.needed(id, cursors)
+
+	for treeKey := range btree.Entries(&c.others.view.cursors, cursorKey{partition: id}.treeKey()) {
+		key := readCursorKey(treeKey)
+		if key.partition != id {
+			break
+		}
+
+		if g := c.filtered[key.group]; g != nil {
+			list = cursors.appendNeeded(list, g, id)
+			list = list[:len(list)-1] // The last range begins after all that the group has settled.
+		}
+	}
+
+	return merged(list)
 }
 
 // isCurrent reports whether the partition and the cursors are still as they were.
@@ -139,11 +206,12 @@ func (c *NeedsCache) Get(v *View) map[topic.PartitionID]*Needs {
 		before := last.groups[q.Incarnation]
 		hasSameGroups := slices.Equal(before.native, q.groups) && slices.Equal(before.kafka, q.kafka)
 		now.groups[q.Incarnation] = queueGroups{q.groups, q.kafka}
+		certain := newCertainGroups(q)
 
 		for _, id := range q.Partitions {
 			needs := last.needs[id]
 			if needs == nil || !hasSameGroups || !needs.isCurrent(v, id) {
-				needs = newNeeds(q, id)
+				needs = newNeeds(q, certain, id)
 			}
 			now.needs[id] = needs
 		}

@@ -54,6 +54,21 @@ func Shortening(old, next *protocol.TopicSpec) string {
 	return ""
 }
 
+// AnyShortening is like Shortening, but also names the end of a queue with a limit on its size. The state machine must
+// not use it, because that would change the result of commands in cluster version 2. Brokers and clients check it.
+func AnyShortening(old, next *protocol.TopicSpec) string {
+	if EndsLimitedQueue(old, next) {
+		return "turn queue off"
+	}
+	return Shortening(old, next)
+}
+
+// EndsLimitedQueue reports whether a queue becomes a plain topic that has max_records or max_bytes. These limits then
+// count the finished jobs, too, and so can delete unfinished ones.
+func EndsLimitedQueue(old, next *protocol.TopicSpec) bool {
+	return old.Queue && !next.Queue && (next.MaxRecords > 0 || next.MaxBytes > 0)
+}
+
 // IsTighter reports whether the limit next allows less than old. 0 means no limit.
 func IsTighter[T uint64 | time.Duration](next, old T) bool {
 	return next != 0 && (old == 0 || next < old)

@@ -53,7 +53,7 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 		if next, err = setting.Topic.Alter(&t.Spec, &m.Spec, m.Reset, format.Latest); err != nil {
 			return nil, apierror.Invalid("%v", err)
 		}
-		action = setting.Shortening(&t.Spec, &next)
+		action = setting.AnyShortening(&t.Spec, &next)
 	}
 
 	loss := &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Restored: view.Import(t.Name) != nil}

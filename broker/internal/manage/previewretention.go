@@ -35,7 +35,14 @@ func (p *preview) retentionLines(next *state.Spec) (lines []string) {
 		deleted += min(low, part.Next) - part.Low
 	}
 
-	if lowersAge || setting.IsTighter(next.MaxBytes, old.MaxBytes) || setting.IsTighter(next.MaxRecords, old.MaxRecords) {
+	endsQueue := setting.EndsLimitedQueue(old, next)
+	if endsQueue {
+		lines = append(lines, "In a plain topic, finished jobs also count for max_records and max_bytes. These limits "+
+			"then delete the oldest records, even dead or unfinished jobs.")
+	}
+
+	lowersSize := setting.IsTighter(next.MaxBytes, old.MaxBytes) || setting.IsTighter(next.MaxRecords, old.MaxRecords)
+	if lowersAge || lowersSize || endsQueue {
 		lines = append(lines, fmt.Sprintf("Records to delete at once: up to %d of %d.", deleted, all))
 	}
 	if lowersAge {

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -8,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -22,6 +24,27 @@ func UnprotectTopic(c *session.Caller, auth cluster.AuthVersion,
 
 	c.Node.Logger.Info("topic unprotected", "topic", cmd.Name, "by", cmd.By)
 	return topicAnswer(c, index, false, r.Topic), nil
+}
+
+// checkRetention has the checks of a shorter retention that the state machine does not make.
+func checkRetention(c *session.Caller, t *state.Topic, next *state.Spec) *apierror.Error {
+	action := setting.AnyShortening(&t.Spec, next)
+	if action == "" {
+		return nil
+	}
+
+	if fail := checkShortening(c, t.Name, action); fail != nil {
+		return fail
+	}
+	if !setting.EndsLimitedQueue(&t.Spec, next) {
+		return nil
+	}
+
+	err := cmp.Or(setting.CheckUnprotected(t.Name, &t.Spec, action), c.Node.Replica.View().CheckShortening(t.Name, action))
+	if err != nil {
+		return apierror.Rejected(protocol.CodeConflict, err.Error())
+	}
+	return nil
 }
 
 // checkShortening refuses to shorten the dead-letter topic of a protected queue that the caller may not see. The

@@ -123,8 +123,8 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Er
 	// The state machine refuses a missing topic, and invalid settings.
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		next, err := setting.Topic.Alter(&t.Spec, &m.Spec, reset, format.Latest)
-		if action := setting.Shortening(&t.Spec, &next); err == nil && action != "" {
-			if fail := checkShortening(c, name, action); fail != nil {
+		if err == nil {
+			if fail := checkRetention(c, t, &next); fail != nil {
 				return nil, fail
 			}
 		}

@@ -26,7 +26,13 @@ const (
 // (docs/internals/retention.md). It keeps only the counts that this round has asked for. Otherwise a count could
 // outlast jobs that were finished and removed meanwhile.
 type jobCounts struct {
-	last, next map[topic.PartitionID]*jobCount
+	last, next map[jobKey]*jobCount
+}
+
+// jobKey names a count. A partition can have two: one for its needs, and one for the certain ones.
+type jobKey struct {
+	id        topic.PartitionID
+	isCertain bool
 }
 
 // jobCount is the size of the needed jobs in one partition, and what the limits make of it. It never changes once it
@@ -56,13 +62,13 @@ type jobPiece struct {
 }
 
 // lowOffset returns the first offset that the limits keep. It reads only jobs that the last round has not counted.
-func (c *jobCounts) lowOffset(reader *jobReader, question jobQuestion) (topic.Offset, error) {
-	last := c.last[reader.id]
+func (c *jobCounts) lowOffset(key jobKey, reader *jobReader, question jobQuestion) (topic.Offset, error) {
+	last := c.last[key]
 	if last == nil {
 		last = &jobCount{jobQuestion: jobQuestion{stored: question.stored}}
 	}
 
-	c.next[reader.id] = last
+	c.next[key] = last
 	if last.isComplete && last.jobQuestion == question {
 		return last.low, nil
 	}
@@ -79,7 +85,7 @@ func (c *jobCounts) lowOffset(reader *jobReader, question jobQuestion) (topic.Of
 		return 0, err
 	}
 
-	c.next[reader.id] = count
+	c.next[key] = count
 	return count.low, nil
 }
 

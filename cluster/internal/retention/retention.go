@@ -31,7 +31,7 @@ type Retention struct {
 	Logger   *slog.Logger
 
 	needs state.NeedsCache
-	jobs  atomic.Pointer[map[topic.PartitionID]*jobCount] // the counts of the last round
+	jobs  atomic.Pointer[map[jobKey]*jobCount] // the counts of the last round
 }
 
 // Run applies the limits at intervals until ctx ends. It also keeps the disk space of the raft log in reserve.
@@ -81,7 +81,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 	view := r.View()
 	queues := r.needs.Get(view)
 
-	jobs := &jobCounts{next: map[topic.PartitionID]*jobCount{}}
+	jobs := &jobCounts{next: map[jobKey]*jobCount{}}
 	if last := r.jobs.Load(); last != nil {
 		jobs.last = *last
 	}
@@ -167,19 +167,32 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 	}
 
 	// In a queue only the needed jobs count. They are measured only for a limit that they may exceed.
-	question := jobQuestion{needs: needs, stored: state.OffsetRange{From: p.Low, End: p.Next}}
-	if spec.MaxRecords > 0 && uint64(needs.Count(p.Low, p.Next)) > spec.MaxRecords {
-		question.maxRecords = spec.MaxRecords
-		question.removedBelow = p.RemovedBelow
-	}
-	if needs.Count(byBytes, p.Next) < p.Next-byBytes && byBytes > needs.Ranges[0].From {
-		question.maxBytes = spec.MaxBytes
-		byBytes = 0 // It has counted finished jobs.
-	}
-	if question.maxRecords == 0 && question.maxBytes == 0 {
-		return max(byAge, byBytes), nil
+	byJobs := func(needs *state.Needs, isCertain bool) (topic.Offset, error) {
+		low := byBytes
+		question := jobQuestion{needs: needs, stored: state.OffsetRange{From: p.Low, End: p.Next}}
+		if spec.MaxRecords > 0 && uint64(needs.Count(p.Low, p.Next)) > spec.MaxRecords {
+			question.maxRecords = spec.MaxRecords
+			question.removedBelow = p.RemovedBelow
+		}
+		if needs.Count(byBytes, p.Next) < p.Next-byBytes && byBytes > needs.Ranges[0].From {
+			question.maxBytes = spec.MaxBytes
+			low = 0 // It has counted finished jobs.
+		}
+		if question.maxRecords == 0 && question.maxBytes == 0 {
+			return low, nil
+		}
+
+		measured, err := jobs.lowOffset(jobKey{p.ID, isCertain}, &jobReader{log: r.Log, view: view, id: p.ID}, question)
+		return max(low, measured), err
 	}
 
-	byJobs, err := jobs.lowOffset(&jobReader{log: r.Log, view: view, id: p.ID}, question)
-	return max(byAge, byBytes, byJobs), err
+	low, err := byJobs(needs, false)
+	if needs == nil || needs.Certain == nil || low <= needs.Certain.Ranges[0].From {
+		return max(byAge, low), err
+	}
+
+	// Records that may be nobody's job must not push out one that is. Otherwise an identity that may only read the queue
+	// could delete the dead jobs of others.
+	certainLow, certainErr := byJobs(needs.Certain, true)
+	return max(byAge, min(low, needs.Certain.First(certainLow))), errors.Join(err, certainErr)
 }

@@ -163,7 +163,7 @@ func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 	c := &change{Action: diff.action, Kind: "topic", Name: name, Details: diff.lines, do: p.changeTopic(name, diff),
 		check: func(ctx context.Context) error { return p.client.Topics().Check(ctx, check) }}
 
-	if exists && setting.Shortening(&old.TopicSpec, &want.spec) != "" {
+	if exists && setting.AnyShortening(&old.TopicSpec, &want.spec) != "" {
 		c.preview = func(ctx context.Context) (client.TopicLoss, error) {
 			return p.client.Topics().PreviewAlter(ctx, name, diff.spec, diff.names...)
 		}
