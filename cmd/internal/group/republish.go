@@ -42,7 +42,7 @@ type republisher struct {
 type republishTarget struct {
 	client.TopicInfo
 
-	// By partition: the records that the group will have to get, and at least their bytes.
+	// By partition: the records that the limits must keep, and at least their bytes.
 	records, bytes map[uint32]uint64
 }
 
@@ -127,16 +127,42 @@ func (p *republisher) checkTopic(ctx context.Context, group *client.GroupInfo, n
 	}
 
 	target := &republishTarget{TopicInfo: info, records: map[uint32]uint64{}, bytes: map[uint32]uint64{}}
-	for _, position := range group.Positions {
-		if position.Topic != name || position.Pending == 0 {
+	for _, stored := range info.Offsets {
+		count := p.needed(group, &info, stored)
+		if count == 0 {
 			continue
 		}
 
-		// The broker does not say how many bytes wait in a partition, so all those of the topic count.
-		target.records[position.Partition] = position.Pending
-		target.bytes[position.Partition] = info.Bytes + info.TieredBytes
+		// The broker does not say how many bytes a partition has, so all those of the topic count.
+		target.records[stored.Partition] = count
+		target.bytes[stored.Partition] = info.Bytes + info.TieredBytes
 	}
 	return target, nil
+}
+
+// needed returns how many records of a partition, at most, its limits must keep.
+func (p *republisher) needed(group *client.GroupInfo, t *client.TopicInfo, stored protocol.PartitionInfo) uint64 {
+	all := uint64(stored.Next - stored.Low)
+
+	// A queue counts the unfinished jobs of all its groups. The broker tells their number only for the whole topic.
+	if t.Queue {
+		var unfinished uint64
+		for _, g := range t.Attached {
+			unfinished += g.Pending + g.Dead
+		}
+		return min(all, unfinished)
+	}
+
+	// A plain topic counts every record after the group's oldest job. Parked and replayed jobs may lie anywhere, and so
+	// may those that this command is about to replay.
+	replaysOriginals := p.orphans < p.count
+	for _, position := range group.Positions {
+		isHere := position.Topic == t.Name && position.Partition == stored.Partition
+		if isHere && position.Parked == 0 && position.Replayed == 0 && !replaysOriginals {
+			return uint64(max(stored.Next-position.AckFloor, 0))
+		}
+	}
+	return all
 }
 
 // reserve counts a record towards the limits of the topic. Beyond those, retention would delete jobs whose dead letters
@@ -156,8 +182,9 @@ func (t *republishTarget) reserve(r *client.DeadRecord) error {
 		return nil
 	}
 
-	return fmt.Errorf("partition %d of %s could exceed its %s, and delete jobs before they run; let the workers catch "+
-		"up, raise that limit, or take fewer at a time with -n", partition, t.Name, limit)
+	return fmt.Errorf("partition %d of %s could exceed its %s, and delete jobs before they run; raise that limit, take "+
+		"fewer at a time with -n, or first replay without --republish and let the workers catch up",
+		partition, t.Name, limit)
 }
 
 // partitionOf returns the partition of the original, which its publisher may have chosen by a rule of its own. In a
