@@ -28,6 +28,10 @@ type Reserve struct {
 
 	mu   sync.Mutex
 	held bool // Guarded by mu, which is held during file operations on purpose: they are about this one file.
+
+	// allocated says that this process has allocated the space. A file from an earlier run may have none, because cp and
+	// mv do not copy the space beyond its end. Guarded by mu.
+	allocated bool
 }
 
 // NewReserve finds the reserve that an earlier run left.
@@ -90,7 +94,7 @@ func (r *Reserve) Refill(s storage.Space) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isWhole := r.held && r.length() == 0
+	isWhole := r.held && r.allocated && r.length() == 0
 	if isWhole || s.Free < s.Guard+reserveSpacing*uint64(r.size) {
 		return nil
 	}
@@ -101,6 +105,7 @@ func (r *Reserve) Refill(s storage.Space) error {
 	}
 
 	r.held = true
+	r.allocated = true
 	if err := errors.Join(storage.Preallocate(f, 0, r.size), f.Close()); err != nil && !durable.IsDiskFull(err) {
 		return fmt.Errorf("reserve of the raft log: %w", err)
 	}

@@ -46,6 +46,23 @@ func TestVotesAreStoredOnADiskThatStaysFull(t *testing.T) {
 	}
 }
 
+// TestCopiedReserveIsAllocatedAgain: after cp or mv to another disk, the file is there without its space.
+func TestCopiedReserveIsAllocatedAgain(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/RESERVE", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := raftlog.NewReserve(dir, smallFileBytes).Refill(storage.Space{Free: 1 << 30}); err != nil {
+		t.Fatal(err)
+	}
+
+	var file syscall.Stat_t
+	if err := syscall.Stat(dir+"/RESERVE", &file); err != nil || file.Blocks*512 < smallFileBytes {
+		t.Errorf("the reserve has %d bytes on the disk, want %d: %v", file.Blocks*512, smallFileBytes, err)
+	}
+}
+
 // TestFailedRotationNamesTheFullDisk: the cause chooses the exit code, and tells the operator what to do.
 func TestFailedRotationNamesTheFullDisk(t *testing.T) {
 	log, _, dir := openOnSmallDisk(t)
