@@ -75,7 +75,7 @@ func awaitNode(ctx context.Context, a *cli.App, status func(context.Context) (ad
 			case m.Role == admin.MemberStandby && m.Applied >= goal:
 				progress.Infof("the standby %s has caught up", node)
 				return nil
-			case m.Voter && !standby:
+			case m.Voter && !standby && m.Error == "" && m.Stuck == "": // A voter that has moved may not be there yet.
 				progress.Infof("node %s can vote", node)
 				return nil
 			case m.Error != "", m.Stuck != "": // the node does not answer, or says why it cannot catch up

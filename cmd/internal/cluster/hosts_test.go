@@ -131,13 +131,14 @@ func TestAStaleOrFutureCAIsNotHandedOut(t *testing.T) {
 	}
 }
 
+// TestWaitTellsAScriptWhatIsWrong has a voter with a new address, at which it does not answer.
 func TestWaitTellsAScriptWhatIsWrong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
 		status := func(context.Context) (admin.ClusterInfo, error) {
-			return admin.ClusterInfo{Members: []admin.MemberInfo{{ID: "node-4", Error: "it is node-5"}}}, nil
+			return admin.ClusterInfo{Members: []admin.MemberInfo{{ID: "node-4", Voter: true, Error: "it is node-5"}}}, nil
 		}
 
 		var out strings.Builder
