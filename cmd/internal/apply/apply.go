@@ -119,7 +119,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		// As with diff, exit code 1 tells a script that there is a difference.
 		a.Infof("%s needed; none was made (--dry-run)", count)
 		return &cli.ExitError{Code: cli.ExitFailure}
-	case prunes, undoesRestore, deletesRecords && a.CanAsk():
+	case prunes, undoesRestore, deletesRecords && !a.IsScript():
 		if a.Flags.Output == "json" { // The JSON comes too late for the decision.
 			a.ShowStakes(strings.TrimSpace(describe(changes)))
 		}

@@ -89,7 +89,7 @@ func (a *App) complete(ctx context.Context, typed string, list lister) (names []
 
 	_ = a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		return list(ctx, c, func(name string) bool {
-			if strings.HasPrefix(name, typed) {
+			if strings.HasPrefix(name, typed) && Printable(name) == name {
 				names = append(names, name)
 			}
 			return len(names) < completionsMax

@@ -59,7 +59,7 @@ func (a *App) Report(ctx context.Context, err error) int {
 		fmt.Fprintln(a.Stderr, "waxwing: interrupted")
 		return code
 	}
-	fmt.Fprintf(a.Stderr, "waxwing: %v\n", err)
+	a.Warnf("waxwing: %v", err)
 	return code
 }
 

@@ -94,5 +94,5 @@ var errNotConfirmed = errors.New("not confirmed")
 // LocalFlag adds --local to a command that reads.
 func LocalFlag(c *cobra.Command, to *bool) {
 	c.Flags().BoolVar(to, "local", false,
-		"read the local state of the connected node; it may miss the latest changes, but works without a majority")
+		"read the local state of the connected node; it may miss the latest changes, but works for 15 s without a majority")
 }

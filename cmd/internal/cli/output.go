@@ -260,13 +260,25 @@ func (a *App) PrintJSON(value any) error {
 // Infof prints a note for people on standard error, unless -q is set.
 func (a *App) Infof(format string, values ...any) {
 	if !a.Flags.Quiet {
-		fmt.Fprintf(a.Stderr, format+"\n", values...)
+		a.Warnf(format, values...)
 	}
 }
 
 // Warnf says on standard error that something was not done as the user asked. -q does not hide that.
+//
+// A message may repeat text that another tenant has chosen, such as the name of a Kafka group. So Warnf escapes
+// everything that could control the terminal, except for line breaks and tabs.
 func (a *App) Warnf(format string, values ...any) {
-	fmt.Fprintf(a.Stderr, format+"\n", values...)
+	var text strings.Builder
+	for _, r := range fmt.Sprintf(format, values...) {
+		if r == '\n' || r == '\t' {
+			text.WriteRune(r)
+		} else {
+			text.WriteString(Printable(string(r)))
+		}
+	}
+
+	fmt.Fprintln(a.Stderr, text.String())
 }
 
 // IsTerminal reports whether a stream is a terminal.
@@ -277,6 +289,10 @@ func IsTerminal(stream any) bool {
 
 // CanAsk reports whether a person can answer a question.
 func (a *App) CanAsk() bool { return !a.Flags.noInput && IsTerminal(a.Stdin) }
+
+// IsScript reports whether a command may skip a question that it asks only of a person. With --no-input it may not,
+// because that flag asks for a failure in the place of a question.
+func (a *App) IsScript() bool { return !a.Flags.noInput && !IsTerminal(a.Stdin) }
 
 // ShowStakes prints what the user must know to answer Confirm. -q hides it only together with -y.
 func (a *App) ShowStakes(text string) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"strings"
 	"testing"
 )
@@ -63,5 +64,20 @@ func TestListLeavesOutColumnsBeforeItShortensCells(t *testing.T) {
 		if _, row, _ := strings.Cut(got, "\n"); row != want+"\n" || whole != (width == 52) {
 			t.Errorf("%d columns: whole is %v for\n%s", width, whole, got)
 		}
+	}
+}
+
+func TestMessagesCannotControlTheTerminal(t *testing.T) {
+	const name = "t-\x1b[2J\r\u009b"
+
+	var out strings.Builder
+	a := &App{Stderr: &out}
+	a.Infof("note: %q\n\t%s", "é", name)
+	a.Warnf("warning: %s", name)
+	a.Report(t.Context(), errors.New(name))
+
+	const escaped = `t-\x1b[2J\r\u009b` + "\n"
+	if want := "note: \"é\"\n\t" + escaped + "warning: " + escaped + "waxwing: " + escaped; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
 	}
 }

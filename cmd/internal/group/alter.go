@@ -79,7 +79,7 @@ func confirmTopics(ctx context.Context, a *cli.App, c *client.Client, group stri
 		}
 	})
 	showStakes(a, lines)
-	if len(lines) == 0 || !a.CanAsk() {
+	if len(lines) == 0 || a.IsScript() {
 		return err
 	}
 

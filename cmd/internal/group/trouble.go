@@ -45,6 +45,6 @@ func showWorstTroubles(a *cli.App, groups []client.GroupInfo) {
 }
 
 func showTrouble(a *cli.App, group string, trouble client.GroupTrouble) {
-	a.Infof("%s: %s. %s", group, cli.Printable(string(trouble.Kind)), cli.Printable(trouble.Text))
+	a.Infof("%s: %s. %s", cli.Printable(group), cli.Printable(string(trouble.Kind)), cli.Printable(trouble.Text))
 	a.Infof("  %s", cli.Printable(trouble.Next))
 }

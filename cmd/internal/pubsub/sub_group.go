@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -70,6 +71,9 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 			if err != nil {
 				return err
 			}
+			if err := checkVisible(a, &info); err != nil {
+				return err
+			}
 			go func() { cancel(untilSettled(ctx, c, &info)) }()
 		}
 
@@ -98,6 +102,21 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		// waits for the last acknowledgements.
 		return errors.Join(finalError(ctx, c, err, shown), consumer.Close())
 	})
+}
+
+// checkVisible keeps --stop-at-end from taking the topics that the caller may not see for empty ones.
+func checkVisible(a *cli.App, info *client.GroupInfo) error {
+	if info.Lag == nil || !info.Lag.Incomplete {
+		return nil
+	}
+
+	if len(info.Positions) == 0 {
+		return &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("you may read no topic of group %s, so its end is "+
+			"unknown; ask an admin for the permission consume on its topics", info.Name)}
+	}
+
+	a.Warnf("warning: you may not see all topics of group %s; --stop-at-end waits only for those that you see", info.Name)
+	return nil
 }
 
 // untilSettled polls the group until it has settled all records that existed when info was fetched, and then returns

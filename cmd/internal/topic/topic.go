@@ -178,7 +178,7 @@ func confirmRetention(ctx context.Context, a *cli.App, c *client.Client, name st
 
 	// The change also reports invalid settings.
 	next, err := setting.Topic.Alter(&old.TopicSpec, &s.Spec, s.Given, format.Latest)
-	if err != nil || setting.Shortening(&old.TopicSpec, &next) == "" {
+	if err != nil || setting.AnyShortening(&old.TopicSpec, &next) == "" {
 		return nil
 	}
 
@@ -186,7 +186,7 @@ func confirmRetention(ctx context.Context, a *cli.App, c *client.Client, name st
 	if err != nil {
 		return err
 	}
-	if !a.CanAsk() {
+	if a.IsScript() {
 		showLoss(a, loss)
 		return nil
 	}
