@@ -26,7 +26,8 @@ const (
 )
 
 // errNodeFile names the damage and the remedy.
-var errNodeFile = corruptError("the file that identifies the node is damaged; restore the data folder from a copy " +
+var errNodeFile = corruptError("the file that identifies the node is damaged; write it again as " +
+	"docs/reference/cli.md says, or restore the data folder from a copy " +
 	"(in a cluster, start this node with an empty data folder instead, and run waxwing cluster replace NODE)")
 
 // corruptError is a raftlog.ErrCorrupt about something other than the log.

@@ -23,7 +23,9 @@ import (
 
 var (
 	// ErrCorrupt is wrapped by every error about a damaged log.
-	ErrCorrupt = errors.New("the raft log is damaged; restore the data folder from a copy")
+	ErrCorrupt = errors.New("the raft log is damaged; restore the data folder from a copy " +
+		"(in a cluster that still has a majority, start this node with an empty data folder instead, and run waxwing " +
+		"cluster replace NODE)")
 
 	// ErrDiskUnreadable says that the disk does not return what was written.
 	ErrDiskUnreadable = errors.New("the disk cannot be read")

@@ -46,6 +46,8 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
 		printList(a, d.Aborted, strconv.Quote)
 	}
 
+	a.Infof(`- Check 'waxwing revoke ls' and the policy before clients connect, and repeat the changes after %s that are
+  missing. Until then, a certificate or a permission that you had withdrawn works again.`, cli.FormatTime(d.Time))
 	a.Infof("See docs/runbooks/lost-tail.md.")
 	if d.Tiered == nil {
 		return
