@@ -1,7 +1,9 @@
 # A static binary on an empty file system. It pulls the Go image and compiles inside:
 #
 #   docker build -f deploy/docker/release.Dockerfile .
-FROM golang:1.27.3 AS build
+#
+# Podman needs the full name of the image.
+FROM docker.io/library/golang:1.27.3 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

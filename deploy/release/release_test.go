@@ -95,11 +95,8 @@ func TestDebUnderSystemd(t *testing.T) {
 		t.Skip("this needs root")
 	}
 
-	debian := filepath.Join(t.TempDir(), "debian")
-	shell(t, ".", fmt.Sprintf(`. /etc/os-release
-		mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" | head -n 1)
-		debootstrap --variant=minbase --include=systemd,procps $VERSION_CODENAME %[1]s $mirror
-		go run . -platforms %[2]s -version v1.2.4 -out %[1]s/new`, debian, native))
+	debian := newDebian(t, "$VERSION_CODENAME", "systemd,procps")
+	shell(t, ".", fmt.Sprintf("go run . -platforms %s -version v1.2.4 -out %s/new", native, debian))
 	page := blocksOf(t, "../../docs/operations/install.md")
 
 	t.Run("from 0.1.0", func(t *testing.T) {
@@ -115,6 +112,16 @@ func TestDebUnderSystemd(t *testing.T) {
 	t.Run("from this source", func(t *testing.T) {
 		upgradeDeb(t, debian, "cd /new"+page[0]+page[1], page[2], page[3])
 	})
+}
+
+// newDebian returns the root of a minimal Debian with some more packages, from the mirror that this machine uses.
+// $VERSION_CODENAME stands for this machine's release.
+func newDebian(t *testing.T, release, packages string) string {
+	root := filepath.Join(t.TempDir(), "debian")
+	shell(t, ".", fmt.Sprintf(`. /etc/os-release
+		mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" | head -n 1)
+		debootstrap --variant=minbase --include=%s %s %s $mirror`, packages, release, root))
+	return root
 }
 
 // blocksOf returns the commands of a page on installing: those that set up, publish, remove the package, and delete.

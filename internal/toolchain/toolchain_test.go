@@ -31,7 +31,7 @@ func TestOnlyAFixedGoServesHTTP2(t *testing.T) {
 func TestOneToolchainIsPinned(t *testing.T) {
 	for file, want := range map[string]string{
 		"go.mod":                           "\ntoolchain " + toolchain.Pinned + "\n",
-		"deploy/docker/release.Dockerfile": "\nFROM golang:" + strings.TrimPrefix(toolchain.Pinned, "go") + " ",
+		"deploy/docker/release.Dockerfile": "/golang:" + strings.TrimPrefix(toolchain.Pinned, "go") + " ",
 	} {
 		text, err := os.ReadFile("../../" + file)
 		if err != nil {

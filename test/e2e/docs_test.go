@@ -24,7 +24,7 @@ var testedCommands = []struct {
 	{"README.md", `^go install ./cmd/waxwing`, "make static"},
 	{"README.md", `^\$ `, "TestReadmeUses"},
 	{"README.md", `^(waxwing|go mod) `, "TestReadmeWorker"},
-	{"README.md", `^(docker|-p) `, "TestReadmeContainer"},
+	{"README.md", `^(docker|mkdir|-p) `, "TestReadmeContainer"},
 	{"docs/guides/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^\$ `, "TestArchivePage and TestStandbyPage"},
