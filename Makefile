@@ -102,7 +102,7 @@ fix: ## applies go mod tidy, go fix and gofmt to all modules
 # A module that only pins the version of a program has no packages.
 if_packages = test -z "$$($(GO) list -C $(1) ./... 2>/dev/null)" ||
 
-packages: ## installs the Debian packages for FOR=check, full, nightly or compose; needs root
+packages: ## installs the Debian packages for FOR=check, full, nightly, release or compose; needs root
 	@.ci/install $(or $(FOR),full)
 	@rm -rf $(BIN)/full $(BIN)/nightly # tests that were skipped may run now
 

@@ -5,17 +5,17 @@ permissions:
   contents: read
 jobs:
   check:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:
-      image: golang:1.26-bookworm
-      options: --privileged # power cuts and small disks mount file systems
+      image: golang:1.26.8-bookworm
+      options: --privileged --init # tests mount file systems, and wait until killed processes are gone
       env: # the checkout belongs to another user
         GIT_CONFIG_COUNT: 1
         GIT_CONFIG_KEY_0: safe.directory
         GIT_CONFIG_VALUE_0: "*"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
       - run: make packages FOR=check

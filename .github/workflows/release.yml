@@ -14,27 +14,33 @@ jobs:
   full:
     uses: ./.github/workflows/full.yml
   build: # runs the tools of other people, so it may neither sign nor publish
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
+    container:
+      image: golang:1.26.8-bookworm
+      env: # the checkout belongs to another user
+        GIT_CONFIG_COUNT: 1
+        GIT_CONFIG_KEY_0: safe.directory
+        GIT_CONFIG_VALUE_0: "*"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
-          go-version-file: go.mod
-          cache: false
+          node-version-file: .node-version # Debian's is too old
+      - run: make packages FOR=release
       - run: .ci/release source >"$RUNNER_TEMP/tag"
       - run: make release VERSION="$(cat "$RUNNER_TEMP/tag")"
-      - uses: actions/upload-artifact@v4 # before the next step, whose downloads are not pinned
-        with:
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        with: # before the next step, whose downloads are not pinned
           name: dist
           path: dist
           overwrite: true
       - run: .ci/release install
   publish:
     needs: [full, build]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     permissions:
@@ -44,20 +50,20 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with:
           name: dist
           path: dist
-      - uses: sigstore/cosign-installer@v3
-      - uses: actions/setup-node@v4
+      - uses: sigstore/cosign-installer@7e8b541eb2e61bf99390e1afd4be13a184e9ebc5 # v3.10.1
+      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
-          node-version: 24
+          node-version-file: .node-version
       - run: mkdir wheel && cp dist/*.whl wheel
       - run: .ci/release check
       - run: .ci/release draft
       - run: .ci/release npm
-      - uses: pypa/gh-action-pypi-publish@release/v1
+      - uses: pypa/gh-action-pypi-publish@ed0c53931b1dc9bd32cbe73a98c7f6766f8a527e # v1.13.0
         if: env.PUBLISH == 'true'
         with:
           packages-dir: wheel
