@@ -72,9 +72,9 @@ type namedPoint struct {
 // namedPointsMax limits namedPoints. A CA may have very many points, and a few are enough for a warning.
 const namedPointsMax = 256
 
-// note remembers the distribution points of a certificate.
+// note remembers the issuer of a certificate with its distribution points, which may be none.
 func (n *namedPoints) note(c, issuer *x509.Certificate) {
-	if n == nil || len(c.CRLDistributionPoints) == 0 {
+	if n == nil {
 		return
 	}
 
@@ -98,6 +98,15 @@ func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems [
 	n.mu.Unlock()
 
 	for _, point := range points {
+		if len(point.urls) == 0 {
+			if hasOnlyListsOfOtherKeys(point.issuer, lists) {
+				problems = append(problems, fmt.Sprintf("the lists of %s come from another key than some of its valid "+
+					"certificates, so they cannot revoke those; add the list of that key to tls.crl or tls.crl_urls, or use "+
+					"'waxwing cert revoke'", point.issuer.Subject))
+			}
+			continue
+		}
+
 		covers := func(l activeList) bool { return l.isAt(point.urls) && l.signedBy(point.issuer) }
 		isRenewed := func(l activeList) bool { return covers(l) && !l.gone }
 
@@ -116,4 +125,12 @@ func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems [
 
 	slices.Sort(problems)
 	return problems
+}
+
+// hasOnlyListsOfOtherKeys reports whether the sources offer lists under the name of a CA, but none that it has signed.
+// That happens if a CA gets a new key, and its operator expects the new lists to cover the old certificates.
+func hasOnlyListsOfOtherKeys(issuer *x509.Certificate, lists []activeList) bool {
+	hasName := func(l activeList) bool { return !l.gone && l.names(issuer) }
+	isSigned := func(l activeList) bool { return !l.gone && l.signedBy(issuer) }
+	return slices.ContainsFunc(lists, hasName) && !slices.ContainsFunc(lists, isSigned)
 }

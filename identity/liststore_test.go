@@ -1,6 +1,7 @@
 package identity_test
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -395,6 +397,33 @@ func TestOnlyListOfAnUnrelatedCAIsReported(t *testing.T) {
 
 		// Beside a list that counts, it could be that of a new intermediate whose first client is still to come.
 		s.offer(append(unrelated, s.root.list(time.Hour)...))
+		s.wantProblem("")
+	})
+}
+
+func TestListCountsIfItsCAEncodesItsNameDifferently(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		// The tag of a PrintableString becomes that of a UTF8String.
+		cert := *s.issuing.cert
+		cert.RawSubject = bytes.Replace(cert.RawSubject, []byte("\x13\x07issuing"), []byte("\x0c\x07issuing"), 1)
+		if bytes.Equal(cert.RawSubject, s.issuing.cert.RawSubject) {
+			s.Fatal("the name has not changed")
+		}
+
+		s.offer((&authority{s.T, &cert, s.issuing.key}).list(time.Hour, s.bad.Leaf))
+		s.want("with the other encoding", "", identity.ReasonRevoked)
+		s.wantProblem("")
+	})
+}
+
+func TestListOfANewKeyIsReportedWhileOldCertificatesAreUsed(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		ofNewKey := authorityOf(s.T, "issuing", s.root, nil, nil).list(time.Hour, s.bad.Leaf)
+		s.offer(slices.Concat(s.root.list(time.Hour), ofNewKey))
+		s.want("with the list of the new key", "", "")
+		s.wantProblem("come from another key")
+
+		s.offer(slices.Concat(s.root.list(time.Hour), ofNewKey, s.issuing.list(time.Hour)))
 		s.wantProblem("")
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/identity/dname"
 	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -89,7 +90,7 @@ const notSignersMax = 100
 // signedBy reports whether c is the issuer of the list. It remembers the answer for each c, because checking the
 // signature means hashing the whole list.
 func (l *revocationList) signedBy(c *x509.Certificate) bool {
-	if !bytes.Equal(l.RawIssuer, c.RawSubject) {
+	if !l.names(c) {
 		return false
 	}
 
@@ -133,6 +134,17 @@ func (l *revocationList) signedBy(c *x509.Certificate) bool {
 	}
 	l.notSigners[key] = struct{}{}
 	return false
+}
+
+// names reports whether the list names c as its issuer. Some CAs encode their name differently in lists and in their
+// certificate (golang/go#53754). Comparing such names is slow, so it is done only if the list also names the key of c.
+func (l *revocationList) names(c *x509.Certificate) bool {
+	if bytes.Equal(l.RawIssuer, c.RawSubject) {
+		return true
+	}
+
+	namesKey := len(c.SubjectKeyId) > 0 && bytes.Equal(c.SubjectKeyId, l.AuthorityKeyId)
+	return namesKey && dname.Key(l.Issuer.String()) == dname.Key(c.Subject.String())
 }
 
 // knownSigner returns the issuer's certificate, or nil while it is unknown.
@@ -237,7 +249,8 @@ const (
 func parseList(der []byte) (*revocationList, error) {
 	parsed, err := x509.ParseRevocationList(der)
 	if err != nil {
-		return nil, fmt.Errorf("%w; get the list from its CA again, as PEM or DER", err)
+		return nil, fmt.Errorf("%w; get the list from its CA again, as PEM or DER; it must have version 2, for which "+
+			"openssl needs the setting crlnumber", err)
 	}
 	if len(parsed.RawIssuer) > listIssuerBytesMax || parsed.Number != nil && parsed.Number.BitLen() > listNumberBitsMax {
 		return nil, errors.New("its number or the name of its issuer is too long; get a list whose CRL number has at " +
