@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bufio"
 	"io"
 	"net/http"
 	"strings"
@@ -37,7 +38,8 @@ func encodingOf(h http.Header) (coding, bool) {
 
 // openZstd decodes on the goroutine of its caller. A panic on a goroutine of the library would end the process.
 func openZstd(r io.Reader) (io.ReadCloser, error) {
-	d, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(windowBytesMax))
+	// The decoder reads headers a few bytes at a time, and each read of an HTTP/2 body is costly.
+	d, err := zstd.NewReader(bufio.NewReader(r), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(windowBytesMax))
 	if err != nil {
 		return nil, err
 	}
