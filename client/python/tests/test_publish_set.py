@@ -71,10 +71,26 @@ def test_a_set_reports_what_a_pool_has_swallowed(waxwing: Client) -> None:
         assert isinstance(added.exception(), mq.RejectedError)
 
 
-@pytest.mark.parametrize("record", [{"body": {"not": "bytes"}}, {"body": "\ud800"}, {"body": "", "ttl": -1}])
-def test_a_set_reports_a_record_with_a_wrong_argument(waxwing: Client, name: str, record: dict[str, Any]) -> None:
+class BrokenHeaders:
+    def __iter__(self) -> Any:
+        raise KeyError("tenant")
+
+
+@pytest.mark.parametrize(
+    ("record", "error", "message"),
+    [
+        ({"body": {"not": "bytes"}}, TypeError, "must be bytes"),
+        ({"body": "\ud800"}, ValueError, "surrogates"),
+        ({"body": "", "ttl": -1}, ValueError, "ttl is -1"),
+        ({"body": "", "event_time": "2027-01-01"}, TypeError, "event_time must be a datetime, not str"),
+        ({"body": "", "headers": BrokenHeaders()}, KeyError, "tenant"),
+    ],
+)
+def test_a_set_reports_a_record_with_a_wrong_argument(
+    waxwing: Client, name: str, record: dict[str, Any], error: type[Exception], message: str
+) -> None:
     records = waxwing.publish_set()
-    with pytest.raises((TypeError, ValueError)):
+    with pytest.raises(error, match=message):
         records.add(name, **record)
     with pytest.raises(mq.PublishSetError, match="0 stored, 1 rejected"):
         records.wait()

@@ -16,11 +16,9 @@ _SWEEP_MIN = 1024  # A set looks for stored records when it keeps this many, and
 Entries = dict[int, tuple[str, Receipt | WaxwingError]]
 """The topic and the receipt of records, by their numbers. A record that was never queued has its error instead."""
 
-_NOT_QUEUED = WaxwingError, TypeError, ValueError, OverflowError  # What `send` raises for a record that it refuses.
-
 
 def _failure_of(topic: str, error: Exception) -> WaxwingError:
-    """A wrong argument is a failure too, because a pool or `gather` may swallow what `add` raises."""
+    """Any error of `send` is a failure, because a pool or `gather` may swallow what `add` raises."""
     if isinstance(error, WaxwingError):
         return copy_of(error)
     return RejectedError(f"publish to {topic}: {error}; nothing was sent", "invalid")
@@ -119,7 +117,7 @@ class PublishSet(BasePublishSet):
             receipt = self._send(
                 topic, body, key=key, headers=headers, ttl=ttl, event_time=event_time, partition=partition
             )
-        except _NOT_QUEUED as error:
+        except Exception as error:
             self._keep(topic, _failure_of(topic, error))
             raise
         return self._keep(topic, receipt)
@@ -172,7 +170,7 @@ class AsyncPublishSet(BasePublishSet):
             receipt = await self._send(
                 topic, body, key=key, headers=headers, ttl=ttl, event_time=event_time, partition=partition
             )
-        except _NOT_QUEUED as error:
+        except Exception as error:
             self._keep(topic, _failure_of(topic, error))
             raise
         return self._keep(topic, receipt)

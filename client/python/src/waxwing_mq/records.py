@@ -54,6 +54,8 @@ def fields_of(
     if ttl is not None:
         record[3] = wire.milliseconds("ttl", ttl, zero=False)
     if event_time is not None:
+        if not isinstance(event_time, datetime):
+            raise TypeError(f"event_time must be a datetime, not {type(event_time).__name__}")
         record.append(wire.unix_ms(event_time))
     return record
 
