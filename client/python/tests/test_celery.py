@@ -384,6 +384,29 @@ def test_a_late_task_whose_time_ends_in_a_send_runs_again(site: Site, pool: str,
         until(lambda: site.app.AsyncResult(task.id).state == "SUCCESS")
 
 
+@pytest.mark.skipif(version_info < (5, 7), reason="Celery has no worker_pool_start_method")
+def test_a_spawned_child_waits_in_a_send_and_its_task_runs_again(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    with Broker() as broker, broker.as_default():
+        temporary = site.folder / "temporary"
+        temporary.mkdir()
+        monkeypatch.setenv("TMPDIR", str(temporary))
+
+        site.configure(worker_pool_start_method="spawn", worker_proc_alive_timeout=PATIENCE)
+        site.send("note", "ballast" * 1000, queue="media")
+        worker = site.worker("prefork", "--queues", "celery", "--concurrency", "1")
+
+        # The child imports the transport for its first send. That must not use up the time limit below.
+        result_of(site.send("flaky"))
+
+        with full_quota(broker, f"{site.name}.queue.media"):
+            site.send("forward_late", "one", time_limit=4)
+            until(lambda: site.notes().count("one") >= 2)
+
+        worker.terminate()
+        assert worker.wait(PATIENCE) == 0
+        assert not list(temporary.glob("waxwing-*"))
+
+
 def test_a_late_task_whose_time_always_ends_in_a_send_is_dead_in_the_end(site: Site) -> None:
     with Broker() as broker, broker.as_default(), broker.client() as client:
         site.send("note", "ballast" * 1000, queue="media")

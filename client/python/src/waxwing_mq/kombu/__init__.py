@@ -11,6 +11,7 @@ from kombu.transport import TRANSPORT_ALIASES
 
 from ._guard import guard_request
 from ._patience import note_worker
+from ._stalls import share_stalls
 from ._transport import Transport
 
 __all__ = ["Transport"]
@@ -18,5 +19,6 @@ __all__ = ["Transport"]
 TRANSPORT_ALIASES["waxwing"] = "waxwing_mq.kombu:Transport"
 task_received.connect(guard_request)
 worker_init.connect(note_worker)
+worker_init.connect(share_stalls)
 worker_process_init.connect(note_worker)
 beat_init.connect(note_worker)

@@ -17,7 +17,7 @@ from .._signal import Signal
 from .._single import Singles
 from .._wire import Fields
 from ..errors import RejectedError, UnknownOutcomeError, WaxwingError, unknown
-from ._stalls import note_stall, noting_stalls
+from ._stalls import is_child, note_stall, noting_stalls
 
 T = TypeVar("T")
 
@@ -25,6 +25,10 @@ _CLOSED_SECONDS = 3  # This covers a quick restart, and leaves time for kombu's 
 
 # With --quiet, Celery may send its signals before it imports the transport.
 _is_worker = "celery.apps.beat" in sys.modules or "celery.apps.worker" in sys.modules
+
+# A spawned child has neither of those modules, and imports the transport only for its first send.
+if is_child() and ("celery.beat" in sys.modules or "celery.worker" in sys.modules):
+    _is_worker = True
 
 
 class SendFailed(Reject):  # type: ignore[misc]
