@@ -52,6 +52,10 @@ def create(folder: Path) -> Celery:
         if not task.request.retries:
             raise task.retry(countdown=0, queue="media")
 
+    def send_note(text: str) -> None:
+        note(text)
+        app.tasks["note"].apply_async(["sent"], queue="media")
+
     def crash() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
@@ -67,6 +71,7 @@ def create(folder: Path) -> Celery:
     app.task(refuse, name="refuse", bind=True, acks_late=True, shared=False)
     app.task(retry_once, name="retry_late", bind=True, acks_late=True, shared=False)
     app.task(forward, name="forward_late", bind=True, acks_late=True, shared=False)
+    app.task(send_note, name="send_late", acks_late=True, shared=False)
     app.task(crash, name="crash", shared=False)
     return app
 

@@ -336,8 +336,16 @@ def test_a_send_waits_for_the_end_of_an_outage(
     assert site.notes() == ["first"] * runs + ["last"]
 
 
+def has_timed_out(task: Any, capfd: pytest.CaptureFixture[str]) -> bool:
+    """Celery records no failure for most tasks that are given back, so only the worker's log shows them."""
+    output = "".join(capfd.readouterr())
+    return task.state == "FAILURE" or "is given back" in output
+
+
 @pytest.mark.parametrize("limit", ["time_limit", "soft_time_limit"])
-def test_a_late_task_whose_time_ends_in_an_outage_runs_again(site: Site, proxy: Proxy, limit: str) -> None:
+def test_a_late_task_whose_time_ends_in_an_outage_runs_again(
+    site: Site, proxy: Proxy, capfd: pytest.CaptureFixture[str], limit: str
+) -> None:
     task = site.send("hold_late", "one", **{limit: 5})
     through(site, proxy, timeout=3)
     site.worker("prefork")
@@ -345,7 +353,7 @@ def test_a_late_task_whose_time_ends_in_an_outage_runs_again(site: Site, proxy: 
 
     proxy.down = True
     proxy.cut()
-    until(lambda: task.state == "FAILURE")
+    until(lambda: has_timed_out(task, capfd))
 
     (site.folder / "go").touch()
     proxy.down = False
@@ -362,7 +370,9 @@ def test_a_late_task_whose_time_ends_in_an_outage_runs_again(site: Site, proxy: 
         ("gevent", "time_limit", "refusal"),
     ],
 )
-def test_a_late_task_whose_time_ends_in_a_send_runs_again(site: Site, pool: str, limit: str, fault: str) -> None:
+def test_a_late_task_whose_time_ends_in_a_send_runs_again(
+    site: Site, capfd: pytest.CaptureFixture[str], pool: str, limit: str, fault: str
+) -> None:
     """The worker has not lost its connection when the time limit ends."""
     with Broker() as broker, broker.as_default(), closing(Proxy(broker.nodes[0]["client"])) as proxy:
         tasks = site.app.tasks
@@ -377,11 +387,41 @@ def test_a_late_task_whose_time_ends_in_a_send_runs_again(site: Site, pool: str,
             until(site.notes)
             proxy.mute = fault == "silence"
             (site.folder / "go").touch()
-            until(lambda: task.state == "FAILURE")
+            until(lambda: has_timed_out(task, capfd))
 
         if proxy.mute:
             proxy.cut()
         until(lambda: site.app.AsyncResult(task.id).state == "SUCCESS")
+
+
+@pytest.mark.parametrize(
+    ("pool", "task", "limit"),
+    [
+        ("prefork", "send_late", "soft_time_limit"),
+        ("prefork", "forward_late", "soft_time_limit"),
+        ("prefork", "send_late", "time_limit"),
+        ("gevent", "send_late", "time_limit"),
+    ],
+)
+def test_a_task_that_is_given_back_fails_no_chord_and_calls_no_errback(
+    site: Site, pool: str, task: str, limit: str
+) -> None:
+    with Broker() as broker, broker.as_default(), broker.client() as client:
+        tasks = site.app.tasks
+        site.send("note", "ballast" * 1000, queue="media")
+        site.worker(pool, "--queues", "celery")
+
+        member = tasks[task].si("member").set(**{limit: 4}).on_error(tasks["note"].si("errback"))
+        with full_quota(broker, f"{site.name}.queue.media"):
+            body = chord([member, tasks["add"].si(1, 1)], tasks["note"].si("body")).delay()
+            until(lambda: site.notes().count("member") >= 2)
+
+        site.app.control.add_consumer("media")
+        assert result_of(body) == "body"
+
+        settled(client, site.queue)
+        assert "errback" not in site.notes()
+        assert not (site.folder / "failed").exists()
 
 
 @pytest.mark.skipif(version_info < (5, 7), reason="Celery has no worker_pool_start_method")

@@ -15,9 +15,10 @@ from celery.concurrency import solo
 from celery.exceptions import Reject, SoftTimeLimitExceeded, TaskRevokedError, TimeLimitExceeded
 from kombu.exceptions import OperationalError
 
+from .._log import log
 from .._native import monotonic
 from ._channel import Channel
-from ._patience import SendFailed
+from ._patience import SendFailed, SendTimedOut
 from ._stalls import stalled_since
 
 
@@ -86,6 +87,7 @@ class _Guard:
         self._class = type(request)
         self._tag: int = request.message.delivery_tag
         self._started = math.inf
+        self._given_back = False
 
         self._channel: Channel = request.message.channel
         self._channel.runs_tasks = isinstance(consumer.pool, solo.TaskPool)
@@ -129,10 +131,16 @@ class _Guard:
 
         if any(isinstance(cause, SendFailed) for cause in causes):
             self._channel.settle_if_open(self._tag, "postpone")
-            if isinstance(error, Reject):  # Otherwise Celery would record a failure.
-                error.requeue = True
+            self._given_back = True
         elif any(isinstance(cause, OperationalError | SoftTimeLimitExceeded | TimeLimitExceeded) for cause in causes):
-            self._give_back_after_outage()
+            self._give_back_after_outage(stalled=any(isinstance(cause, SendTimedOut) for cause in causes))
+
+        # For a failure, Celery would fail the task's chord and call its errbacks, although the task runs again.
+        if self._given_back and isinstance(error, TimeLimitExceeded):
+            self._end_without_failure()
+            return None
+        if self._given_back and isinstance(error, Reject):
+            error.requeue = True
 
         return self._class.on_failure(self._request(), exc_info, *arguments, **options)
 
@@ -140,13 +148,31 @@ class _Guard:
         """A task may have spent its time waiting for the end of an outage. Green pools report that only here."""
         if not soft:
             self._give_back_after_outage()
-        self._class.on_timeout(self._request(), soft, timeout)
 
-    def _give_back_after_outage(self) -> None:
-        if self._slot and self._slot.saw_outage:
+        if self._given_back and not soft:
+            self._end_without_failure()
+        else:
+            self._class.on_timeout(self._request(), soft, timeout)
+
+    def _end_without_failure(self) -> None:
+        """Prefork reports a hard time limit twice, and a second call has no effect."""
+        self._consumer.controller.state.task_ready(self._request())
+        self.reject(requeue=True)
+
+    def _give_back_after_outage(self, stalled: bool = False) -> None:
+        """`stalled` says that the task itself has reported a waiting send."""
+        if not self._slot or not self._channel.received(self._tag):
+            return
+
+        if self._slot.saw_outage:
             self._channel.settle_if_open(self._tag, "redeliver")
-        elif self._slot and stalled_since(self._started):  # A full disk or a silent network ends no connection.
+        elif stalled or stalled_since(self._started):  # A full disk or a silent network ends no connection.
             self._channel.settle_if_open(self._tag, "retry")
+        else:
+            return
+
+        self._given_back = True
+        log.warning("task %s is given back: it has failed during an outage or a waiting send", self._request().id)
 
     def acknowledge(self) -> None:
         """Celery leaves outcomes to its event loop, which sleeps on for seconds before release 5.7."""

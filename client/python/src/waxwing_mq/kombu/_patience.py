@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Literal, NoReturn, TypeVar
 
 from celery import current_app, current_task
-from celery.exceptions import Reject
+from celery.exceptions import Reject, SoftTimeLimitExceeded
 from kombu.exceptions import OperationalError
 
 from .._engine import Engine, backoff
@@ -17,7 +17,7 @@ from .._signal import Signal
 from .._single import Singles
 from .._wire import Fields
 from ..errors import RejectedError, UnknownOutcomeError, WaxwingError, unknown
-from ._stalls import is_child, note_stall, noting_stalls
+from ._stalls import is_child, note_stall, noting_stalls, stalled_since
 
 T = TypeVar("T")
 
@@ -33,6 +33,14 @@ if is_child() and ("celery.beat" in sys.modules or "celery.worker" in sys.module
 
 class SendFailed(Reject):  # type: ignore[misc]
     """Ends a task with acks_late that could not send, so that it runs again later. Celery records no failure."""
+
+
+class SendTimedOut(Reject, SoftTimeLimitExceeded):  # type: ignore[misc]
+    """The soft time limit of a task with acks_late has ended in a waiting send.
+
+    The task can still catch it as a time limit. Celery takes it for a Reject, and so fails no chord and calls no
+    errback.
+    """
 
 
 def note_worker(**_: Any) -> None:
@@ -82,6 +90,16 @@ def repeat_in_worker(engine: Engine, call: Callable[[], T]) -> T:
     if not _is_worker:
         return call()
 
+    started = monotonic()
+    try:
+        return _repeat(engine, call)
+    except SoftTimeLimitExceeded as error:
+        if stalled_since(started) and _in_late_task():
+            raise SendTimedOut("the soft time limit has ended while a send was waiting", requeue=True) from error
+        raise
+
+
+def _repeat(engine: Engine, call: Callable[[], T]) -> T:
     deadline = math.inf  # For the errors with bounded patience, from the first of them.
     failures = 0
     while True:
@@ -119,9 +137,13 @@ def fail_without_retry(error: WaxwingError) -> NoReturn:
 
 def _end_late_task(error: WaxwingError) -> None:
     """Raises if the caller is a task that can go back to its queue."""
-    task = current_app.current_worker_task
-    if task and task.acks_late and not task.request.is_eager:
+    if _in_late_task():
         raise SendFailed(str(error), requeue=True) from error
+
+
+def _in_late_task() -> bool:
+    task = current_app.current_worker_task
+    return bool(task and task.acks_late and not task.request.is_eager)
 
 
 def _shutdown(kind: Literal["should_stop", "should_terminate"]) -> bool:
