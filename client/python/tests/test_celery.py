@@ -447,6 +447,40 @@ def test_a_spawned_child_waits_in_a_send_and_its_task_runs_again(site: Site, mon
         assert not list(temporary.glob("waxwing-*"))
 
 
+@pytest.mark.parametrize(("task", "arguments"), [("hold", ["one"]), ("refuse", [])])
+def test_an_errback_that_cannot_be_sent_does_not_stop_the_worker(site: Site, task: str, arguments: list[str]) -> None:
+    with Broker() as broker, broker.as_default(), broker.client() as client:
+        site.configure(broker_transport_options={"timeout": 3600})
+        site.send("note", "ballast" * 1000, queue="media")
+        site.worker("prefork", "--queues", "celery")
+        errback = site.app.tasks["note"].si("errback").set(queue="media")
+
+        with full_quota(broker, f"{site.name}.queue.media"):
+            failing = site.send(task, *arguments, time_limit=4, link_error=errback)
+            if version_info >= (5, 7) or task == "hold":  # Earlier releases record no failure for a rejected task.
+                until(lambda: failing.state == "FAILURE")
+
+            assert result_of(site.send("add", 1, 1)) == 2
+            settled(client, site.queue)
+
+
+def test_an_errback_without_a_response_does_not_stop_time_limits(site: Site, proxy: Proxy) -> None:
+    errback = site.app.tasks["note"].si("errback").set(countdown=1)
+    first = site.send("hold", "first", time_limit=1, link_error=errback)
+    through(site, proxy, timeout=3)
+    site.worker("prefork")
+
+    # After one errback, the worker knows the queue. So the next errback waits in its write, and not in a lookup.
+    until(lambda: first.state == "FAILURE" and "errback" in site.notes())
+
+    site.send("hold", "second", time_limit=4, link_error=errback)
+    last = site.send("hold", "last", time_limit=8)
+    until(lambda: {"second", "last"} <= set(site.notes()))
+
+    proxy.mute = True
+    until(lambda: last.state == "FAILURE")
+
+
 def test_a_late_task_whose_time_always_ends_in_a_send_is_dead_in_the_end(site: Site) -> None:
     with Broker() as broker, broker.as_default(), broker.client() as client:
         site.send("note", "ballast" * 1000, queue="media")

@@ -18,7 +18,7 @@ from kombu.exceptions import OperationalError
 from .._log import log
 from .._native import monotonic
 from ._channel import Channel
-from ._patience import SendFailed, SendTimedOut
+from ._patience import SendFailed, SendTimedOut, note_event_loop
 from ._stalls import stalled_since
 
 
@@ -40,7 +40,9 @@ def guard_request(sender: Any, request: Any, **_: Any) -> None:
 
         # Only prefork uses the semaphore.
         pool = sender.pool
-        if not pool.uses_semaphore and not isinstance(pool.on_apply, _RejectReporter):
+        if pool.uses_semaphore:
+            note_event_loop()
+        elif not isinstance(pool.on_apply, _RejectReporter):
             pool.on_apply = _RejectReporter(pool.on_apply)
 
 
@@ -142,7 +144,13 @@ class _Guard:
         if self._given_back and isinstance(error, Reject):
             error.requeue = True
 
-        return self._class.on_failure(self._request(), exc_info, *arguments, **options)
+        try:
+            return self._class.on_failure(self._request(), exc_info, *arguments, **options)
+        except Exception:
+            # Celery sends the errbacks of a rejected task first. If that fails, the task would keep its place for ever.
+            if isinstance(error, Reject):
+                self.reject(error.requeue)
+            raise
 
     def on_timeout(self, soft: bool, timeout: float) -> None:
         """A task may have spent its time waiting for the end of an outage. Green pools report that only here."""

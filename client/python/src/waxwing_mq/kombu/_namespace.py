@@ -19,7 +19,7 @@ from .._process import Core
 from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError, UnknownOutcomeError, WaxwingError
 from ..records import Record
 from ._envelope import Envelope
-from ._patience import PatientSingles, fail_without_retry, is_worker, repeat_in_worker, require_open_port
+from ._patience import PatientSingles, fail_without_retry, in_event_loop, is_worker, repeat_in_worker, require_open_port
 from ._settings import unsupported
 from ._table import Table
 
@@ -59,8 +59,14 @@ class _Client(Client):
 
     def _core(self) -> Core:
         core = super()._core()
+        core.producer.auto_create = False
+        return core
+
+
+class _PatientClient(_Client):
+    def _core(self) -> Core:
+        core = super()._core()
         if not isinstance(core.singles, PatientSingles):
-            core.producer.auto_create = False
             core.singles = PatientSingles(core.producer)
         return core
 
@@ -70,7 +76,8 @@ class Namespace:
 
     def __init__(self, name: str, options: Options) -> None:
         self.settings = name, options
-        self.client = _Client(**options)
+        self.client = _PatientClient(**options)
+        self._event_loop_client = _Client(**options)  # Its writes end at the timeout. It connects at its first use.
         self.revocations = Table(f"{name}.revoked")
         self._name = name
         self._bindings = Table(f"{name}.bindings")
@@ -264,18 +271,19 @@ class Namespace:
 
     def _writes(self, topics: list[str], envelope: Envelope) -> list[Callable[[], object]]:
         """Returns the calls that store a message in all topics."""
+        client = self._event_loop_client if in_event_loop() else self.client
         body = envelope.body
         headers = envelope.record_headers()
         due = envelope.due()
         if due:
-            return [partial(self.client.schedule, topic, body, headers=headers, when=due) for topic in topics]
+            return [partial(client.schedule, topic, body, headers=headers, when=due) for topic in topics]
 
         # A batch fails at its timeout. So a worker gives each message a request of its own, which it can repeat.
         if len(topics) == 1 and not is_worker():
-            return [partial(self.client.publish, topics[0], body, headers=headers, ttl=envelope.ttl())]
+            return [partial(client.publish, topics[0], body, headers=headers, ttl=envelope.ttl())]
 
         records = [Record(topic, body, headers=headers, ttl=envelope.ttl()) for topic in topics]
-        return [partial(self.client.publish_atomic, records)]
+        return [partial(client.publish_atomic, records)]
 
     def _send_unconfirmed(self, envelope: Envelope) -> None:
         """A worker's event loop must not wait for the disks. Nor may it see an outage, or it gives up its tasks."""

@@ -1,6 +1,7 @@
 """How long a process waits for the brokers. A web request must fail soon, but a worker that gives up loses work."""
 
 import math
+import os
 import sys
 from collections.abc import Callable, Sequence
 from typing import Any, Literal, NoReturn, TypeVar
@@ -11,7 +12,7 @@ from kombu.exceptions import OperationalError
 
 from .._engine import Engine, backoff
 from .._log import log
-from .._native import monotonic
+from .._native import monotonic, thread_id
 from .._producer import Topic
 from .._signal import Signal
 from .._single import Singles
@@ -29,6 +30,8 @@ _is_worker = "celery.apps.beat" in sys.modules or "celery.apps.worker" in sys.mo
 # A spawned child has neither of those modules, and imports the transport only for its first send.
 if is_child() and ("celery.beat" in sys.modules or "celery.worker" in sys.modules):
     _is_worker = True
+
+_event_loop: tuple[int, int] | None = None  # The process and the thread of a prefork worker's event loop.
 
 
 class SendFailed(Reject):  # type: ignore[misc]
@@ -51,6 +54,17 @@ def note_worker(**_: Any) -> None:
 
 def is_worker() -> bool:
     return _is_worker
+
+
+def note_event_loop() -> None:
+    """Says that the calling thread runs no tasks, but starts them and enforces their time limits."""
+    global _event_loop
+    _event_loop = os.getpid(), thread_id()
+
+
+def in_event_loop() -> bool:
+    """Celery sends some errbacks there. If such a send waited for a refusal to pass, the whole worker would stop."""
+    return _event_loop == (os.getpid(), thread_id())
 
 
 def patience_for(error: WaxwingError) -> Literal["unlimited", "bounded", "none"]:
@@ -87,7 +101,7 @@ def repeat_in_task(engine: Engine, call: Callable[[], T]) -> T:
 
 def repeat_in_worker(engine: Engine, call: Callable[[], T]) -> T:
     """In a worker or beat, repeats a call that has had no effect, for as long as its error deserves."""
-    if not _is_worker:
+    if not _is_worker or in_event_loop():
         return call()
 
     started = monotonic()
