@@ -1,7 +1,10 @@
 """The parts of Python and of Celery that this library needs, but that their makers do not promise.
 
 None of them has a public substitute. If a new release lacks one, the program fails at its start with an error that
-names the part, and not later in the middle of its work.
+names the part, and not later in the middle of its work. The attributes of objects cannot be checked at the import, so
+each has a function here that raises the same error.
+
+One part is elsewhere, because this module imports it: _native.py reads `real_monotonic` of freezegun, if that exists.
 """
 
 import asyncio
@@ -12,6 +15,7 @@ import selectors
 import socket
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from ._native import Lock, original
@@ -23,14 +27,18 @@ PYTHON_PARTS = (
     "_ssl:_SSLSocket.get_verified_chain",
     "_thread:RLock._is_owned",
     "asyncio.selector_events:BaseSelectorEventLoop._add_reader",
+    "asyncio.selector_events:BaseSelectorEventLoop._close_self_pipe",
     "asyncio.selector_events:BaseSelectorEventLoop._make_self_pipe",
-    "asyncio.selector_events:BaseSelectorEventLoop._read_from_self",
+    "asyncio.selector_events:BaseSelectorEventLoop._write_to_self",
+    "selectors:_PollLikeSelector._EVENT_READ",
+    "selectors:_PollLikeSelector._EVENT_WRITE",
     "selectors:_PollLikeSelector._selector_cls",
     "sys:_current_frames",
 )
 
 # Only a worker needs these, in kombu/_guard.py and kombu/_patience.py.
 CELERY_PARTS = (
+    "billiard.einfo:ExceptionWithTraceback",
     "celery.concurrency.base:BasePool.is_green",
     "celery.concurrency.base:BasePool.on_apply",
     "celery.concurrency.base:BasePool.uses_semaphore",
@@ -57,11 +65,39 @@ def require(parts: Iterable[str], product: str) -> None:
         try:
             pkgutil.resolve_name(part)
         except (ImportError, AttributeError) as error:
-            text = f"waxwing-mq needs {part.replace(':', '.')}, which {product} lacks"
-            raise ImportError(f"{text}; upgrade waxwing-mq, or go back to the release that you used before") from error
+            raise _missing(part.replace(":", "."), product) from error
 
 
-require(PYTHON_PARTS, f"Python {sys.version.split()[0]}")
+def _attribute(owner: object, name: str, product: str) -> Any:
+    try:
+        return getattr(owner, name)
+    except AttributeError as error:
+        raise _missing(f"{type(owner).__module__}.{type(owner).__name__}.{name}", product) from error
+
+
+def _missing(part: str, product: str) -> ImportError:
+    text = f"waxwing-mq needs {part}, which {product} lacks"
+    return ImportError(f"{text}; upgrade waxwing-mq, or go back to the release that you used before")
+
+
+def celery_release() -> str:
+    """Only the transport may call it, because Celery is an extra."""
+    return f"Celery {sys.modules['celery'].__version__} with kombu {sys.modules['kombu'].__version__}"
+
+
+def task_buckets(consumer: object) -> Any:
+    """The rate limiters of a Celery worker, by the name of the task."""
+    return _attribute(consumer, "task_buckets", celery_release())
+
+
+def wrapped_error(wrapper: object) -> Any:
+    """The error in an ExceptionWithTraceback, in which Celery's pools report it."""
+    return _attribute(wrapper, "exc", celery_release())
+
+
+_PYTHON_RELEASE = f"Python {sys.version.split()[0]}"
+
+require(PYTHON_PARTS, _PYTHON_RELEASE)
 
 # These imports follow the check, so that its error comes first.
 import _asyncio  # noqa: E402
@@ -75,7 +111,8 @@ is_held: Callable[[Lock], bool] = Lock._is_owned  # type: ignore[attr-defined]
 def verified_chain(tls: Any) -> list[dict[str, Any]]:
     """The server's certificate and its CAs, after a full handshake."""
     # The public method of this name needs Python 3.13, and does not decode the certificates.
-    return [cert.get_info() for cert in tls._sslobj.get_verified_chain()]
+    chain = _attribute(tls, "_sslobj", _PYTHON_RELEASE).get_verified_chain()
+    return [cert.get_info() for cert in chain]
 
 
 if hasattr(select, "POLLIN"):
@@ -111,8 +148,23 @@ class UnpatchedLoop(BaseSelectorEventLoop):
     def _make_self_pipe(self) -> None:
         """Creates the sockets through which other threads wake the loop. Those of gevent belong to one thread."""
         pair: tuple[Any, Any] = getattr(_socket, "socketpair", socket.socketpair)()
-        self._ssock, self._csock = pair
-        self._ssock.setblocking(False)
-        self._csock.setblocking(False)
-        self._internal_fds = 1
-        self._add_reader(self._ssock.fileno(), self._read_from_self)  # type: ignore[attr-defined]
+        self._wake_reader, self._wake_writer = pair
+        self._wake_reader.setblocking(False)
+        self._wake_writer.setblocking(False)
+
+        # The public add_reader fails while the loop is still being created.
+        self._add_reader(self._wake_reader.fileno(), self._read_wakeups)  # type: ignore[attr-defined]
+
+    def _read_wakeups(self) -> None:
+        with suppress(BlockingIOError):
+            self._wake_reader.recv(4096)
+
+    def _write_to_self(self) -> None:
+        """Any thread may call it. If the socket is full or closed, the loop needs no waking."""
+        with suppress(OSError):
+            self._wake_writer.send(b"\0")
+
+    def _close_self_pipe(self) -> None:
+        self.remove_reader(self._wake_reader.fileno())
+        self._wake_reader.close()
+        self._wake_writer.close()

@@ -17,10 +17,12 @@ from typing import Any, Literal
 def green_library() -> Literal["gevent", "eventlet"] | None:
     """Returns the library that has patched this process to run greenlets."""
     # The defaults also cover a module that another thread is still importing.
-    patched = getattr(sys.modules.get("gevent.monkey"), "saved", ())
-    if "socket" in patched or "threading" in patched:
+    is_patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
+    if is_patched and (is_patched("socket") or is_patched("threading")):
         return "gevent"
-    if getattr(sys.modules.get("eventlet.patcher"), "already_patched", ()):
+
+    is_patched = getattr(sys.modules.get("eventlet.patcher"), "is_monkey_patched", None)
+    if is_patched and any(map(is_patched, ("socket", "thread", "select", "time", "os"))):
         return "eventlet"
     return None
 

@@ -6,13 +6,13 @@
 Once this package is imported, kombu also knows the scheme `waxwing://` by itself.
 """
 
-from celery.signals import beat_init, task_received, worker_init, worker_process_init
+from celery.signals import beat_init, task_received, worker_init, worker_process_init, worker_ready
 from kombu.transport import TRANSPORT_ALIASES
 
 from ._guard import guard_request
 from ._patience import note_worker
 from ._stalls import share_stalls
-from ._transport import Transport
+from ._transport import Transport, check_consumer
 
 __all__ = ["Transport"]
 
@@ -21,4 +21,5 @@ task_received.connect(guard_request)
 worker_init.connect(note_worker)
 worker_init.connect(share_stalls)
 worker_process_init.connect(note_worker)
+worker_ready.connect(check_consumer)
 beat_init.connect(note_worker)

@@ -10,11 +10,12 @@ import weakref
 from functools import partial
 from typing import Any
 
-from billiard.einfo import ExceptionInfo
+from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery.concurrency import solo
 from celery.exceptions import Reject, SoftTimeLimitExceeded, TaskRevokedError, TimeLimitExceeded
 from kombu.exceptions import OperationalError
 
+from .._internals import task_buckets, wrapped_error
 from .._log import log
 from .._native import monotonic
 from ._channel import Channel
@@ -34,7 +35,7 @@ def guard_request(sender: Any, request: Any, **_: Any) -> None:
         request.reject = guard.reject
 
         # Celery makes new buckets whenever a rate limit changes.
-        bucket = sender.task_buckets.get(request.name)
+        bucket = task_buckets(sender).get(request.name)
         if bucket:
             bucket.pop = partial(_pop_from_bucket, sender, bucket)
 
@@ -126,7 +127,10 @@ class _Guard:
 
     def on_failure(self, exc_info: Any, *arguments: Any, **options: Any) -> Any:
         """Gives back a task that has failed because it could not send, or perhaps because of an outage."""
-        error = getattr(exc_info.exception, "exc", exc_info.exception)  # The pool wraps it with its traceback.
+        error = exc_info.exception
+        if isinstance(error, ExceptionWithTraceback):
+            error = wrapped_error(error)
+
         causes = [error, getattr(error, "__cause__", None), getattr(error, "__context__", None)]
         if isinstance(error, Reject):  # That is how `retry` fails.
             causes.append(error.reason)

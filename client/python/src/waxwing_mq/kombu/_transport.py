@@ -11,13 +11,11 @@ from contextlib import suppress
 from importlib import metadata
 from typing import Any, Self
 
-import celery
-import kombu
 from kombu.transport import base
 
 from .._config import Options
 from .._engine import Engine
-from .._internals import CELERY_PARTS, require
+from .._internals import CELERY_PARTS, celery_release, require, task_buckets
 from .._log import log
 from .._native import Lock
 from .._process import CLOSE_SECONDS
@@ -106,7 +104,7 @@ class Transport(base.Transport):
 
     def establish_connection(self) -> Self:
         if is_worker():
-            require(CELERY_PARTS, f"Celery {celery.__version__} with kombu {kombu.__version__}")
+            require(CELERY_PARTS, celery_release())
 
         settings: Any = self.client
         settings.transport_options = with_paths_as_text(settings.transport_options)
@@ -240,6 +238,17 @@ class Transport(base.Transport):
         finally:
             if has_more:
                 self.wake()
+
+
+def check_consumer(sender: Any, **_: Any) -> None:
+    """Handles Celery's signal `worker_ready`. It ends a worker whose consumer lacks a part that each task needs."""
+    if not isinstance(sender.connection.transport, Transport):
+        return
+
+    try:
+        task_buckets(sender)
+    except ImportError as error:
+        raise SystemExit(f"ImportError: {error}") from error  # Celery only logs other errors of a signal's handler.
 
 
 class _Waker:
