@@ -7,7 +7,7 @@ v=k8s.io/component-base/version
 version=$(go list -C programs -m -f '{{.Version}}' k8s.io/kubernetes)
 IFS=. read -r major minor _ <<<"${version#v}"
 go build -C programs -ldflags "-s -w -X $v.gitVersion=$version -X $v.gitMajor=$major -X $v.gitMinor=$minor" \
-  -o "$programs/" tool ./coredns ./cert-manager
+  -o "$programs/" tool ./coredns
 go build -C ../s3 -o "$programs/" tool # an S3 server
 mkdir -p "$dir/bin" "$dir/crds"
 ln -s "$programs"/* "$dir/bin"
@@ -19,14 +19,7 @@ for release in 0.0.1 0.0.2; do
 done
 tar xf "$dir"/0.0.2/*.tar.gz -C "$dir/bin" --strip-components 1 --wildcards '*/waxwing'
 
-# The latest release comes from its own commit, so that it has its own chart.
-read -r released _ _ commit < <(awk '/^[0-9]/ && $4 != "-"' ../../testdata/formats/RELEASES | tail -n 1)
-git clone -q --no-checkout ../.. "$dir/source"
-git -C "$dir/source" checkout -q "$commit"
-go run -C "$dir/source/deploy/release" . -platforms "linux/$(go env GOARCH)" -version "v$released" \
-  -out "$dir/released" >/dev/null
-
-folder_of() { go mod download -C programs -json "$1" | sed -n 's/.*"Dir": "\(.*\)",/\1/p'; }
-cp "$(folder_of github.com/cert-manager/cert-manager)"/deploy/crds/cert-manager.io_*.yaml "$dir/crds"
-operator=$(folder_of github.com/prometheus-operator/prometheus-operator@v0.89.0)
-cp "$operator/example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml" "$dir/crds"
+crd() { cp "$(go mod download -json "$1" | sed -n 's/.*"Dir": "\(.*\)",/\1/p')/$2" "$dir/crds"; }
+crd github.com/cert-manager/cert-manager@v1.21.3 deploy/crds/cert-manager.io_certificates.yaml
+crd github.com/prometheus-operator/prometheus-operator@v0.89.0 \
+  example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml
