@@ -27,6 +27,10 @@ func TestContainerPageInPodman(t *testing.T) {
 		mount -t tmpfs tmpfs /var/lib
 		mkdir /var/lib/containers; mount --bind containers /var/lib/containers
 		PATH=$PWD/bin:$PATH
+
+		# Podman would keep the page's network in /etc, where a second run would find it.
+		export CONTAINERS_CONF=$PWD/containers.conf
+		printf '[network]\nnetwork_backend = "netavark"\nnetwork_config_dir = "/run/networks"\n' >$CONTAINERS_CONF
 		` + importGoImage(t) + `
 		cd source
 		` + podmanCommands(t) + `
