@@ -294,10 +294,10 @@ func (a *App) CanAsk() bool { return !a.Flags.noInput && IsTerminal(a.Stdin) }
 // because that flag asks for a failure in the place of a question.
 func (a *App) IsScript() bool { return !a.Flags.noInput && !IsTerminal(a.Stdin) }
 
-// ShowStakes prints what the user must know to answer Confirm. -q hides it only together with -y.
+// ShowStakes prints what the user must know to answer Confirm, escaped as by Warnf. -q hides it only together with -y.
 func (a *App) ShowStakes(text string) {
 	if !a.Flags.Quiet || !a.Flags.yes {
-		fmt.Fprintln(a.Stderr, text)
+		a.Warnf("%s", text)
 	}
 }
 

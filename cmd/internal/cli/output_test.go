@@ -74,10 +74,12 @@ func TestMessagesCannotControlTheTerminal(t *testing.T) {
 	a := &App{Stderr: &out}
 	a.Infof("note: %q\n\t%s", "é", name)
 	a.Warnf("warning: %s", name)
+	a.ShowStakes(name)
 	a.Report(t.Context(), errors.New(name))
 
 	const escaped = `t-\x1b[2J\r\u009b` + "\n"
-	if want := "note: \"é\"\n\t" + escaped + "warning: " + escaped + "waxwing: " + escaped; out.String() != want {
+	want := "note: \"é\"\n\t" + escaped + "warning: " + escaped + escaped + "waxwing: " + escaped
+	if out.String() != want {
 		t.Errorf("got %q, want %q", &out, want)
 	}
 }
