@@ -77,6 +77,10 @@ func (j *judge) losingJobs() *protocol.GroupTrouble {
 	case deleted > 0:
 		trouble.Text = fmt.Sprintf("Retention or a purge has deleted %s that the group had not finished.", jobs(deleted))
 		trouble.Next = "Add workers, or raise the topic's limits with 'waxwing topic alter'."
+		if j.isPaused() {
+			trouble.Next = fmt.Sprintf("Run 'waxwing group resume %s', or raise the topic's limits with "+
+				"'waxwing topic alter'.", j.argument())
+		}
 	case erased > 0:
 		trouble.Text = fmt.Sprintf("Erasure has deleted %s that the group would have run again, because the time to live "+
 			"had ended.", jobs(erased))

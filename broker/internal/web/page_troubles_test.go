@@ -119,6 +119,18 @@ func TestLostJobsStayInTheOverview(t *testing.T) {
 	})
 }
 
+func TestPausedGroupThatLosesJobsIsToldToResume(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{MaxRecords: 10}, func(s *troubleSite) {
+		_, err := s.Ops.Groups().Pause(s.t.Context(), "billing")
+		clienttest.Check(s.t, err)
+		s.Publish("orders.eu", pagetest.Orders(30)...)
+
+		time.Sleep(time.Minute)
+		s.want(protocol.TroubleLosingJobs)
+		see(s.t, get(s.Client("ops"), ""), 200, "waxwing group resume billing", "!Add workers")
+	})
+}
+
 func TestLossEndsAnHourAfterTheGroupWorksAgain(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{MaxRecords: 10}, func(s *troubleSite) {
 		s.Publish("orders.eu", pagetest.Orders(30)...)
