@@ -63,7 +63,7 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 	}
 
 	if fail := c.introduce(); fail != nil {
-		if fail != errLeftBeforeHello {
+		if fail != errLeftBeforeWelcome {
 			s.refuse(t, &peer, fail)
 		}
 		s.removeConn(c)
@@ -102,9 +102,9 @@ func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 	identity.Drain(t)
 }
 
-// errLeftBeforeHello is no refusal. Diagnostic commands and load balancers only want the handshake, and clients drop
+// errLeftBeforeWelcome is no refusal. Diagnostic commands and load balancers only want the handshake, and clients drop
 // the slower of two attempts to connect.
-var errLeftBeforeHello = apierror.New(protocol.CodeMalformed, "the client has closed the connection before HELLO")
+var errLeftBeforeWelcome = apierror.New(protocol.CodeMalformed, "the client has closed the connection before WELCOME")
 
 // hello reads HELLO, chooses the protocol version and the features, has the caller admitted, and answers WELCOME.
 func (c *conn) hello() *apierror.Error {
@@ -113,7 +113,7 @@ func (c *conn) hello() *apierror.Error {
 
 	body, err := c.frames.Next()
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return errLeftBeforeHello
+		return errLeftBeforeWelcome
 	}
 	if err != nil {
 		return apierror.New(protocol.CodeMalformed,
@@ -169,7 +169,7 @@ func (c *conn) hello() *apierror.Error {
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	c.frames.SetMax(c.server.node.Limits.FrameBytes())
 	if _, err := c.tls.Write(protocol.AppendFrame(nil, welcome, id)); err != nil {
-		return malformed(err)
+		return errLeftBeforeWelcome
 	}
 	return nil
 }

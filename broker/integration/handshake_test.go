@@ -216,6 +216,25 @@ func TestConnectionWithoutHelloEnds(t *testing.T) {
 	})
 }
 
+// TestClientThatLeavesBeforeWelcomeIsNotRefused: clients drop the slower of two attempts to connect, at any moment.
+func TestClientThatLeavesBeforeWelcomeIsNotRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBuffer
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Logger: log.logger()})
+
+		for range 20 {
+			r := n.Connect(t, n.PKI.Client("hasty"))
+			r.Send(&protocol.Hello{Versions: []uint64{protocol.Version}})
+			r.NetConn().Close()
+			synctest.Wait()
+		}
+
+		if strings.Contains(log.String(), "connection refused") {
+			t.Errorf("the log has a refusal:\n%s", log.String())
+		}
+	})
+}
+
 // TestMetricsAreClean asks promlint about every metric of the broker.
 func TestMetricsAreClean(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
