@@ -35,6 +35,16 @@ def test_values_come_back_as_they_were(waxwing: Client, name: str) -> None:
     assert plain.publisher == waxwing.connect().identity
 
 
+def test_an_event_time_that_datetime_cannot_hold_stops_no_reader(
+    waxwing: Client, waxwing_broker: Broker, name: str
+) -> None:
+    for milliseconds in (2**62, -(2**62)):
+        cli(waxwing_broker, "pub", name, "body", f"--event-time={milliseconds}")
+
+    times = [message.event_time for message in waxwing.subscribe(name, start="earliest", stop_at_end=True)]
+    assert times == [datetime.max.replace(tzinfo=UTC), datetime.min.replace(tzinfo=UTC)]
+
+
 def test_keys_go_to_the_partitions_of_the_go_client(waxwing: Client, waxwing_broker: Broker, name: str) -> None:
     for case in json.loads((Path(__file__).parents[3] / "protocol/topic/testdata/partition.json").read_text()):
         for count, partition in case["partition_of"].items():

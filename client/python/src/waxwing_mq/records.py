@@ -20,7 +20,10 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def time_of(ms: int) -> datetime:
-    return _EPOCH + timedelta(milliseconds=ms)
+    try:
+        return _EPOCH + timedelta(milliseconds=ms)
+    except OverflowError:  # A publisher may choose any event time, and must not make its readers fail.
+        return (datetime.max if ms > 0 else datetime.min).replace(tzinfo=UTC)
 
 
 def _bytes(data: Data) -> bytes | None:
@@ -200,6 +203,7 @@ class Content:
 
     @property
     def event_time(self) -> datetime | None:
+        """The time that the publisher has set. One outside the years 1 to 9999 becomes the nearest `datetime`."""
         ms = next(iter(self._record[4:]), None)
         return None if ms is None else time_of(ms)
 
