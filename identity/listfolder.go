@@ -23,37 +23,13 @@ import (
 //	Issuer: "CN=Example Issuing"           These lines are for people.
 //	Number: 7
 //	Issued: 2027-01-02T10:00:00Z
-//	Source: "http://vault:8200/..."        Only this one is read again.
+//	Source: "http://vault:8200/..."        These are read again: keptList.source,
+//	Fetched: "http://vault:8200/..."       and a line for each of keptList.fetchedFrom.
 //	-----BEGIN X509 CRL----- ...
 //	-----BEGIN CERTIFICATE----- ...        The signer, once it is known.
 //
 // The folder is the truth: the operator drops a list by removing its file, and can add one from another node.
 type listFolder string
-
-// fetchedFile, in a listFolder, has a line for each file or URL that has ever delivered a list.
-const fetchedFile = "fetched"
-
-// loadFetched returns the lines of fetchedFile. If that cannot be read, each source must deliver a list again.
-func (f listFolder) loadFetched() []string {
-	if f == "" {
-		return nil
-	}
-
-	text, _ := safefile.ReadFile(filepath.Join(string(f), fetchedFile))
-	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
-}
-
-// saveFetched writes fetchedFile, unless it has these lines already.
-func (f listFolder) saveFetched(sources []string) error {
-	if f == "" || slices.Equal(f.loadFetched(), sources) {
-		return nil
-	}
-
-	if err := safefile.MkdirAll(string(f), 0o700); err != nil {
-		return err
-	}
-	return durable.ReplaceFile(filepath.Join(string(f), fetchedFile), []byte(strings.Join(sources, "\n")+"\n"))
-}
 
 // load returns the lists that have a file, and those of known that were never saved. It reads only the files that are
 // new or have changed.
@@ -130,7 +106,10 @@ func (l *keptList) isIn(file fs.FileInfo) bool {
 	return l.fileName() == file.Name() && l.file.Size() == file.Size() && l.file.ModTime().Equal(file.ModTime())
 }
 
-var sourceLine = regexp.MustCompile(`(?m)^Source: (".*")$`)
+var (
+	sourceLine  = regexp.MustCompile(`(?m)^Source: (".*")$`)
+	fetchedLine = regexp.MustCompile(`(?m)^Fetched: (".*")$`)
+)
 
 func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 	// The file is larger than its source, so the limit of readFile does not apply.
@@ -151,6 +130,11 @@ func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 	l := &keptList{revocationList: lists[0], file: file}
 	if line := sourceLine.FindSubmatch(text); line != nil {
 		l.source, _ = strconv.Unquote(string(line[1])) // An unknown source counts as one that is gone.
+	}
+	for _, line := range fetchedLine.FindAllSubmatch(text, -1) {
+		if source, err := strconv.Unquote(string(line[1])); err == nil {
+			l.fetchedFrom = append(l.fetchedFrom, source)
+		}
 	}
 
 	if !strings.Contains(string(text), "\n-----BEGIN CERTIFICATE-----") {
@@ -209,6 +193,10 @@ func (f listFolder) write(l *keptList) error {
 
 	text := fmt.Appendf(nil, "Issuer: %q\nNumber: %v\nIssued: %s\nSource: %q\n", issuer, l.Number,
 		l.ThisUpdate.UTC().Format(time.RFC3339), l.source)
+	for _, source := range l.fetchedFrom {
+		text = fmt.Appendf(text, "Fetched: %q\n", source)
+	}
+
 	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})...)
 	if signer != nil {
 		text = append(text, CertificatesPEM(signer)...)

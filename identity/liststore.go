@@ -29,10 +29,6 @@ type listStore struct {
 	kept    []*keptList            // in the order of their arrival
 	log     listLog
 
-	// fetched has the sources that have ever delivered a list. The lists cannot tell that, because two sources may offer
-	// the same one, and a list outlives its source.
-	fetched []string
-
 	// verified gets a signal when a handshake has verified a list. Its signer must be saved before a crash loses it.
 	verified chan struct{}
 }
@@ -55,8 +51,12 @@ type keptList struct {
 	*revocationList
 	source string // the file or URL that offers its scope; "" if none does any more
 
+	// fetchedFrom has each source that has ever delivered this list, or another of its scope. It is saved with the list,
+	// so a node that loses the list also forgets that it has fetched it.
+	fetchedFrom []string
+
 	file  fs.FileInfo // its file in the folder, as it was read or written; nil until then
-	dirty bool        // source has changed since
+	dirty bool        // source or fetchedFrom has changed since
 
 	savedSigner *x509.Certificate // the one in that file
 }
@@ -70,7 +70,6 @@ type activeList struct {
 func newListStore(o *Options) *listStore {
 	s := &listStore{folder: listFolder(o.CRLDir), sources: map[string]*listSource{},
 		log: listLog{logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}, verified: make(chan struct{}, 1)}
-	s.fetched = s.folder.loadFetched()
 	s.setSources(o.CRLFile, o.CRLURLs)
 	return s
 }
@@ -141,12 +140,7 @@ func (s *listStore) update(issuers []*x509.Certificate) (problems []string, err 
 	s.dropUnverified()
 	s.noteFetched()
 
-	// The lists come first, so that a crash never leaves a source marked as fetched without its list.
-	saveErr := s.folder.save(s.kept, loaded)
-	if saveErr == nil {
-		saveErr = s.folder.saveFetched(s.fetched)
-	}
-	if saveErr != nil {
+	if saveErr := s.folder.save(s.kept, loaded); saveErr != nil {
 		problems = append(problems, "a revocation list is in force, but would not survive a "+
 			"restart: "+saveErr.Error()+"; check the free space and the permissions of the data folder")
 	}
@@ -172,13 +166,31 @@ func (s *listStore) addOffered() {
 	}
 }
 
-// noteFetched adds the sources that offer a list now to fetched.
+// noteFetched notes in each list which sources offer its scope now.
 func (s *listStore) noteFetched() {
-	for _, name := range slices.Sorted(maps.Keys(s.sources)) {
-		if len(s.sources[name].lists) > 0 && !slices.Contains(s.fetched, name) {
-			s.fetched = append(s.fetched, name)
+	for _, l := range s.kept {
+		for _, name := range slices.Sorted(maps.Keys(s.sources)) {
+			if slices.ContainsFunc(s.sources[name].lists, l.sameScope) {
+				l.addFetchedFrom(name)
+			}
 		}
 	}
+}
+
+func (l *keptList) addFetchedFrom(sources ...string) {
+	for _, name := range sources {
+		if !slices.Contains(l.fetchedFrom, name) {
+			l.fetchedFrom = append(l.fetchedFrom, name)
+			l.dirty = true
+		}
+	}
+}
+
+// isFetched reports whether the store keeps a list from a source. A list that can never count is as good as none.
+func (s *listStore) isFetched(source string) bool {
+	return slices.ContainsFunc(s.kept, func(l *keptList) bool {
+		return slices.Contains(l.fetchedFrom, source) && l.knownFlaw() == nil
+	})
 }
 
 // dropReplaced leaves only the newest verified list of each scope. A list that is not verified replaces nothing.
@@ -196,6 +208,12 @@ func (s *listStore) dropReplaced() {
 		scopes[l] = scope
 		if newest[scope] == nil || compareLists(l.revocationList, newest[scope].revocationList) > 0 {
 			newest[scope] = l
+		}
+	}
+
+	for _, l := range s.kept {
+		if scope, verified := scopes[l]; verified {
+			newest[scope].addFetchedFrom(l.fetchedFrom...)
 		}
 	}
 
@@ -330,7 +348,7 @@ func (s *listStore) sourceProblems() (problems []string) {
 		}
 
 		// After a restart, the list that was kept covers the time until the first answer.
-		if s.sources[name].isUnread() && !slices.Contains(s.fetched, name) {
+		if s.sources[name].isUnread() && !s.isFetched(name) {
 			problems = append(problems, name+" has not been fetched yet, so the node may accept certificates that it "+
 				"revokes; if this lasts, check that the node can reach that URL")
 		}

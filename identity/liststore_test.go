@@ -444,6 +444,53 @@ func TestURLIsReportedUntilItsFirstFetch(t *testing.T) {
 	s.wantProblem("")
 }
 
+// A node waits at its start for the URLs that count as unfetched. So only a list that can count may end that wait, and
+// only for as long as the node has it.
+func TestURLCountsAsFetchedWhileItsListIsKept(t *testing.T) {
+	const mirror = "http://mirror.example/crl"
+	root := authorityOf(t, "root", nil, nil, nil)
+	s := &listScene{T: t, options: filesBelow(t, root, nil)}
+	s.options.CRLURLs = []string{listURL, mirror}
+	s.options.CRLDir = filepath.Join(t.TempDir(), "crl")
+
+	wantUnfetched := func(when string, want ...string) {
+		t.Helper()
+		if got := s.source.UnfetchedListURLs(); !slices.Equal(got, want) {
+			t.Errorf("%s, the unfetched URLs are %q, want %q", when, got, want)
+		}
+	}
+
+	forger := authorityOf(t, "root", nil, nil, nil)
+	forger.cert.SubjectKeyId = root.cert.SubjectKeyId
+	s.restart()
+	s.offer(forger.list(time.Hour))
+	wantUnfetched("after a list with a wrong signature", listURL, mirror)
+
+	s.source.OfferLists(mirror, root.list(time.Hour), nil)
+	s.restart()
+	s.offer(root.list(time.Hour))
+	s.restart()
+	wantUnfetched("after the mirror's list was replaced")
+
+	backup := filepath.Join(t.TempDir(), "crl")
+	if err := os.CopyFS(backup, os.DirFS(s.options.CRLDir)); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range s.files("*.pem") {
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.restart()
+	wantUnfetched("after the lists were removed", listURL, mirror)
+
+	if err := os.CopyFS(s.options.CRLDir, os.DirFS(backup)); err != nil {
+		t.Fatal(err)
+	}
+	s.source.Reload()
+	wantUnfetched("after the lists were copied to the running node")
+}
+
 func TestDistributionPointWithoutListIsReported(t *testing.T) {
 	withEachSource(t, func(s *listScene) {
 		const point = "http://ca.example/second"

@@ -298,13 +298,13 @@ func (s *Source) ListURLs() []string {
 	return s.listURLs
 }
 
-// UnfetchedListURLs returns those of the ListURLs from which the node has never got a revocation list.
+// UnfetchedListURLs returns those of the ListURLs from which the node has no revocation list that can count.
 func (s *Source) UnfetchedListURLs() []string {
 	urls := slices.Clone(s.ListURLs())
 
 	s.loading.Lock()
 	defer s.loading.Unlock()
-	return slices.DeleteFunc(urls, func(url string) bool { return slices.Contains(s.options.lists.fetched, url) })
+	return slices.DeleteFunc(urls, s.options.lists.isFetched)
 }
 
 // SetListURLs replaces Options.CRLURLs. The lists from a URL that is left out stay in force.

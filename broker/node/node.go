@@ -240,8 +240,8 @@ func (n *Node) startFetchingCRLs(ctx, background context.Context) error {
 }
 
 const waitingForListsText = "the node waits until each URL in tls.crl_urls has delivered a revocation list, " +
-	"because it would accept revoked certificates; repair that server, or start the node again with a corrected " +
-	"URL, or with a copy of another node's folder crl"
+	"because it would accept revoked certificates; repair that server, copy the folder crl from another node, " +
+	"or correct tls.crl_urls and start the node again"
 
 // listen opens the ports besides HTTPS. It runs early, so that an address in use is reported before a long replay.
 func (n *Node) listen() error {
