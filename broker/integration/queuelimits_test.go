@@ -238,6 +238,33 @@ func TestLimitsOfAQueueIgnoreOnlookers(t *testing.T) {
 	}
 }
 
+// A group with filters checks no records while it has no worker. These must not push out its own job that has failed.
+func TestLimitOfAQueueKeepsTheRetryOfAGroupWithFilters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := startLimitedQueue(t, client.TopicSpec{MaxRecords: 5}, "")
+		spec := client.GroupSpec{Topics: []string{"jobs"}, Backoff: []time.Duration{time.Hour},
+			Filters: []client.HeaderFilter{{Name: "a", Value: []byte("b")}}}
+		q.must(q.Groups().Create(t.Context(), "picky", spec, client.Earliest()))
+		q.must(q.Publish(t.Context(), "jobs", client.Record{Headers: []client.Header{{Name: "a", Value: []byte("b")}}}))
+		q.work(1)
+
+		consumer, err := q.OpenConsumer(t.Context(), "picky", client.ConsumeOptions{})
+		clienttest.Check(t, err)
+		d, err := consumer.Next(t.Context())
+		clienttest.Check(t, err)
+		d.Nack()
+		clienttest.Check(t, consumer.Close())
+
+		for range 4 {
+			q.publish("succeeds", 2, 10)
+			q.work(2)
+		}
+		if low := q.lowAfterRetention(); low != 0 {
+			t.Errorf("the queue begins at %d, want the only unfinished job, 0", low)
+		}
+	})
+}
+
 // A queue can store more than its limits. As a plain topic, it would delete its oldest records at once.
 func TestEndingALimitedQueueCountsAsShortening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

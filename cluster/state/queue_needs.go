@@ -120,12 +120,30 @@ func (c *certainGroups) needed(id topic.PartitionID, cursors *cursorReader) []Of
 		}
 
 		if g := c.filtered[key.group]; g != nil {
-			list = cursors.appendNeeded(list, g, id)
-			list = list[:len(list)-1] // The last range begins after all that the group has settled.
+			list = cursors.appendChecked(list, g, id)
 		}
 	}
 
 	return merged(list)
+}
+
+// appendChecked is like appendNeeded, but leaves out the records that a group with filters may not have checked yet.
+func (r *cursorReader) appendChecked(list []OffsetRange, g *Group, id topic.PartitionID) []OffsetRange {
+	list = r.appendNeeded(list, g, id)
+	last := len(list) - 1
+	afterSettled := list[last].From
+	list = list[:last]
+
+	// Of the records after the last settled one, the state knows as jobs only those that failed or have a holder.
+	c := r.cursor(g, id)
+	for at := range sparseFrom(c.attempts, afterSettled) {
+		list = append(list, OffsetRange{at, at + 1})
+	}
+	for at := range sparseFrom(c.holders, afterSettled) {
+		list = append(list, OffsetRange{at, at + 1})
+	}
+
+	return list
 }
 
 // isCurrent reports whether the partition and the cursors are still as they were.
