@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -71,7 +74,7 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 			if err != nil {
 				return err
 			}
-			if err := checkVisible(a, &info); err != nil {
+			if err := checkVisible(ctx, a, c, &info); err != nil {
 				return err
 			}
 			go func() { cancel(untilSettled(ctx, c, &info)) }()
@@ -105,18 +108,36 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 }
 
 // checkVisible keeps --stop-at-end from taking the topics that the caller may not see for empty ones.
-func checkVisible(a *cli.App, info *client.GroupInfo) error {
+func checkVisible(ctx context.Context, a *cli.App, c *client.Client, info *client.GroupInfo) error {
 	if info.Lag == nil || !info.Lag.Incomplete {
 		return nil
 	}
 
+	// The figures are also incomplete for a worker that only lacks the dead-letter topic, which it does not need.
+	if info.DeadLetter != "" {
+		if mayConsume, err := mayConsumeAll(ctx, c, info.Topics); mayConsume || err != nil {
+			return err
+		}
+	}
+
 	if len(info.Positions) == 0 {
 		return &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("you may read no topic of group %s, so its end is "+
-			"unknown; ask an admin for the permission consume on its topics", info.Name)}
+			"unknown; ask an admin for the permission consume on %s", info.Name, strings.Join(info.Topics, " and "))}
 	}
 
 	a.Warnf("warning: you may not see all topics of group %s; --stop-at-end waits only for those that you see", info.Name)
 	return nil
+}
+
+// mayConsumeAll reports whether the policy lets the caller consume each of the patterns.
+func mayConsumeAll(ctx context.Context, c *client.Client, patterns []string) (bool, error) {
+	for _, pattern := range patterns {
+		decision, err := admin.New(c).Policy().Explain(ctx, "", policy.Consume.String(), pattern)
+		if err != nil || !decision.Allow {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // untilSettled polls the group until it has settled all records that existed when info was fetched, and then returns
