@@ -63,8 +63,8 @@ jobs:
       - run: .ci/release check
       - run: .ci/release draft
       - run: .ci/release npm
-      - uses: pypa/gh-action-pypi-publish@ed0c53931b1dc9bd32cbe73a98c7f6766f8a527e # v1.13.0
-        if: env.PUBLISH == 'true'
+      - uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2
+        if: env.PUBLISH == 'true' # `.ci/release install` checks the wheel with the same twine; raise both together
         with:
           packages-dir: wheel
           skip-existing: true

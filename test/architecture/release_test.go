@@ -25,7 +25,8 @@ case $line in
     if [ ! -e servers/draft ]; then echo []; exit; fi
     echo '[{"tag_name": "v1.2.3", "draft": '$(cat servers/draft)',
       "assets": [{"name": "SHA256SUMS", "state": "uploaded"}]}]' ;;
-  "gh release create v1.2.3 --draft "*) test ! -e servers/draft; echo true >servers/draft; cp dist/SHA256SUMS servers ;;
+  "gh release create v1.2.3 --draft "*)
+    test ! -e servers/draft; echo true >servers/draft; cp dist/SHA256SUMS servers; cp "$9" notes ;;
   "gh release upload v1.2.3 --clobber "*) grep -q true servers/draft; cp dist/SHA256SUMS servers ;;
   "gh release download"*) cat servers/SHA256SUMS ;;
   "gh release edit v1.2.3 --draft=false") grep -q true servers/draft; echo false >servers/draft ;;
@@ -119,6 +120,17 @@ func TestDryRunOfAReleasePublishesNothing(t *testing.T) {
 	}
 	if got := r.published(); got != "" {
 		t.Errorf("the dry run has published: %s", got)
+	}
+}
+
+func TestReleaseNotesLinkToTheTag(t *testing.T) {
+	r := newRelease(t)
+	r.must(`echo '[a](docs/a.md#b) [c](#d) [e](https://f.test)' >>CHANGELOG.md; "$RELEASE" draft`)
+
+	const files = "https://github.com/owner/waxwing/blob/v1.2.3/"
+	const want = "[a](" + files + "docs/a.md#b) [c](" + files + "CHANGELOG.md#d) [e](https://f.test)"
+	if got := r.must("cat notes"); got != want {
+		t.Errorf("the notes are %s, want %s", got, want)
 	}
 }
 
