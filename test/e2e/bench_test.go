@@ -518,7 +518,7 @@ func TestBenchKills(t *testing.T) {
 		t.Errorf("%d results of three", len(results))
 	}
 	if out, code := d.run("bench", "all", "--report", "out", "--only", "pub,mail"); code != cmdtest.ExitUsage ||
-		!strings.Contains(out, "--only mail: a report") {
+		!strings.Contains(out, "--only mail: with these brokers, choose from") {
 		t.Errorf("exit code %d, %s", code, out)
 	}
 }
