@@ -38,7 +38,8 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) short race-long runtimes shuffled sleepers celery-long soak soak-long fuzz fuzz-long
+SHARED := $(CHECK) $(FULL) short race-long kubernetes s3 runtimes shuffled sleepers celery-long soak soak-long fuzz
+SHARED += fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 

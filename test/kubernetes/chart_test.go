@@ -22,9 +22,15 @@ func block(t *testing.T, text string) string {
 	return ""
 }
 
+// connect saves the admin's certificate and publishes with it, as the page says. Later commands use that context.
+func (c *cluster) connect() {
+	c.run(strings.Replace(block(c.t, "port-forward"), " &\n",
+		" >logs/forward 2>&1 &\nuntil grep -qs Forwarding logs/forward; do kill -0 $!; sleep 0.1; done\n", 1))
+}
+
 // TestChart follows docs/operations/kubernetes.md, while clients publish and consume.
 func TestChart(t *testing.T) {
-	c := startCluster(t)
+	c := startCluster(t, "0.0.1")
 	if c == nil {
 		return
 	}
@@ -33,8 +39,7 @@ func TestChart(t *testing.T) {
 
 	start := time.Now()
 	c.run(block(t, "helm install"))
-	c.run(strings.Replace(block(t, "port-forward"), " &\n",
-		" >logs/forward 2>&1 &\nuntil grep -qs Forwarding logs/forward; do kill -0 $!; sleep 0.1; done\n", 1))
+	c.connect()
 	t.Logf("from helm install to the first acknowledged publish: %.0f s", time.Since(start).Seconds())
 	c.run(`mkdir pki; for f in root.key roots.crt ca.crt ca.key ca.json; do
 		kubectl get secret waxwing-root -o go-template="{{index .data \"$f\" | base64decode}}" >pki/$f; done
@@ -145,7 +150,7 @@ func (c *cluster) checkOutsideClients() {
 			-X ssl.certificate.location=tls.crt -X ssl.key.location=tls.key -C -t orders.eu -e -q | xargs)" = "0 1 2"`)
 }
 
-// checkOwnSecrets runs a second release from Secrets such as cert-manager makes.
+// checkOwnSecrets runs a second release from Secrets that the operator has made.
 func (c *cluster) checkOwnSecrets() {
 	c.run(`set -x; waxwing pki init own --trust-domain own.test
 		secret() { kubectl create secret generic $2 --from-file=tls.crt=own/$1.crt,tls.key=own/$1.key,ca.crt=own/roots.crt; }

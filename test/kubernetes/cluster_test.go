@@ -23,7 +23,8 @@ type cluster struct {
 }
 
 // startCluster returns nil after it has run the calling test again in new namespaces. There it returns the cluster.
-func startCluster(t *testing.T) *cluster {
+// Its folder has the release 0.0.2, and the others that are named; see testdata/build.sh.
+func startCluster(t *testing.T, releases ...string) *cluster {
 	suite.Need(t, suite.Nightly, "Kubernetes")
 	here, _ := os.Getwd()
 	if dir := os.Getenv(dirVariable); dir != "" {
@@ -44,7 +45,8 @@ func startCluster(t *testing.T) *cluster {
 	}
 
 	dir := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "testdata/build.sh", dir).CombinedOutput(); err != nil {
+	build := exec.CommandContext(t.Context(), "testdata/build.sh", append([]string{dir}, releases...)...)
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 

@@ -11,7 +11,7 @@ import (
 // TestRestore archives an encrypted cluster, and restores it as docs/operations/kubernetes.md says. No attempt may
 // start nodes of the old cluster beside the new one.
 func TestRestore(t *testing.T) {
-	c := startCluster(t)
+	c := startCluster(t, "0.0.1")
 	if c == nil {
 		return
 	}
