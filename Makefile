@@ -10,7 +10,7 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 CHECK   := fmt tidy vet demo test texts smoke
 FULL    := workflows style staticcheck errcheck vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
-NIGHTLY := vuln short race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
+NIGHTLY := vuln short race-long slow-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
 NIGHTLY += runtimes shuffled sleepers celery-long soak-long fuzz-long
 
 # These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
@@ -20,6 +20,10 @@ WAITING := clients celery life
 # The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
 SMOKE := TestScripts|TestKilledLeaderLosesNothing|TestPowerCutLosesNothing|TestStandbyPage|TestArchivePage|TestDevKcat
+
+# The tests whose processes `make race-long` watches for data races. Together they use most of a node under faults.
+RACED := $(SMOKE)|TestMembershipChangesSurviveKills|TestGroupHandlesEveryRecordThroughKills|TestScheduleKillNine
+RACED := $(RACED)|TestPlannedStopFailsNoPublish|TestReconnectStormIsServed
 
 # The tests of the full suite that compare the program with a page or a table, and take only seconds.
 TEXTS := TestCommandsAtTheirLimits|TestDocumentedCommands|TestReadmeCommands|TestReadmeWorker|TestReadmeCompanyCA
@@ -38,8 +42,8 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) short race-long kubernetes s3 runtimes shuffled sleepers celery-long soak soak-long fuzz
-SHARED += fuzz-long
+SHARED := $(CHECK) $(FULL) short race-long slow-long kubernetes s3 runtimes shuffled sleepers celery-long soak
+SHARED += soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 
@@ -208,8 +212,16 @@ compose: static ## one container and the compose file; as root it starts a Docke
 short: ## go test -short starts no node
 	@.ci/short
 
-race-long: report ## the nightly suite with new seeds, and the race detector in every process
-	WAXWING_SUITE=nightly $(RACE_ENV) .ci/packages '$(PACKAGES)' $(RACE) -timeout 6h
+# A test does not notice a race in a process that it kills. So each process writes its reports to a file.
+race-long: report ## the race detector in real processes, with new seeds
+	@rm -rf $(BIN)/races; mkdir $(BIN)/races
+	failed=0; WAXWING_SUITE=full $(RACE_ENV) GORACE='log_path=$(abspath $(BIN))/races/process' \
+		$(RACE) -timeout 2h -run '^($(RACED))$$' ./test/e2e || failed=1; \
+	if grep -rh '' $(BIN)/races; then echo "FAIL: the race detector has written these reports"; failed=1; fi; \
+	exit $$failed
+
+slow-long: report ## the nightly suite, with its large sizes and new seeds
+	WAXWING_SUITE=nightly .ci/packages '$(PACKAGES)' $(TEST) -p 3 -timeout 0
 
 shuffled: ## the README's suite 30 times in random order, half of them beside two busy processes
 	@.ci/flakes shuffled 30

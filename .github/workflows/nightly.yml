@@ -12,8 +12,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
-        part: [vuln, short, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, kafka-programs, s3,
-          vault, runtimes, shuffled, sleepers, celery-long, soak-long]
+        part: [vuln, short, race-long, slow-long, cross, test-peers, test-release, kubernetes, kafka-clients,
+          kafka-programs, s3, vault, runtimes, shuffled, sleepers, celery-long, soak-long]
         include: # all fuzz targets would exceed it, too
           - {part: fuzz-long, half: 1}
           - {part: fuzz-long, half: 2}

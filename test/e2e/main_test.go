@@ -22,10 +22,9 @@ func TestMain(m *testing.M) {
 		for key, value := range cmdtest.SlowMachine {
 			os.Setenv(key, value)
 		}
-		os.Setenv("GORACE", raceNoSleep)
+
+		// Without this, a child with the race detector sleeps for a second before it ends.
+		os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	}
 	testscript.Main(m, map[string]func(){"waxwing": cmdtest.Main})
 }
-
-// raceNoSleep is GORACE for children. Without it a program with the race detector sleeps for a second before it ends.
-const raceNoSleep = "atexit_sleep_ms=0"

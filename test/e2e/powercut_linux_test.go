@@ -45,7 +45,7 @@ var (
 // cutTimeMax limits the time of all cuts in a test.
 const cutTimeMax = time.Hour
 
-// programUnderCut starts a broker. Without GORACE a program with the race detector sleeps for a second before it ends.
+// programUnderCut starts a broker.
 var programUnderCut = launch.Options{Env: []string{cmdtest.AsProgram + "=1"}}
 
 // encrypting is programUnderCut with encryption at rest. rotate puts a new key first.

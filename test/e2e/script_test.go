@@ -35,7 +35,7 @@ func TestScripts(t *testing.T) {
 			e.Setenv("WAXWING_CONFIG_DIR", filepath.Join(e.WorkDir, "config"))
 			e.Setenv("TMPDIR", e.WorkDir)
 			e.Setenv("WAXWING_TIMEOUT", cmdtest.SlowMachine["WAXWING_TIMEOUT"])
-			e.Setenv("GORACE", raceNoSleep)
+			e.Setenv("GORACE", os.Getenv("GORACE"))
 			e.Values[brokerKey{}] = newBrokerProcess(t)
 			return nil
 		},

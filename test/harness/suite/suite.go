@@ -76,13 +76,13 @@ func StartsNode(t testing.TB) {
 	}
 }
 
-// StartsProcess is StartsNode for a node in another process. Under the race detector, such a test belongs to the
-// nightly suite: real time passes in it, and the detector slows each of its processes several times.
+// StartsProcess is StartsNode for a node in another process. Under the race detector, such a test needs the suite
+// full: real time passes in it, and the detector slows each of its processes several times.
 func StartsProcess(t testing.TB) {
 	t.Helper()
 	StartsNode(t)
 	if RaceDetector() {
-		Need(t, Nightly, "processes under the race detector")
+		Need(t, Full, "processes under the race detector")
 	}
 }
 
