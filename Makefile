@@ -240,9 +240,9 @@ test-peers: report ## every job with every broker that is here, for a moment
 	$(GO) vet -C bench/peers ./...
 	.ci/rabbitmq $(TEST) -C bench/peers -count=1 -timeout 30m ./...
 
-test-release: ## builds the release twice, and installs the deb under systemd; needs root
+test-release: ## builds the release twice, installs it, and runs the workflows in a new Debian; needs root
 	$(GO) vet -C deploy/release .
-	$(GO) test -C deploy/release -count=1 -v -timeout 2h .
+	$(GO) test -C deploy/release -count=1 -v -timeout 5h .
 
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
 	WAXWING_SUITE=nightly $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
