@@ -43,6 +43,10 @@ func TestMain(m *testing.M) {
 var brokerBinary = sync.OnceValue(func() string {
 	binary := filepath.Join(scratch, "waxwing")
 	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "../cmd/waxwing")
+	if suite.RaceDetector() { // With the settings of `make race`, Go would compile every package once more.
+		build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOEXPERIMENT=")
+	}
+
 	if out, err := build.CombinedOutput(); err != nil {
 		log.Panicf("build the broker: %v\n%s", err, out)
 	}
