@@ -42,7 +42,7 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) short race-long slow-long kubernetes s3 runtimes shuffled sleepers celery-long soak
+SHARED := $(CHECK) $(FULL) short race-long slow-long kubernetes runtimes shuffled sleepers celery-long soak
 SHARED += soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
