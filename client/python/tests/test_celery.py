@@ -412,9 +412,14 @@ def test_a_task_that_is_given_back_fails_no_chord_and_calls_no_errback(
         site.worker(pool, "--queues", "celery")
 
         member = tasks[task].si("member").set(**{limit: 4}).on_error(tasks["note"].si("errback"))
+        sent = member.freeze()
         with full_quota(broker, f"{site.name}.queue.media"):
             body = chord([member, tasks["add"].si(1, 1)], tasks["note"].si("body")).delay()
             until(lambda: site.notes().count("member") >= 2)
+
+        # Celery sends a retry first, and stores the state RETRY afterwards. If the retry ran at once, that could
+        # overwrite its result, with any broker.
+        until(lambda: sent.state in ("RETRY", "SUCCESS"))
 
         site.app.control.add_consumer("media")
         assert result_of(body) == "body"
