@@ -5,7 +5,7 @@ go 1.26.6
 replace github.com/waxwing-mq/waxwing => ../..
 
 require (
-	github.com/waxwing-mq/waxwing v0.3.0
+	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
 	gocloud.dev v0.51.0
 )
 

@@ -4,7 +4,7 @@ go 1.26.6
 
 replace github.com/waxwing-mq/waxwing => ../..
 
-require github.com/waxwing-mq/waxwing v0.3.0
+require github.com/waxwing-mq/waxwing v0.4.0-alpha.1
 
 require (
 	github.com/fsnotify/fsnotify v1.10.1 // indirect
