@@ -31,6 +31,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -110,7 +111,13 @@ func New(o Options) (*Server, error) {
 	// The parts refer to each other. The callbacks use fields that are set below, which is safe because none of them runs
 	// before New has returned.
 	n.Authority = authz.New(authz.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
-		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
+		Revoked: n.Recheck, Restored: n.WakeStreams, Waiting: o.Waiting,
+		Compiled: func(p *policy.Policy) {
+			n.EnforceRequirements(p)
+			if n.Issuer != nil {
+				n.Issuer.FollowPolicy(p)
+			}
+		},
 		Synced: func(change *authz.Change) {
 			n.WakeConcernedStreams(change)
 			n.Groups.Refresh(change)

@@ -117,6 +117,14 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error) {
 	own := o.Identity()
 	own.Sessions = true
+
+	// The first exchange comes first, because its errors are the brokers', and no mistake in the options.
+	if p, ok := own.Provider.(*tokenProvider); ok {
+		if _, _, err := p.refresh(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	source, err := identity.OpenClientContext(ctx, own)
 	if err != nil && o.Provider != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("%v: no certificate yet; check its log: %w", o.Provider, contextError(ctx))
@@ -147,7 +155,7 @@ func newClient(opts Options, source *identity.ClientSource) *Client {
 //	leaderLoop     a second session, to the leader, for publishing
 //	maintainLoop   keep-alive, publish timeouts, warnings
 //	events.loop    OnEvent
-//	source.Run     certificate files
+//	source.Run     certificate files, Options.Provider or Options.TokenFile
 //	renewLoop      Options.Renew
 //	watchCA        Options.Renew
 func (c *Client) run(s *session) {
@@ -334,7 +342,12 @@ func (c *Client) maintainLoop(ctx context.Context) {
 // watchFiles reloads the certificate files when they change. followCertificate then moves to the new one.
 func (c *Client) watchFiles(ctx context.Context) {
 	err := c.source.Run(ctx, func(err error) {
-		if err != nil {
+		switch {
+		case err == nil:
+		case c.opts.TokenFile != "":
+			c.log.Warn("the certificate or its roots may become outdated; trying again", "error", err)
+			c.events.put(&RenewFailedEvent{Err: err})
+		default:
 			c.log.Error("certificate files not reloaded, the old ones stay in use", "error", err)
 			c.events.put(&ReloadFailedEvent{Err: err})
 		}

@@ -205,7 +205,7 @@ func (c *Client) watchCA(ctx context.Context) {
 	})
 }
 
-// certificateRequest is an enrolment or a renewal.
+// certificateRequest is an enrolment, a renewal, or the exchange of an OIDC token.
 type certificateRequest struct {
 	opts     *Options
 	secret   [32]byte
@@ -219,16 +219,21 @@ func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 		CAPEM: r.opts.CAPEM}
 	h.Ask = func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
 		m.Secret = r.secret
-		answer, err := r.askAny(ctx, m)
-		if err != nil {
-			return nil, withContextError(ctx, err)
-		}
-
-		r.opts.learn(&protocol.Members{Cluster: answer.Cluster, Addresses: answer.Members})
-		return answer, nil
+		return r.send(ctx, m)
 	}
 
 	return h
+}
+
+// send gets the answer to a request from any server, and remembers the addresses in it.
+func (r *certificateRequest) send(ctx context.Context, m *protocol.CertRequest) (*protocol.CertIssued, error) {
+	answer, err := r.askAny(ctx, m)
+	if err != nil {
+		return nil, withContextError(ctx, err)
+	}
+
+	r.opts.learn(&protocol.Members{Cluster: answer.Cluster, Addresses: answer.Members})
+	return answer, nil
 }
 
 // askAny sends the request to one server at a time, until one answers or refuses permanently.

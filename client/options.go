@@ -58,6 +58,12 @@ type Options struct {
 	// workload.API of package identity/workload. Dial waits for up to 30 s for the first certificate.
 	Provider identity.Provider
 
+	// TokenFile takes the place of a certificate and a key. It has an OIDC token (a JWT) that the platform keeps current,
+	// such as a projected token in Kubernetes. Dial verifies a broker by CAFile or CAPEM, and exchanges the token for a
+	// certificate, which stays in memory. The client reads the file anew for the next one, after two thirds of the
+	// lifetime. The policy needs an oidc rule for the token; see docs/operations/oidc.md.
+	TokenFile string
+
 	// ServerName is the host name that the broker's certificate must have. Default:
 	// the host of the server's address. For certificates that only have a common name,
 	// write "cn:NAME" or "cn:*SUFFIX".
@@ -72,7 +78,7 @@ type Options struct {
 	// Renew has the brokers renew the certificate after two thirds of its lifetime, or in Dial if it has expired. The
 	// client replaces CertFile and KeyFile, so their folder must be writable. See the function Renew.
 	Renew bool
-	// CheckCAInterval is how often a client with Renew calls CheckCA. Default: one minute.
+	// CheckCAInterval is how often a client with Renew or TokenFile asks whether the CA is new. Default: one minute.
 	CheckCAInterval time.Duration
 	// VerifyIssuer is called with the verified chain of a broker, its leaf first, before Renew or CheckCA asks it. An
 	// error refuses that broker. Its answer can add roots to CAFile, so check any revocations that you know here.
@@ -136,8 +142,13 @@ type Options struct {
 	OnEvent func(Event)
 }
 
-// Identity returns the options that say who the client is and whom it trusts, for other TLS connections.
+// Identity returns the options that say who the client is and whom it trusts, for other TLS connections. With
+// TokenFile, their Provider exchanges the token.
 func (o *Options) Identity() identity.ClientOptions {
+	if o.TokenFile != "" {
+		return identity.ClientOptions{Provider: newTokenProvider(*o), ServerName: o.ServerName, TrustDomain: o.TrustDomain}
+	}
+
 	return identity.ClientOptions{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile,
 		CertPEM: o.CertPEM, KeyPEM: o.KeyPEM, CAPEM: o.CAPEM, Provider: o.Provider,
 		ServerName: o.ServerName, TrustDomain: o.TrustDomain, AnyKeyMode: o.AnyKeyMode}
@@ -163,6 +174,9 @@ func (o Options) withDefaults() (Options, error) {
 	if slices.ContainsFunc([]string{o.CertFile, o.KeyFile, o.CAFile}, secret.Recognised) {
 		return o, fmt.Errorf("%w: CertFile, KeyFile or CAFile: %w; put PEM text in CertPEM, KeyPEM or CAPEM", ErrOptions,
 			secret.ErrMisplaced)
+	}
+	if err := o.checkTokenFile(); err != nil {
+		return o, err
 	}
 	if o.Renew && (o.CertFile == "" || o.KeyFile == "" || len(o.CertPEM)+len(o.KeyPEM) > 0) {
 		return o, fmt.Errorf("%w: enrolment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)

@@ -39,6 +39,9 @@ func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
 	if next.Names(policy.Import) && r.View().ClusterVersion() < policy.ImportSince {
 		return r.needsVersion("the verb import", policy.ImportSince)
 	}
+	if next.NamesOIDC() && r.View().ClusterVersion() < policy.OIDCSince {
+		return r.needsVersion("the section oidc", policy.OIDCSince)
+	}
 	if next.Tiers() && r.options.Archive == nil && (current == nil || !current.Tiers()) {
 		return fmt.Errorf("auto_create: %w", ErrNoArchive)
 	}

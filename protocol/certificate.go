@@ -134,11 +134,18 @@ type TokenCreated struct {
 
 func (*TokenCreated) Kind() Kind { return KindTokenCreated }
 
+// Limits of a CertRequest, in bytes.
+const (
+	JWTBytesMax         = 16 << 10
+	CertRequestBytesMax = HelloBytesMax + JWTBytesMax // its whole frame
+)
+
 // CertRequest asks an issuing node for a certificate.
 type CertRequest struct {
 	Secret [32]byte // the token's secret; zero in a renewal
 	CSR    []byte   // RFC 2986, DER; only its key is used. Empty in a check for a new CA
 	Roots  []byte   // SHA-256 of the key of each root that the client trusts
+	JWT    []byte   // an OIDC token in place of Secret, in the compact form of RFC 7519
 }
 
 func (*CertRequest) Kind() Kind { return KindCertRequest }
@@ -146,6 +153,11 @@ func (m *CertRequest) fields(f *codec.Fields) {
 	f.Fixed(m.Secret[:])
 	f.Bin(&m.CSR, csrBytes)
 	f.Bin(&m.Roots, RootKeysBytesMax)
+
+	// Older clients do not send this field.
+	if !f.Missing() {
+		f.Bin(&m.JWT, JWTBytesMax)
+	}
 }
 
 // CertIssued answers CertRequest.

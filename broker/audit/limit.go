@@ -32,6 +32,10 @@ const (
 	// PortOffline is the attribute port of a command that works on a stopped node.
 	PortOffline = "offline"
 
+	// Exchange is the event of a certificate that was issued for an OIDC token. Its line is the only record of that
+	// certificate, so it is never suppressed. The issuer limits its rate.
+	Exchange = "exchange"
+
 	// Read and Write are the events of a connection that begins to use the topic in the attribute resource.
 	Read, Write = "read", "write"
 )
@@ -46,6 +50,9 @@ type limitedHandler struct {
 func (h *limitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == Change && (attribute(&r, "outcome") == "ok" || attribute(&r, "effect") == EffectUnknown) {
 		return h.changes.Handle(ctx, r)
+	}
+	if r.Message == Exchange {
+		return h.Handler.Handle(ctx, r)
 	}
 
 	key := keyOf(&r)

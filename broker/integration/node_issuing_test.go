@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -36,7 +37,8 @@ type issuingCluster struct {
 	hosts   ca.Hosts // issuer.hosts at the next start
 	ahead   sync.Map // by ID, the time.Duration by which a node's clock seems ahead; TLS does not see it
 
-	changesPerDay int // at the next start; 0 for the default
+	changesPerDay int                 // at the next start; 0 for the default
+	change        func(*node.Options) // is called before each start; may be nil
 
 	started map[string]*brokertest.Node // by start
 	latest  sync.Map                    // of launch, by ID
@@ -53,29 +55,35 @@ func withIssuingCluster(t *testing.T, ids []string, lifetime time.Duration, test
 func withClusterOf(t *testing.T, authority *ca.Authority, ids []string, lifetime time.Duration,
 	test func(*testing.T, *issuingCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		o := brokertest.Options{Memory: true, Policy: string(policy.Dev(identitytest.TrustDomain))}
-		if len(ids) > 1 {
-			o.Nodes = len(ids)
-		}
-		if authority != nil {
-			o.PKI = identitytest.New(t)
-			o.PKI.Authority = authority
-			wantError(t, os.WriteFile(filepath.Join(o.PKI.Dir, ca.RootsFile), authority.RootsPEM(), 0o644), nil)
-		}
-
-		nodes := brokertest.NewCluster(t, o)
-		c := &issuingCluster{t: t, pki: nodes.PKI, nodes: nodes, network: &nodes.Clients,
-			files: map[string]identitytest.Files{}, started: map[string]*brokertest.Node{},
-			hosts: ca.Hosts{"n2", "n3", "*.test"}}
-		for _, id := range ids {
-			c.files[id] = c.pki.Save(id+"-own", c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker,
-				DNS: []string{id}, TTL: lifetime}))
-		}
-		t.Cleanup(c.stop)
-
+		c := newIssuingCluster(t, authority, ids, lifetime)
 		c.start(ids...)
 		test(t, c)
 	})
+}
+
+// newIssuingCluster prepares the nodes, and starts none.
+func newIssuingCluster(t *testing.T, authority *ca.Authority, ids []string, lifetime time.Duration) *issuingCluster {
+	o := brokertest.Options{Memory: true, Policy: string(policy.Dev(identitytest.TrustDomain))}
+	if len(ids) > 1 {
+		o.Nodes = len(ids)
+	}
+	if authority != nil {
+		o.PKI = identitytest.New(t)
+		o.PKI.Authority = authority
+		wantError(t, os.WriteFile(filepath.Join(o.PKI.Dir, ca.RootsFile), authority.RootsPEM(), 0o644), nil)
+	}
+
+	nodes := brokertest.NewCluster(t, o)
+	c := &issuingCluster{t: t, pki: nodes.PKI, nodes: nodes, network: &nodes.Clients,
+		files: map[string]identitytest.Files{}, started: map[string]*brokertest.Node{},
+		hosts: ca.Hosts{"n2", "n3", "*.test"}}
+	for _, id := range ids {
+		c.files[id] = c.pki.Save(id+"-own", c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker,
+			DNS: []string{id}, TTL: lifetime}))
+	}
+	t.Cleanup(c.stop)
+
+	return c
 }
 
 var one, three = []string{"n1"}, []string{"n1", "n2", "n3"}
@@ -108,6 +116,10 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 		stored, _ := c.ahead.Load(id)
 		ahead, _ := stored.(time.Duration)
 		return time.Now().Add(ahead)
+	}
+
+	if c.change != nil {
+		c.change(&o)
 	}
 
 	o.IssuerHosts = c.hosts

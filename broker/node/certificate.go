@@ -24,6 +24,7 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 		n.issuing.Store(&issuer.Config{CA: n.options.Issuer, Hosts: n.options.IssuerHosts})
 		n.issuer = issuer.New(issuer.Options{Config: n.issuing.Load, Identity: n.identity, Replica: n.store.Replica,
 			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry,
+			OIDC:          n.options.OIDC,
 			ChangesPerDay: cmp.Or(n.options.Limits, DefaultLimits()).ChangesPerDay})
 		n.run("issuer", func() error { return n.issuer.Run(background) })
 

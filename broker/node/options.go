@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/oidc"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -49,6 +50,8 @@ type Options struct {
 	// a renewal may also keep the hosts that the log has recorded, and the host that the renewing node advertises to
 	// clients.
 	IssuerHosts ca.Hosts
+
+	OIDC oidc.Environment // how Issuer reaches the OIDC issuers of the policy; only tests set it
 
 	// Tests with virtual time can use neither sockets nor file watches, so they set these two.
 	NewListener func(network, address string) (net.Listener, error) // nil = net.Listen

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -67,7 +68,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 
 	// Only the leader checks the policy against the cluster, because a follower's state may be behind.
 	if p, err := policy.Compile(doc, 1); err == nil && n.store.Replica.Leadership().Get().Self {
-		if err := n.store.Replica.CheckPolicy(p, nil); err != nil {
+		if err := cmp.Or(n.store.Replica.CheckPolicy(p, nil), p.CheckTrustDomain(n.identity.TrustDomain())); err != nil {
 			return optionsError{fmt.Errorf("policy.file: %w", err)}
 		}
 	}

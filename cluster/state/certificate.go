@@ -174,7 +174,7 @@ func (cm *certificateMachine) extendChain(known, added RenewalChain) Result {
 	// Expired renewal chains are normally dropped when a segment rotates. At the limit, that cannot wait.
 	full := func() bool { return known == nil && btree.Len(&cm.renewalChains) >= cm.m.limits.RenewalChains }
 	if full() {
-		cm.dropExpiredChains()
+		cm.dropChains(cm.isDispensable)
 	}
 
 	switch {
@@ -192,22 +192,34 @@ func (cm *certificateMachine) extendChain(known, added RenewalChain) Result {
 	return Result{}
 }
 
-// dropExpiredChains forgets the renewal chains that expired more than chainKept ago. A renewal chain that has
-// authorised another one stays, so that Descendants can follow every step.
-func (cm *certificateMachine) dropExpiredChains() {
-	kept := func(c Issued) bool { return c.ExpiresMs+chainKept.Milliseconds() > cm.m.next.timeMs }
+// expiredBy reports whether all certificates of a renewal chain had expired at a time.
+func (l RenewalChain) expiredBy(ms int64) bool {
+	return !slices.ContainsFunc(l, func(c Issued) bool { return c.ExpiresMs > ms })
+}
+
+// dropExpiredChains forgets the renewal chains that expired more than chainKept ago.
+func (cm *certificateMachine) dropExpiredChains() { cm.dropChains(cm.expiredLongAgo) }
+
+func (cm *certificateMachine) expiredLongAgo(l RenewalChain) bool {
+	return l.expiredBy(cm.m.next.timeMs - chainKept.Milliseconds())
+}
+
+// dropChains forgets the selected renewal chains. One that has authorised another one stays, so that Descendants can
+// follow every step.
+func (cm *certificateMachine) dropChains(selected func(RenewalChain) bool) {
 	parents := map[string]bool{}
 	for o := range btree.All(&cm.origins) {
 		parents[renewalchain.ID(o.By.Serial)] = true
 	}
 
-	btree.DeleteFunc(&cm.renewalChains, func(l RenewalChain) bool {
-		return !slices.ContainsFunc(l, kept) && !parents[l.ID()]
-	})
-	btree.DeleteFunc(&cm.origins, func(o Origin) bool {
-		_, exists := btree.Get(&cm.renewalChains, o.RenewalChain)
+	btree.DeleteFunc(&cm.renewalChains, func(l RenewalChain) bool { return !parents[l.ID()] && selected(l) })
+
+	isGone := func(id string) bool {
+		_, exists := btree.Get(&cm.renewalChains, id)
 		return !exists
-	})
+	}
+	btree.DeleteFunc(&cm.origins, func(o Origin) bool { return isGone(o.RenewalChain) })
+	btree.DeleteFunc(&cm.lastDays, func(d lastDay) bool { return isGone(d.chain) })
 }
 
 // RenewalChains yields the renewal chains in the order of their IDs, beginning at from.

@@ -14,6 +14,7 @@ func (v *certificateView) writeCertificates(w *chunkWriter) {
 	addAll(w, chunkTokens, btree.All(&v.tokens), func(t *Token) itemFields { return t.fields })
 	addAll(w, chunkRenewalChains, v.RenewalChains(""), func(l RenewalChain) itemFields { return l.fields })
 	addAll(w, chunkOrigins, btree.All(&v.origins), func(o Origin) itemFields { return o.fields })
+	addAll(w, chunkLastDays, btree.All(&v.lastDays), func(d lastDay) itemFields { return d.fields })
 }
 
 func (cm *certificateMachine) readToken(_ *restorer, c *codec.Cursor) error {
@@ -39,6 +40,17 @@ func (cm *certificateMachine) readOrigin(_ *restorer, c *codec.Cursor) error {
 	}
 	if _, known := btree.Get(&cm.renewalChains, o.RenewalChain); !known || !btree.Append(&cm.origins, o.RenewalChain, o) {
 		return checkpointError("the origin of chain %q has no certificates, or is out of order", o.RenewalChain)
+	}
+	return nil
+}
+
+func (cm *certificateMachine) readLastDay(_ *restorer, c *codec.Cursor) error {
+	var d lastDay
+	if !read(c, d.fields) {
+		return nil
+	}
+	if _, known := btree.Get(&cm.renewalChains, d.chain); !known || !btree.Append(&cm.lastDays, d.chain, d) {
+		return checkpointError("the last day of chain %q has no certificates, or is out of order", d.chain)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ type certificateView struct {
 	tokens        btree.Tree[string, *Token]       // by hash
 	renewalChains btree.Tree[string, RenewalChain] // by ID
 	origins       btree.Tree[string, Origin]       // by ID of the renewal chain
+	lastDays      btree.Tree[string, lastDay]      // likewise
 }
 
 func (v *certificateView) freeze() {
@@ -16,6 +17,7 @@ func (v *certificateView) freeze() {
 	btree.Freeze(&v.tokens)
 	btree.Freeze(&v.renewalChains)
 	btree.Freeze(&v.origins)
+	btree.Freeze(&v.lastDays)
 }
 
 // certificateMachine applies the commands that change a certificateView, and restores it from a checkpoint.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 const dayMs = 24 * 3600 * 1000
@@ -100,6 +101,41 @@ func TestRenewalChains(t *testing.T) {
 	l.want(state.StatusOK, state.Encode(&state.RotateSegment{Segment: 1}))
 	if left := slices.Collect(l.m.View().RenewalChains("")); len(left) > 0 {
 		t.Errorf("left: %v", left)
+	}
+}
+
+func TestCertificatesThatCannotBeRenewedMakeRoom(t *testing.T) {
+	first := state.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}
+	until := func(days int64) []byte {
+		return state.Encode(&state.IssueLimitedCertificate{IssueCertificate: first, LastDayMs: days * dayMs})
+	}
+	revoke := state.Encode(&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSPKI, Value: first.Certificate.SPKI}})
+
+	for _, c := range []struct {
+		name     string
+		version  format.ClusterVersion
+		commands [][]byte
+		atMs     int64
+		want     state.Status
+	}{
+		{"after its last day", 3, [][]byte{until(1)}, 2 * dayMs, state.StatusOK},
+		{"revoked and expired", 3, [][]byte{state.Encode(&first), revoke}, 2 * dayMs, state.StatusOK},
+
+		{"still valid", 3, [][]byte{until(1), revoke}, dayMs - 1, state.StatusLimit},
+		{"before its last day", 3, [][]byte{until(3)}, 2 * dayMs, state.StatusLimit},
+		{"without a last day", 3, [][]byte{state.Encode(&first)}, 2 * dayMs, state.StatusLimit},
+		{"in cluster version 2", 2, [][]byte{state.Encode(&first), revoke}, 2 * dayMs, state.StatusLimit},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			l := newLog(t, state.Limits{RenewalChains: 1})
+			l.want(state.StatusOK, state.Encode(&state.FinalizeUpgrade{Version: c.version}))
+			for _, command := range c.commands {
+				l.want(state.StatusOK, command)
+			}
+
+			l.at = c.atMs
+			l.want(c.want, renewal(certificate(2, 0), certificate(2, 1)))
+		})
 	}
 }
 

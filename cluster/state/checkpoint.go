@@ -39,6 +39,7 @@ import (
 //	16 tokens *       enrolment tokens, by hash
 //	17 renewals *     renewal chains: issued certificates with their renewals, by ID
 //	34 origins *      the certificate that authorised a renewal chain, by the chain's ID
+//	71 last days *    the time beyond which a renewal chain is not renewed, by the chain's ID
 //	19 layout *       [0] the number of merges; [2] the recent merges; [1] the sealed segments, the oldest first
 //	24 idempotency *  hash of the principal, key, digest, memo, time, offsets, any untraced digest; the oldest first
 //	26 kafka *        node id and Kafka address, by member number
@@ -102,6 +103,7 @@ const (
 	chunkWriters       chunkKind = 64
 	chunkImports       chunkKind = 65
 	chunkPositions     chunkKind = 70
+	chunkLastDays      chunkKind = 71
 )
 
 // Checkpoint is the state as of one entry. It never changes; any goroutine may encode it while Apply continues.

@@ -118,6 +118,8 @@ const (
 	kindChangeConsumers      kind = 181
 	kindSetCheckedGeneration kind = 182
 	kindPruneGroup           kind = 183
+
+	kindIssueLimitedCertificate kind = 190
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -165,6 +167,7 @@ const (
 var handlers = tableOf(map[format.ClusterVersion]map[kind]handler{
 	1: addedInVersion1,
 	2: addedInVersion2,
+	3: addedInVersion3,
 })
 
 // tableOf indexes the rows by their kind, and notes the cluster version in each.
@@ -183,7 +186,13 @@ func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]ha
 	return table
 }
 
-// addedInVersion2 has the commands that a cluster refuses until its upgrade from 0.1.0 is finalized.
+// addedInVersion3 has the commands that a cluster refuses until its upgrade from 0.3.0 is finalized.
+var addedInVersion3 = map[kind]handler{
+	kindIssueLimitedCertificate: change("issue a certificate", (*certificateMachine).onIssueLimitedCertificate, tried,
+		(*IssueLimitedCertificate).describe),
+}
+
+// addedInVersion2 has the commands that 0.2.0 has added. Like addedInVersion1, it never gets another row.
 var addedInVersion2 = map[kind]handler{
 	kindUntracedPublish:  inPlace("plain publish", decodeUntracedPublish, (*producerMachine).plainPublish),
 	kindUntracedSchedule: inPlace("schedule a record", decodeUntracedSchedule, (*scheduleMachine).schedule),
@@ -434,17 +443,24 @@ func ServesClient(cmd []byte) bool {
 	return IsAboutData(cmd) || c != nil && !strings.HasPrefix(pathOf(c.Certificate.Principal), "broker/")
 }
 
-// decodeIssue decodes an IssueCertificate. It returns nil for a malformed command, or one of another kind.
+// decodeIssue decodes a command that issues a certificate. It returns nil for a malformed command, or any other.
 func decodeIssue(cmd []byte) *IssueCertificate {
-	if kind(CommandKind(cmd)) != kindIssueCertificate {
+	var c IssueLimitedCertificate
+	var err error
+
+	switch k := kind(CommandKind(cmd)); k {
+	case kindIssueCertificate:
+		err = decode(cmd[2:], k, &c.IssueCertificate)
+	case kindIssueLimitedCertificate:
+		err = decode(cmd[2:], k, &c)
+	default:
 		return nil
 	}
 
-	c := new(IssueCertificate)
-	if decode(cmd[2:], kindIssueCertificate, c) != nil {
+	if err != nil {
 		return nil
 	}
-	return c
+	return &c.IssueCertificate
 }
 
 // pathOf returns what follows the trust domain in a principal.

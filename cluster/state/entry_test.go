@@ -112,6 +112,8 @@ func every() [][]byte {
 		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Specs: []state.Spec{spec, spec},
 			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
 		state.Encode(&state.PauseGroup{Name: "billing", Paused: true}),
+		state.Encode(&state.IssueLimitedCertificate{LastDayMs: 1 << 40,
+			IssueCertificate: state.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}}),
 	}, commandsOfVersion2()...)
 }
 

@@ -163,6 +163,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkTokens, read: readBy((*certificateMachine).readToken), optional: true},
 	{kind: chunkRenewalChains, read: readBy((*certificateMachine).readRenewalChain), optional: true},
 	{kind: chunkOrigins, read: readBy((*certificateMachine).readOrigin), optional: true},
+	{kind: chunkLastDays, read: readBy((*certificateMachine).readLastDay), optional: true},
 	{kind: chunkLayout, read: readBy((*segmentMachine).readLayout), optional: true},
 	{kind: chunkIdempotency, read: readBy((*producerMachine).readIdempotencyKey), optional: true},
 	{kind: chunkKafka, read: readBy((*memberMachine).readKafkaAddress), optional: true},

@@ -1,12 +1,14 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -178,12 +180,22 @@ func (p protector) checkSettings(t *Topic, next *Spec) error {
 	if err := setting.CheckProtection(t.Name, &t.Spec, next); err != nil {
 		return err
 	}
-	if action := setting.Shortening(&t.Spec, next); action != "" {
-		return p.m.next.CheckShortening(t.Name, action)
+
+	action := setting.Shortening(&t.Spec, next)
+	if p.m.next.clusterVersion >= limitedQueuesSince {
+		action = setting.AnyShortening(&t.Spec, next)
+	}
+	if action == "" {
+		return nil
 	}
 
-	return nil
+	return cmp.Or(setting.CheckUnprotected(t.Name, &t.Spec, action), p.m.next.CheckShortening(t.Name, action))
 }
+
+// limitedQueuesSince is the cluster version from which the state machine keeps a protected queue with a limit on its
+// size from becoming a plain topic. Before, only the broker that gets the request does, and another change can overtake
+// its check.
+const limitedQueuesSince format.ClusterVersion = 3
 
 func (p protector) checkGroupSettings(g *Group, next *GroupSpec) error {
 	if next.DeadLetter == g.Spec.DeadLetter {

@@ -89,6 +89,20 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 	}
 }
 
+func TestALimitedQueueStaysAQueueFromVersion3(t *testing.T) {
+	endQueue := state.Encode(&state.AlterTopic{Name: "t", Reset: []string{"queue"}})
+	limited := state.Spec{Queue: true, MaxRecords: 100}
+
+	// Replicas of 0.2.0 accept the command, so the result in their version must stay.
+	newProtectedLog(t, limited).want(state.StatusOK, endQueue)
+
+	l := newProtectedLog(t, limited)
+	l.want(state.StatusOK, state.Encode(&state.FinalizeUpgrade{Version: 3}))
+	l.want(state.StatusConflict, endQueue)
+	l.want(state.StatusOK, state.Encode(&state.UnprotectTopic{Name: "t"}))
+	l.want(state.StatusOK, endQueue)
+}
+
 // newProtectedLog returns a log with the protected topic t, which has three records. The group "reads" is at offset 0,
 // the Kafka group g is at 1, and the group "fails" has t as its dead-letter topic.
 func newProtectedLog(t *testing.T, spec state.Spec) *log {

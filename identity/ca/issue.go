@@ -33,6 +33,10 @@ type Request struct {
 	LastDay time.Time // neither the certificate nor a renewal is valid after it; zero = renewals never end
 	NoRenew bool      // sets LastDay to the expiry of this certificate
 
+	// ExchangeMark is set for a certificate that is issued for an OIDC token; see identity.ExchangeMark. Such a
+	// certificate is only ever a client's, and is never renewed.
+	ExchangeMark string
+
 	renews *big.Int // serial number of the previous certificate of a renewal chain; nil = a new renewal chain
 }
 
@@ -107,6 +111,9 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.ExchangeMark != "" && (role != identity.RoleClient || len(r.DNS)+len(r.IPs) > 0) {
+		return nil, errors.New("an OIDC token gets neither a node's certificate nor host names")
+	}
 	if r.TTL < 0 {
 		return nil, fmt.Errorf("the lifetime %v is negative", r.TTL)
 	}
@@ -129,7 +136,7 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	if !lastDay.IsZero() && lastDay.Before(end) {
 		end = lastDay
 	}
-	if r.NoRenew {
+	if r.NoRenew || r.ExchangeMark != "" {
 		lastDay = end
 	}
 
@@ -137,6 +144,9 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	// enforce the limit.
 	if !lastDay.IsZero() {
 		subject.OrganizationalUnit = []string{lastDayPrefix + lastDay.UTC().Format(time.RFC3339)}
+	}
+	if r.ExchangeMark != "" {
+		subject.OrganizationalUnit = append(subject.OrganizationalUnit, identity.ExchangeMarkPrefix+r.ExchangeMark)
 	}
 
 	return &x509.Certificate{
@@ -222,6 +232,12 @@ func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 // Renewal returns the request for the next certificate of old's renewal chain. It has the same identity, names and
 // lifetime.
 func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
+	// Not even a new CA is a reason, because the renewal would lose the mark that ties it to a rule of the policy.
+	if identity.ExchangeMark(old) != "" {
+		return Request{}, fmt.Errorf("renew certificate: %w, because it was issued for an OIDC token; get a new one "+
+			"with --token-file", ErrLastDay)
+	}
+
 	if err := a.checkRenewal(old); err != nil {
 		return Request{}, fmt.Errorf("renew certificate: %w", err)
 	}

@@ -22,6 +22,8 @@ func Changes(old, next *Policy) []string {
 		lines = append(lines, changedTerms(identity, termsOf(before[identity]), termsOf(after[identity]))...)
 	}
 
+	lines = append(lines, changedOIDC(old.oidc, next.oidc)...)
+
 	if !reflect.DeepEqual(old.auto, next.auto) {
 		lines = append(lines, "~ auto_create changes")
 	}
@@ -30,6 +32,34 @@ func Changes(old, next *Policy) []string {
 	}
 
 	slices.Sort(lines)
+	return lines
+}
+
+// changedOIDC describes which tokens get or lose an identity.
+func changedOIDC(old, next []*oidcRule) (lines []string) {
+	termsFor := func(rules []*oidcRule, identity string) map[term]bool {
+		terms := map[term]bool{}
+		for _, r := range rules {
+			if r.identity.text == identity {
+				r.addTerms(terms)
+			}
+		}
+		return terms
+	}
+
+	seen := map[string]bool{}
+	for _, r := range slices.Concat(old, next) {
+		if identity := r.identity.text; !seen[identity] {
+			seen[identity] = true
+			lines = append(lines, changedTerms(identity, termsFor(old, identity), termsFor(next, identity))...)
+		}
+	}
+
+	// The first rule that fits decides, so the same rules in another order can give a token another identity.
+	sameIdentity := func(a, b *oidcRule) bool { return a.identity.text == b.identity.text && a.lifetime == b.lifetime }
+	if len(lines) == 0 && !slices.EqualFunc(old, next, sameIdentity) {
+		lines = append(lines, "~ the order of the oidc rules changes")
+	}
 	return lines
 }
 

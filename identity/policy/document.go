@@ -9,6 +9,9 @@ type document struct {
 	quotas   quotas
 	require  Requirements // applies to every identity
 	verbs    verbSet      // those that a rule or a test names
+
+	oidc      []*oidcRule
+	namesOIDC bool // the section is there, even if it is empty, or a test has a token
 }
 
 // role is a named list of rules.

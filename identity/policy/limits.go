@@ -11,6 +11,8 @@ const (
 	patternsMax      = 20_000 // in all rules together
 	perSubjectMax    = 5_000  // patterns that one identity can get from all of its bindings
 	autoCreateMax    = 1_000
+	oidcRulesMax     = 1_000
+	oidcIssuersMax   = 100 // whose keys are fetched
 	quotasMax        = 1_000
 	testsMax         = 1_000 // entries of tests
 	checksMax        = 2_000 // lines of can and cannot together

@@ -3,7 +3,6 @@ package policy
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/principal"
 )
@@ -57,7 +56,7 @@ const sampleTailMax = 8
 func (p *Policy) anyAdmin(id *identityPattern) bool {
 	sample := make([]string, len(id.parts), len(id.parts)+sampleTailMax)
 	for i, seg := range id.parts {
-		if seg == "*" || strings.HasPrefix(seg, "{") {
+		if isVariable(seg) {
 			seg = freshSegment
 		}
 		sample[i] = seg

@@ -42,12 +42,14 @@ func parseDocument(doc []byte) (*document, error) {
 			field{"bindings", p.bindings},
 			field{"auto_create", p.autoCreate},
 			field{"quotas", p.quotas},
+			field{"oidc", p.oidcRules},
 			field{"tests", p.tests},
 			p.require(&p.doc.require),
 		)
 	}
 
 	p.resolve()
+	p.checkOIDC()
 	return &p.doc, p.err()
 }
 

@@ -22,6 +22,9 @@ type Policy struct {
 	nobody   *Subject              // for identities that no binding matches
 	subjects cache                 // by principal
 	shared   cache                 // by set of bindings
+
+	oidc      []*oidcRule
+	namesOIDC bool
 }
 
 // Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
@@ -41,6 +44,9 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		verbs:   d.verbs,
 		literal: map[string][]*binding{},
 		nobody:  noSubject(version, ReasonNoBinding),
+
+		oidc:      d.oidc,
+		namesOIDC: d.namesOIDC,
 	}
 
 	// The document's requirements apply even without a binding. resolve copies them from here to every subject.

@@ -6,6 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/waxwing-mq/waxwing/identity/oidc"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -15,7 +16,14 @@ type testCase struct {
 	checks   []check
 	topic    topic.Name // in place of identity, for a storage quota
 	quotas   []Quota
+
+	line  int
+	token oidc.Claims // in place of identity, for the oidc rules
+	gets  string      // the identity that the token must get, or getsNothing
 }
+
+// getsNothing says in a test that a token must be refused.
+const getsNothing = "nothing"
 
 // check is one line under can or cannot.
 type check struct {
@@ -33,9 +41,16 @@ type TestFailure struct {
 	Want     bool   // true if the test is listed under can, false under cannot
 	Got      Decision
 	Quota    Quota // for a quota test, in place of Want and Got: the quota that applies; Identity may then be a topic
+
+	// TokenGets is set for the test of a token: what it gets in place of Identity, which the test expects.
+	TokenGets string
 }
 
 func (f TestFailure) String() string {
+	if f.TokenGets != "" {
+		return fmt.Sprintf("line %d: the test expects that the token gets %s, but it gets %s", f.Line, f.Identity,
+			f.TokenGets)
+	}
 	if f.Quota.Name != "" {
 		return fmt.Sprintf("line %d: %s should have the quota %s, but has %v", f.Line, f.Identity, f.Test, f.Quota)
 	}
@@ -57,6 +72,13 @@ func (f TestFailure) String() string {
 func (p *Policy) Test() []TestFailure {
 	var failures []TestFailure
 	for _, t := range p.tests {
+		if t.token != nil {
+			if got, why := p.tryToken(t.token); got != t.gets {
+				failures = append(failures, TestFailure{Line: t.line, Identity: t.gets, TokenGets: got + " (" + why + ")"})
+			}
+			continue
+		}
+
 		s := p.For(t.identity)
 		for _, c := range t.checks {
 			if d := c.ask(s); d.Allow != c.want {
@@ -74,19 +96,41 @@ func (p *Policy) Test() []TestFailure {
 	return failures
 }
 
+// tryToken returns the identity for a token with these claims, or getsNothing, and says which rules have decided. The
+// claim "iss" names the issuer as the rules do.
+func (p *Policy) tryToken(claims oidc.Claims) (id, why string) {
+	var reasons []string
+	for _, r := range p.oidc {
+		if r.issuer != claims["iss"] {
+			continue
+		}
+
+		id, err := r.identityFor([]string{claims["aud"]}, claims)
+		if err == nil {
+			return id, fmt.Sprintf("by the oidc rule of line %d", r.line)
+		}
+		reasons = append(reasons, r.refusal(err))
+	}
+
+	return getsNothing, refusalOf(claims["iss"], reasons).Error()
+}
+
 func (p *parser) tests(n *yaml.Node) {
 	checks := 0
 	p.list(n, "tests", testsMax, func(_ int, item *yaml.Node) {
-		var t testCase
+		t := testCase{line: item.Line}
 		before := len(p.problems)
 		p.fields(item, "a test", append([]field{
 			{"identity", func(n *yaml.Node) { p.testIdentity(n, &t.identity) }},
 			{"can", func(n *yaml.Node) { p.checks(n, "can", true, &t) }},
 			{"cannot", func(n *yaml.Node) { p.checks(n, "cannot", false, &t) }},
 			{"topic", func(n *yaml.Node) { t.topic, _ = parsed(p, n, "topic", topic.ParseName) }},
+			{"token", func(n *yaml.Node) { p.testToken(n, &t) }},
+			{"gets", func(n *yaml.Node) { p.testGets(n, &t) }},
 		}, p.limits(&t.quotas)...)...)
 		if len(p.problems) == before && !t.complete() {
-			p.problem(item, "a test needs an identity with can, cannot, publish or read, or a topic with storage")
+			p.problem(item, "a test needs an identity with can, cannot, publish or read, or a topic with storage, or a "+
+				"token with gets")
 		}
 
 		checks += len(t.checks)
@@ -99,10 +143,39 @@ func (p *parser) tests(n *yaml.Node) {
 
 // complete reports whether the test checks something, and names the identity or topic that its checks need.
 func (t *testCase) complete() bool {
+	if t.token != nil || t.gets != "" {
+		hasOthers := t.identity != "" || t.topic != "" || len(t.checks)+len(t.quotas) > 0
+		return t.token != nil && t.gets != "" && !hasOthers
+	}
+
 	if len(t.checks) > 0 && (t.identity == "" || t.topic != "") {
 		return false
 	}
 	return len(t.checks) > 0 && len(t.quotas) == 0 || limitsFitTarget(t.quotas, t.identity != "", t.topic != "")
+}
+
+// testToken reads the claims of a made-up token.
+func (p *parser) testToken(n *yaml.Node, t *testCase) {
+	p.doc.namesOIDC = true
+	t.token = oidc.Claims{}
+
+	before := len(p.problems)
+	p.mapping(n, "token", func(claim string, _, value *yaml.Node) {
+		t.token[claim], _ = p.text(value, "a claim's value")
+	})
+
+	// Without these, every rule would refuse the token, and a test that expects that could never fail.
+	if len(p.problems) == before && (t.token["iss"] == "" || t.token["aud"] == "") {
+		p.problem(n, "the token of a test needs the claims iss and aud")
+	}
+}
+
+func (p *parser) testGets(n *yaml.Node, t *testCase) {
+	if n.Value == getsNothing {
+		t.gets, _ = p.text(n, "gets")
+		return
+	}
+	p.testIdentity(n, &t.gets)
 }
 
 // testIdentity reads an identity without wildcards.

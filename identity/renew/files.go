@@ -26,6 +26,9 @@ type Sign func(csr []byte) (chainPEM []byte, err error)
 // ErrBusy means that another process is replacing the same files.
 var ErrBusy = errors.New("another process is replacing a key in this folder; try again")
 
+var errWrongKey = errors.New("the issuer did not return a certificate for the new key; try again, and report a bug " +
+	"if it fails again")
+
 // Create makes a key, has it signed, and creates or replaces both files. They keep their owner and mode. The key is on
 // disk before sign is called, so a read-only folder does not use up a token.
 func (f Files) Create(sign Sign) error { return f.replace(newKey, sign.forKey) }
@@ -75,6 +78,25 @@ func (f Files) HasKeyOf(chainPEM []byte) bool {
 // Write is Create for a certificate and a key that exist already.
 func (f Files) Write(chainPEM, keyPEM []byte) error {
 	return f.replace(func() ([]byte, error) { return keyPEM, nil }, func([]byte) ([]byte, error) { return chainPEM, nil })
+}
+
+// InMemory makes a key and has it signed, like Files.Create, but writes no file.
+func InMemory(sign Sign) (chainPEM, keyPEM []byte, err error) {
+	if keyPEM, err = newKey(); err != nil {
+		return nil, nil, err
+	}
+	if chainPEM, err = sign.forKey(keyPEM); err != nil {
+		return nil, nil, err
+	}
+	if !identity.IsPair(chainPEM, keyPEM) {
+		return nil, nil, errWrongKey
+	}
+	return chainPEM, keyPEM, nil
+}
+
+// ReplaceRoots creates or replaces a file of roots in one step. Unlike UpdateRoots, it keeps nothing of the old text.
+func ReplaceRoots(file string, rootsPEM []byte) error {
+	return writeLike(identity.ResolveLinks(file), rootsPEM, file, 0o644)
 }
 
 func newKey() ([]byte, error) {
@@ -139,8 +161,7 @@ func (f Files) begin(keyPEM []byte, chain func(keyPEM []byte) ([]byte, error)) e
 		return err
 	}
 	if !identity.IsPair(chainPEM, keyPEM) {
-		return errors.New("the issuer did not return a certificate for the new key; try again, and report a bug if it " +
-			"fails again")
+		return errWrongKey
 	}
 	return writeLike(f.Cert, chainPEM, f.Cert, 0o644)
 }

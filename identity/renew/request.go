@@ -78,15 +78,19 @@ func (h *Holder) Check() (renewed bool, err error) {
 // ask sends a request; with a nil csr it asks only for the roots. The request lists the roots of Waxwing's CA that the
 // holder trusts, so that the node can say which of them are retired.
 func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
-	m := &protocol.CertRequest{CSR: csr}
 	roots, _ := identity.ReadCertificates(h.CAFile) // storeRoots reports the error
+	return h.Ask(&protocol.CertRequest{CSR: csr, Roots: RootKeys(roots)})
+}
+
+// RootKeys returns the value of CertRequest.Roots for a holder's roots. It leaves out those of other CAs.
+func RootKeys(roots []*x509.Certificate) (keys []byte) {
 	for _, root := range roots {
 		key := identity.SPKIHash(root)
-		if renewalchain.IsWaxwingSerial(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
-			m.Roots = append(m.Roots, key[:]...)
+		if renewalchain.IsWaxwingSerial(identity.SerialText(root.SerialNumber)) && len(keys) < protocol.RootKeysBytesMax {
+			keys = append(keys, key[:]...)
 		}
 	}
-	return h.Ask(m)
+	return keys
 }
 
 // storeRoots updates CAFile with the roots of an answer. CAPEM cannot be updated, so a root that it lacks is an error.

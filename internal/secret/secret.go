@@ -21,7 +21,7 @@ var (
 )
 
 var (
-	marker    = regexp.MustCompile(`PRIVATE KEY|-----BEGIN WAXWING|AGE-SECRET-KEY-|wxt1_[\w-]{20}`)
+	marker    = regexp.MustCompile(`PRIVATE KEY|-----BEGIN WAXWING|AGE-SECRET-KEY-|wxt1_[\w-]{20}|eyJ[\w-]{8,}\.eyJ`)
 	extension = regexp.MustCompile(`^[\w./\\:~-]+\.(keys?|pem|crt|txt|pass|new)$`)
 	inBase64  = regexp.MustCompile(`[[:alnum:]+/]{32,}=*`)
 	piece     = regexp.MustCompile(`[[:alnum:]]{12}`)

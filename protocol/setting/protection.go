@@ -54,8 +54,8 @@ func Shortening(old, next *protocol.TopicSpec) string {
 	return ""
 }
 
-// AnyShortening is like Shortening, but also names the end of a queue with a limit on its size. The state machine must
-// not use it, because that would change the result of commands in cluster version 2. Brokers and clients check it.
+// AnyShortening is like Shortening, but also names the end of a queue with a limit on its size. The state machine uses
+// it only from cluster version 3, because the results of earlier versions must not change. Brokers always check it.
 func AnyShortening(old, next *protocol.TopicSpec) string {
 	if EndsLimitedQueue(old, next) {
 		return "turn queue off"

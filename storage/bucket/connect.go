@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -22,8 +20,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
-	"golang.org/x/crypto/x509roots/fallback/bundle"
 
+	"github.com/waxwing-mq/waxwing/internal/publicroots"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -117,7 +115,7 @@ func newTransport(timeout time.Duration) *http.Transport {
 	// A custom dialer turns HTTP/2 off, so a connection and its deadline serve one request at a time. Idle connections are
 	// closed before that deadline can hit them.
 	return &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial, DisableCompression: true,
-		MaxIdleConnsPerHost: 64, IdleConnTimeout: timeout / 2, TLSClientConfig: &tls.Config{RootCAs: roots()}}
+		MaxIdleConnsPerHost: 64, IdleConnTimeout: timeout / 2, TLSClientConfig: &tls.Config{RootCAs: publicroots.Pool()}}
 }
 
 // listValidator refuses an answer to a list request that is not an S3 listing, such as the page of a proxy. minio-go
@@ -157,20 +155,6 @@ func (r retentionRewriter) RoundTrip(request *http.Request) (*http.Response, err
 	answer.Body = io.NopCloser(bytes.NewReader(text))
 	answer.ContentLength = int64(len(text))
 	return answer, nil
-}
-
-// roots returns the CAs of the system, or Mozilla's where it has none, as in the container image.
-func roots() *x509.CertPool {
-	pool := x509.NewCertPool()
-	if system, err := x509.SystemCertPool(); err == nil && !system.Equal(pool) {
-		return system
-	}
-	for root := range bundle.Roots() {
-		if root.Constraint == nil { // a root with a constraint is being distrusted
-			pool.AppendCertsFromPEM(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}))
-		}
-	}
-	return pool
 }
 
 // deadlineConn is a connection that fails when no byte has moved for timeout. A write also extends the deadline of the

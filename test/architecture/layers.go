@@ -34,7 +34,7 @@ var layers = [][]string{
 	{"identity/dname", "internal/safefile", "internal/secret"},
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap", "internal/coalesce",
-		"internal/filelock", "internal/tick", "internal/toolchain", "internal/units",
+		"internal/filelock", "internal/publicroots", "internal/tick", "internal/toolchain", "internal/units",
 		"storage/keyring", "cluster/internal/logrepeat", "cluster/internal/stdlog", "cmd/internal/owner"},
 	{"internal/background", "client/clientconfig"},
 
@@ -45,7 +45,7 @@ var layers = [][]string{
 	{"protocol", "identity", "protocol/snapshot"},
 	{"identity/renew", "identity/tlsmetrics", "broker/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
 		"protocol/position", "protocol/idempotency",
-		"identity/accept", "identity/crlfetch"},
+		"identity/accept", "identity/crlfetch", "identity/oidc"},
 	{"protocol/setting"},
 
 	// The state and its storage.
@@ -108,6 +108,7 @@ var owners = []owner{
 	{imports: "github.com/dgraph-io/badger", by: []string{"storage"}},
 	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity", "identity/workload"}},
 	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", by: []string{"identity/workload"}},
+	{imports: "github.com/go-jose/go-jose", by: []string{"identity/oidc"}},
 	{imports: "google.golang.org/grpc", by: []string{"identity/workload"}},
 	{imports: "github.com/vmihailenco/msgpack", by: []string{"internal/codec"}},
 	{imports: "github.com/klauspost/compress", by: []string{"protocol/batch", "broker/internal/kafka",
@@ -119,7 +120,7 @@ var owners = []owner{
 	{imports: "github.com/KimMachineGun/automemlimit", by: []string{"cmd"}},
 	{imports: "github.com/anishathalye/porcupine", by: []string{"test/harness/history"}},
 	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "identity/renew",
-		"broker/node", "bench/tlsbench", "cmd/uiproxy", "storage/bucket"}},
+		"broker/node", "bench/tlsbench", "cmd/uiproxy", "internal/publicroots"}},
 }
 
 // selectors are calls and literals with an owner: "package.Name".

@@ -12,7 +12,13 @@ import (
 // block returns the first code block of docs/operations/kubernetes.md that has a text, without its prompts.
 func block(t *testing.T, text string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operations/kubernetes.md")
+	return blockOf(t, "kubernetes.md", text)
+}
+
+// blockOf is block for any page in docs/operations.
+func blockOf(t *testing.T, name, text string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/operations/" + name)
 	for _, m := range regexp.MustCompile("(?s)```\\w*\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		if strings.Contains(m[1], text) {
 			return strings.TrimSpace(strings.ReplaceAll("\n"+m[1], "\n$ ", "\n"))
@@ -109,6 +115,8 @@ func (c *cluster) checkValues() {
 		"config.cluster.join={a}":          "the chart sets config.cluster.join",
 		"config.tls.cert=a":                "the chart sets config.tls.cert",
 		"config.trust_domain=a":            "the chart sets config.trust_domain",
+
+		"certificates.source=secrets,certificates.namespaces={shop}": "certificates.namespaces needs",
 	} {
 		if out, err := c.try(render + "--set " + values); err == nil || !strings.Contains(out, want) {
 			c.t.Errorf("%s: want an error with %q, got %v: %.300s", values, want, err, out)

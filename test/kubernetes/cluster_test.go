@@ -38,7 +38,7 @@ func startCluster(t *testing.T, releases ...string) *cluster {
 		t.Skip("this needs root")
 	}
 
-	for _, program := range strings.Fields("containerd /usr/lib/cni/ptp catatonit nft ip kcat curl openssl") {
+	for _, program := range strings.Fields("containerd /usr/lib/cni/ptp catatonit nft ip kcat curl openssl jq pkill") {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("this needs the packages that doc.go lists: %v", err)
 		}
@@ -65,12 +65,14 @@ func startCluster(t *testing.T, releases ...string) *cluster {
 // stop describes a failure, and ends the pods, so that containerd removes their cgroups.
 func (c *cluster) stop() {
 	if c.t.Failed() {
-		out, _ := c.try(`set +e; kubectl get pods,pvc,jobs -o wide; kubectl get events | tail -n 30
+		out, _ := c.try(`set +e; pkill -CONT -x kube-apiserver
+			kubectl get pods,pvc,jobs -o wide; kubectl get events | tail -n 30
 			for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs --all-containers --tail 30 $pod; done
+			kubectl -n shop describe pods; kubectl -n shop logs -l app --all-containers --prefix --tail 30
 			waxwing cluster status -s waxwing-0.mq.test:30420; tail -n 5 logs/kubelet.log`)
 		c.t.Log(out)
 	}
-	c.try("kubectl delete statefulsets,jobs,pods --all --timeout 1m")
+	c.try("kubectl delete deployments,statefulsets,jobs,pods --all --all-namespaces --timeout 1m")
 }
 
 func (c *cluster) try(script string) (string, error) {

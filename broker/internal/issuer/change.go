@@ -98,8 +98,7 @@ func (i *Issuer) successor(config *Config, who identity.ID,
 	request.TTL = min(request.TTL, state.CertificateLifetimeMax)
 
 	// While the CA is being replaced, a node that still has the old one must not move a certificate back to it.
-	isNewerCA := func(c *x509.Certificate) bool { return c.NotBefore.After(config.CA.Issuer().NotBefore) }
-	if config.changesIssuer(old) && slices.ContainsFunc(presented[1:], isNewerCA) {
+	if config.changesIssuer(old) && config.isOlderThanCAOf(presented) {
 		return request, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
 
@@ -128,6 +127,12 @@ func (i *Issuer) successor(config *Config, who identity.ID,
 // changesIssuer reports whether the renewal of a certificate would have another issuer.
 func (c *Config) changesIssuer(old *x509.Certificate) bool {
 	return !bytes.Equal(old.RawIssuer, c.CA.Issuer().RawSubject)
+}
+
+// isOlderThanCAOf reports whether a chain has a CA that was made after the one that this node issues from.
+func (c *Config) isOlderThanCAOf(chain []*x509.Certificate) bool {
+	isNewer := func(other *x509.Certificate) bool { return other.NotBefore.After(c.CA.Issuer().NotBefore) }
+	return slices.ContainsFunc(chain[1:], isNewer)
 }
 
 // KnownCAs returns the issuing CA and the former ones.
@@ -170,6 +175,10 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 	fenced := i.options.Replica.Fenced()
 	if fenced != nil && id.Role != identity.RoleBroker {
 		return nil, apierror.New(protocol.CodeNoQuorum, fenced.Error())
+	}
+
+	if mark := identity.ExchangeMark(presented[0]); mark != "" {
+		return i.checkExchanged(id, mark, presented, m), nil
 	}
 
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.

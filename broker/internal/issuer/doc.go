@@ -7,6 +7,8 @@
 // There is one exception. Nodes with expired certificates cannot form a quorum. So without a quorum, a node's
 // certificate is renewed if nothing on this node's disk revokes it, and is recorded later. Clients must wait.
 //
+// A certificate for an OIDC token (an exchange) comes over the protocol of enrolment, too. It is never in the log.
+//
 // A node whose clock disagrees with the majority signs nothing.
 //
 // A node without the issuing key answers a renewal with the addresses of the voters; see Referrer.

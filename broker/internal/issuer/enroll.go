@@ -64,7 +64,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	// Recording uses up the token. If that fails, the signed certificate never leaves this node.
 	signed.command.Token = token.Hash
 	signed.token = token
-	return signed, i.record(ctx, authVersion, &signed.command)
+	return signed, i.record(ctx, authVersion, signed)
 }
 
 func requestOf(t *state.Token) ca.Request {

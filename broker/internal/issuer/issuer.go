@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/oidc"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -33,6 +34,8 @@ type Options struct {
 	Audit      *slog.Logger
 	Registerer prometheus.Registerer
 
+	OIDC oidc.Environment
+
 	ChangesPerDay int // how many renewals that are not due one identity gets in a day, and at once
 }
 
@@ -43,6 +46,10 @@ type Issuer struct {
 	addresses  *rateLimiter     // limits enrolments
 	identities *rateLimiter     // limits renewals
 	early      *identityLimiter // limits those that are not due
+
+	keyring   *oidc.Keyring
+	exchanges *identityLimiter
+	doubtful  chan struct{} // has an element for each exchange that waits although its token seems invalid
 
 	mu         sync.Mutex
 	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
@@ -55,13 +62,17 @@ func New(o Options) *Issuer {
 		addresses:  newRateLimiter(requestsPerSecond, requestsBurst),
 		identities: newRateLimiter(requestsPerSecond, requestsBurst),
 		early:      newIdentityLimiter(rate.Limit(o.ChangesPerDay)/(24*3600), o.ChangesPerDay),
+		keyring:    oidc.NewKeyring(o.OIDC, o.Logger, o.Registerer),
+		exchanges:  newIdentityLimiter(exchangesPerSecond, exchangesBurst),
+		doubtful:   make(chan struct{}, doubtfulMax),
 		unrecorded: map[string][]*state.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
-			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},
+			Name: "waxwing_certificate_requests_total",
+			Help: "Enrolments, renewals and exchanges of OIDC tokens, by their result."},
 			[]string{"request", "result"})}
 
 	// Create all series, so that they are exported as 0 before the first request.
-	for _, kind := range []string{"enroll", "renew"} {
+	for _, kind := range []string{"enroll", "renew", "exchange"} {
 		i.requests.WithLabelValues(kind, "ok")
 		for _, code := range protocol.Codes() {
 			i.requests.WithLabelValues(kind, code.String())
@@ -146,10 +157,14 @@ func (i *Issuer) catchUp(ctx context.Context) (*authz.Authority, *apierror.Error
 const recordTries = 3
 
 // record writes a certificate into the log. authVersion is the version under which the request was allowed.
-func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
-	c *state.IssueCertificate) *apierror.Error {
+func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion, signed *issued) *apierror.Error {
+	command := state.Encode(&signed.command)
+	if last := ca.LastDay(signed.chain[0]); !last.IsZero() && i.options.Replica.View().KnowsLastDays() {
+		command = state.Encode(&state.IssueLimitedCertificate{IssueCertificate: signed.command, LastDayMs: last.UnixMilli()})
+	}
+
 	for try := 1; try <= recordTries; try++ {
-		r, _, err := i.options.Replica.SubmitUnlessRefused(ctx, authVersion, state.Encode(c))
+		r, _, err := i.options.Replica.SubmitUnlessRefused(ctx, authVersion, command)
 		if err == nil {
 			return apierror.FromResult(&r)
 		}

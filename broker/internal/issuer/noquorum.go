@@ -62,9 +62,12 @@ const (
 	recordInterval = time.Second
 )
 
-// Run records the certificates that were renewed without a quorum, as soon as there is a quorum again. It runs until
-// ctx ends.
+// Run records the certificates that were renewed without a quorum, as soon as there is a quorum again. It also keeps
+// the keys of OIDC issuers current. It runs until ctx ends.
 func (i *Issuer) Run(ctx context.Context) error {
+	stop := tick.Start(ctx, i.keyring.Run)
+	defer stop()
+
 	for range tick.Every(ctx, recordInterval) {
 		i.mu.Lock()
 		unrecorded := maps.Clone(i.unrecorded)

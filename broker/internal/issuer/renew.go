@@ -81,7 +81,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 		if fail := i.checkClock(ctx); fail != nil {
 			return nil, fail
 		}
-		return signed, i.record(ctx, version, &signed.command)
+		return signed, i.record(ctx, version, signed)
 	case id.Role == identity.RoleBroker:
 		return signed, i.allowWithoutQuorum(id.Node, i.issuersOf(presented), &signed.command)
 	}

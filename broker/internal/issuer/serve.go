@@ -31,6 +31,7 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	if cs.NegotiatedProtocol == identity.ALPNRenew {
 		kind = "renew"
 	}
+	origin := []any{"port", "client", "remote", conn.RemoteAddr().String()}
 
 	// The age of the certificate is left out: renewing is how a client meets a requirement on that age.
 	connection := policy.Connection{HybridKex: identity.PostQuantum(cs.CurveID)}
@@ -42,11 +43,15 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 		return
 	case cs.NegotiatedProtocol == identity.ALPNRenew:
 		signed, fail = i.renew(ctx, cs.PeerCertificates, connection, m.CSR)
+	case len(m.JWT) > 0:
+		answer, fail := i.serveExchange(ctx, connection, m, origin)
+		reply(conn, answer, fail)
+		return
 	default:
 		signed, fail = i.enroll(ctx, conn.RemoteAddr(), connection, m)
 	}
 
-	i.report(kind, signed, fail, "port", "client", "remote", conn.RemoteAddr().String())
+	i.report(kind, signed, fail, origin...)
 	if fail != nil {
 		reply(conn, nil, fail)
 		return
@@ -80,7 +85,7 @@ func readRequest(conn *tls.Conn) (*protocol.CertRequest, *apierror.Error) {
 		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("expected one CERT_REQUEST (see PROTOCOL.md): %v", why))
 	}
 
-	frames := protocol.NewFrameReader(conn, protocol.HelloBytesMax)
+	frames := protocol.NewFrameReader(conn, protocol.CertRequestBytesMax)
 	defer frames.Release()
 	body, err := frames.Next()
 	if err != nil {

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -52,7 +53,8 @@ func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *apierror.Err
 		return fail
 	}
 
-	if err := c.Node.Replica.CheckPolicy(next, current); err != nil {
+	err := cmp.Or(c.Node.Replica.CheckPolicy(next, current), next.CheckTrustDomain(c.Node.Identity.TrustDomain()))
+	if err != nil {
 		return apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 

@@ -29,6 +29,12 @@ func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Err
 		return end, apierror.New(protocol.CodeDenied, err.Error())
 	}
 
+	if mark := identity.ExchangeMark(peer.Leaf); mark != "" {
+		if err := p.CheckMark(string(peer.Principal), mark); err != nil {
+			return end, apierror.New(protocol.CodeDenied, err.Error())
+		}
+	}
+
 	if tooOld := peer.Leaf.NotBefore.Add(r.MaxAge()); r.MaxAge() != 0 && tooOld.Before(end) {
 		return tooOld, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -21,8 +22,8 @@ import (
 )
 
 type agentFlags struct {
-	pki, exec, pem string
-	interval       time.Duration
+	pki, exec, pem, tokenFile string
+	interval                  time.Duration
 }
 
 func newCertAgent(a *cli.App) *cobra.Command {
@@ -39,17 +40,55 @@ For a program that does not reload its files, --exec runs a command after the ce
 roots have changed, with the certificate's file in WAXWING_CHANGED_CERT. It may take a minute. If it
 fails, it runs again after the next check.
 
-If a renewal fails, the command prints the reason and keeps trying.`,
-		RunE: func(c *cobra.Command, files []string) error { return runAgent(c.Context(), a, files, f) },
+If a renewal fails, the command prints the reason and keeps trying.
+
+With --token-file, the agent does not renew. It gets each certificate for the OIDC token in that
+file, like 'waxwing cert enroll --token-file', and the first one at once. Name one FILE, which need
+not exist yet. Its folder also gets the key, a current copy of --ca as roots.crt, and a context.`,
+		RunE: func(c *cobra.Command, files []string) error {
+			if f.interval < time.Second {
+				return cli.UsageError("cert agent: --check-interval must be at least 1s")
+			}
+			if c.Flags().Changed("token-file") {
+				return runAgentWithFile(c.Context(), a, files, f)
+			}
+			return runAgent(c.Context(), a, files, f)
+		},
 	}
 	flags := c.Flags()
 	flags.StringVar(&f.pki, "pki", "", "folder of the CA (default: ask the brokers)")
 	flags.StringVar(&f.exec, "exec", "", "shell command to run after the files have changed")
 	flags.StringVar(&f.pem, "pem", "", "also keep the key and the chain in this one file, as Java needs them")
+	flags.StringVar(&f.tokenFile, "token-file", "", tokenFileUsage)
 	f.interval = renew.WatchInterval
 	flags.Var((*units.Duration)(&f.interval), "check-interval", "how often to check for a new CA")
 	return c
 }
+
+// runAgentWithFile is runAgent for an OIDC token.
+func runAgentWithFile(ctx context.Context, a *cli.App, files []string, f agentFlags) error {
+	if f.tokenFile == "" || len(files) != 1 || f.pki != "" || a.Flags.Cert != "" || a.Flags.Key != "" {
+		return cli.UsageError("cert agent: --token-file needs the name of a file, and one FILE for the certificate; it " +
+			"excludes --pki, --cert and --key")
+	}
+
+	e, err := newExchanger(a, filesOf(files[0]), f.tokenFile)
+	if err != nil {
+		return err
+	}
+	return e.runAgent(ctx, f)
+}
+
+// overwrites reports whether --pem names one of the agent's other files.
+func (f *agentFlags) overwrites(others ...string) bool {
+	// The files may not exist yet.
+	isPEM := func(file string) bool {
+		return cli.SameFile(file, f.pem) || filepath.Clean(file) == filepath.Clean(f.pem)
+	}
+	return f.pem != "" && slices.ContainsFunc(others, isPEM)
+}
+
+var errPEMFile = cli.UsageError("cert agent: --pem needs a file of its own, and works for one certificate")
 
 // runAgent keeps certificates current until ctx ends. Each certificate has two loops: one renews it when it is due, and
 // the other checks whether the brokers have a new CA.
@@ -58,16 +97,11 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 	if err != nil {
 		return err
 	}
-	if f.interval < time.Second {
-		return cli.UsageError("cert agent: --check-interval must be at least 1s")
-	}
 
 	if f.pem != "" {
 		r := &list[0]
-		overwritesInput := slices.ContainsFunc([]string{r.files.Cert, r.files.Key, r.brokers.CAFile},
-			func(file string) bool { return cli.SameFile(file, f.pem) })
-		if len(list) > 1 || overwritesInput {
-			return cli.UsageError("cert agent: --pem needs a file of its own, and works for one certificate")
+		if len(list) > 1 || f.overwrites(r.files.Cert, r.files.Key, r.brokers.CAFile) {
+			return errPEMFile
 		}
 		if err := r.files.Combine(f.pem); err != nil {
 			return cli.UsageError("cert agent: --pem: %w", err)

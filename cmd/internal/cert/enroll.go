@@ -16,9 +16,9 @@ import (
 
 func newCertEnroll(a *cli.App) *cobra.Command {
 	var to destination
-	var token string
+	var token, tokenFile string
 	c := &cobra.Command{
-		Use:   "enroll [NAME] --server HOST --token TOKEN",
+		Use:   "enroll [NAME] --server HOST {--token TOKEN | --token-file FILE --ca FILE}",
 		Short: "Create a key, and get its certificate from a broker in exchange for a token",
 		Long: `Create a key, and get its certificate from a broker in exchange for a token of 'waxwing token create'.
 The key never leaves this machine. The token decides the identity, and names the root certificate
@@ -31,15 +31,45 @@ If the output folder DIR has no context (saved connection settings), the command
 WAXWING_CONFIG_DIR=DIR, other commands then need no flags.
 
 With --if-missing, an expired certificate is renewed, and the token is used only if that fails.
-Keep the certificate current with 'waxwing cert agent'.`,
+Keep the certificate current with 'waxwing cert agent'.
+
+A pod or a CI job needs no token of an admin. With --token-file, it presents the OIDC token that its
+platform has given it, and an oidc rule of the policy decides the identity. The broker must pass the
+check against --ca before it gets the token. Such a certificate lasts an hour by default, and is not
+renewed: run the command again, or 'waxwing cert agent --token-file'. See docs/operations/oidc.md.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, names []string) error {
-			return enroll(c.Context(), a, cmp.Or(append(names, "tls")...), cmp.Or(token, a.Env("WAXWING_TOKEN")), &to)
+			name := cmp.Or(append(names, "tls")...)
+			token = cmp.Or(token, a.Env("WAXWING_TOKEN"))
+
+			switch {
+			case !c.Flags().Changed("token-file"):
+				return enroll(c.Context(), a, name, token, &to)
+			case tokenFile == "" || token != "":
+				return cli.UsageError("cert enroll: --token-file needs the name of a file, and excludes --token and " +
+					"WAXWING_TOKEN")
+			}
+			return enrollWithFile(c.Context(), a, name, tokenFile, &to)
 		},
 	}
 	c.Flags().StringVar(&token, "token", "", "the token; WAXWING_TOKEN hides it from other users of this machine")
+	c.Flags().StringVar(&tokenFile, "token-file", "", tokenFileUsage)
 	to.addFlags(c, "dir", "")
 	return c
+}
+
+// enrollWithFile is enroll for an OIDC token.
+func enrollWithFile(ctx context.Context, a *cli.App, name, tokenFile string, to *destination) error {
+	files, keep, err := to.prepare(name)
+	if err != nil || keep {
+		return err
+	}
+
+	e, err := newExchanger(a, files, tokenFile)
+	if err != nil {
+		return err
+	}
+	return e.enroll(ctx)
 }
 
 // enroll exchanges a token for a certificate, and writes it with its key, the roots and a context. With --if-missing it
@@ -96,7 +126,7 @@ func saveContext(dir, name string, o client.Options) error {
 
 	entry := cli.ContextEntry{Servers: o.Servers,
 		Cert: filepath.Base(o.CertFile), Key: filepath.Base(o.KeyFile), CA: filepath.Base(o.CAFile),
-		ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: true}
+		ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: o.TokenFile == ""}
 	if o.DisableDiscovery {
 		entry.Discovery = clientconfig.DiscoveryOff
 	}

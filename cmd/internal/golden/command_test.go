@@ -149,6 +149,10 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.checkedGeneration()
 		l.prunedGroup()
 	}
+	if version >= 3 {
+		l.do(state.Encode(&state.IssueLimitedCertificate{LastDayMs: firstEntryMs + 9*dayMs,
+			IssueCertificate: state.IssueCertificate{Previous: certificate(1, 1), Certificate: certificate(1, 2)}}))
+	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()

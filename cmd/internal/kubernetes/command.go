@@ -11,8 +11,8 @@ import (
 
 // NewCommand returns `waxwing kubernetes`, which the help does not list.
 func NewCommand(a *cli.App) *cobra.Command {
-	var create bool
-	var hosts []string
+	var create, tolerant bool
+	var hosts, namespaces []string
 	certificates := &cobra.Command{Use: "certificates PREFIX TRUST-DOMAIN [CLIENT...]",
 		Short: "Issue the certificates of clients into Secrets, unless they are current",
 		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, args []string) error {
@@ -20,11 +20,20 @@ func NewCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s := secrets{api: kube, prefix: args[0], create: create, hosts: hosts, infof: a.Infof}
-			return s.update(c.Context(), args[1], args[2:])
+
+			s := secrets{api: kube, prefix: args[0], create: create, hosts: hosts, infof: a.Infof, namespaces: namespaces}
+			err = s.update(c.Context(), args[1], args[2:])
+			if tolerant && errors.Is(err, errRootsNotCopied) {
+				a.Warnf("%v", err)
+				return nil
+			}
+			return err
 		}}
 	certificates.Flags().BoolVar(&create, "create", false, "create the CA if it is missing")
 	certificates.Flags().StringSliceVar(&hosts, "hosts", nil, "hosts that the CA must permit; a new CA permits no others")
+	certificates.Flags().StringSliceVar(&namespaces, "namespaces", nil, "namespaces that get the roots in a ConfigMap")
+	certificates.Flags().BoolVar(&tolerant, "warn-of-namespaces", false,
+		"only warn if a namespace refuses the roots, so that no tenant can hold up an upgrade")
 
 	claims := &cobra.Command{Use: "delete-claims CLAIM...",
 		Short: "Delete the volumes of removed nodes; Kubernetes does that when their pods have ended",

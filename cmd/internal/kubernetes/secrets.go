@@ -33,9 +33,12 @@ type secrets struct {
 
 	hosts ca.Hosts // the brokers' hosts, which become the name constraints of a new CA
 	infof func(format string, values ...any)
+
+	namespaces []string // each gets the roots in a ConfigMap
 }
 
 // update creates the missing Secrets, and replaces client certificates that are due for renewal or from another CA.
+// Then it copies the roots to the namespaces. If only that fails, the error wraps errRootsNotCopied.
 func (s secrets) update(ctx context.Context, trustDomain string, clients []string) error {
 	dir, err := os.MkdirTemp("", "pki")
 	if err != nil {
@@ -60,7 +63,24 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 			return err
 		}
 	}
-	return nil
+	return s.copyRoots(ctx, authority)
+}
+
+var errRootsNotCopied = errors.New("its pods will not follow a change of the root; mend that, or take it out of " +
+	"certificates.namespaces")
+
+// copyRoots writes the ConfigMap PREFIX.NAMESPACE-roots into each namespace. The name has this job's namespace, because
+// a service may use several clusters. A tenant controls its namespace, so an error there must not hold up the others.
+func (s secrets) copyRoots(ctx context.Context, authority *ca.Authority) (failures error) {
+	name := s.prefix + "." + s.namespace + "-roots"
+	files := map[string]string{"ca.crt": string(authority.RootsPEM())}
+
+	for _, namespace := range s.namespaces {
+		if err := s.in(namespace).putConfigMap(ctx, name, files); err != nil {
+			failures = errors.Join(failures, fmt.Errorf("namespace %s: %w; %w", namespace, err, errRootsNotCopied))
+		}
+	}
+	return failures
 }
 
 // load copies a Secret to dir, and opens the CA there.

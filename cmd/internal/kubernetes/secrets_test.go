@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -18,19 +19,26 @@ import (
 
 // secretStore answers like the API server. test/kubernetes uses the real one, whose clock cannot be advanced.
 type secretStore struct {
-	secrets map[string]object
-	refuse  string // name of a Secret that cannot be read or written
+	secrets    map[string]object[[]byte]
+	configMaps map[string]object[string] // by path
+	refuse     string                    // a part of the paths that cannot be read or written
 }
 
 func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
 	w, name := httptest.NewRecorder(), path.Base(r.URL.Path)
 	secret, exists := s.secrets[name]
 	switch {
-	case name == s.refuse:
+	case s.refuse != "" && strings.Contains(r.URL.Path, s.refuse):
 		w.WriteHeader(http.StatusForbidden)
-		secret = object{Message: "no role allows it"}
+		_, err := w.WriteString(`{"message": "no role allows it"}`)
+		return w.Result(), err
+	case strings.Contains(r.URL.Path, "/configmaps/"):
+		var configMap object[string]
+		err := json.NewDecoder(r.Body).Decode(&configMap)
+		s.configMaps[r.URL.Path] = configMap
+		return w.Result(), err
 	case r.Method == http.MethodPatch:
-		secret = object{}
+		secret = object[[]byte]{}
 		if err := json.NewDecoder(r.Body).Decode(&secret); err != nil {
 			return nil, err
 		}
@@ -43,12 +51,34 @@ func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
+func newSecrets(t *testing.T) (*secretStore, secrets) {
+	store := &secretStore{secrets: map[string]object[[]byte]{}, configMaps: map[string]object[string]{}}
+	kube := &api{server: "api", namespace: "brokers", http: &http.Client{Transport: store}}
+	return store, secrets{api: kube, prefix: "mq", create: true, hosts: ca.Hosts{"*.mq.test"}, infof: t.Logf}
+}
+
+func TestANamespaceThatRefusesTheRootsHoldsUpNothingElse(t *testing.T) {
+	suite.Need(t, suite.Check)
+	store, s := newSecrets(t)
+	s.namespaces = []string{"hostile", "shop"}
+	store.refuse = "/hostile/"
+
+	err := s.update(t.Context(), "example.org", []string{"admin"})
+	if !errors.Is(err, errRootsNotCopied) || !strings.Contains(err.Error(), "namespace hostile") {
+		t.Fatalf("the error is %v; want one that names the namespace", err)
+	}
+
+	want := string(store.secrets["mq-client-admin"].Data["ca.crt"])
+	got := store.configMaps["/api/v1/namespaces/shop/configmaps/mq.brokers-roots"].Data["ca.crt"]
+	if want == "" || got != want {
+		t.Errorf("the namespace shop has the roots %q, and the admin has %q", got, want)
+	}
+}
+
 func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
-		store := &secretStore{secrets: map[string]object{}}
-		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", true,
-			ca.Hosts{"*.mq.test"}, t.Logf}
+		store, s := newSecrets(t)
 		update := func(step string, wantChanged ...string) {
 			t.Helper()
 			before := maps.Clone(store.secrets)

@@ -87,7 +87,8 @@ func Compile(name string, doc []byte) (*policy.Policy, error) {
 
 func newPolicyCheck(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "check FILE", Short: "Check a policy document and run its tests, without a broker",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
+		Aliases: []string{"test"},
+		Args:    cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
 			if _, err := ReadChecked(a, args[0]); err != nil {
 				return err
 			}

@@ -27,6 +27,9 @@ certificates:
   source: waxwing
   # With waxwing and cert-manager, each gets the Secret NAME-client-CLIENT, which is renewed. So does admin.
   clients: []
+  # With waxwing: pods in these namespaces get certificates for their service account's token, without any Secret.
+  # The namespaces must exist. Their pods also need bindings in policy (docs/operations/oidc.md).
+  namespaces: []
   # The CA that the job creates permits only the hosts of this release and these, such as "*.mq.example.org". List the
   # domain of external.host here at the first install if you may set that later.
   hosts: []

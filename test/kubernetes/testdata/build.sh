@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # build.sh DIR RELEASE...: builds what needs the network or a compiler, before the test leaves the machine's network.
 # This source becomes the release 0.0.2, and each RELEASE that is a version. "released" is the latest real release.
+# "workers" is no release, but the programs in testdata/worker.
 set -euo pipefail
 dir=$1
 shift
@@ -27,6 +28,10 @@ for release in 0.0.2 "$@"; do
     git clone -q --no-checkout ../.. "$dir/source"
     git -C "$dir/source" checkout -q "$commit"
     build_release "$dir/source" "v$released" released
+  elif [ "$release" = workers ]; then
+    CGO_ENABLED=0 go build -o "$dir/workers/" ./testdata/worker
+    cp -r testdata/worker/worker.py ../../client/python/src/waxwing_mq "$dir/workers"
+    /usr/bin/python3 -m pip install --quiet --target "$dir/workers" "$(grep '^msgpack==' ../../client/python/requirements-check.txt)"
   else
     build_release ../.. "$release" "$release"
     touch "$dir/$release/waxwing-mq-$release.tgz" # The page must not take the npm package for the chart.

@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -33,7 +36,8 @@ func clusterCalls() []api.Call {
 			Right: "admin", Summary: "Set log time to the nodes' clocks after a stop of more than 7 days"}),
 		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/finalize-upgrade",
-			Right: "admin", Summary: "Raise the cluster version", Example: api.Example{Body: `{"version":2}`}}),
+			Right: "admin", Summary: "Raise the cluster version",
+			Example: api.Example{Body: fmt.Sprintf(`{"version":%d}`, format.Latest)}}),
 	}
 }
 

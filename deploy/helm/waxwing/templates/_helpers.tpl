@@ -70,6 +70,17 @@ annotations: {{ merge dict (index (append . dict) 2) $.Values.podAnnotations $.V
 {{- concat $own .Values.certificates.clients | uniq | toJson -}}
 {{- end }}
 
+{{/* The rule of the policy for the pods in certificates.namespaces. No other release has this audience. */}}
+{{- define "waxwing.oidcRule" -}}
+issuer: kubernetes
+audience: {{ include "waxwing.service" . }}
+claims: {namespace: {{ toJson .Values.certificates.namespaces }}}
+identity: "spiffe://{{ .Values.trustDomain }}/ns/{namespace}/sa/{name}"
+{{- end }}
+
+{{/* The ConfigMap with the roots in each of those namespaces. The job that writes it knows this name, too. */}}
+{{- define "waxwing.roots" }}{{ include "waxwing.name" . }}.{{ .Release.Namespace }}-roots{{ end }}
+
 {{/* The ports for clients by name, as JSON. */}}
 {{- define "waxwing.ports" -}}
 {{- merge (dict "client" 7420 "https" 7422) (ternary (dict "kafka" 9093) dict .Values.kafka.enabled) | toJson -}}

@@ -16,16 +16,43 @@ template:
     containers:
       - name: certificates
         {{- include "waxwing.command" $ | nindent 8 }}
-        {{- $create := printf "--create=%t" (and (eq (last .) "-setup") (include "waxwing.isNew" $ | eq "true")) }}
+        {{- $isSetup := eq (last .) "-setup" }}
+        {{- $create := printf "--create=%t" (and $isSetup (include "waxwing.isNew" $ | eq "true")) }}
         {{- $hosts := $.Values.certificates.hosts }}
         {{- range include "waxwing.hosts" (list $ "*") | fromJsonArray }}
         {{- $hosts = append $hosts (regexReplaceAll `^.*\*[^.]*` . "*") }}{{/* only a whole domain can be permitted */}}
         {{- end }}
         {{- $permit := print "--hosts=" (join "," $hosts) }}
         {{- $command := list "kubernetes" "certificates" $create $permit (include "waxwing.name" $) $.Values.trustDomain }}
+        {{- with $.Values.certificates.namespaces }}
+        {{- $command = append $command (print "--namespaces=" (join "," .)) }}
+        {{- $command = append $command (printf "--warn-of-namespaces=%t" $isSetup) }}
+        {{- end }}
         args: {{ concat $command (include "waxwing.clients" $ | fromJsonArray) | toJson }}
         volumeMounts: [{name: tmp, mountPath: /tmp}]
     volumes: [{name: tmp, emptyDir: {medium: Memory, sizeLimit: 1Mi}}]
+{{- end }}
+
+{{/* (list $ ACCOUNT [EVENTS WEIGHT]): lets the account of that job write the roots into each listed namespace. */}}
+{{- define "waxwing.rootsRoles" -}}
+{{- $ := first . }}{{ $account := print (include "waxwing.name" $) (index . 1) }}
+{{- $name := print (include "waxwing.roots" $) (index . 1) }}
+{{- $own := include (ternary "waxwing.hook" "waxwing.metadata" (gt (len .) 2)) . | fromYaml }}
+{{- range $.Values.certificates.namespaces }}
+{{- $metadata := merge (dict "name" $name "namespace" .) $own | toJson }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ $metadata }}
+rules:
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ include "waxwing.roots" $ }}], verbs: [create, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ $metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: {{ $.Release.Namespace }}}]
+{{- end }}
 {{- end }}
 
 {{- $name := include "waxwing.name" . }}
@@ -34,6 +61,9 @@ template:
 {{- $spiffe := print "spiffe://" .Values.trustDomain }}
 {{- if and $given.clients (has $given.source (list "spire" "secrets")) }}
 {{- fail "certificates.clients needs certificates.source waxwing or cert-manager" }}
+{{- end }}
+{{- if and $given.namespaces (ne $given.source "waxwing") }}
+{{- fail "certificates.namespaces needs certificates.source waxwing, because the nodes must issue the certificates" }}
 {{- end }}
 {{- if ne (empty $given.issuerRef) (ne $given.source "cert-manager") }}
 {{- fail "set both certificates.source=cert-manager and certificates.issuerRef, or neither" }}
@@ -50,6 +80,7 @@ template:
 {{- $create := merge (dict "resourceNames" (list $issuer (print $name "-root"))) $write }}
 {{- $setup := list (ternary $create $read (include "waxwing.isNew" . | eq "true")) $renew }}
 {{- include "waxwing.account" (list . "-setup" $setup "pre-install,pre-upgrade" -20) }}
+{{- include "waxwing.rootsRoles" (list . "-setup" "pre-install,pre-upgrade" -20) }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -57,6 +88,7 @@ metadata: {{- include "waxwing.hook" (list . "-setup" "pre-install,pre-upgrade" 
 spec: {{- include "waxwing.certificatesJob" (list . "-setup") | nindent 2 }}
   {{ include "waxwing.hookJob" . }}
 {{- include "waxwing.account" (list . "-renew" (list $read $renew)) }}
+{{- include "waxwing.rootsRoles" (list . "-renew") }}
 ---
 apiVersion: batch/v1
 kind: CronJob

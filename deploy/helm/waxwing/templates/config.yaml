@@ -61,6 +61,10 @@ archive:
 
 {{- $policy := deepCopy .Values.policy }}
 {{- $_ := set $policy "bindings" (concat (include "waxwing.bindings" . | fromYamlArray) ($policy.bindings | default list)) }}
+{{- /* Without a policy in the values, upgrades apply none. A rule would then outlive its namespace in the list. */}}
+{{- if and .Values.certificates.namespaces .Values.policy }}
+{{- $_ := set $policy "oidc" (append ($policy.oidc | default list) (include "waxwing.oidcRule" . | fromYaml)) }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}

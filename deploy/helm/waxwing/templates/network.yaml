@@ -61,11 +61,18 @@ spec:
         - port: {{ . }}
         {{- end }}
       {{- with .Values.networkPolicy.from }}
-      from: {{ append . $jobs | toJson }}
+      {{- $peers := append . $jobs }}
+      {{- range $.Values.certificates.namespaces }}
+      {{- $peers = append $peers (dict "namespaceSelector" (dict "matchLabels" (dict "kubernetes.io/metadata.name" .))) }}
+      {{- end }}
+      from: {{ toJson $peers }}
       {{- end }}
   egress:
     - {to: [{{ toJson $brokers }}], ports: [{port: 7421}]}
     - ports: [{port: 53, protocol: UDP}, {port: 53}]
+    {{- if .Values.certificates.namespaces }}
+    - ports: [{port: 443}, {port: 6443}] # the API server has the keys of tokens; no selector can name it
+    {{- end }}
     {{- range .Values.networkPolicy.egress }}
     - {{ toJson . }}
     {{- else }}{{ if or .Values.archive.url .Values.encryption.keyCommand }}

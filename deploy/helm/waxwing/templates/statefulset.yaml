@@ -35,6 +35,9 @@ spec:
     spec:
       {{- include "waxwing.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
+      {{- if .Values.certificates.namespaces }}
+      automountServiceAccountToken: true # for the keys of the API server; the account has no role
+      {{- end }}
       affinity: {{ toJson .Values.affinity }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}

@@ -1,0 +1,169 @@
+package issuer
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"path"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/audit"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/oidc"
+	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Limits on exchanges at one node.
+const (
+	// All replicas of a service have one identity, and they may all start at once.
+	exchangesBurst     = 1_000
+	exchangesPerSecond = 10
+
+	// doubtfulMax is how many requests may wait for the leader although their token seems invalid. Anybody can send
+	// such requests, and each holds a connection.
+	doubtfulMax = 64
+)
+
+// FollowPolicy makes the issuer fetch the keys that a policy's oidc rules need. It does not wait.
+func (i *Issuer) FollowPolicy(p *policy.Policy) { i.keyring.Follow(p.OIDCIssuers()) }
+
+// exchange is one request for a certificate in exchange for an OIDC token. Its fields are filled in step by step, so
+// that a refusal is logged with all that is known.
+type exchange struct {
+	token *oidc.Token
+	grant policy.Grant
+}
+
+// serveExchange answers a request with an OIDC token, and logs it. origin describes the connection.
+func (i *Issuer) serveExchange(ctx context.Context, conn policy.Connection, m *protocol.CertRequest,
+	origin []any) (*protocol.CertIssued, *apierror.Error) {
+	var e exchange
+	signed, fail := i.exchange(ctx, &e, conn, m)
+
+	if e.grant.Identity != "" {
+		origin = append(origin, "identity", e.grant.Identity, "line", e.grant.Line)
+	}
+	if fail != nil {
+		if e.token != nil {
+			origin = append(origin, "claimed", e.token.Workload())
+		}
+		i.report("exchange", nil, fail, origin...)
+		return nil, fail
+	}
+
+	c := &signed.command.Certificate
+	i.requests.WithLabelValues("exchange", "ok").Inc()
+	i.options.Audit.Info(audit.Exchange, append(origin, "serial", c.Serial, "key", c.SPKI, "issuer", e.token.Issuer,
+		"workload", e.token.Workload(), "detail", "valid until "+signed.chain[0].NotAfter.UTC().Format(time.RFC3339))...)
+	return i.answer(m, signed.chain), nil
+}
+
+// exchange verifies a token, and signs the certificate that the policy gives for it. It writes nothing to the raft log.
+func (i *Issuer) exchange(ctx context.Context, e *exchange, conn policy.Connection,
+	m *protocol.CertRequest) (*issued, *apierror.Error) {
+	var err error
+	if e.token, err = oidc.Parse(m.JWT); err != nil {
+		return nil, apierror.New(protocol.CodeDenied, err.Error())
+	}
+
+	p, fail := i.confirmPolicy(ctx, e.token)
+	if fail != nil {
+		return nil, fail
+	}
+
+	// With a wrong clock, this node would also misjudge whether the token has expired.
+	if fail := i.checkClock(ctx); fail != nil {
+		return nil, fail
+	}
+
+	if e.grant, fail = i.grantFor(p, e.token); fail != nil {
+		return nil, fail
+	}
+	if fail := i.checkHolder(p, e.grant.Identity, conn); fail != nil {
+		return nil, fail
+	}
+
+	// Signing also checks the new certificate against the revocations.
+	config := i.options.Config()
+	return i.sign(config, config.CA, ca.Request{Name: path.Base(e.grant.Identity), ID: e.grant.Identity,
+		TTL: e.grant.Lifetime, ExchangeMark: e.grant.Mark}, m.CSR)
+}
+
+// confirmPolicy returns the policy once this node has all changes of the policy and the revocations that were
+// acknowledged before the call. No command follows that the leader could refuse, so this is the only such check.
+func (i *Issuer) confirmPolicy(ctx context.Context, token *oidc.Token) (*policy.Policy, *apierror.Error) {
+	if !i.knowsRevocations() {
+		return nil, authz.ErrNoQuorum
+	}
+
+	// A token that the present policy refuses may fit a rule that was added a moment ago, so it waits as well.
+	if _, fail := i.grantFor(i.options.Authority().Policy(), token); fail != nil {
+		select {
+		case i.doubtful <- struct{}{}:
+			defer func() { <-i.doubtful }()
+		default:
+			return nil, apierror.New(protocol.CodeOverloaded, "this node gets many invalid tokens, and this one seems "+
+				"invalid, too; try again: "+fail.Text())
+		}
+	}
+
+	authority, fail := i.catchUp(ctx)
+	if fail != nil {
+		return nil, fail
+	}
+
+	// The cluster that has replaced this one may have the same CA, and a stricter policy. The code sends the client on.
+	if err := i.options.Replica.Fenced(); err != nil {
+		return nil, apierror.New(protocol.CodeNoQuorum, err.Error())
+	}
+	return authority.Policy(), nil
+}
+
+// grantFor verifies a token under a policy. If a key is missing, it asks for a fetch, and sends the client on.
+func (i *Issuer) grantFor(p *policy.Policy, token *oidc.Token) (policy.Grant, *apierror.Error) {
+	grant, err := p.Exchange(token, i.keyring.Issuer, time.Now())
+	if missing, ok := errors.AsType[*policy.MissingKeyError](err); ok {
+		i.keyring.Refresh(missing.Issuer)
+		return grant, apierror.New(protocol.CodeNotCaughtUp, err.Error())
+	}
+	if err != nil {
+		return grant, apierror.New(protocol.CodeDenied, err.Error())
+	}
+	return grant, nil
+}
+
+// checkHolder decides whether an identity may have another certificate now.
+func (i *Issuer) checkHolder(p *policy.Policy, id string, conn policy.Connection) *apierror.Error {
+	subject := p.For(id)
+	if !subject.HasAnyRight() {
+		return apierror.New(protocol.CodeDenied, fmt.Sprintf("the token is valid for %s, but the policy gives that "+
+			"identity no permission; ask an admin for a binding", id))
+	}
+	if err := subject.Requirements().Check(conn); err != nil {
+		return apierror.New(protocol.CodeDenied, err.Error())
+	}
+
+	if !i.exchanges.allow(identity.Principal(id)) {
+		return apierror.New(protocol.CodeOverloaded, fmt.Sprintf("%s exchanges more than %d tokens a second; try again "+
+			"later", id, exchangesPerSecond))
+	}
+	return nil
+}
+
+// checkExchanged is check for a certificate that was issued for an OIDC token. Here, Renew asks for another exchange.
+func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.Certificate,
+	m *protocol.CertRequest) *protocol.CertIssued {
+	// While the CA is being replaced, a node that still has the old one must not call the client back to it.
+	config := i.options.Config()
+	hasNewCA := config.changesIssuer(presented[0]) && !config.isOlderThanCAOf(presented)
+	ruleIsGone := i.options.Authority().Policy().CheckMark(string(id.Principal), mark) != nil
+
+	answer := i.answer(m, nil)
+	answer.Renew = hasNewCA || ruleIsGone
+	return answer
+}

@@ -1,0 +1,39 @@
+package identity
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/identity/renewalchain"
+)
+
+// ExchangeMarkPrefix begins the organizational unit of a certificate that was issued for an OIDC token. The rest of
+// that unit is its mark, by which the policy recognises the rule that has allowed it (docs/internals/oidc.md).
+const ExchangeMarkPrefix = "OIDC "
+
+// ExchangeMark returns the mark of a certificate that Waxwing's CA has issued for an OIDC token, and otherwise "".
+func ExchangeMark(c *x509.Certificate) string {
+	for _, unit := range c.Subject.OrganizationalUnit {
+		mark, ok := strings.CutPrefix(unit, ExchangeMarkPrefix)
+
+		// A company's CA may well have a unit such as "OIDC team".
+		if ok && renewalchain.IsWaxwingSerial(SerialText(c.SerialNumber)) {
+			return mark
+		}
+	}
+	return ""
+}
+
+// ExchangeConfig returns the config of a client that has only a token of its platform. The handshake succeeds only if
+// the server is a broker under one of the roots, so the token reaches nobody else. An empty trustDomain accepts any.
+func ExchangeConfig(roots []*x509.Certificate, trustDomain, serverName string) *tls.Config {
+	f := &clientFiles{trust: trust{roots: CertPool(roots...), domain: trustDomain}, verified: new(chainCache)}
+	return &tls.Config{
+		MinVersion:         tls.VersionTLS13,
+		ServerName:         serverName,
+		NextProtos:         []string{ALPNEnroll},
+		InsecureSkipVerify: true, // VerifyConnection checks all that crypto/tls would, and also knows common names.
+		VerifyConnection:   func(cs tls.ConnectionState) error { return f.verifyServer(cs, serverName) },
+	}
+}
