@@ -49,6 +49,9 @@ type Token struct {
 	signed            *jose.JSONWebSignature
 }
 
+var errAmbiguous = errors.New(`the token's claim "namespace", "name" or "pod" differs from that in "kubernetes.io"; ` +
+	"request a token without that extra claim")
+
 // Parse reads a JWT in the compact form, without verifying it.
 func Parse(text []byte) (*Token, error) {
 	t := &Token{}
@@ -59,6 +62,10 @@ func Parse(text []byte) (*Token, error) {
 		}
 		return t.readPayload(t.signed.UnsafePayloadWithoutVerification())
 	})
+
+	if errors.Is(err, errAmbiguous) {
+		return nil, errAmbiguous
+	}
 
 	// The errors of the decoders may quote the token.
 	if err != nil {
@@ -75,8 +82,14 @@ func (t *Token) readPayload(payload []byte) error {
 		return err
 	}
 
-	t.Claims = kubernetesClaims(all["kubernetes.io"])
-	maps.Copy(t.Claims, scalarsOf(all))
+	// Some issuers let their users add claims, so neither place can be trusted over the other.
+	t.Claims = scalarsOf(all)
+	for name, value := range kubernetesClaims(all["kubernetes.io"]) {
+		if other, ok := t.Claims[name]; ok && other != value {
+			return errAmbiguous
+		}
+		t.Claims[name] = value
+	}
 	t.Issuer = t.Claims["iss"]
 
 	optional := func(name string, into any) error {

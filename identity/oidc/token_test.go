@@ -74,7 +74,7 @@ func TestOnlyCurrentTokensWithAGoodSignaturePass(t *testing.T) {
 func TestClaimsAreTextAndExact(t *testing.T) {
 	token, err := oidc.Parse([]byte(oidctest.NewKey("").SignText(`{"alg":"ES256"}`, `{
 		"iss": "a", "AUD": "waxwing", "id": 12345678901234567891, "protected": true, "groups": ["a"], "name": "top",
-		"kubernetes.io": {"namespace": "shop", "serviceaccount": {"name": "nested"}, "pod": 7}}`)))
+		"kubernetes.io": {"namespace": "shop", "serviceaccount": {"name": "top"}, "pod": 7}}`)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,6 +83,14 @@ func TestClaimsAreTextAndExact(t *testing.T) {
 		"namespace": "shop"}
 	if !maps.Equal(token.Claims, want) || len(token.Audiences) > 0 {
 		t.Errorf("got the claims %v and the audiences %v; want %v and none", token.Claims, token.Audiences, want)
+	}
+}
+
+func TestATokenWithTwoNamespacesIsRefused(t *testing.T) {
+	claims := oidctest.With(oidctest.Pod("https://k8s", "mq", "evil", "orders", "pod"), "namespace", "shop")
+	_, err := oidc.Parse([]byte(oidctest.NewKey("").Sign(claims)))
+	if err == nil || !strings.Contains(err.Error(), "differs") {
+		t.Errorf("got %v", err)
 	}
 }
 

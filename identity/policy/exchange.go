@@ -134,8 +134,8 @@ func (r *oidcRule) grant(t *oidc.Token, issuer *oidc.Issuer, key oidc.Key) (Gran
 		return Grant{}, err
 	}
 
-	tenant := r.tenantConditions()[0]
-	mark := r.signerPart(key) + " " + digestOf(tenant, t.Claims[tenant])
+	holder := r.holderParts(func(claim string) []string { return []string{t.Claims[claim]} })[0]
+	mark := r.signerPart(key) + " " + holder
 	return Grant{Identity: id, Lifetime: r.lifetime, Mark: mark, Line: r.line}, nil
 }
 
@@ -191,17 +191,17 @@ var ErrRuleGone = errors.New("this certificate was issued for an OIDC token, and
 	"that token any more; if another rule does, get a new certificate")
 
 // CheckMark returns ErrRuleGone unless some oidc rule still stands behind a certificate with this identity and
-// Grant.Mark. So removing a rule, a namespace or a key ends the certificates that it has allowed. And no such
+// Grant.Mark. So removing a rule, a claim's value or a key ends the certificates that it has allowed. And no such
 // certificate ever has a privileged verb, because no rule of a valid policy could yield such an identity.
 //
-// A mark has two hashes: of who has signed the token, and of its tenant claim.
+// A mark has two hashes: of who has signed the token, and of the audience and the claims that the rule has checked.
 func (p *Policy) CheckMark(id, mark string) error {
-	signer, tenant, _ := strings.Cut(mark, " ")
+	signer, holder, _ := strings.Cut(mark, " ")
 	scheme, parts := principal.Split(id)
 	exact := &identityPattern{scheme: scheme, parts: parts}
 
 	for _, r := range p.oidc {
-		if r.signers[signer] && r.tenants[tenant] && r.couldYield(exact) {
+		if r.signers[signer] && r.holders[holder] && r.couldYield(exact) {
 			return nil
 		}
 	}
@@ -219,12 +219,26 @@ func (r *oidcRule) indexMarks() {
 	}
 	r.issuerID = digestOf(slices.Sorted(maps.Keys(r.signers))...)
 
-	r.tenants = map[string]bool{}
-	for _, claim := range r.tenantConditions() {
-		for _, value := range r.conditions[claim] {
-			r.tenants[digestOf(claim, value)] = true
-		}
+	r.holders = map[string]bool{}
+	for _, part := range r.holderParts(func(claim string) []string { return r.conditions[claim] }) {
+		r.holders[part] = true
 	}
+}
+
+// holderParts returns the second part of a mark, for each combination of values of the claims that have a condition.
+func (r *oidcRule) holderParts(valuesOf func(claim string) []string) []string {
+	parts := []string{digestOf(r.audience)}
+
+	for _, claim := range slices.Sorted(maps.Keys(r.conditions)) {
+		var longer []string
+		for _, part := range parts {
+			for _, value := range valuesOf(claim) {
+				longer = append(longer, digestOf(part, claim, value))
+			}
+		}
+		parts = longer
+	}
+	return parts
 }
 
 // signerPart returns the first part of a mark. It leaves out a fetched key, because issuers replace those routinely.

@@ -12,7 +12,9 @@ const (
 	perSubjectMax    = 5_000  // patterns that one identity can get from all of its bindings
 	autoCreateMax    = 1_000
 	oidcRulesMax     = 1_000
-	oidcIssuersMax   = 100 // whose keys are fetched
+	oidcIssuersMax   = 100    // whose keys are fetched
+	conditionsMax    = 16     // of one oidc rule
+	combinationsMax  = 10_000 // of the values of conditions, in all oidc rules together
 	quotasMax        = 1_000
 	testsMax         = 1_000 // entries of tests
 	checksMax        = 2_000 // lines of can and cannot together

@@ -45,12 +45,14 @@ type oidcRule struct {
 	lifetime   time.Duration
 
 	issuerID         string          // equal for rules with the same issuer and the same keys
-	signers, tenants map[string]bool // the parts of the marks that this rule stands behind; see Policy.CheckMark
+	signers, holders map[string]bool // the parts of the marks that this rule stands behind; see Policy.CheckMark
 }
 
 // oidcRules reads the section oidc.
 func (p *parser) oidcRules(n *yaml.Node) {
 	p.doc.namesOIDC = true
+	combinations := 0
+
 	p.list(n, "oidc", oidcRulesMax, func(_ int, item *yaml.Node) {
 		r := &oidcRule{line: item.Line, lifetime: lifetimeDefault, conditions: map[string][]string{}}
 		before := len(p.problems)
@@ -68,6 +70,13 @@ func (p *parser) oidcRules(n *yaml.Node) {
 
 		if err := r.check(); err != nil {
 			p.problem(item, "%s", err)
+			return
+		}
+
+		combinations += r.combinations()
+		if combinations > combinationsMax {
+			p.problem(item, "with this rule, the oidc rules allow more than %d combinations of values; list fewer values",
+				combinationsMax)
 			return
 		}
 
@@ -178,8 +187,19 @@ func (r *oidcRule) check() error {
 	case len(r.tenantConditions()) == 0:
 		return fmt.Errorf("an oidc rule needs a condition on one of the claims %s, because its issuer may serve "+
 			"everybody; for example, claims: {namespace: [shop]}", strings.Join(tenantClaims, ", "))
+	case len(r.conditions) > conditionsMax:
+		return fmt.Errorf("an oidc rule may have conditions on at most %d claims", conditionsMax)
 	}
 	return r.checkTenantsDiffer()
+}
+
+// combinations returns in how many ways a token can meet the conditions. It stops counting above combinationsMax.
+func (r *oidcRule) combinations() int {
+	count := 1
+	for _, values := range r.conditions {
+		count = min(count*len(values), combinationsMax+1)
+	}
+	return count
 }
 
 // tenantConditions returns the tenant claims on which the rule has a condition.
@@ -190,20 +210,55 @@ func (r *oidcRule) tenantConditions() []string {
 // checkTenantsDiffer refuses a rule under which one tenant could choose the identity of another. With the identity
 // apps/{name} and two namespaces, each could create a service account with a name that the other uses.
 func (r *oidcRule) checkTenantsDiffer() error {
-	// Without claims in the identity, the tenants share it on purpose. And the author of a list of subjects has named
-	// each workload, so none can choose its name.
-	if r.identity.literal || r.conditions["sub"] != nil {
+	// Without claims in the identity, the tenants share it on purpose.
+	if r.identity.literal || slices.ContainsFunc(r.identity.parts, namesTenant) || r.hasOnlyTenantOf(r) {
 		return nil
 	}
 
-	claims := r.tenantConditions()
-	for _, claim := range claims {
-		if len(r.conditions[claim]) == 1 || slices.Contains(r.identity.captureNames(), claim) {
-			return nil
-		}
+	// A subject has characters that a segment cannot have.
+	claim := r.tenantConditions()[0]
+	segment := "{" + claim + "}"
+	if claim == "sub" {
+		segment = "{namespace}, {repository_id} or {project_id}"
 	}
 	return fmt.Errorf("the rule allows several values of %s, and one of them could take the identity of another; add "+
-		"the segment {%[1]s} to the identity", claims[0])
+		"the segment %s to the identity", claim, segment)
+}
+
+// namesTenant reports whether a segment of an identity is a tenant claim.
+func namesTenant(segment string) bool {
+	claim, isClaim, _ := parseCapture(segment)
+	return isClaim && slices.Contains(tenantClaims, claim)
+}
+
+// hasOnlyTenantOf reports whether both rules admit a single tenant, and the same one.
+func (r *oidcRule) hasOnlyTenantOf(other *oidcRule) bool {
+	return slices.ContainsFunc(tenantClaims, func(claim string) bool {
+		return len(r.conditions[claim]) == 1 && slices.Equal(r.conditions[claim], other.conditions[claim])
+	})
+}
+
+// mixesTenantsWith is checkTenantsDiffer for two rules. It reports whether a tenant of one could choose an identity
+// that the other gives to somebody else.
+func (r *oidcRule) mixesTenantsWith(other *oidcRule) bool {
+	own, theirs := r.identity.parts, other.identity.parts
+	if len(own) != len(theirs) || r.identity.literal && other.identity.literal || r.hasOnlyTenantOf(other) {
+		return false
+	}
+
+	for i := range own {
+		// If one rule has the tenant here and the other a fixed text, then the author has named that tenant on purpose.
+		hasTenant := namesTenant(own[i]) || namesTenant(theirs[i])
+		if hasTenant && (own[i] == theirs[i] || !isVariable(own[i]) || !isVariable(theirs[i])) {
+			return false
+		}
+
+		allowedByOther := func(text string) bool { return other.allowsSegment(i, text) }
+		if texts := r.textsOfSegment(i); texts != nil && !slices.ContainsFunc(texts, allowedByOther) {
+			return false
+		}
+	}
+	return true
 }
 
 // checkOIDC checks the oidc rules against each other and against the bindings, once the whole document is read.
@@ -214,6 +269,10 @@ func (p *parser) checkOIDC() {
 		if j := slices.IndexFunc(p.doc.oidc[:i], r.collidesWith); j >= 0 {
 			p.problemAt(r.line, "this oidc rule and that of line %d differ in their issuer or keys, so each needs a "+
 				"prefix of its own; make the identities differ before their first {claim}", p.doc.oidc[j].line)
+		} else if j := slices.IndexFunc(p.doc.oidc[:i], r.mixesTenantsWith); j >= 0 {
+			p.problemAt(r.line, "a tenant of this oidc rule or of that of line %d could take the identity of another; "+
+				"make the identities differ in a fixed segment, or give both {namespace}, {repository_id} or {project_id} "+
+				"in the same place", p.doc.oidc[j].line)
 		}
 
 		if j := slices.IndexFunc(privileged, func(b *binding) bool { return r.couldYield(&b.identity) }); j >= 0 {
@@ -266,14 +325,17 @@ func (r *oidcRule) couldYield(pattern *identityPattern) bool {
 
 // allowsSegment reports whether the segment with this index can have this text in an identity of the rule.
 func (r *oidcRule) allowsSegment(index int, text string) bool {
-	segment := r.identity.parts[index]
-	claim, isClaim, _ := parseCapture(segment)
-	if !isClaim {
-		return segment == text
-	}
+	texts := r.textsOfSegment(index)
+	return texts == nil || slices.Contains(texts, text)
+}
 
-	allowed := r.conditions[claim]
-	return allowed == nil || slices.Contains(allowed, text)
+// textsOfSegment returns the texts that the segment with this index can have, or nil if it can have any.
+func (r *oidcRule) textsOfSegment(index int) []string {
+	claim, isClaim, _ := parseCapture(r.identity.parts[index])
+	if !isClaim {
+		return r.identity.parts[index : index+1]
+	}
+	return r.conditions[claim]
 }
 
 // NamesOIDC reports whether the document has the section oidc, or tests for it.

@@ -25,6 +25,11 @@ func podRuleWith(oldAndNew ...string) string {
 	return strings.NewReplacer(oldAndNew...).Replace(podRule)
 }
 
+// ruleFor returns a rule with these conditions, whose identities end with this path.
+func ruleFor(conditions, path string) string {
+	return podRuleWith("namespace: [shop, bank]", conditions, podIdentity, "spiffe://td/apps/"+path)
+}
+
 func withKeys(rule string, keys ...oidctest.Key) string {
 	return strings.Replace(rule, "{", "{keys: '"+oidctest.KeySet(keys...)+"', ", 1)
 }
@@ -45,6 +50,7 @@ func TestUnsafeOIDCRulesAreRefused(t *testing.T) {
 		return oidcSection(podRule) + fmt.Sprintf("bindings: [{identity: %q, allow: [%s]}]", identity, rule)
 	}
 	const admin, privileged = "{verbs: [admin]}", "gives admin, issue or backup"
+	const taken, ten = "could take the identity of", "[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]"
 
 	for _, c := range []struct{ document, want string }{
 		{one("audience: mq, ", ""), "needs issuer, audience"},
@@ -78,6 +84,20 @@ func TestUnsafeOIDCRulesAreRefused(t *testing.T) {
 		{oidcSection(podRule, withKeys(podRule, oidctest.NewKey(""))), "prefix of its own"},
 		{beside("https://k8s", "https://other", "/ns/", "/ns2/"), ""},
 		{beside("shop", "lab"), ""},
+
+		{oidcSection(ruleFor("namespace: [a]", "{name}"), ruleFor("namespace: [b]", "{name}")), taken},
+		{oidcSection(ruleFor("namespace: [a]", "orders"), ruleFor("namespace: [b]", "{name}")), taken},
+		{oidcSection(ruleFor("namespace: [a]", "{namespace}/{name}"), ruleFor("namespace: [b]", "{name}/{pod}")), taken},
+		{oidcSection(ruleFor("sub: [a, b]", "{workflow}")), taken},
+		{oidcSection(ruleFor("sub: [a, b]", "{namespace}/{name}")), ""},
+		{oidcSection(ruleFor("namespace: [a]", "{name}"), ruleFor("namespace: [a], name: [x]", "{name}")), ""},
+		{oidcSection(ruleFor("namespace: [a]", "a/{name}"), ruleFor("namespace: [b]", "b/{name}")), ""},
+		{oidcSection(ruleFor("namespace: [a]", "shared"), ruleFor("namespace: [b]", "shared")), ""},
+		{oidcSection(ruleFor("sub: [x]", "a/{name}"), ruleFor("namespace: [a, b]", "{namespace}/{name}")), ""},
+		{oidcSection(ruleFor("sub: [a], name: [x]", "{name}"), ruleFor("sub: [b], name: [y]", "{name}")), ""},
+
+		{oidcSection(ruleFor("sub: "+ten+", a: "+ten+", b: "+ten+", c: "+ten, "x")), ""},
+		{oidcSection(ruleFor("sub: "+ten+", a: "+ten+", b: "+ten+", c: "+ten+", d: [1, 2]", "x")), "combinations"},
 
 		{bound("spiffe://td/>", admin), privileged},
 		{bound("spiffe://td/ns/shop/sa/admin", admin), privileged},
@@ -185,7 +205,12 @@ func TestACertificateEndsWithItsRule(t *testing.T) {
 	}{
 		{"another namespace leaves", podRule, podRuleWith(", bank", ""), true},
 		{"a key is added", withKeys(podRule, key), withKeys(podRule, other, key), true},
+		{"another pod is listed", ruleFor("namespace: [shop], pod: [pod]", "x"),
+			ruleFor("namespace: [shop], pod: [new, pod]", "x"), true},
 
+		{"only another pod is listed", ruleFor("namespace: [shop], pod: [pod]", "x"),
+			ruleFor("namespace: [shop], pod: [new]", "x"), false},
+		{"its audience leaves", podRule, podRuleWith("mq", "other"), false},
 		{"its namespace leaves", podRule, podRuleWith("shop, ", ""), false},
 		{"its namespace leaves a shared identity", shared, strings.Replace(shared, "shop, ", "", 1), false},
 		{"its account is left out", podRule, podRuleWith("{namespace: [", "{name: [billing], namespace: ["), false},
