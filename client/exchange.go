@@ -34,6 +34,7 @@ type tokenProvider struct {
 	mu      sync.Mutex            // Held while the brokers are asked, so that several watchers share one exchange.
 	current *identity.Credentials // Guarded by mu. nil before the first exchange.
 	leaf    *x509.Certificate     // Guarded by mu. The certificate in current.
+	caFile  []byte                // Guarded by mu. What the CA file had when it was last read.
 	nextAt  time.Time             // Guarded by mu. When to ask the brokers again.
 	backoff tick.Backoff          // Guarded by mu.
 }
@@ -107,14 +108,16 @@ func (p *tokenProvider) refresh(ctx context.Context) (*identity.Credentials, tim
 
 // refreshLocked reads the CA file anew, and replaces the certificate if it is due or the brokers advise that.
 func (p *tokenProvider) refreshLocked(ctx context.Context) error {
-	rootsPEM, roots, err := p.opts.readRoots()
+	caFile, roots, err := p.opts.readRoots()
 	if err != nil {
 		return err
 	}
 
-	if p.current != nil {
-		p.current = &identity.Credentials{CertPEM: p.current.CertPEM, KeyPEM: p.current.KeyPEM, CAPEM: rootsPEM}
+	// A new CA file also replaces the roots that came with the certificate, so the platform has the last word.
+	if p.current != nil && !bytes.Equal(caFile, p.caFile) {
+		p.current = &identity.Credentials{CertPEM: p.current.CertPEM, KeyPEM: p.current.KeyPEM, CAPEM: caFile}
 	}
+	p.caFile = caFile
 
 	if p.current != nil && !renew.IsDue(p.leaf) {
 		answer, err := p.checkLocked(ctx, roots)
@@ -129,7 +132,29 @@ func (p *tokenProvider) refreshLocked(ctx context.Context) error {
 		}
 	}
 
-	chainPEM, keyPEM, err := renew.InMemory(func(csr []byte) ([]byte, error) { return p.opts.exchange(ctx, roots, csr) })
+	return p.exchangeLocked(ctx)
+}
+
+// exchangeLocked replaces the certificate, and trusts its roots besides those of the CA file. An admin may retire the
+// old root as soon as all certificates are from the new one, and the platform may update the file only minutes later.
+func (p *tokenProvider) exchangeLocked(ctx context.Context) error {
+	trustedPEM := p.caFile
+	if p.current != nil {
+		trustedPEM = p.current.CAPEM
+	}
+
+	trusted, err := identity.ParseCertificates("the roots", trustedPEM)
+	if err != nil {
+		return err
+	}
+
+	var answer *protocol.CertIssued
+	chainPEM, keyPEM, err := renew.InMemory(func(csr []byte) (chain []byte, err error) {
+		if answer, err = p.opts.exchange(ctx, trusted, csr); err != nil {
+			return nil, err
+		}
+		return answer.Chain, nil
+	})
 	if err != nil {
 		return err
 	}
@@ -139,7 +164,8 @@ func (p *tokenProvider) refreshLocked(ctx context.Context) error {
 		return err
 	}
 
-	p.current = &identity.Credentials{CertPEM: chainPEM, KeyPEM: keyPEM, CAPEM: rootsPEM}
+	roots, _ := identity.ParseCertificates("", answer.Roots) // A broker without current revocations sends none.
+	p.current = &identity.Credentials{CertPEM: chainPEM, KeyPEM: keyPEM, CAPEM: renew.WithRoots(p.caFile, roots, nil)}
 	p.leaf = chain[0]
 	return nil
 }
@@ -156,8 +182,8 @@ func (p *tokenProvider) checkLocked(ctx context.Context, roots []*x509.Certifica
 	return r.send(ctx, &protocol.CertRequest{Roots: renew.RootKeys(roots)})
 }
 
-// checkRoots returns an error if the roots of a client differ from those of the brokers in a way that will hurt. The
-// client cannot mend that, because the CA file belongs to its platform.
+// checkRoots returns an error if the roots of the CA file differ from those of the brokers in a way that will hurt, at
+// the latest after a restart. The client cannot mend that, because the file belongs to its platform.
 func checkRoots(own []*x509.Certificate, answer *protocol.CertIssued) error {
 	const advice = "update the CA file; in Kubernetes, see docs/operations/kubernetes.md#certificates"
 	if len(answer.Retired) > 0 {
@@ -191,9 +217,9 @@ func (o *Options) readRoots() ([]byte, []*x509.Certificate, error) {
 	return text, roots, nil
 }
 
-// exchange sends the token with a certificate signing request, and returns the chain. It tries again while the brokers
-// are busy, each time over a new connection, which a load balancer may lead to another node.
-func (o *Options) exchange(ctx context.Context, roots []*x509.Certificate, csr []byte) ([]byte, error) {
+// exchange sends the token with a certificate signing request. It tries again while the brokers are busy, each time
+// over a new connection, which a load balancer may lead to another node.
+func (o *Options) exchange(ctx context.Context, roots []*x509.Certificate, csr []byte) (*protocol.CertIssued, error) {
 	r := certificateRequest{opts: o, verified: o.VerifyIssuer, config: func(serverName string) *tls.Config {
 		return identity.ExchangeConfig(roots, o.TrustDomain, serverName)
 	}}
@@ -207,7 +233,7 @@ func (o *Options) exchange(ctx context.Context, roots []*x509.Certificate, csr [
 
 		answer, err := r.send(ctx, &protocol.CertRequest{CSR: csr, JWT: token})
 		if err == nil {
-			return answer.Chain, nil
+			return answer, nil
 		}
 
 		pause := wait.next()

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -355,6 +356,46 @@ func TestAPodFollowsANewCA(t *testing.T) {
 		renewed := *brokertest.Field[*identity.ClientSource](conn, "source")
 		wantError(t, renewed.Leaf().CheckSignatureFrom(next.Issuer()), nil)
 		wantError(t, p.send(conn), nil)
+	})
+}
+
+// `waxwing pki retire` waits only for certificates of the old CA. So whoever has one of the new CA must have its root.
+func TestAPodGetsANewRootWithItsCertificate(t *testing.T) {
+	withPlatform(t, one, nil, func(t *testing.T, p *platform) {
+		o := p.pod("shop", "orders-1", "n1")
+
+		var newest atomic.Pointer[identity.Credentials]
+		go o.Identity().Provider.Watch(t.Context(), func(c *identity.Credentials, _ error) {
+			if c != nil {
+				newest.Store(c)
+			}
+		})
+
+		next := identitytest.New(t).Authority
+		trustsNextAfter := func(wait time.Duration) bool {
+			time.Sleep(wait)
+			synctest.Wait()
+			return bytes.Contains(newest.Load().CAPEM, next.RootsPEM())
+		}
+
+		p.trust(next)
+		if trustsNextAfter(5 * time.Minute) {
+			t.Error("the pod trusts a root that has not signed its certificate")
+		}
+
+		p.issueFrom("n1", next)
+		for range 5 {
+			if !trustsNextAfter(time.Minute) {
+				t.Fatal("the pod lacks the root of its certificate while the CA file is behind")
+			}
+		}
+
+		// A new CA file has the last word, even over a root that a broker has sent.
+		p.stop()
+		wantError(t, os.WriteFile(o.CAFile, identitytest.New(t).RootsPEM(), 0o600), nil)
+		if trustsNextAfter(time.Minute) {
+			t.Error("the pod trusts a root that its new CA file lacks")
+		}
 	})
 }
 

@@ -104,7 +104,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	case err != nil:
 	case len(h.CAPEM) == 0:
 		err = updateRoots(h.CAFile, roots, answer.Retired, h.awaitCopy)
-	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
+	case !bytes.Equal(WithRoots(h.CAPEM, roots, nil), h.CAPEM):
 		err = ErrNewRoots
 	}
 
@@ -152,7 +152,7 @@ func updateRoots(file string, roots []*x509.Certificate, retired []byte, beforeC
 			return err
 		}
 
-		text := withRoots(old, roots, retired)
+		text := WithRoots(old, roots, retired)
 		if bytes.Equal(text, old) {
 			return nil
 		}
@@ -175,9 +175,9 @@ func updateRoots(file string, roots []*x509.Certificate, retired []byte, beforeC
 	return fmt.Errorf("another program keeps changing %s; try again when it has finished", file)
 }
 
-// withRoots returns the PEM text old without the retired certificates, and with the roots that it lacks appended.
+// WithRoots returns the PEM text old without the retired certificates, and with the roots that it lacks appended.
 // retired is a concatenation of key hashes.
-func withRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []byte) {
+func WithRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []byte) {
 	old = identity.CleanPEM(old)
 	missing := slices.Clone(roots)
 	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {

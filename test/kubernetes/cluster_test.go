@@ -69,6 +69,7 @@ func (c *cluster) stop() {
 			kubectl get pods,pvc,jobs -o wide; kubectl get events | tail -n 30
 			for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs --all-containers --tail 30 $pod; done
 			kubectl -n shop describe pods; kubectl -n shop logs -l app --all-containers --prefix --tail 30
+			for pod in $(kubectl -n shop get pods -o name); do kubectl -n shop logs --previous --tail 30 $pod; done
 			waxwing cluster status -s waxwing-0.mq.test:30420; tail -n 5 logs/kubelet.log`)
 		c.t.Log(out)
 	}
