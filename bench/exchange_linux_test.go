@@ -1,10 +1,13 @@
 package bench_test
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"log"
 	"os"
-	"slices"
+	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -21,8 +24,9 @@ const replicasAtOnce = 500
 // BenchmarkExchanges measures the time from publisher to subscriber at 1,000 records per second, on three broker
 // processes. An operation is ten seconds alone, and ten seconds at whose beginning 500 pods exchange their OIDC tokens
 // at the leader, all at once and from one address. Every exchange must succeed. It reports the medians of both p99s,
-// their ratio, and how long the last pod has waited. The pods share the machine with the brokers, so the ratio is an
-// upper bound. Run it with -benchtime 5x or more.
+// their ratio, and how long the last pod has waited. Run it with -benchtime 5x or more.
+//
+// Real pods have machines of their own. So these run in another process than the publisher, at the lowest priority.
 func BenchmarkExchanges(b *testing.B) {
 	const phase = 10 * time.Second
 	s := startIssuingNodes(b)
@@ -36,15 +40,11 @@ func BenchmarkExchanges(b *testing.B) {
 
 		// Each round has its own service, so that none meets the rate limit of an identity.
 		pods := s.podsOf(b, key, fmt.Sprint("service-", round))
-		waits := make([]time.Duration, len(pods))
 		var starting sync.WaitGroup
-		for i, pod := range pods {
-			starting.Go(func() { waits[i] = exchange(b, pod) })
-		}
+		starting.Go(func() { lastPod = append(lastPod, ms(pods.start(b))) })
 
 		besides = append(besides, ms(at(s.steadyWaits(b, publisher, reader, phase), 0.99)))
 		starting.Wait()
-		lastPod = append(lastPod, ms(slices.Max(waits)))
 	}
 
 	b.Logf("p99 alone %.2f ms, besides the exchanges %.2f ms, last pod %.0f ms", alone, besides, lastPod)
@@ -92,8 +92,15 @@ bindings:
 	}
 }
 
-// podsOf returns the options of a service's replicas. Each has its own token, and knows only the leader.
-func (r *replicated) podsOf(b *testing.B, key oidctest.Key, service string) (pods []client.Options) {
+// pods describes a service's replicas to their process. Each has its own token, and knows only the leader.
+type pods struct {
+	Leader     string
+	Roots      []byte
+	TokenFiles []string
+}
+
+func (r *replicated) podsOf(b *testing.B, key oidctest.Key, service string) pods {
+	p := pods{Leader: r.Address(r.IDs[r.lead]).Client, Roots: r.Authority.RootsPEM()}
 	for i := range replicasAtOnce {
 		pod := fmt.Sprint(service, "-", i)
 		token := key.Sign(oidctest.Pod("https://platform", "mq", "shop", service, pod))
@@ -101,23 +108,67 @@ func (r *replicated) podsOf(b *testing.B, key oidctest.Key, service string) (pod
 			b.Fatal(err)
 		}
 
-		pods = append(pods, client.Options{Servers: []string{r.Address(r.IDs[r.lead]).Client}, ServerName: "localhost",
-			TokenFile: r.File(pod), CAPEM: r.Authority.RootsPEM()})
+		p.TokenFiles = append(p.TokenFiles, r.File(pod))
 	}
-	return pods
+	return p
 }
 
-// exchange gets one certificate, as `waxwing cert enroll` does, and returns how long that took.
-func exchange(b *testing.B, pod client.Options) time.Duration {
-	ctx, cancel := context.WithCancel(b.Context())
-	defer cancel()
+// podsVariable makes the test program act as the pods, which it reads from its standard input.
+const podsVariable = "WAXWING_BENCH_PODS"
+
+// start runs the pods' process, and returns how long the last pod has waited for its certificate.
+func (p pods) start(b *testing.B) time.Duration {
+	input, _ := json.Marshal(p)
+	process := exec.CommandContext(b.Context(), "nice", "-n", "19", os.Args[0])
+	process.Env = append(os.Environ(), podsVariable+"=1")
+	process.Stdin = bytes.NewReader(input)
+	process.Stderr = os.Stderr
+
+	output, err := process.Output()
+	if err != nil {
+		b.Errorf("the pods: %v", err)
+		return 0
+	}
+
+	took, err := time.ParseDuration(string(output))
+	if err != nil {
+		b.Error(err)
+	}
+	return took
+}
+
+func TestMain(m *testing.M) {
+	if os.Getenv(podsVariable) == "" {
+		m.Run()
+		return
+	}
+
+	var p pods
+	if err := json.NewDecoder(os.Stdin).Decode(&p); err != nil {
+		log.Fatal(err)
+	}
 
 	began := time.Now()
+	var starting sync.WaitGroup
+	for _, token := range p.TokenFiles {
+		starting.Go(func() {
+			exchange(client.Options{Servers: []string{p.Leader}, ServerName: "localhost", TokenFile: token, CAPEM: p.Roots})
+		})
+	}
+
+	starting.Wait()
+	fmt.Print(time.Since(began))
+}
+
+// exchange gets one certificate, as `waxwing cert enroll` does. It ends the process if that fails.
+func exchange(pod client.Options) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+
 	pod.Identity().Provider.Watch(ctx, func(_ *identity.Credentials, err error) {
 		cancel()
 		if err != nil {
-			b.Error(err)
+			log.Fatal(err)
 		}
 	})
-	return time.Since(began)
 }

@@ -256,6 +256,15 @@ func (c *Conn) releaseSlot() {
 	<-c.limiter.Slots
 }
 
+// Compute waits for one of the port's slots, and runs work in it. It is for the cryptography that follows a handshake,
+// so work must not wait for anything. It may be called after Release.
+func (c *Conn) Compute(work func()) {
+	c.limiter.Slots <- struct{}{}
+	defer func() { <-c.limiter.Slots }()
+
+	work()
+}
+
 // advance begins a phase, unless the connection was evicted.
 func (c *Conn) advance(p phase) {
 	c.limiter.mu.Lock()

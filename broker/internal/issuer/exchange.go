@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/oidc"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -35,15 +36,18 @@ func (i *Issuer) FollowPolicy(p *policy.Policy) { i.keyring.Follow(p.OIDCIssuers
 // exchange is one request for a certificate in exchange for an OIDC token. Its fields are filled in step by step, so
 // that a refusal is logged with all that is known.
 type exchange struct {
+	// The cryptography runs in the slots of the port's handshakes. Otherwise hundreds of pods that start at once would
+	// queue for the processors ahead of the publishers.
+	pending *accept.Conn
+
 	token *oidc.Token
 	grant policy.Grant
 }
 
 // serveExchange answers a request with an OIDC token, and logs it. origin describes the connection.
-func (i *Issuer) serveExchange(ctx context.Context, conn policy.Connection, m *protocol.CertRequest,
+func (i *Issuer) serveExchange(ctx context.Context, e *exchange, conn policy.Connection, m *protocol.CertRequest,
 	origin []any) (*protocol.CertIssued, *apierror.Error) {
-	var e exchange
-	signed, fail := i.exchange(ctx, &e, conn, m)
+	signed, fail := i.exchange(ctx, e, conn, m)
 
 	if e.grant.Identity != "" {
 		origin = append(origin, "identity", e.grant.Identity, "line", e.grant.Line)
@@ -71,7 +75,7 @@ func (i *Issuer) exchange(ctx context.Context, e *exchange, conn policy.Connecti
 		return nil, apierror.New(protocol.CodeDenied, err.Error())
 	}
 
-	p, fail := i.confirmPolicy(ctx, e.token)
+	p, fail := i.confirmPolicy(ctx, e)
 	if fail != nil {
 		return nil, fail
 	}
@@ -81,6 +85,14 @@ func (i *Issuer) exchange(ctx context.Context, e *exchange, conn policy.Connecti
 		return nil, fail
 	}
 
+	var signed *issued
+	e.pending.Compute(func() { signed, fail = i.signFor(p, e, conn, m.CSR) })
+	return signed, fail
+}
+
+// signFor signs the certificate that a confirmed policy gives for a token.
+func (i *Issuer) signFor(p *policy.Policy, e *exchange, conn policy.Connection, csr []byte) (*issued, *apierror.Error) {
+	var fail *apierror.Error
 	if e.grant, fail = i.grantFor(p, e.token); fail != nil {
 		return nil, fail
 	}
@@ -91,18 +103,21 @@ func (i *Issuer) exchange(ctx context.Context, e *exchange, conn policy.Connecti
 	// Signing also checks the new certificate against the revocations.
 	config := i.options.Config()
 	return i.sign(config, config.CA, ca.Request{Name: path.Base(e.grant.Identity), ID: e.grant.Identity,
-		TTL: e.grant.Lifetime, ExchangeMark: e.grant.Mark}, m.CSR)
+		TTL: e.grant.Lifetime, ExchangeMark: e.grant.Mark}, csr)
 }
 
 // confirmPolicy returns the policy once this node has all changes of the policy and the revocations that were
 // acknowledged before the call. No command follows that the leader could refuse, so this is the only such check.
-func (i *Issuer) confirmPolicy(ctx context.Context, token *oidc.Token) (*policy.Policy, *apierror.Error) {
+func (i *Issuer) confirmPolicy(ctx context.Context, e *exchange) (*policy.Policy, *apierror.Error) {
 	if !i.knowsRevocations() {
 		return nil, authz.ErrNoQuorum
 	}
 
+	var fail *apierror.Error
+	e.pending.Compute(func() { _, fail = i.grantFor(i.options.Authority().Policy(), e.token) })
+
 	// A token that the present policy refuses may fit a rule that was added a moment ago, so it waits as well.
-	if _, fail := i.grantFor(i.options.Authority().Policy(), token); fail != nil {
+	if fail != nil {
 		select {
 		case i.doubtful <- struct{}{}:
 			defer func() { <-i.doubtful }()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,11 +18,11 @@ import (
 const answerTimeout = time.Second
 
 // Serve answers the one request of a connection whose protocol is that of enrolment or renewal. The client is still
-// unknown, so the caller keeps the deadline and the limits of the handshake in force until Serve calls received. The
+// unknown, so the caller keeps the deadline and the limits of the handshake in force until Serve releases pending. The
 // caller closes the connection.
-func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evicted bool)) {
+func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, pending *accept.Conn) {
 	m, fail := readRequest(conn)
-	if evicted := received(); evicted {
+	if evicted := pending.Release(); evicted {
 		return
 	}
 
@@ -44,7 +45,7 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	case cs.NegotiatedProtocol == identity.ALPNRenew:
 		signed, fail = i.renew(ctx, cs.PeerCertificates, connection, m.CSR)
 	case len(m.JWT) > 0:
-		answer, fail := i.serveExchange(ctx, connection, m, origin)
+		answer, fail := i.serveExchange(ctx, &exchange{pending: pending}, connection, m, origin)
 		reply(conn, answer, fail)
 		return
 	default:

@@ -67,7 +67,7 @@ func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 	// A client that enrolls or renews gets no session. Serving it frees its slot in the limiter.
 	if err == nil && identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
 		if n.Issuer != nil {
-			n.Issuer.Serve(ctx, t, c.Release)
+			n.Issuer.Serve(ctx, t, c.Conn)
 		} else {
 			issuer.Referrer{Identity: n.Identity, Replica: n.Replica, Authority: n.Authority}.Serve(t, c.Release)
 		}
