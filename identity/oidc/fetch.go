@@ -60,12 +60,12 @@ func (e *Environment) fetch(ctx context.Context, issuer string) (Issuer, error) 
 		return e.fetchFromAPIServer(ctx)
 	}
 
-	keys, err := e.discover(ctx, issuer)
-	return Issuer{Name: issuer, Keys: keys}, err
+	set, err := e.discover(ctx, issuer)
+	return Issuer{Name: issuer, Keys: set.keys, unusable: set.unusable}, err
 }
 
 // discover gets the keys at the address that an issuer's discovery document names.
-func (e *Environment) discover(ctx context.Context, issuer string) ([]Key, error) {
+func (e *Environment) discover(ctx context.Context, issuer string) (keySet, error) {
 	roots := publicroots.Pool()
 	roots.AppendCertsFromPEM(e.RootsPEM)
 	transport := e.transport(&tls.Config{RootCAs: roots})
@@ -74,7 +74,7 @@ func (e *Environment) discover(ctx context.Context, issuer string) ([]Key, error
 	address := strings.TrimSuffix(issuer, "/") + "/.well-known/openid-configuration"
 	text, err := get(ctx, transport, address, nil)
 	if err != nil {
-		return nil, err
+		return keySet{}, err
 	}
 
 	var document struct {
@@ -83,11 +83,12 @@ func (e *Environment) discover(ctx context.Context, issuer string) ([]Key, error
 	}
 	switch {
 	case json.Unmarshal(text, &document) != nil:
-		return nil, fmt.Errorf("%s is not a discovery document", address)
+		return keySet{}, fmt.Errorf("%s is not a discovery document", address)
 	case document.Issuer != issuer:
-		return nil, fmt.Errorf("%s names the issuer %.200q; the policy must have exactly that", address, document.Issuer)
+		return keySet{}, fmt.Errorf("%s names the issuer %.200q; the policy must have exactly that", address,
+			document.Issuer)
 	case !strings.HasPrefix(document.Keys, "https://"):
-		return nil, fmt.Errorf("%s has the jwks_uri %.200q, which does not begin with https://", address, document.Keys)
+		return keySet{}, fmt.Errorf("%s has the jwks_uri %.200q, which does not begin with https://", address, document.Keys)
 	}
 
 	return getKeys(ctx, transport, document.Keys, nil)
@@ -120,7 +121,8 @@ func (e *Environment) fetchFromAPIServer(ctx context.Context) (Issuer, error) {
 		net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")))
 	header := http.Header{"Authorization": {"Bearer " + strings.TrimSpace(string(text))}}
 
-	issuer.Keys, err = getKeys(ctx, transport, "https://"+server+"/openid/v1/jwks", header)
+	set, err := getKeys(ctx, transport, "https://"+server+"/openid/v1/jwks", header)
+	issuer.Keys, issuer.unusable = set.keys, set.unusable
 	return issuer, err
 }
 
@@ -130,17 +132,30 @@ func (e *Environment) transport(config *tls.Config) *http.Transport {
 		MaxResponseHeaderBytes: 64 << 10}
 }
 
-func getKeys(ctx context.Context, transport *http.Transport, address string, header http.Header) ([]Key, error) {
+// keySet is the result of ParseKeys.
+type keySet struct {
+	keys     []Key
+	unusable error
+}
+
+// errNoKeys means that an issuer has answered with a key set that cannot verify any token. Unlike after other errors,
+// its earlier keys are withdrawn.
+var errNoKeys = errors.New("no usable key")
+
+func getKeys(ctx context.Context, transport *http.Transport, address string, header http.Header) (keySet, error) {
 	text, err := get(ctx, transport, address, header)
 	if err != nil {
-		return nil, err
+		return keySet{}, err
 	}
 
-	keys, _, err := ParseKeys(text)
-	if err != nil {
-		return nil, fmt.Errorf("GET %.200s: %w", address, err)
+	keys, unusable, err := ParseKeys(text)
+	if err == nil && len(keys) == 0 {
+		err = fmt.Errorf("%w: %w", errNoKeys, cmp.Or(unusable, errors.New("the set is empty")))
 	}
-	return keys, nil
+	if err != nil {
+		return keySet{}, fmt.Errorf("GET %.200s: %w", address, err)
+	}
+	return keySet{keys, unusable}, nil
 }
 
 // get returns the body of a successful answer. It does not use an http.Client, and so follows no redirect.

@@ -2,6 +2,8 @@ package oidc
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -19,6 +21,9 @@ const (
 
 	// fetchPause is the shortest time between two fetches from one issuer, and the time until a failed one is repeated.
 	fetchPause = 10 * time.Second
+
+	// warningPause is the shortest time between two warnings about one outage.
+	warningPause = time.Minute
 )
 
 // Issuer is what a node knows of an issuer.
@@ -28,6 +33,8 @@ type Issuer struct {
 
 	// APIAudiences are the audiences of the tokens that Kubernetes gives to every pod, for its API server.
 	APIAudiences []string
+
+	unusable error // why some of the issuer's keys are not in Keys
 }
 
 // Keyring keeps the keys of issuers current. It names an issuer as a policy does: by its URL, or as Kubernetes. It is
@@ -143,9 +150,10 @@ func (k *Keyring) Run(ctx context.Context) {
 	}
 }
 
-// fetchLoop keeps one entry current. It logs the first error of an outage, and its end.
+// fetchLoop keeps one entry current. It logs the first error of an outage, later ones that differ, and its end.
 func (k *Keyring) fetchLoop(ctx context.Context, name string, e *entry) {
-	failing := false
+	var warned string // the last error in the log; empty after a success
+	var warnedAt time.Time
 	for {
 		fetched, err := k.environment.fetch(ctx, name)
 		if ctx.Err() != nil {
@@ -154,18 +162,20 @@ func (k *Keyring) fetchLoop(ctx context.Context, name string, e *entry) {
 
 		changed := k.store(e, fetched, err)
 		switch {
-		case err != nil && !failing:
-			k.logger.Warn("the keys of an OIDC issuer were not fetched; any earlier ones stay in use; check that this "+
-				"node can reach the issuer", "issuer", name, "error", err)
-		case err == nil && (changed || failing):
-			k.logger.Info("keys of an OIDC issuer fetched", "issuer", name, "keys", len(fetched.Keys))
+		case err == nil && (changed || warned != ""):
+			k.logKeys(name, fetched)
+			warned = ""
+
+		// The text may differ each time, for example in a port, so it cannot be the only limit.
+		case err != nil && (warned == "" || warned != err.Error() && time.Since(warnedAt) >= warningPause):
+			k.logFailure(name, err)
+			warned, warnedAt = err.Error(), time.Now()
 		}
-		failing = err != nil
 
 		if !tick.Pause(ctx, fetchPause) {
 			return
 		}
-		if failing {
+		if err != nil {
 			continue
 		}
 
@@ -178,6 +188,25 @@ func (k *Keyring) fetchLoop(ctx context.Context, name string, e *entry) {
 	}
 }
 
+func (k *Keyring) logKeys(name string, fetched Issuer) {
+	attributes := []any{"issuer", name, "keys", len(fetched.Keys)}
+	if fetched.unusable != nil {
+		attributes = append(attributes, "ignored", fetched.unusable)
+	}
+	k.logger.Info("keys of an OIDC issuer fetched", attributes...)
+}
+
+func (k *Keyring) logFailure(name string, err error) {
+	if errors.Is(err, errNoKeys) {
+		k.logger.Warn("an OIDC issuer has no key that this node can use, so its tokens are refused; check the issuer's "+
+			"keys", "issuer", name, "error", err)
+		return
+	}
+
+	k.logger.Warn("the keys of an OIDC issuer were not fetched; any earlier ones stay in use; check that this node can "+
+		"reach the issuer", "issuer", name, "error", err)
+}
+
 // store records the result of a fetch, and reports whether the keys have changed.
 func (k *Keyring) store(e *entry, fetched Issuer, err error) (changed bool) {
 	k.mu.Lock()
@@ -187,7 +216,7 @@ func (k *Keyring) store(e *entry, fetched Issuer, err error) (changed bool) {
 		k.fetches.WithLabelValues("failed").Inc()
 
 		// Even without keys, the name tells which tokens belong to this issuer.
-		if len(e.known.Keys) == 0 {
+		if len(e.known.Keys) == 0 || errors.Is(err, errNoKeys) {
 			e.known = fetched
 		}
 		return false
@@ -195,6 +224,7 @@ func (k *Keyring) store(e *entry, fetched Issuer, err error) (changed bool) {
 
 	k.fetches.WithLabelValues("ok").Inc()
 	changed = !slices.EqualFunc(e.known.Keys, fetched.Keys, func(a, b Key) bool { return a.Thumbprint == b.Thumbprint })
+	changed = changed || fmt.Sprint(e.known.unusable) != fmt.Sprint(fetched.unusable)
 	e.known = fetched
 	return changed
 }

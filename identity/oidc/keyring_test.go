@@ -1,6 +1,7 @@
 package oidc_test
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -24,6 +25,7 @@ type site struct {
 	ring        *oidc.Keyring
 	public, api *oidctest.Issuer
 	account     string
+	log         bytes.Buffer // read it after synctest.Wait
 }
 
 const advertised = "https://unreachable.example"
@@ -44,7 +46,7 @@ func withSite(t *testing.T, test func(*site)) {
 		s.newOwnToken()
 
 		s.ring = oidc.NewKeyring(oidc.Environment{Dial: network.DialContext, RootsPEM: s.public.RootsPEM,
-			AccountDir: s.account, APIServer: "api:6443"}, slog.New(slog.DiscardHandler), nil)
+			AccountDir: s.account, APIServer: "api:6443"}, slog.New(slog.NewTextHandler(&s.log, nil)), nil)
 		t.Cleanup(tick.Start(t.Context(), s.ring.Run))
 
 		s.ring.Follow([]string{s.public.URL, oidc.Kubernetes})
@@ -131,6 +133,51 @@ func TestBadAnswersChangeNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// wantLog requires that the log has a text so many times.
+func (s *site) wantLog(text string, want int) {
+	s.t.Helper()
+	if got := strings.Count(s.log.String(), text); got != want {
+		s.t.Errorf("the log has %q %d times, want %d:\n%s", text, got, want, &s.log)
+	}
+}
+
+func TestTheLogSaysWhyKeysAreMissing(t *testing.T) {
+	withSite(t, func(s *site) {
+		url := s.public.URL
+		serve := func(keys ...string) {
+			s.public.Override(func(w http.ResponseWriter, _ *http.Request) {
+				fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%[1]q,"keys":[%s]}`, url, strings.Join(keys, ","))
+			})
+		}
+
+		// An outage is logged once, and again if its cause changes.
+		s.public.Override(oidctest.Down)
+		s.after(time.Hour, url, "first")
+		s.public.Override(http.NotFound)
+		s.after(time.Hour, url, "first")
+		s.wantLog("status 503", 1)
+		s.wantLog("status 404", 1)
+
+		serve()
+		s.after(time.Hour, url)
+		s.wantLog("the set is empty", 1)
+
+		serve(`{"kty":"oct","k":"c2VjcmV0"}`)
+		s.after(time.Hour, url)
+		s.wantLog("key 1 is a secret", 1)
+		s.wantLog("level=WARN", 4)
+
+		// Many issuers also publish keys for other purposes, so these are no reason to warn.
+		good := oidctest.NewKey("second").JWK()
+		serve(good)
+		s.after(10*time.Second, url, "second")
+		serve(good, `{"kty":"AKP"}`)
+		s.after(time.Hour, url, "second")
+		s.wantLog("key 2 is damaged", 1)
+		s.wantLog("level=WARN", 4)
+	})
 }
 
 func TestTokensCannotCauseAFloodOfFetches(t *testing.T) {
