@@ -179,6 +179,17 @@ func TestAPodOutlivesItsCertificatesTokensAndKeys(t *testing.T) {
 	})
 }
 
+func TestANewKeyMayHaveTheIDOfTheOldOne(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withPlatform(t, one, nil, func(t *testing.T, p *platform) {
+		p.mustDial(p.pod("shop", "orders-1", "n1"))
+
+		p.key = oidctest.NewKey(p.key.ID)
+		p.issuer.Publish(p.key)
+		p.mustDial(p.pod("shop", "orders-2", "n1"))
+	})
+}
+
 func TestAnExchangedCertificateIsAShortLivedClient(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withPlatform(t, one, nil, func(t *testing.T, p *platform) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"time"
 
@@ -27,7 +26,7 @@ const clockSkewMax = 5 * time.Minute
 
 var (
 	// ErrUnknownKey means that a token was not signed with any key that is known of its issuer.
-	ErrUnknownKey = errors.New("the token is signed with an unknown key")
+	ErrUnknownKey = errors.New("the token is damaged, or is signed with an unknown key")
 
 	errMalformed = errors.New("the token is not a JWT that is signed with RSA, ECDSA or EdDSA; check that its file " +
 		"has only the token")
@@ -168,9 +167,7 @@ func (t *Token) findSigner(keys []Key) (Key, error) {
 		}
 	}
 
-	if named != "" && slices.ContainsFunc(keys, func(key Key) bool { return key.ID == named }) {
-		return Key{}, errors.New("the token's signature is wrong; get a new token from its issuer")
-	}
+	// Even if the ID is known, the key may be new: some issuers give all their keys the same ID.
 	return Key{}, ErrUnknownKey
 }
 

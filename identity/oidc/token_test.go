@@ -48,7 +48,7 @@ func TestOnlyCurrentTokensWithAGoodSignaturePass(t *testing.T) {
 		{"without the key's ID", key.SignText(`{"alg":"ES256"}`, payload), ""},
 		{"from a clock that is ahead", at("nbf", time.Minute), ""},
 
-		{"forged", forger.Sign(claims), "signature is wrong"},
+		{"forged", forger.Sign(claims), "unknown key"},
 		{"with its own key", forger.SignText(`{"alg":"ES256","jwk":`+forger.JWK()+`}`, payload), "unknown key"},
 		{"of another key", oidctest.NewKey("k2").Sign(claims), "unknown key"},
 		{"unsigned", unsigned("none") + ".", "not a JWT"},
