@@ -190,6 +190,30 @@ func TestANewKeyMayHaveTheIDOfTheOldOne(t *testing.T) {
 	})
 }
 
+func TestAPodReplacesItsCertificateBeforeItIsTooOld(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withPlatform(t, one, nil, func(t *testing.T, p *platform) {
+		lenient := strings.Replace(exchangePolicy, "3m", "1d", 1)
+		wantError(t, p.apply(lenient), nil)
+		before := p.mustDial(p.pod("shop", "orders-1", "n1"))
+
+		const permission = "allow: [{verbs: [publish]"
+		wantError(t, p.apply(strings.Replace(lenient, permission, "require: {max_age: 15m}\n    "+permission, 1)), nil)
+		after := p.mustDial(p.pod("shop", "orders-2", "n1"))
+
+		time.Sleep(20 * time.Minute)
+		synctest.Wait()
+		wantError(t, p.send(before), nil)
+		wantError(t, p.send(after), nil)
+
+		// One exchange for each start, one for the new policy, and two or three more for each pod.
+		p.stop()
+		if lines := strings.Count(p.audit.String(), `"event":"exchange"`); lines > 9 {
+			t.Errorf("the pods have made %d exchanges, want at most 9", lines)
+		}
+	})
+}
+
 func TestAnExchangedCertificateIsAShortLivedClient(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withPlatform(t, one, nil, func(t *testing.T, p *platform) {

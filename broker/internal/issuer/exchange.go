@@ -100,10 +100,24 @@ func (i *Issuer) signFor(p *policy.Policy, e *exchange, conn policy.Connection, 
 		return nil, fail
 	}
 
+	lifetime := usableLifetime(p, e.grant.Identity, e.grant.Lifetime)
+
 	// Signing also checks the new certificate against the revocations.
 	config := i.options.Config()
 	return i.sign(config, config.CA, ca.Request{Name: path.Base(e.grant.Identity), ID: e.grant.Identity,
-		TTL: e.grant.Lifetime, ExchangeMark: e.grant.Mark}, csr)
+		TTL: lifetime, ExchangeMark: e.grant.Mark}, csr)
+}
+
+// usableLifetime shortens a lifetime to the time for which the requirement max_age accepts a new certificate. Clients
+// time their exchanges by the lifetime, so they would be refused for the rest of a longer one.
+func usableLifetime(p *policy.Policy, id string, lifetime time.Duration) time.Duration {
+	maxAge := p.For(id).Requirements().MaxAge()
+	if maxAge == 0 {
+		return lifetime
+	}
+
+	// Certificates have whole seconds. A minute is the shortest lifetime that a rule can have.
+	return min(lifetime, max(maxAge.Truncate(time.Second)-identity.Backdate, time.Minute))
 }
 
 // confirmPolicy returns the policy once this node has all changes of the policy and the revocations that were
@@ -176,9 +190,12 @@ func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.C
 	// While the CA is being replaced, a node that still has the old one must not call the client back to it.
 	config := i.options.Config()
 	hasNewCA := config.changesIssuer(presented[0]) && !config.isOlderThanCAOf(presented)
-	ruleIsGone := i.options.Authority().Policy().CheckMark(string(id.Principal), mark) != nil
+
+	p, lifetime := i.options.Authority().Policy(), identity.Lifetime(presented[0])
+	ruleIsGone := p.CheckMark(string(id.Principal), mark) != nil
+	lastsTooLong := usableLifetime(p, string(id.Principal), lifetime) < lifetime
 
 	answer := i.answer(m, nil)
-	answer.Renew = hasNewCA || ruleIsGone
+	answer.Renew = hasNewCA || ruleIsGone || lastsTooLong
 	return answer
 }
