@@ -36,7 +36,8 @@ Keep the certificate current with 'waxwing cert agent'.
 A pod or a CI job needs no token of an admin. With --token-file, it presents the OIDC token that its
 platform has given it, and an oidc rule of the policy decides the identity. The broker must pass the
 check against --ca before it gets the token. Such a certificate lasts an hour by default, and is not
-renewed: run the command again, or 'waxwing cert agent --token-file'. See docs/operations/oidc.md.`,
+renewed: run the command again with --force, or run 'waxwing cert agent --token-file'. See
+docs/operations/oidc.md.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, names []string) error {
 			name := cmp.Or(append(names, "tls")...)
