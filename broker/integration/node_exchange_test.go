@@ -288,6 +288,33 @@ func TestRevokingOrUnlistingCutsAPodOffAtOnce(t *testing.T) {
 	}
 }
 
+// The rule that remains admits the same tokens, but would not have issued these certificates.
+func TestRemovingARuleEndsItsCertificatesBesideAnotherRule(t *testing.T) {
+	suite.Need(t, suite.Check)
+	const rule = `oidc:
+  - {issuer: "https://platform:443", audience: mq, claims: {namespace: [%s]}, identity: "%s", lifetime: %s}`
+
+	for name, c := range map[string]struct{ namespace, identity, lifetime string }{
+		"another tenant's identity": {"idle", "spiffe://test.example/ns/shop/sa/{name}", "3m"},
+		"a longer lifetime":         {"shop", "spiffe://test.example/ns/{namespace}/sa/{name}", "7d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPlatform(t, one, nil, func(t *testing.T, p *platform) {
+				regular := p.saved(p.pod("shop", "orders-1", "n1"))
+				added := fmt.Sprintf(rule, c.namespace, c.identity, c.lifetime)
+				wantError(t, p.apply(strings.Replace(exchangePolicy, "oidc:", added, 1)), nil)
+
+				thief := p.saved(p.pod(c.namespace, "thief", "n1"))
+				wantError(t, p.publish(thief), nil)
+
+				wantError(t, p.apply(exchangePolicy), nil)
+				wantText(t, p.as(thief, func(*client.Client) error { return nil }), "no oidc rule of the policy allows")
+				wantError(t, p.publish(regular), nil)
+			})
+		})
+	}
+}
+
 func TestNodesThatCannotExchangeSendThePodOn(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withPlatform(t, three, func(p *platform) { p.blind = "n2" }, func(t *testing.T, p *platform) {

@@ -188,20 +188,23 @@ func missingClaim(name string) error {
 
 // ErrRuleGone is the error of CheckMark.
 var ErrRuleGone = errors.New("this certificate was issued for an OIDC token, and no oidc rule of the policy allows " +
-	"that token any more; if another rule does, get a new certificate")
+	"it any more; if a rule still admits the token, get a new certificate")
 
-// CheckMark returns ErrRuleGone unless some oidc rule still stands behind a certificate with this identity and
-// Grant.Mark. So removing a rule, a claim's value or a key ends the certificates that it has allowed. And no such
+// CheckMark returns ErrRuleGone unless some oidc rule still stands behind a certificate with this identity, Grant.Mark
+// and lifetime. So removing a rule, a claim's value or a key ends the certificates that it has allowed. And no such
 // certificate ever has a privileged verb, because no rule of a valid policy could yield such an identity.
 //
-// A mark has two hashes: of who has signed the token, and of the audience and the claims that the rule has checked.
-func (p *Policy) CheckMark(id, mark string) error {
+// A mark has two hashes: of who has signed the token, and of the audience, the identity's template and the claims that
+// the rule has checked.
+func (p *Policy) CheckMark(id, mark string, lifetime time.Duration) error {
 	signer, holder, _ := strings.Cut(mark, " ")
 	scheme, parts := principal.Split(id)
 	exact := &identityPattern{scheme: scheme, parts: parts}
 
 	for _, r := range p.oidc {
-		if r.signers[signer] && r.holders[holder] && r.couldYield(exact) {
+		// A certificate has whole seconds, so its lifetime may have been rounded up.
+		isShortEnough := lifetime < r.lifetime+time.Second
+		if r.signers[signer] && r.holders[holder] && r.couldYield(exact) && isShortEnough {
 			return nil
 		}
 	}
@@ -227,7 +230,8 @@ func (r *oidcRule) indexMarks() {
 
 // holderParts returns the second part of a mark, for each combination of values of the claims that have a condition.
 func (r *oidcRule) holderParts(valuesOf func(claim string) []string) []string {
-	parts := []string{digestOf(r.audience)}
+	// Without the template, a rule that lists two tenants would stand behind either one with the other's identity.
+	parts := []string{digestOf(r.audience, r.identity.text)}
 
 	for _, claim := range slices.Sorted(maps.Keys(r.conditions)) {
 		var longer []string

@@ -204,12 +204,17 @@ func TestACertificateEndsWithItsRule(t *testing.T) {
 		stays               bool
 	}{
 		{"another namespace leaves", podRule, podRuleWith(", bank", ""), true},
+		{"the lifetime grows", podRule, podRuleWith("audience", "lifetime: 2h, audience"), true},
 		{"a key is added", withKeys(podRule, key), withKeys(podRule, other, key), true},
 		{"another pod is listed", ruleFor("namespace: [shop], pod: [pod]", "x"),
 			ruleFor("namespace: [shop], pod: [new, pod]", "x"), true},
 
 		{"only another pod is listed", ruleFor("namespace: [shop], pod: [pod]", "x"),
 			ruleFor("namespace: [shop], pod: [new]", "x"), false},
+		{"the lifetime shrinks", podRule, podRuleWith("audience", "lifetime: 59m, audience"), false},
+		{"it had another tenant's identity", podRuleWith("{namespace}", "bank", ", bank", ""), podRule, false},
+		{"its account's name becomes a tenant's", ruleFor("namespace: [shop]", "{name}"),
+			ruleFor("namespace: [shop, orders]", "{namespace}"), false},
 		{"its audience leaves", podRule, podRuleWith("mq", "other"), false},
 		{"its namespace leaves", podRule, podRuleWith("shop, ", ""), false},
 		{"its namespace leaves a shared identity", shared, strings.Replace(shared, "shop, ", "", 1), false},
@@ -223,7 +228,7 @@ func TestACertificateEndsWithItsRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := compileOIDC(t, c.after).CheckMark(grant.Identity, grant.Mark); (err == nil) != c.stays {
+		if err := compileOIDC(t, c.after).CheckMark(grant.Identity, grant.Mark, grant.Lifetime); (err == nil) != c.stays {
 			t.Errorf("%s: got %v, but the certificate should stay valid: %t", c.name, err, c.stays)
 		}
 	}

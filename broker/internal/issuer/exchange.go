@@ -191,8 +191,9 @@ func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.C
 	config := i.options.Config()
 	hasNewCA := config.changesIssuer(presented[0]) && !config.isOlderThanCAOf(presented)
 
-	p, lifetime := i.options.Authority().Policy(), identity.Lifetime(presented[0])
-	ruleIsGone := p.CheckMark(string(id.Principal), mark) != nil
+	p := i.options.Authority().Policy()
+	lifetime := identity.Lifetime(presented[0])
+	ruleIsGone := p.CheckMark(string(id.Principal), mark, lifetime) != nil
 	lastsTooLong := usableLifetime(p, string(id.Principal), lifetime) < lifetime
 
 	answer := i.answer(m, nil)

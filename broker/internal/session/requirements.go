@@ -30,7 +30,7 @@ func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Err
 	}
 
 	if mark := identity.ExchangeMark(peer.Leaf); mark != "" {
-		if err := p.CheckMark(string(peer.Principal), mark); err != nil {
+		if err := p.CheckMark(string(peer.Principal), mark, identity.Lifetime(peer.Leaf)); err != nil {
 			return end, apierror.New(protocol.CodeDenied, err.Error())
 		}
 	}
