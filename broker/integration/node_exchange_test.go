@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -313,6 +314,25 @@ func TestRemovingARuleEndsItsCertificatesBesideAnotherRule(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A new condition ends the certificate, but the token is still worth another. So the libraries must not give up.
+func TestAPodOutlivesANewCondition(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withPlatform(t, one, nil, func(t *testing.T, p *platform) {
+		o := p.pod("shop", "orders-1", "n1")
+		conn, fixed := p.mustDial(o), p.saved(o)
+		wantError(t, p.send(conn), nil)
+
+		wantError(t, p.apply(strings.Replace(exchangePolicy, "claims: {", "claims: {name: [orders], ", 1)), nil)
+		err := p.as(fixed, func(*client.Client) error { return nil })
+		if refused, ok := errors.AsType[*client.RefusedError](err); !ok || refused.Code != protocol.CodeExpired {
+			t.Errorf("got %v; want the code expired, after which consumers wait for a new certificate", err)
+		}
+
+		<-time.After(2 * time.Minute)
+		wantError(t, p.send(conn), nil)
+	})
 }
 
 func TestNodesThatCannotExchangeSendThePodOn(t *testing.T) {

@@ -29,9 +29,10 @@ func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Err
 		return end, apierror.New(protocol.CodeDenied, err.Error())
 	}
 
+	// The holder may be about to get another certificate. The code denied would end its consumers for good.
 	if mark := identity.ExchangeMark(peer.Leaf); mark != "" {
 		if err := p.CheckMark(string(peer.Principal), mark, identity.Lifetime(peer.Leaf)); err != nil {
-			return end, apierror.New(protocol.CodeDenied, err.Error())
+			return end, apierror.New(protocol.CodeExpired, err.Error())
 		}
 	}
 
