@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -101,14 +102,32 @@ func (e *exchanger) prepareAgent(f agentFlags) error {
 		return errPEMFile
 	}
 
-	// The agent is about to replace the key, and any other certificate could not be got again.
-	if chain, err := identity.ReadCertificates(e.files.Cert); err == nil && identity.ExchangeMark(chain[0]) == "" {
-		return cli.UsageError("cert agent: %s was not issued for an OIDC token; name another file, or delete it",
-			e.files.Cert)
+	if err := e.checkReplaceable(); err != nil {
+		return err
 	}
 
 	cli.SetUmask()
 	return safefile.MkdirAll(filepath.Dir(e.files.Cert), 0o700)
+}
+
+// checkReplaceable returns an error if the agent would overwrite anything but a certificate for an OIDC token and its
+// key. Only those can be got again.
+func (e *exchanger) checkReplaceable() error {
+	if e.files.Cert == e.files.Key || filepath.Clean(e.files.Cert) == e.roots {
+		return cli.UsageError("cert agent: the agent needs %s for the key or the roots; name another file, such as "+
+			"tls.crt", e.files.Cert)
+	}
+	if chain, err := identity.ReadCertificates(e.files.Cert); err == nil && identity.ExchangeMark(chain[0]) != "" {
+		return nil
+	}
+
+	for _, file := range []string{e.files.Cert, e.files.Key} {
+		if info, err := os.Stat(file); err == nil && (info.IsDir() || info.Size() > 0) {
+			return cli.UsageError("cert agent: %s exists, and does not belong to a certificate for an OIDC token; name "+
+				"another file, or delete it", file)
+		}
+	}
+	return nil
 }
 
 // store writes the files that differ from the credentials. The certificate comes last, so a program that waits for it
