@@ -106,6 +106,7 @@ func TestAJobOfGitHubPublishes(t *testing.T) {
 	s.want(enroll+"answer.json", cmdtest.ExitUsage, "only a JWT")
 	s.want(enroll+"admin/admin.key", cmdtest.ExitUsage, "only a JWT")
 	s.want(enroll+string(s.read("branch")), cmdtest.ExitUsage, "not shown")
+	s.want("cert enroll --dir new --token "+string(s.read("branch")), cmdtest.ExitUsage, "--token-file")
 	s.want(enroll+"token --token x", cmdtest.ExitUsage, "excludes --token")
 	s.want("cert enroll --dir new --token-file token", cmdtest.ExitUsage, "--ca")
 	s.want("cert enroll --dir new --token-file token --ca system.crt", cmdtest.ExitConnect, "")

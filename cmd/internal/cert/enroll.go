@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -44,6 +45,8 @@ docs/operations/oidc.md.`,
 			token = cmp.Or(token, a.Env("WAXWING_TOKEN"))
 
 			switch {
+			case !c.Flags().Changed("token-file") && strings.Count(token, ".") == 2:
+				return cli.UsageError("cert enroll: this looks like an OIDC token; put it into a file, and use --token-file")
 			case !c.Flags().Changed("token-file"):
 				return enroll(c.Context(), a, name, token, &to)
 			case tokenFile == "" || token != "":
