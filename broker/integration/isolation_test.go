@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -356,6 +357,59 @@ func TestFiltersConfirmNoHeaderOfADeadLetter(t *testing.T) {
 			if err != nil || info.Lag.Records != want {
 				q.Errorf("%s sees the lag %+v, want %d records; %v", who, info.Lag, want, err)
 			}
+		}
+	})
+}
+
+// The ack floor would show whether the leader has skipped a dead letter for its headers.
+func TestAckFloorConfirmsNoHeaderOfADeadLetter(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		admin := q.as("admin")
+		q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
+
+		spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
+		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
+		rejecter, err := q.as("worker").OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer rejecter.Close()
+
+		for _, user := range []string{"bob", "ada"} {
+			q.must(admin.Publish(ctx, "secret", userRecord(user)))
+			job, err := rejecter.Next(ctx)
+			q.must(nil, err)
+			q.must(nil, job.Term(ctx, "wrong"))
+		}
+
+		stranger := q.as("stranger")
+		q.must(stranger.Groups().Create(ctx, "g.guess", guessOf("g.letters", "ada"), client.Earliest()))
+
+		// consume works in the group for a while. It returns the offsets that it got, and the ack floor afterwards.
+		consume := func(c *client.Client) (offsets []int64, ackFloor int64) {
+			consumer, err := c.OpenConsumer(ctx, "g.guess", client.ConsumeOptions{})
+			q.must(nil, err)
+			defer consumer.Close()
+
+			brief, cancel := context.WithTimeout(ctx, 10*time.Second)
+			defer cancel()
+			for job, err := consumer.Next(brief); err == nil; job, err = consumer.Next(brief) {
+				offsets = append(offsets, int64(job.Offset))
+				job.Ack()
+			}
+
+			info, err := c.Groups().Get(ctx, "g.guess")
+			q.must(nil, err)
+			return offsets, int64(info.Positions[0].AckFloor)
+		}
+
+		if offsets, ackFloor := consume(stranger); len(offsets) > 0 || ackFloor != 0 {
+			q.Errorf("the stranger got the offsets %v and the ack floor %d, want none and 0", offsets, ackFloor)
+		}
+
+		// The filter still holds for a member that joins after the leader has scanned the dead letters.
+		if offsets, ackFloor := consume(q.as("worker")); !slices.Equal(offsets, []int64{1}) || ackFloor != 2 {
+			q.Errorf("the worker got the offsets %v and the ack floor %d, want [1] and 2", offsets, ackFloor)
 		}
 	})
 }

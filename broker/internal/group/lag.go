@@ -364,7 +364,7 @@ func (r *LagReader) count(b *batch.Batch, scan *lagScan, filters []protocol.Head
 		expires := record.TTL > 0 && !cursor.Redelivered(at)
 		scan.Expires = scan.Expires || expires
 		expired := expires && b.Expired(record, r.nowMs)
-		if expired || !matches(filters, record.Headers) {
+		if expired || !Matches(filters, record.Headers) {
 			return true
 		}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -241,12 +242,33 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 	}
 
 	now := c.options.Replica.LogTimeMs()
+	readable := map[topic.Name]bool{}
+
+	// filtersOf returns the filters that the leader may apply to a batch. Members can see which records it skips, so it
+	// must not test the headers of a dead letter that none of them may read. Such a record is leased like one that
+	// matches. If a member with the permission gets it later, the node of that member applies the filters.
+	filtersOf := func(b *batch.Batch) []protocol.HeaderFilter {
+		if len(spec.Filters) == 0 || b.Origin == nil || b.Origin.Topic == "" {
+			return spec.Filters
+		}
+
+		origin := topic.Name(b.Origin.Topic)
+		if _, known := readable[origin]; !known {
+			readable[origin] = c.anyMemberMayRead(origin)
+		}
+		if !readable[origin] {
+			return nil
+		}
+		return spec.Filters
+	}
 
 	// b is still the previous batch here, whose last offsets may have no records either.
 	for skipTo(b.End()) && len(buf) > 0 {
 		if buf, err = batch.Parse(buf, &b); err != nil {
 			return nil, nil, err
 		}
+
+		filters := filtersOf(&b)
 		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
 			reason := state.SkipNone
 			if b.Expired(r, now) {
@@ -258,7 +280,7 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 				return false
 			case at < from.Offset:
 				return true
-			case !matches(spec.Filters, r.Headers):
+			case !Matches(filters, r.Headers):
 				reason = state.SkipFiltered
 				scanned = append(scanned, lease.Scanned{Key: lease.Skipped})
 			case spec.Order == protocol.OrderKey && r.Key != nil:
@@ -289,6 +311,22 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 	return scanned, reasons, nil
 }
 
+// anyMemberMayRead reports whether the policy lets one of the group's members consume a topic.
+func (c *coordinator) anyMemberMayRead(name topic.Name) bool {
+	current := c.options.Authority.Policy()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, m := range c.members {
+		subject := current.For(string(m.Principal))
+		if subject.DecideGroup(c.name).Allow && subject.Decide(policy.Consume, name).Allow {
+			return true
+		}
+	}
+	return false
+}
+
 // rank orders the records of a topic by their append time. Within one millisecond, a record in the old partition of its
 // key (moved) comes before a record in the new one.
 func rank(timeMs int64, moved bool) int64 {
@@ -298,8 +336,8 @@ func rank(timeMs int64, moved bool) int64 {
 	return 2*timeMs + 1
 }
 
-// matches reports whether each filter matches one of the headers.
-func matches(filters []protocol.HeaderFilter, headers batch.Headers) bool {
+// Matches reports whether each filter matches one of the headers.
+func Matches(filters []protocol.HeaderFilter, headers batch.Headers) bool {
 	for _, f := range filters {
 		if !slices.ContainsFunc(headers, func(h batch.Header) bool { return f.Matches(h.Name, h.Value) }) {
 			return false

@@ -22,10 +22,12 @@ type skippedRecords struct {
 // skipMax is the most records of one range.
 const skipMax = 1 << 30
 
-// Reasons of the acknowledgements with which the node of a member skips leased records. A leader of 0.1.0 ignores them.
+// Reasons of the acknowledgements with which the node of a member skips leased records. A leader ignores those that it
+// does not know.
 const (
-	ReasonExpired = "expired"
-	ReasonRemoved = "removed"
+	ReasonExpired  = "expired"
+	ReasonFiltered = "filtered"
+	ReasonRemoved  = "removed"
 )
 
 // skipReasonOf returns why an acknowledgement skips its records, or SkipNone for an ordinary one.
@@ -33,6 +35,8 @@ func skipReasonOf(s *protocol.Settlement) state.SkipReason {
 	switch s.Reason {
 	case ReasonExpired:
 		return state.SkipExpired
+	case ReasonFiltered:
+		return state.SkipFiltered
 	case ReasonRemoved:
 		return state.SkipRemoved
 	}

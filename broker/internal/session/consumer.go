@@ -373,8 +373,8 @@ func (c *consumer) busy() bool {
 }
 
 // send sends the leased records of one batch and removes them from the lease. The broker itself acknowledges records
-// that have expired or that compaction has removed, so that the group does not wait for them. Each such record ends a
-// run, because a run has consecutive offsets.
+// that have expired, that compaction has removed, or that the group's filters leave out, so that the group does not
+// wait for them. Each such record ends a run, because a run has consecutive offsets.
 func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Range) error {
 	var skipped []protocol.Settlement
 	run := newRun(part, b)
@@ -391,6 +391,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 	begin := 0 // Where the run starts in b.Records. The run points there, so only the outbox copies it.
 	groupCursor, _ := c.caller.Node.Replica.View().Cursor(c.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
+	filters := c.filtersOf(b)
 
 	for at := b.BaseOffset; at < b.End() && leased.Count > 0; at++ {
 		// Records have no index, so those before the lease are decoded and skipped. Removed offsets have no record. They are
@@ -409,10 +410,11 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 		leased.Count--
 
 		// The time to live applies only to the first delivery. A record must not vanish while it is retried.
-		if gone || c.reader.Expired(b, &r) && !(groupCursor != nil && groupCursor.Redelivered(at)) {
+		expired := !gone && c.reader.Expired(b, &r) && !(groupCursor != nil && groupCursor.Redelivered(at))
+		if gone || expired || !group.Matches(filters, r.Headers) {
 			flush()
 			skipped = append(skipped, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
-				Offset: int64(at), Count: 1, Attempt: leased.Attempt, Reason: skipReason(b, gone)})
+				Offset: int64(at), Count: 1, Attempt: leased.Attempt, Reason: skipReason(b, gone, expired)})
 			continue
 		}
 
@@ -440,12 +442,28 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 	return records.Err()
 }
 
+// filtersOf returns the filters that this node must apply to a batch. The leader has applied them already, except to
+// dead letters that no member could read at the time.
+func (c *consumer) filtersOf(b *batch.Batch) []protocol.HeaderFilter {
+	if b.Origin == nil {
+		return nil
+	}
+
+	g, ok := c.caller.Node.Replica.View().Group(c.group)
+	if !ok || g.ID != c.groupID {
+		return nil
+	}
+	return g.Spec.Filters
+}
+
 // skipReason tells the coordinator how to count a record that was not sent. gone says that the record was removed from
-// its batch; otherwise it has expired.
-func skipReason(b *batch.Batch, gone bool) string {
+// its batch. If it is neither gone nor expired, a filter has left it out.
+func skipReason(b *batch.Batch, gone, expired bool) string {
 	switch {
-	case !gone:
+	case expired:
 		return group.ReasonExpired
+	case !gone:
+		return group.ReasonFiltered
 	case b.Flags&batch.Void != 0: // The offset never had a committed record.
 		return ""
 	}
