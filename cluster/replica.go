@@ -473,8 +473,8 @@ func (r *Replica) ErasedJobs() map[state.GroupID]retention.ErasedJobs { return r
 func (r *Replica) KafkaRoom() int { return r.fsm.machine.KafkaRoom() }
 
 // KafkaShareOf is state.Machine.KafkaShareOf.
-func (r *Replica) KafkaShareOf(who string, producer [16]byte, id topic.PartitionID) state.KafkaShare {
-	return r.fsm.machine.KafkaShareOf(who, producer, id, r.LogTimeMs())
+func (r *Replica) KafkaShareOf(c *state.Publish) state.KafkaShare {
+	return r.fsm.machine.KafkaShareOf(c, r.LogTimeMs())
 }
 
 // KafkaProducers is state.Machine.KafkaProducers.

@@ -76,3 +76,51 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 		}
 	})
 }
+
+func TestOldKafkaProducersKeepToTheHalfOfTheirIdentity(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
+		n.Dial(t, "publisher").Publish("t", 0, "first")
+		_, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode(&state.SetMemory{Node: "small", Bytes: 128 << 20}))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		// produce sends one batch of each producer in a range, and returns the answer to the last.
+		k := kafkatest.Dial(t, n, "publisher")
+		produce := func(first, last int64, sequence int32) kmsg.ProduceResponseTopicPartition {
+			batches := kmsg.ProduceRequestTopic{Topic: "t"}
+			for id := first; id <= last; id++ {
+				header := kmsg.RecordBatch{ProducerID: id, FirstSequence: sequence}
+				raw := recordbatchtest.Encode(header, nil, kmsg.Record{Value: []byte("v")})
+				batches.Partitions = append(batches.Partitions, kmsg.ProduceRequestTopicPartition{Records: raw})
+			}
+
+			request := &kmsg.ProduceRequest{Version: 12, Acks: -1, Topics: []kmsg.ProduceRequestTopic{batches}}
+			return kafkatest.Do[*kmsg.ProduceResponse](k, request).Topics[0].Partitions[last-first]
+		}
+
+		// Producer 1 becomes old, and new producers then use the identity's half: 3,906, of which each takes two.
+		produce(1, 1, 0)
+		time.Sleep(5*time.Minute + 11*time.Second)
+		if code := produce(2, 1954, 0).ErrorCode; code != 0 {
+			t.Fatalf("the last new producer got the code %d, want 0", code)
+		}
+
+		if code := produce(1, 1, 1).ErrorCode; code != kafka.NotEnoughReplicas {
+			t.Errorf("the old producer got the code %d, want %d", code, kafka.NotEnoughReplicas)
+		}
+		if got := produce(1, 1, 0); got.ErrorCode != 0 || got.BaseOffset != 1 {
+			t.Errorf("its repeat got the code %d and the offset %d, want 0 and 1", got.ErrorCode, got.BaseOffset)
+		}
+		if code := produce(2, 2, 1).ErrorCode; code != 0 {
+			t.Errorf("a recent producer got the code %d, want 0", code)
+		}
+
+		time.Sleep(5*time.Minute + 11*time.Second)
+		if code := produce(1, 1, 1).ErrorCode; code != 0 {
+			t.Errorf("the retry of the old producer got the code %d, want 0", code)
+		}
+	})
+}

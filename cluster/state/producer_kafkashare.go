@@ -1,10 +1,6 @@
 package state
 
-import (
-	"time"
-
-	"github.com/waxwing-mq/waxwing/protocol/topic"
-)
+import "time"
 
 // The machine lets one identity fill the set of Kafka's producers, and its rules cannot change within a cluster
 // version. So it only counts what each identity uses, and brokers refuse before they propose. No result depends on
@@ -57,35 +53,55 @@ func (p *producer) countWrite(beforeMs, nowMs int64) {
 	p.writtenMs = max(p.writtenMs, nowMs)
 }
 
+// isRecent reports whether recentCounts.since(fromMs) counts something that was last written at writtenMs.
+func isRecent(writtenMs, fromMs int64) bool { return writtenMs/periodMs >= fromMs/periodMs }
+
 // KafkaShare says how a batch of a Kafka producer relates to the half of LimitKafkaProducers that its identity may use.
 type KafkaShare struct {
-	Needs int // how much the batch would add; 0 if its producer has a window in the partition
+	Needs int // how much the batch would add; 0 for a repeat, or if its window was written recently
 	Used  int // what the identity has written recently; it is counted only if Needs is above 0
 	Max   int
 }
 
-// KafkaShareOf looks a batch up, at the log time nowMs. Any goroutine may call it, but it waits for Apply.
-func (m *Machine) KafkaShareOf(who string, producer [16]byte, id topic.PartitionID, nowMs int64) KafkaShare {
+// KafkaShareOf looks the batch of a Produce up, at the log time nowMs. Any goroutine may call it, but it waits for
+// Apply.
+func (m *Machine) KafkaShareOf(c *Publish, nowMs int64) KafkaShare {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	m.fitLimits()
-	ps := m.producers.setOf(producer)
-	p := ps.byKey[producerKey{who, producer}]
+	ps := m.producers.setOf(c.Producer)
 	share := KafkaShare{Max: identityLimit(ps.limits.Windows)}
-	if !ps.kafka || p.window(id) != nil {
+	if !ps.kafka {
 		return share
 	}
 
+	whole := c.whole()
+	p := ps.byKey[producerKey{c.Principal, c.Producer}]
+	w := p.window(whole.Partition)
+	keptFromMs := m.next.ExpiryMs(nowMs, kafkaWindowKept)
+
+	// A repeat writes nothing. It must get its answer at once, because an old window may be evicted while it waits.
+	if w != nil && (isRecent(w.writtenMs(), keptFromMs) || w.isRepeat(whole)) {
+		return share
+	}
+
+	// An old window or producer counts like a new one, because the write keeps it from being evicted.
 	share.Needs = 1
-	if p == nil {
+	if p == nil || !isRecent(p.writtenMs, keptFromMs) {
 		share.Needs++
 	}
-	if owner := ps.owners[who]; owner != nil {
-		share.Used = owner.recent.since(m.next.ExpiryMs(nowMs, kafkaWindowKept))
+	if owner := ps.owners[c.Principal]; owner != nil {
+		share.Used = owner.recent.since(keptFromMs)
 	}
 
 	return share
+}
+
+// isRepeat reports whether the window remembers a batch of a Kafka producer.
+func (w *window) isRepeat(b PublishBatch) bool {
+	_, found := w.find(w.unwrap(&b), b.Info.Count)
+	return found && b.Epoch == w.epoch
 }
 
 // KafkaRoom returns how much every identity can still add to its KafkaShare, at least. It waits for nothing, so most

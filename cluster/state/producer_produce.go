@@ -91,13 +91,7 @@ func (pm *producerMachine) produce(body []byte, e *Effects) (Result, error) {
 		return Result{}, err
 	}
 
-	// The client sent one batch and would repeat it as one, so the producer's window must see the parts as one. The window
-	// is the record of a producer's last batches in a partition, by which repeats and gaps are recognised.
-	whole := c.Publish.Batches[0]
-	for _, b := range c.Publish.Batches[1:] {
-		whole.Info.Count += b.Info.Count
-	}
-
+	whole := c.Publish.whole()
 	part, refusal := pm.targetOf(&whole, nil)
 
 	// joined is set only for the transaction's first batch in this partition. It is stored further down, once the batch is
@@ -143,6 +137,17 @@ func (pm *producerMachine) produce(body []byte, e *Effects) (Result, error) {
 		m.storeBatch(part, &c.Publish, &b, e)
 	}
 	return r.result(part, 0), nil
+}
+
+// whole returns the first part of a Produce, with the count of all parts. The client sent one batch and would repeat it
+// as one, so the producer's window must see the parts as one. The window is the record of a producer's last batches in
+// a partition, by which repeats and gaps are recognised.
+func (c *Publish) whole() PublishBatch {
+	whole := c.Batches[0]
+	for _, b := range c.Batches[1:] {
+		whole.Info.Count += b.Info.Count
+	}
+	return whole
 }
 
 // advanceSequence checks the sequence of b. If b is to be stored, it records b in the producer's window and returns

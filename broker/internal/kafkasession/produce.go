@@ -135,7 +135,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 
 	var newWindows int
 	if fail == nil {
-		newWindows, fail = b.reserveWindow(c, cmd.Batches[0].Partition)
+		newWindows, fail = b.reserveWindow(c, &cmd)
 	}
 
 	if fail != nil {

@@ -7,15 +7,14 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // mostNeeded is the most that one batch adds to a state.KafkaShare: a window, and its producer.
 const mostNeeded = 2
 
-// reserveWindow refuses a batch that needs a new window, if its identity has half of the windows of Kafka's producers.
-// It returns what it has taken from Account.NewWindows, which must be released with the answer.
-func (b *ProduceBatch) reserveWindow(c *session.Caller, id topic.PartitionID) (reserved int, _ *apierror.Error) {
+// reserveWindow refuses a batch that needs a new window or revives an old one, if its identity has half of the windows
+// of Kafka's producers. It returns what it has taken from Account.NewWindows, which must be released with the answer.
+func (b *ProduceBatch) reserveWindow(c *session.Caller, cmd *state.Publish) (reserved int, _ *apierror.Error) {
 	if b.Producer == [16]byte{} {
 		return 0, nil
 	}
@@ -31,7 +30,7 @@ func (b *ProduceBatch) reserveWindow(c *session.Caller, id topic.PartitionID) (r
 		return mostNeeded, nil
 	}
 
-	share := b.shareOf(c, id)
+	share := c.Node.Replica.KafkaShareOf(cmd)
 	if share.Needs > 0 && share.Used+mayAdd <= share.Max {
 		return mostNeeded, nil
 	}
@@ -40,12 +39,12 @@ func (b *ProduceBatch) reserveWindow(c *session.Caller, id topic.PartitionID) (r
 	if share.Needs == 0 {
 		return 0, nil
 	}
-	return b.reserveAlone(c, id)
+	return b.reserveAlone(c, cmd)
 }
 
 // reserveAlone decides exactly. It waits for the identity's pending batches, because most add less than they reserve.
-func (b *ProduceBatch) reserveAlone(c *session.Caller, id topic.PartitionID) (reserved int, _ *apierror.Error) {
-	// This node may be behind, and a producer that has a window must never be refused. One request waits only once.
+func (b *ProduceBatch) reserveAlone(c *session.Caller, cmd *state.Publish) (reserved int, _ *apierror.Error) {
+	// This node may be behind, and a batch with a recent window must never be refused. One request waits only once.
 	if !b.Request.caughtUp {
 		if fail := c.After(protocol.AfterLinearizable); fail != nil {
 			return 0, fail
@@ -58,7 +57,7 @@ func (b *ProduceBatch) reserveAlone(c *session.Caller, id topic.PartitionID) (re
 		return 0, apierror.ErrShutdown
 	}
 
-	share := b.shareOf(c, id)
+	share := c.Node.Replica.KafkaShareOf(cmd)
 	if share.Needs == 0 || share.Used+share.Needs <= share.Max {
 		pending.Release(session.AllNewWindows - share.Needs)
 		return share.Needs, nil
@@ -69,8 +68,4 @@ func (b *ProduceBatch) reserveAlone(c *session.Caller, id topic.PartitionID) (re
 	return 0, apierror.Rejected(protocol.CodeOverloaded, fmt.Sprintf("limit reached: one identity can write %d pairs of "+
 		"Kafka producer and partition, plus one for each producer, within 5 minutes; keep producers open, or give the "+
 		"nodes more memory", share.Max)).WithLimit(state.LimitKafkaProducers)
-}
-
-func (b *ProduceBatch) shareOf(c *session.Caller, id topic.PartitionID) state.KafkaShare {
-	return c.Node.Replica.KafkaShareOf(string(c.Peer.Principal), b.Producer, id)
 }
