@@ -55,7 +55,8 @@ func (cm *certificateMachine) isDispensable(l RenewalChain) bool {
 		return false
 	}
 
-	// An expired certificate is good only for a renewal.
+	// An expired certificate is good only for a renewal. A revoked one must stay, because the revocation may be taken
+	// back. Its renewal would then need room at the limit, and Descendants would no longer find it.
 	last, limited := btree.Get(&cm.lastDays, l.ID())
-	return limited && last.atMs <= v.timeMs || cm.Revoked(&l[len(l)-1].Certificate)
+	return limited && last.atMs <= v.timeMs
 }

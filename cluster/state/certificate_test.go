@@ -119,11 +119,11 @@ func TestCertificatesThatCannotBeRenewedMakeRoom(t *testing.T) {
 		want     state.Status
 	}{
 		{"after its last day", 3, [][]byte{until(1)}, 2 * dayMs, state.StatusOK},
-		{"revoked and expired", 3, [][]byte{state.Encode(&first), revoke}, 2 * dayMs, state.StatusOK},
 
 		{"still valid", 3, [][]byte{until(1), revoke}, dayMs - 1, state.StatusLimit},
 		{"before its last day", 3, [][]byte{until(3)}, 2 * dayMs, state.StatusLimit},
 		{"without a last day", 3, [][]byte{state.Encode(&first)}, 2 * dayMs, state.StatusLimit},
+		{"revoked and expired", 3, [][]byte{state.Encode(&first), revoke}, 2 * dayMs, state.StatusLimit},
 		{"in cluster version 2", 2, [][]byte{state.Encode(&first), revoke}, 2 * dayMs, state.StatusLimit},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -137,6 +137,27 @@ func TestCertificatesThatCannotBeRenewedMakeRoom(t *testing.T) {
 			l.want(c.want, renewal(certificate(2, 0), certificate(2, 1)))
 		})
 	}
+}
+
+// A revocation can be taken back, and the expired certificate can then be renewed. Its record must still exist, because
+// it says since when the cluster knows the certificate, and who has authorised it.
+func TestARevokedCertificateKeepsItsRecordAtTheLimit(t *testing.T) {
+	l := newLog(t, state.Limits{RenewalChains: 1})
+	l.want(state.StatusOK, state.Encode(&state.FinalizeUpgrade{Version: 3}))
+	expired := certificate(1, 1)
+	l.want(state.StatusOK, renewal(certificate(1, 0), expired))
+
+	entry := state.Revocation{Kind: state.RevokeSerial, Value: expired.Serial, Issuer: expired.Issuer}
+	l.want(state.StatusOK, state.Encode(&state.Revoke{Entry: entry}))
+
+	l.at = 2 * dayMs
+	l.apply(renewal(certificate(2, 0), certificate(2, 1)))
+	l.want(state.StatusOK, state.Encode(&state.Revoke{Entry: entry, Remove: true}))
+
+	if _, recorded := l.m.View().Recorded(&expired); !recorded {
+		t.Error("the cluster has forgotten the certificate")
+	}
+	l.want(state.StatusOK, renewal(expired, certificate(1, 2)))
 }
 
 // TestCheckpointEndsAtChunkBoundary restores every state from just before to just after the first chunk is full.
