@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -481,21 +482,18 @@ func (gm *groupMachine) flushCursors() {
 
 // forgetTopic drops the cursors of all groups in a removed topic.
 func (gm *groupMachine) forgetTopic(t *Topic) {
-	// Cursors that this entry has changed must be in the tree, or they would come back when the entry ends. The loop
-	// iterates over a frozen copy, because it deletes from the tree.
+	// Cursors that this entry has changed must be in the tree, or they would come back when the entry ends.
 	gm.flushCursors()
-	cursors := gm.cursors
-	btree.Freeze(&gm.cursors)
 
+	forget := func(treeKey string, c *Cursor) bool {
+		key := readCursorKey(treeKey)
+		gm.m.usage.dropCursor(key, c)
+		gm.indexDeaths(key, c, nil)
+		return true
+	}
+
+	// Cursors are sorted by partition, so those of all groups in a partition are adjacent.
 	for _, id := range t.Partitions {
-		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
-		for key, c := range btree.Entries(&cursors, cursorKey{partition: id}.treeKey()) {
-			if readCursorKey(key).partition != id {
-				break
-			}
-			gm.m.usage.dropCursor(readCursorKey(key), c)
-			btree.Delete(&gm.cursors, key)
-			gm.indexDeaths(readCursorKey(key), c, nil)
-		}
+		btree.DeleteBetween(&gm.cursors, pairKey(uint64(id), 0), pairKey(uint64(id), math.MaxUint64), forget)
 	}
 }

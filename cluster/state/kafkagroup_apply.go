@@ -247,20 +247,31 @@ func (g *KafkaGroup) notEmpty() Result {
 
 // dropCommittedOffsets removes the offsets in a topic from all Kafka groups.
 func (km *kafkaGroupMachine) dropCommittedOffsets(t *Topic) {
-	// The groups are stored after the walk, because their tree must not change while it is iterated.
-	var changed []*KafkaGroup
+	// Partitions of other topics lie in between if the topic got more partitions later.
 	first := slices.Min(t.Partitions)
 	last := slices.Max(t.Partitions)
+	inTopic := map[topic.PartitionID]bool{}
+	for _, id := range t.Partitions {
+		inTopic[id] = true
+	}
+
+	// The groups are stored after the walk, because their tree must not change while it is iterated.
+	var changed []*KafkaGroup
 	for g := range km.KafkaGroups("") {
-		var dropped []*CommittedOffset
-		btree.From(&g.offsets, first)(func(o *CommittedOffset) bool {
-			if km.m.parts[o.Partition].name == t.Name {
-				dropped = append(dropped, o)
+		if o, ok := btree.First(&g.offsets, first); !ok || o.Partition > last {
+			continue
+		}
+
+		c := g.clone()
+		btree.DeleteBetween(&c.offsets, first, last, func(id topic.PartitionID, o *CommittedOffset) bool {
+			if !inTopic[id] {
+				return false
 			}
-			return o.Partition < last
+			c.bytes -= o.bytes()
+			return true
 		})
-		if len(dropped) > 0 {
-			changed = append(changed, g.without(dropped))
+		if c.bytes < g.bytes {
+			changed = append(changed, c)
 		}
 	}
 

@@ -294,9 +294,56 @@ func (v *scheduleView) removeScheduled(s *Scheduled) {
 
 	key := s.publisherKey()
 	btree.Delete(&v.dueByPublisher, key)
+	v.replaceFirstDue(s, key)
+}
+
+// replaceFirstDue updates firstDue after a record has left dueByPublisher. key is its publisherKey.
+func (v *scheduleView) replaceFirstDue(s *Scheduled, key string) {
 	btree.Delete(&v.firstDue, s.dueKey())
 	if first := v.firstOfPublisher(key[:publisherPrefixBytes]); first != nil {
 		btree.Set(&v.firstDue, first.dueKey(), first)
+	}
+}
+
+// removeFewScheduled removes the records for some partitions one by one, and calls removed for each.
+func (v *scheduleView) removeFewScheduled(targets []topic.PartitionID, removed func(*Scheduled)) {
+	for _, id := range targets {
+		// The records are collected first, because a tree must not change while it is iterated.
+		for _, s := range slices.Collect(v.scheduleOf(id)) {
+			v.removeScheduled(s)
+			removed(s)
+		}
+	}
+}
+
+// removeManyScheduled has the result of removeFewScheduled, but passes over the whole schedule.
+func (v *scheduleView) removeManyScheduled(targets []topic.PartitionID, removed func(*Scheduled)) {
+	isTarget := map[topic.PartitionID]bool{}
+	for _, id := range targets {
+		isTarget[id] = true
+		btree.Delete(&v.scheduledFor, id)
+
+		first := pairKey(uint64(id), 0)
+		last := pairKey(uint64(id), math.MaxUint64) // No record is due that late.
+		btree.DeleteBetween(&v.dueByTarget, first, last, func(string, *Scheduled) bool { return true })
+	}
+
+	isOrphan := func(s *Scheduled) bool { return isTarget[s.Target] }
+	btree.DeleteFunc(&v.scheduledByOffset, isOrphan)
+	btree.DeleteFunc(&v.dueByPublisher, isOrphan)
+	btree.DeleteFunc(&v.scheduled, func(s *Scheduled) bool {
+		if !isOrphan(s) {
+			return false
+		}
+		removed(s)
+		return true
+	})
+
+	// If a publisher has lost its earliest record, its next one takes that place.
+	for _, s := range slices.Collect(btree.All(&v.firstDue)) {
+		if isOrphan(s) {
+			v.replaceFirstDue(s, s.publisherKey())
+		}
 	}
 }
 

@@ -1,10 +1,8 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -160,18 +158,28 @@ func (sm *scheduleMachine) unschedule(s *Scheduled, e *Effects) {
 	sm.trimSchedule(e)
 }
 
+// lookupCost is about how many records of the schedule a pass visits in the time that it takes to remove one by its
+// keys. It decides only the speed of a removal, not its result.
+const lookupCost = 32
+
 // unscheduleOrphans removes the records of a deleted topic from the schedule.
 func (sm *scheduleMachine) unscheduleOrphans(t *Topic, e *Effects) {
-	var orphans []*Scheduled
+	count := 0
 	for _, id := range t.Partitions {
-		orphans = slices.AppendSeq(orphans, sm.scheduleOf(id))
+		count += int(sm.ScheduledFor(id))
+	}
+	if count == 0 {
+		return
 	}
 
-	// The order decides in which steps the schedule is trimmed.
-	slices.SortFunc(orphans, func(a, b *Scheduled) int { return cmp.Compare(a.ID, b.ID) })
-	for _, s := range orphans {
-		sm.unschedule(s, e)
+	uncount := func(s *Scheduled) { sm.m.usage.countScheduled(s, -1) }
+	if count*lookupCost < sm.ScheduleCount() {
+		sm.removeFewScheduled(t.Partitions, uncount)
+	} else {
+		sm.removeManyScheduled(t.Partitions, uncount)
 	}
+
+	sm.trimSchedule(e)
 }
 
 // onRequeueScheduled appends a copy of a record that is still scheduled. A repeat appends another copy, which is

@@ -164,7 +164,7 @@ func (tm *topicMachine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 // Storage learns from the effects that it may delete the records.
 func (tm *topicMachine) removeTopic(t *Topic, e *Effects) {
 	m := tm.m
-	m.kafkaGroups.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
+	m.kafkaGroups.dropCommittedOffsets(t)
 	m.queues.followTopic(t.Name, false)
 	btree.Delete(&tm.topics, t.Name)
 	tm.unindexTopic(t)

@@ -236,18 +236,6 @@ func Delete[K cmp.Ordered, V any](t *Tree[K, V], key K) {
 	}
 }
 
-// DeleteFunc deletes the values that drop selects.
-func DeleteFunc[K cmp.Ordered, V any](t *Tree[K, V], drop func(V) bool) {
-	// Iterate over a frozen copy, because a tree must not change while it is iterated.
-	old := *t
-	Freeze(t)
-	for key, value := range Entries(&old, *new(K)) {
-		if drop(value) {
-			Delete(t, key)
-		}
-	}
-}
-
 // deleteIn deletes a key, which must exist in the subtree of n, and reports whether n is empty afterwards.
 func deleteIn[K cmp.Ordered, V any](t *Tree[K, V], n *node[K, V], key K) (empty bool) {
 	var i int
@@ -266,4 +254,92 @@ func deleteIn[K cmp.Ordered, V any](t *Tree[K, V], n *node[K, V], key K) (empty 
 	// The keys may be shared with an older generation, so they must not change in place.
 	n.keys = slices.Concat(n.keys[:i], n.keys[i+1:])
 	return len(n.keys) == 0
+}
+
+// DeleteFunc deletes the values that drop selects. Like All, it relies on keys never being negative.
+func DeleteFunc[K cmp.Ordered, V any](t *Tree[K, V], drop func(V) bool) {
+	n := t.root
+	if n == nil {
+		return
+	}
+
+	for n.children != nil {
+		n = n.children[len(n.children)-1]
+	}
+	highest := n.keys[len(n.keys)-1]
+
+	DeleteBetween(t, *new(K), highest, func(_ K, value V) bool { return drop(value) })
+}
+
+// DeleteBetween deletes the entries that drop selects among the keys from first to last, both included. It calls drop
+// in the order of the keys, and drop must not change the tree. It looks no key up, so it is much faster than a Delete
+// for each.
+func DeleteBetween[K cmp.Ordered, V any](t *Tree[K, V], first, last K, drop func(K, V) bool) {
+	if t.root != nil {
+		t.root = without(t, t.root, first, last, drop)
+	}
+}
+
+// without is DeleteBetween for the subtree of n, which it leaves unchanged. It returns n if nothing is deleted, nil if
+// nothing is left, and otherwise a new node.
+func without[K cmp.Ordered, V any](t *Tree[K, V], n *node[K, V], first, last K, drop func(K, V) bool) *node[K, V] {
+	if n.children == nil {
+		return leafWithout(t, n, first, last, drop)
+	}
+
+	children := append(make([]*node[K, V], 0, width), n.children...)
+	for i, end := childFor(n, first), childFor(n, last); i <= end; i++ {
+		children[i] = without(t, children[i], first, last, drop)
+	}
+	if slices.Equal(children, n.children) {
+		return n
+	}
+
+	keys := make([]K, 0, width)
+	for i, child := range children {
+		if child != nil {
+			keys = append(keys, n.keys[i])
+		}
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+
+	children = slices.DeleteFunc(children, func(child *node[K, V]) bool { return child == nil })
+	return &node[K, V]{generation: t.generation, keys: keys, children: cloneWithCapacity(children)}
+}
+
+// leafWithout is without for a leaf.
+func leafWithout[K cmp.Ordered, V any](t *Tree[K, V], n *node[K, V], first, last K, drop func(K, V) bool) *node[K, V] {
+	// Comparing a string reads memory elsewhere, so only the keys at the ends are compared if they are in the range.
+	begin, end := 0, len(n.keys)
+	for begin < end && n.keys[begin] < first {
+		begin++
+	}
+	for begin < end && n.keys[end-1] > last {
+		end--
+	}
+
+	// The remaining entries are collected on the stack, so that an unchanged or emptied leaf allocates nothing.
+	keys := make([]K, 0, width)
+	values := make([]V, 0, width)
+	for i, key := range n.keys {
+		if i < begin || i >= end || !drop(key, n.values[i]) {
+			keys = append(keys, key)
+			values = append(values, n.values[i])
+		}
+	}
+
+	t.len -= len(n.keys) - len(keys)
+	switch len(keys) {
+	case len(n.keys):
+		return n
+	case 0:
+		return nil
+	}
+
+	rest := &node[K, V]{generation: t.generation}
+	rest.keys = append(rest.keys, keys...)
+	rest.values = append(rest.values, values...)
+	return rest
 }
