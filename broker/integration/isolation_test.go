@@ -361,6 +361,40 @@ func TestFiltersConfirmNoHeaderOfADeadLetter(t *testing.T) {
 	})
 }
 
+// A record that waited behind a dead letter would show that both have the same key.
+func TestOrderConfirmsNoKeyOfADeadLetter(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withQueue(t, 2, func(q queueTest) {
+		ctx := q.Context()
+		admin := q.as("admin")
+		q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
+		q.must(admin.Publish(ctx, "secret", client.Record{Key: []byte("ada")}))
+
+		spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
+		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
+		rejecter, err := q.as("worker").OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer rejecter.Close()
+
+		job, err := rejecter.Next(ctx)
+		q.must(nil, err)
+		q.must(nil, job.Term(ctx, "wrong"))
+		q.must(admin.Publish(ctx, "g.letters", client.Record{Key: []byte("ada"), Body: []byte("guess")}))
+
+		stranger := q.as("stranger")
+		spec = client.GroupSpec{Topics: []string{"g.letters"}, Order: client.OrderKey}
+		q.must(stranger.Groups().Create(ctx, "g.guess", spec, client.Earliest()))
+		guesser, err := stranger.OpenConsumer(ctx, "g.guess", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer guesser.Close()
+
+		got, err := guesser.Fetch(ctx, 1, time.Minute)
+		if err != nil || len(got) != 1 || string(got[0].Body) != "guess" {
+			q.Errorf("got %v, %v; want the record with the guessed key", got, err)
+		}
+	})
+}
+
 // The ack floor would show whether the leader has skipped a dead letter for its headers.
 func TestAckFloorConfirmsNoHeaderOfADeadLetter(t *testing.T) {
 	suite.Need(t, suite.Check)

@@ -248,11 +248,11 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 	// must not test the headers of a dead letter that none of them may read. Such a record is leased like one that
 	// matches. If a member with the permission gets it later, the node of that member applies the filters.
 	filtersOf := func(b *batch.Batch) []protocol.HeaderFilter {
-		if len(spec.Filters) == 0 || b.Origin == nil || b.Origin.Topic == "" {
+		origin := topic.Name(originOf(b))
+		if len(spec.Filters) == 0 || origin == "" {
 			return spec.Filters
 		}
 
-		origin := topic.Name(b.Origin.Topic)
 		if _, known := readable[origin]; !known {
 			readable[origin] = c.anyMemberMayRead(origin)
 		}
@@ -286,7 +286,8 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 			case spec.Order == protocol.OrderKey && r.Key != nil:
 				// After partitions were added, a publisher that has not noticed still uses the key's old partition.
 				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
-				scanned = append(scanned, lease.Scanned{Key: c.table.OrderKeyOf(t.Incarnation, r.Key), Rank: rank(b.TimeMs, moved)})
+				key := c.table.OrderKeyOf(t.Incarnation, originOf(&b), r.Key)
+				scanned = append(scanned, lease.Scanned{Key: key, Rank: rank(b.TimeMs, moved)})
 			default:
 				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
 			}
@@ -309,6 +310,14 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 		}
 	}
 	return scanned, reasons, nil
+}
+
+// originOf returns the topic that the dead letters of a batch came from, or "" for other records.
+func originOf(b *batch.Batch) string {
+	if b.Origin == nil {
+		return ""
+	}
+	return b.Origin.Topic
 }
 
 // anyMemberMayRead reports whether the policy lets one of the group's members consume a topic.

@@ -17,7 +17,7 @@ func TestKeyOrderAhead(t *testing.T) {
 	table := lease.NewScanning(time.Minute, 0)
 	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, 1 << 40, true }
 	table.SetPartitions([][]topic.PartitionID{{1}, {2}}, source)
-	hot := slices.Repeat([]lease.Scanned{{Key: table.OrderKeyOf(1, []byte("hot"))}}, 1_000)
+	hot := slices.Repeat([]lease.Scanned{{Key: table.OrderKeyOf(1, "", []byte("hot"))}}, 1_000)
 	only := func(id topic.PartitionID) func(topic.PartitionID) bool {
 		return func(other topic.PartitionID) bool { return other == id }
 	}

@@ -28,9 +28,16 @@ type Scanned struct {
 
 // OrderKeyOf hashes the key of a record together with its topic. If two keys collide, their records merely wait for
 // each other.
-func (t *Table) OrderKeyOf(in topic.Incarnation, key []byte) OrderKey {
+//
+// origin is the topic that a dead letter came from, or empty. It counts, too, because a record that waited behind a
+// dead letter would confirm a guess of its key to somebody who may not read it.
+func (t *Table) OrderKeyOf(in topic.Incarnation, origin string, key []byte) OrderKey {
 	// The shift moves the topic above hashedKeyBit, which would otherwise hide one of its bits.
-	return OrderKey(maphash.Bytes(t.seed, key)+uint64(in)<<3) | hashedKeyBit
+	hash := maphash.Bytes(t.seed, key) + uint64(in)<<3
+	if origin != "" {
+		hash += maphash.String(t.seed, origin) << 3
+	}
+	return OrderKey(hash) | hashedKeyBit
 }
 
 // NeedsScan reports whether Take has stopped at a record that is not scanned yet.

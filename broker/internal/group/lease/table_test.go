@@ -224,7 +224,7 @@ func (f *fixture) look(times, n int) {
 		for i, key := range f.keys[r.Offset:min(int(r.Offset)+n, len(f.keys))] {
 			switch {
 			case key > 0:
-				scanned = append(scanned, lease.Scanned{Key: f.table.OrderKeyOf(1, []byte{byte(key)})})
+				scanned = append(scanned, lease.Scanned{Key: f.table.OrderKeyOf(1, "", []byte{byte(key)})})
 			case key == 0:
 				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
 			default:
