@@ -73,6 +73,10 @@ func enrollWithFile(ctx context.Context, a *cli.App, name, tokenFile string, to 
 	if err != nil {
 		return err
 	}
+
+	if !to.force && !to.ifMissing && e.replacesOtherRoots() {
+		return cli.UsageError("%s has other roots than --ca; choose another --dir, or use --force to replace it", e.roots)
+	}
 	return e.enroll(ctx)
 }
 

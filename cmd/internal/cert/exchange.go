@@ -3,10 +3,12 @@ package cert
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -38,6 +40,17 @@ func newExchanger(a *cli.App, files renew.Files, tokenFile string) (*exchanger, 
 	o.CertFile, o.KeyFile = "", ""
 	o.TokenFile = tokenFile
 	return &exchanger{app: a, files: files, roots: filepath.Join(filepath.Dir(files.Cert), ca.RootsFile), brokers: o}, nil
+}
+
+// replacesOtherRoots reports whether the folder has a root that the CA file lacks. Other certificates may need it.
+func (e *exchanger) replacesOtherRoots() bool {
+	present, _ := identity.ReadCertificates(e.roots)
+	given, err := identity.ReadCertificates(e.brokers.CAFile)
+
+	// The exchange reports a CA file that cannot be read.
+	return err == nil && slices.ContainsFunc(present, func(root *x509.Certificate) bool {
+		return !slices.ContainsFunc(given, root.Equal)
+	})
 }
 
 // enroll gets one certificate.
