@@ -152,6 +152,15 @@ type GroupInfo struct {
 	KafkaInfo *KafkaGroupInfo `json:"kafka,omitempty" doc:"Only of a Kafka group."`
 
 	Troubles []GroupTrouble `json:"troubles,omitempty" doc:"What needs attention, the most urgent first. Set like lag."`
+
+	RankLags []RankLag `json:"rank_lags,omitempty" doc:"The lag of each rank, the highest first. Set like lag."`
+}
+
+// RankLag is the part of a group's lag that is in the topics of one rank.
+type RankLag struct {
+	Rank    string  `json:"rank" doc:"Its entry in the setting ranks. Empty for the topics that match no entry."`
+	Records uint64  `json:"records"`
+	Seconds float64 `json:"seconds" doc:"Age of the oldest record that is not settled."`
 }
 
 // GroupRecordsMax is the most records in each list of a GroupInfo.

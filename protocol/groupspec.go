@@ -34,6 +34,9 @@ type GroupSpec struct {
 	DeadLetter string `json:"dead_letter" max:"255"`
 	// Filters must all match; other records are settled without a delivery. They cannot change.
 	Filters []HeaderFilter `json:"filter_headers" max:"16"`
+	// Ranks has up to 16 names or patterns, the most urgent first. A topic has the rank of the first that matches it, and
+	// all other topics come last. A free member gets a record of the highest rank that has one ready.
+	Ranks []string `json:"ranks" max:"16,255"`
 }
 
 // MarshalJSON writes durations as text.
@@ -121,6 +124,19 @@ func CompareFilters(a, b HeaderFilter) int {
 func (s *GroupSpec) Matches(name topic.Name) bool {
 	return !strings.HasPrefix(string(name), "$") &&
 		slices.ContainsFunc(s.Topics, func(pattern string) bool { return topic.Match(pattern, name) })
+}
+
+// RanksMax is the most entries of GroupSpec.Ranks.
+const RanksMax = 16
+
+// RankOf returns the index in Ranks of a topic's rank, or len(Ranks) if none matches it. So 0 is the highest rank.
+func (s *GroupSpec) RankOf(name topic.Name) int {
+	for rank, pattern := range s.Ranks {
+		if topic.Match(pattern, name) {
+			return rank
+		}
+	}
+	return len(s.Ranks)
 }
 
 // DeadLetterTopic is DeadLetter as a name.

@@ -215,6 +215,7 @@ type GroupCount struct {
 	Members      uint64
 	InFlight     uint64
 	Redeliveries uint64 // the records in flight that have failed or were postponed before
+	BusyRanks    uint64 // has the bit 1<<rank for each rank with a record in flight; 0 from a node before release 0.4.0
 }
 
 func (c *GroupCount) fields(f *codec.Fields) {
@@ -222,4 +223,7 @@ func (c *GroupCount) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Members)
 	codec.Uint(f, &c.InFlight)
 	codec.Uint(f, &c.Redeliveries)
+	if !f.Missing() {
+		codec.Uint(f, &c.BusyRanks)
+	}
 }

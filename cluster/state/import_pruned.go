@@ -121,6 +121,10 @@ func (v *View) revivedGroups(groups []*formerGroup) (revived map[topic.Name]*Gro
 	taken := map[GroupID]bool{}
 	revived = map[topic.Name]*Group{}
 	for _, former := range groups {
+		// A node of an older release cannot read a newer setting, so all nodes refuse it until the upgrade is finalized.
+		if former.pruned != nil && setting.Group.Since(&former.pruned.spec, nil) > v.clusterVersion {
+			return nil, false
+		}
 		if _, exists := v.GroupCreator(former.name); exists || former.pruned == nil {
 			continue
 		}

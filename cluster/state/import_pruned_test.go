@@ -66,6 +66,20 @@ func TestPrunedGroupReturnsWithAnyCountOfResets(t *testing.T) {
 	}
 }
 
+// Nodes of the release before cannot read the ranks, and all nodes must come to the same result.
+func TestPrunedGroupBringsNoRanksIntoAnOlderCluster(t *testing.T) {
+	l := newIdleGroup(t)
+	forged := l.forge("idle", func(g *state.Group) { g.Spec.Ranks = []string{"q"} })
+	r := l.remove("q", "idle")
+	r.chunks = forged
+	r.begin()
+
+	_, err := l.m.View().PlanRestoredOffsets(r.id, "q", func(topic.Name) bool { return true })
+	if err == nil || l.m.View().ClusterVersion() != 2 {
+		t.Errorf("cluster version %d accepts a group with ranks", l.m.View().ClusterVersion())
+	}
+}
+
 func TestPrunedGroupWhoseIDIsTakenIsALoss(t *testing.T) {
 	for denied, reason := range map[topic.Name]string{"": "group thief has its ID", "thief": "another group has its ID"} {
 		l := newIdleGroup(t)

@@ -44,7 +44,7 @@ func TestGlobalFlagsMeanOneThing(t *testing.T) {
 // must be named here.
 func TestNoFlagIsIgnored(t *testing.T) {
 	mayBeEmpty := regexp.MustCompile(`^(ack-wait|backoff|cluster-join|dead-letter|kafka-compression|kafka-configs|` +
-		`node-zone|reason|record-key|listen-.*|advertise-.*)$`)
+		`node-zone|rank|reason|record-key|listen-.*|advertise-.*)$`)
 	mayRepeat := regexp.MustCompile(`^waxwing --(color|output|timeout)$`)
 
 	// Only the check runs, so a command that passes it does nothing.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -31,6 +32,8 @@ var Group = newTable("group", checkGroup,
 		Doc: "The topic for copies of dead records. Without one, they are parked."},
 	Setting{Number: 8, Name: "filter_headers", Type: Headers, Fixed: true, Since: 1,
 		Doc: "Deliver only records with all these headers."},
+	Setting{Number: 9, Name: "ranks", Type: Patterns, Since: 3,
+		Doc: "Topics or patterns whose records are delivered first, the most urgent first. Other topics come last."},
 )
 
 // checkGroup checks the rules that involve several values of a group's settings.
@@ -56,6 +59,10 @@ func checkGroup(s *protocol.GroupSpec) error {
 		}
 	}
 
+	if err := checkRanks(s); err != nil {
+		return err
+	}
+
 	if s.DeadLetter == "" {
 		return nil
 	}
@@ -66,4 +73,41 @@ func checkGroup(s *protocol.GroupSpec) error {
 		return fmt.Errorf("the group would consume its own dead letters in %s", s.DeadLetter)
 	}
 	return nil
+}
+
+// checkRanks refuses a rank that no topic could ever have.
+func checkRanks(s *protocol.GroupSpec) error {
+	if len(s.Ranks) > protocol.RanksMax {
+		return fmt.Errorf("a group can list %d ranks, not %d", protocol.RanksMax, len(s.Ranks))
+	}
+
+	for i, rank := range s.Ranks {
+		if !slices.ContainsFunc(s.Topics, func(consumed string) bool { return overlap(consumed, rank) }) {
+			return fmt.Errorf("rank %s matches none of the group's topics; add it to them, or take it out of the ranks", rank)
+		}
+
+		for _, higher := range s.Ranks[:i] {
+			if covers(higher, rank) {
+				return fmt.Errorf("rank %s would have no topic, because %s is listed before it; list each topic once, "+
+					"and the narrower pattern first", rank, higher)
+			}
+		}
+	}
+	return nil
+}
+
+// overlap reports whether some name matches both patterns, which must be valid.
+func overlap(a, b string) bool {
+	first, _ := topic.ParsePattern(a)
+	second, _ := topic.ParsePattern(b)
+	return first.Overlaps(second)
+}
+
+// covers reports whether the pattern wide matches every name that narrow matches.
+func covers(wide, narrow string) bool {
+	// As a name, a wildcard is one segment that only a wildcard matches. But ">" can also stand for several segments.
+	if strings.HasSuffix(narrow, ">") && !strings.HasSuffix(wide, ">") {
+		return false
+	}
+	return topic.Match(wide, topic.Name(narrow))
 }

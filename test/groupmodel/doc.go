@@ -18,6 +18,7 @@
 //	limits_test.go    finished jobs fill neither the limits of a queue nor its quota
 //	counts_test.go    zero means none, and no stranger hides or holds a job
 //	parking_test.go   a group that can park no more jobs; it has a cluster and a model of its own
+//	ranks_test.go     higher ranks go first; likewise
 //
 // To add an action, write a method of scenario and give it a row in the table. Tell the model what may happen before
 // sending a request, and what has happened after the answer.

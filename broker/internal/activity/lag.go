@@ -22,6 +22,7 @@ type LagMeter struct {
 // Lag is the sum of group.Lag over the partitions of a group.
 type Lag struct {
 	group.Lag
+	Ranks    []group.Lag // as in group.Sample
 	Losses   group.Losses
 	Excluded bool // LagMeter.Include has left out a topic
 	Complete bool // the meter had enough steps left
@@ -68,18 +69,28 @@ func (m *LagMeter) LagsOf(groups []group.Any) []Lag {
 
 // Lag returns the lag of a native group.
 func (m *LagMeter) Lag(g *state.Group) (lag Lag) {
+	if len(g.Spec.Ranks) > 0 {
+		lag.Ranks = make([]group.Lag, len(g.Spec.Ranks)+1)
+	}
+
 	m.View.TopicsWithin(&g.Spec, &m.Steps, func(t *state.Topic) bool {
 		if !m.Include(t.Name) {
 			lag.Excluded = true
 			return true
 		}
 
+		rank := g.Spec.RankOf(t.Name)
 		for _, id := range t.Partitions {
 			m.Steps--
 			if m.Steps <= 0 {
 				return false
 			}
-			lag.addPartition(id, m.Reader.Native(g, id))
+
+			part := m.Reader.Native(g, id)
+			lag.addPartition(id, part)
+			if lag.Ranks != nil {
+				lag.Ranks[rank].Add(part)
+			}
 		}
 		return true
 	})

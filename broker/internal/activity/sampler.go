@@ -144,7 +144,8 @@ func sampleGroups(view *state.View, coordinators *group.Coordinators) (total gro
 	meter := LagMeter{View: view, Reader: reader, Include: func(topic.Name) bool { return true }}
 	samples := make([]group.Sample, len(groups))
 	for i, lag := range meter.LagsOf(groups) {
-		samples[i] = group.Sample{Group: groups[i], Lag: lag.Lag, Losses: lag.Losses, Complete: lag.Complete}
+		samples[i] = group.Sample{Group: groups[i], Lag: lag.Lag, Ranks: lag.Ranks, Losses: lag.Losses,
+			Complete: lag.Complete}
 		total.Add(lag.Lag)
 	}
 

@@ -9,7 +9,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
-	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/offsetmap"
@@ -40,6 +39,7 @@ type coordinator struct {
 	limit   lastLimit                // Guarded by mu.
 	times   settleTimes              // Guarded by mu.
 	indexes leaseIndexes             // Guarded by mu.
+	ranks   tableRanks               // Guarded by mu.
 
 	// Guarded by mu.
 	ackWait  time.Duration
@@ -293,9 +293,13 @@ func (m *member) GiveBack(leased lease.Range, after time.Duration) {
 func (c *coordinator) loop() {
 	defer c.all.forget(c)
 	watch := &partitionWatch{store: c.options.Store, signal: c.signal}
-	ahead := &lookahead{downloads: map[topic.PartitionID]*tier.Pending{}}
+	ahead := newLookahead()
 	defer watch.cancel()
 	defer ahead.cancel(c.options.Store)
+
+	c.mu.Lock()
+	c.table.ScanWaits = func(id topic.PartitionID) bool { return c.scanWaitsLocked(ahead, id) }
+	c.mu.Unlock()
 
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -358,6 +362,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	}
 
 	c.configureLocked(g)
+	c.followRanksLocked(view, &g.Spec)
 	c.chargeLocked(len(watch.waiters))
 
 	// Tell the table which partitions to look at. A replay appends no record and so wakes no waiter; after a refresh all

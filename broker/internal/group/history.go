@@ -64,12 +64,22 @@ type history struct {
 	failedAt       time.Time
 
 	waitingSince time.Time // since when jobs have waited without any progress; zero if none waits
+
+	ranks []rankHistory // as in Sample.Ranks; read-only, because readers share it
+}
+
+// rankHistory is the history of one rank of a group.
+type rankHistory struct {
+	pattern      string // as in protocol.RankLag
+	last         Lag
+	waitingSince time.Time
 }
 
 // Sample is the lag of a group in all its partitions, as the cluster sees it.
 type Sample struct {
 	Group    Any
 	Lag      Lag
+	Ranks    []Lag // the lag of each rank, the highest first; nil unless the group has ranks
 	Losses   Losses
 	Complete bool // An incomplete sample is ignored.
 }
@@ -170,16 +180,38 @@ func (h *history) observe(now time.Time, s *Sample) {
 	}
 	h.excessFailures = min(minus(h.excessFailures+failed, finished), excessFailuresMax)
 
-	hasProgress := lag.Finished != h.last.Finished || failed > 0 || lag.Retries != h.last.Retries
-	switch {
-	case lag.Records <= lag.Retries || !s.Group.mayProgress():
-		h.waitingSince = time.Time{}
-	case hasProgress || h.waitingSince.IsZero():
-		h.waitingSince = now
-	}
-
+	h.waitingSince = s.Group.waitingSince(now, h.waitingSince, &h.last, lag)
+	h.ranks = observeRanks(now, h.ranks, s)
 	h.last = *lag
 	h.lastLosses = s.Losses
+}
+
+// observeRanks returns the histories of a group's ranks after a sample. A rank that has changed begins anew.
+func observeRanks(now time.Time, before []rankHistory, s *Sample) (after []rankHistory) {
+	for rank, lag := range s.Ranks {
+		h := rankHistory{pattern: RankPattern(&s.Group.Native.Spec, rank)}
+		if rank < len(before) && before[rank].pattern == h.pattern {
+			h = before[rank]
+		}
+
+		h.waitingSince = s.Group.waitingSince(now, h.waitingSince, &h.last, &lag)
+		h.last = lag
+		after = append(after, h)
+	}
+	return after
+}
+
+// waitingSince returns since when jobs have waited without any progress, or zero if none waits. since and last are from
+// the previous sample.
+func (g Any) waitingSince(now, since time.Time, last, lag *Lag) time.Time {
+	hasProgress := lag.Finished != last.Finished || lag.Failed > last.Failed || lag.Retries != last.Retries
+	switch {
+	case lag.Records <= lag.Retries || !g.mayProgress():
+		return time.Time{}
+	case hasProgress || since.IsZero():
+		return now
+	}
+	return since
 }
 
 // mayProgress is false if the replicated state shows why a group stands still.

@@ -124,5 +124,5 @@ func (c *coordinator) count() (_ protocol.GroupCount, attended bool) {
 	attended = running && (c.idleUntil.IsZero() || time.Since(c.idleSince) < attendedFor)
 
 	return protocol.GroupCount{ID: uint64(c.id), Members: uint64(members), InFlight: uint64(c.table.InFlight()),
-		Redeliveries: uint64(c.table.Redeliveries())}, attended
+		Redeliveries: uint64(c.table.Redeliveries()), BusyRanks: c.table.BusyRanks()}, attended
 }

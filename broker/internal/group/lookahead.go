@@ -36,7 +36,21 @@ type lookahead struct {
 	waiter *storage.Waiter // waits for a record that is not readable yet; may be nil
 
 	downloads map[topic.PartitionID]*tier.Pending // the downloads that partitions are waiting for
+	failedAt  map[topic.PartitionID]time.Time     // when the last scan of a partition has failed, if it has
 }
+
+func newLookahead() *lookahead {
+	return &lookahead{downloads: map[topic.PartitionID]*tier.Pending{}, failedAt: map[topic.PartitionID]time.Time{}}
+}
+
+// scanWaitsLocked is lease.Table.ScanWaits. Only the loop may call it.
+func (c *coordinator) scanWaitsLocked(ahead *lookahead, id topic.PartitionID) bool {
+	return ahead.isDownloading(id) || time.Since(ahead.failedAt[id]) < lookaheadRetry || c.pausesScansLocked()
+}
+
+// pausesScansLocked reports whether a whole command of skipped records waits to be settled. Scans then pause, which
+// bounds that list.
+func (c *coordinator) pausesScansLocked() bool { return len(c.skipped.list) >= state.SettleItemsMax }
 
 // isDownloading reports whether a partition waits for the bucket. It forgets a download that has ended.
 func (l *lookahead) isDownloading(id topic.PartitionID) bool {
@@ -59,8 +73,7 @@ func (l *lookahead) expectsDownload() bool {
 // nextUnscannedLocked returns the record from which to scan next. It considers only records that some member may read
 // and has room for, or that retries keep from it.
 func (c *coordinator) nextUnscannedLocked(now time.Time, view *state.View, ahead *lookahead) (r lease.Record, ok bool) {
-	// Scanning pauses while a whole command of skipped records waits to be settled, which bounds that list.
-	if !c.table.NeedsScan() || len(c.skipped.list) >= state.SettleItemsMax {
+	if !c.table.NeedsScan() || c.pausesScansLocked() {
 		return r, false
 	}
 
@@ -139,9 +152,12 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 		if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
 			c.reportCorrupt(r.Partition) // This ends the members that hold nothing and may read the partition.
 		}
+
+		ahead.failedAt[r.Partition] = time.Now()
 		return time.Now().Add(lookaheadRetry)
 	}
 
+	delete(ahead.failedAt, r.Partition)
 	c.mu.Lock()
 	if c.table.LowMemory && len(scanned) > lookaheadLowMemory {
 		scanned = slices.Clone(scanned[:lookaheadLowMemory]) // The copy lets the large array be freed.
@@ -287,7 +303,7 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 				// After partitions were added, a publisher that has not noticed still uses the key's old partition.
 				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
 				key := c.table.OrderKeyOf(t.Incarnation, originOf(&b), r.Key)
-				scanned = append(scanned, lease.Scanned{Key: key, Rank: rank(b.TimeMs, moved)})
+				scanned = append(scanned, lease.Scanned{Key: key, Sequence: sequence(b.TimeMs, moved)})
 			default:
 				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
 			}
@@ -299,14 +315,14 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 		}
 	}
 
-	// The rank orders records of different partitions by their append time. A partition is leased in the order of its
-	// offsets, so a record would hold up a later one with a lower rank. Each record therefore takes the lowest rank that
-	// follows it. Records without a key keep rank 0.
+	// The sequence orders records of different partitions by their append time. A partition is leased in the order of its
+	// offsets, so a record would hold up a later one with a lower sequence. Each record therefore takes the lowest that
+	// follows it. Records without a key keep 0.
 	lowest := int64(math.MaxInt64)
 	for i := len(scanned) - 1; i >= 0; i-- {
-		if scanned[i].Rank > 0 {
-			lowest = min(lowest, scanned[i].Rank)
-			scanned[i].Rank = lowest
+		if scanned[i].Sequence > 0 {
+			lowest = min(lowest, scanned[i].Sequence)
+			scanned[i].Sequence = lowest
 		}
 	}
 	return scanned, reasons, nil
@@ -336,9 +352,9 @@ func (c *coordinator) anyMemberMayRead(name topic.Name) bool {
 	return false
 }
 
-// rank orders the records of a topic by their append time. Within one millisecond, a record in the old partition of its
-// key (moved) comes before a record in the new one.
-func rank(timeMs int64, moved bool) int64 {
+// sequence orders the records of a topic by their append time. Within one millisecond, a record in the old partition of
+// its key (moved) comes before a record in the new one.
+func sequence(timeMs int64, moved bool) int64 {
 	if moved {
 		return 2 * timeMs
 	}

@@ -80,6 +80,7 @@ func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch
 
 	watch.reset(view, lists)
 	c.table.SetPartitions(lists, c.source(view))
+	c.ranks.hasNewPartitions = true
 	return nil
 }
 

@@ -113,6 +113,13 @@ func (j *judge) failing() *protocol.GroupTrouble {
 }
 
 func (j *judge) stalled() *protocol.GroupTrouble {
+	if trouble := j.stalledAsAWhole(); trouble != nil {
+		return trouble
+	}
+	return j.starvedRank()
+}
+
+func (j *judge) stalledAsAWhole() *protocol.GroupTrouble {
 	patience := stalledAfter
 	if j.Group.Kafka != nil {
 		patience = kafkaStalledAfter
@@ -139,6 +146,33 @@ func (j *judge) stalled() *protocol.GroupTrouble {
 		trouble.Next = "Look for errors in the logs of its consumers, and check that they commit."
 	}
 	return trouble
+}
+
+// starvedRank finds the highest rank whose jobs wait while the workers attend only to other ranks.
+func (j *judge) starvedRank() *protocol.GroupTrouble {
+	hasWorker, _ := j.hasWorker()
+	if !hasWorker || j.isPaused() {
+		return nil
+	}
+
+	for rank, h := range j.history.ranks {
+		isWorkedOn := j.leases().BusyRanks&(1<<rank) != 0
+		if isWorkedOn || h.waitingSince.IsZero() || j.now.Sub(h.waitingSince) < stalledAfter {
+			continue
+		}
+
+		name := "The lowest rank"
+		if h.pattern != "" {
+			name = "The rank " + h.pattern
+		}
+
+		waiting := minus(h.last.Records, h.last.Retries)
+		return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
+			Text: fmt.Sprintf("%s has a backlog of %s, but the workers attend only to other ranks.", name, jobs(waiting)),
+			Next: fmt.Sprintf("Add workers, and check that they may consume its topics. 'waxwing group show %s' shows "+
+				"the backlog of each rank.", j.argument())}
+	}
+	return nil
 }
 
 func (j *judge) noWorker() *protocol.GroupTrouble {

@@ -216,6 +216,7 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 	reader := lagReader(c, view)
 	measure := func(id topic.PartitionID) group.Lag { return reader.Native(g, id) }
 	lag := measureLag(c, view, anyGroup{Native: g}, info, measure)
+	info.RankLags = rankLags(&g.Spec, info.Positions)
 
 	dead, troubles := judgeNative(c, view, g, lag, leases)
 	info.Lag.Dead = dead.All
@@ -402,4 +403,26 @@ func measureLag(c *session.Caller, view *state.View, g anyGroup, info *protocol.
 
 	info.Lag = sum
 	return total
+}
+
+// rankLags sums up measured positions by their rank. The rank of the unlisted topics appears only if it has a topic.
+func rankLags(spec *state.GroupSpec, positions []protocol.GroupPosition) (lags []protocol.RankLag) {
+	if len(spec.Ranks) == 0 {
+		return nil
+	}
+
+	for _, pattern := range spec.Ranks {
+		lags = append(lags, protocol.RankLag{Rank: pattern})
+	}
+
+	for _, p := range positions {
+		rank := spec.RankOf(topic.Name(p.Topic))
+		if rank == len(lags) {
+			lags = append(lags, protocol.RankLag{})
+		}
+
+		lags[rank].Records += p.Pending
+		lags[rank].Seconds = max(lags[rank].Seconds, float64(p.AgeMs)/1000)
+	}
+	return lags
 }

@@ -19,7 +19,7 @@ func sendBack(t *testing.T, h *webtest.Client) {
 				`"max_bytes_total":42949672960,"max_records_total":160`},
 		{"/v1/topics/compacted", `{"compact":true}`, `"compact":true,"min_age":"0s","tombstone_age":"24h0m0s"`},
 		{"/v1/groups/plain", `{"topics":["plain"]}`, `"paused":false,"topics":["plain"],"ack_wait":"30s","max_deliver":0,` +
-			`"backoff":[],"max_in_flight":0,"order":"none","dead_letter":"","filter_headers":[]`},
+			`"backoff":[],"max_in_flight":0,"order":"none","dead_letter":"","filter_headers":[],"ranks":[]`},
 		{"/v1/groups/full", `{"topics":["plain","x.>"],"backoff":["0s","1d"],"order":"key","dead_letter":"letters",` +
 			`"paused":true,"filter_headers":[{"name":"c","value_base64":"/w=="},{"name":"b","value":""},` +
 			`{"name":"a","value":null}]}`,

@@ -91,7 +91,8 @@ func topics(t *testing.T, h *webtest.Client) {
 
 func groups(t *testing.T, h *webtest.Client) {
 	const settings = `"topics":["g"],"ack_wait":"7s","max_deliver":3,"backoff":["1s","2s"],"max_in_flight":9,` +
-		`"order":"key","dead_letter":"g.dead","filter_headers":[{"name":"a","value":"b"},{"name":"c","value":null}]`
+		`"order":"key","dead_letter":"g.dead","filter_headers":[{"name":"a","value":"b"},{"name":"c","value":null}],` +
+		`"ranks":["g"]`
 	for _, s := range setting.Group.Rows {
 		if !strings.Contains(settings, `"`+s.Name+`"`) {
 			t.Errorf("the setting %s is missing", s.Name)

@@ -404,3 +404,37 @@ func TestNextStepIsSafeToPaste(t *testing.T) {
 		}
 	})
 }
+
+func TestAStarvedRankIsStalled(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{Nodes: 3}, client.TopicSpec{}, func(s *troubleSite) {
+		s.Topic("orders.urgent", client.TopicSpec{})
+		webtest.Dial(s.t, s.Leader(), "ops").
+			Do("PATCH", "/v1/groups/billing", `{"topics":["orders.*"],"ranks":["orders.urgent"]}`).
+			Want(200, `"ranks":["orders.urgent"]`)
+
+		s.Publish("orders.urgent", pagetest.Orders(10)...)
+		s.Publish("orders.eu", pagetest.Orders(3)...)
+		s.work(func(ctx context.Context, job *client.Delivery) error {
+			if job.Topic == "orders.eu" {
+				tick.Pause(ctx, time.Hour)
+			}
+			tick.Pause(ctx, 10*time.Second)
+			return nil
+		})
+
+		time.Sleep(45 * time.Second)
+		s.want()
+
+		time.Sleep(30 * time.Second)
+		s.want(protocol.TroubleStalled)
+		h := webtest.Dial(s.t, s.Leader(), "ops")
+		see(s.t, get(h, "group?name=billing"), 200, "The lowest rank has a backlog of 3 jobs", "orders.urgent 75 s 3",
+			"All others 75 s 3")
+		get(h, "v1/groups/billing").Want(200, `"rank_lags":[{"rank":"orders.urgent","records":3,"seconds":75`,
+			`{"rank":"","records":3,"seconds":75`)
+
+		// The worker has reached the lowest rank. Its job takes long, which is no trouble.
+		time.Sleep(2 * time.Minute)
+		s.want()
+	})
+}

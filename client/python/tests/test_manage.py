@@ -56,6 +56,20 @@ def test_altering_a_group_changes_only_what_is_named(waxwing: Client, name: str)
         waxwing.alter_group(name, [], max_deliver=1)
 
 
+def test_higher_ranks_are_delivered_first(waxwing: Client, name: str) -> None:
+    urgent, bulk = f"{name}.urgent", f"{name}.bulk"
+    for topic in bulk, urgent:
+        waxwing.create_topic(topic)
+        waxwing.publish(topic, b"job")
+
+    assert waxwing.create_group(name, f"{name}.*", ranks=[urgent]).settings["ranks"] == [urgent]
+    with waxwing.open_consumer(name) as consumer:
+        assert [job.topic for job in consumer.fetch(1, wait=30)] == [urgent]
+
+    assert waxwing.alter_group(name, ranks=bulk).settings["ranks"] == [bulk]
+    assert "ranks" not in waxwing.alter_group(name, ranks=[]).settings
+
+
 def test_pausing_purging_and_deleting(waxwing: Client, name: str) -> None:
     fill(waxwing, name, 3)
     assert waxwing.pause_group(name).paused

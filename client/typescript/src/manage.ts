@@ -58,6 +58,8 @@ export interface GroupSettings {
   order: "none" | "key";
   /** The topic for copies of dead records. Without one they are parked. */
   deadLetter: string;
+  /** Topics or patterns whose records are delivered first, the most urgent first. Other topics come last. */
+  ranks: string[];
 }
 
 export interface GroupInfo extends GroupSettings {
@@ -105,7 +107,10 @@ const topicShape: TopicInfo = {
   name: "", createdBy: "", ...topicSettings, records: 0, bytes: 0, tieredBytes: 0,
   offsets: [{ partition: 0, low: 0, next: 0 }],
 };
-const groupChanges = { topics: [""], ackWait: 0, maxDeliver: 0, backoff: [0], maxInFlight: 0, deadLetter: "" };
+// biome-ignore format: a table
+const groupChanges = {
+  topics: [""], ackWait: 0, maxDeliver: 0, backoff: [0], maxInFlight: 0, deadLetter: "", ranks: [""],
+};
 const groupSettings: GroupSettings = { ...groupChanges, order: "none" };
 // biome-ignore format: a table
 const groupShape: GroupInfo = {

@@ -40,6 +40,24 @@ test("an alter changes only what it names, and zero restores the default", async
   assert.deepEqual([group.ackWait, group.maxDeliver, group.backoff, group.deadLetter], [30_000, 3, [], ""]);
 });
 
+test("higher ranks are delivered first", async (t) => {
+  const client = clientOf(t, broker);
+  for (const topic of ["ranked.bulk", "ranked.urgent"]) {
+    await client.topics.create(topic);
+    await client.publish(topic, "job");
+  }
+
+  const group = await client.groups.create("ranked", { topics: ["ranked.*"], ranks: ["ranked.urgent"] });
+  assert.deepEqual(group.ranks, ["ranked.urgent"]);
+
+  const consumer = await client.openConsumer("ranked");
+  const [job] = await consumer.fetch(1, { wait: 30_000 });
+  assert.equal(job.topic, "ranked.urgent");
+  await consumer.close();
+
+  assert.deepEqual((await client.groups.alter("ranked", { ranks: [] })).ranks, []);
+});
+
 test("groups are paused, topics are purged, and both are deleted", async (t) => {
   const client = clientOf(t, broker);
   await fill(client, "ended", range(3));

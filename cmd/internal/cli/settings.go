@@ -12,7 +12,7 @@ import (
 )
 
 // singular maps settings that are lists to their flags. These take one item each time, so their names are singular.
-var singular = map[string]string{"topics": "topic", "filter_headers": "filter-header"}
+var singular = map[string]string{"topics": "topic", "ranks": "rank", "filter_headers": "filter-header"}
 
 // FlagOf returns the name of the flag for a setting.
 func FlagOf(name string) string { return cmp.Or(singular[name], strings.ReplaceAll(name, "_", "-")) }

@@ -152,6 +152,8 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	if version >= 3 {
 		l.do(state.Encode(&state.IssueLimitedCertificate{LastDayMs: firstEntryMs + 9*dayMs,
 			IssueCertificate: state.IssueCertificate{Previous: certificate(1, 1), Certificate: certificate(1, 2)}}))
+		l.do(state.Encode(&state.CreateGroup{Name: "ranked", By: someone,
+			Spec: state.GroupSpec{Topics: []string{"ranked.>"}, Ranks: []string{"ranked.urgent", "ranked.*"}}}))
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -90,8 +91,11 @@ func showWork(a *cli.App, info *client.GroupInfo) {
 
 func showLag(a *cli.App, info *client.GroupInfo) {
 	lag := info.Lag
-	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
-		units.Duration(time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond)))
+	a.Infof("lag: %s", backlog(lag.Records, lag.Seconds))
+	for i, rank := range info.RankLags {
+		a.Infof("  rank %d, %s: %s", i+1, cmp.Or(rank.Rank, "other topics"), backlog(rank.Records, rank.Seconds))
+	}
+
 	if lag.Parked > 0 {
 		a.Infof("dead: %d records, %d of them parked", lag.Dead, lag.Parked)
 	} else if lag.Dead > 0 {
@@ -108,6 +112,12 @@ func showLag(a *cli.App, info *client.GroupInfo) {
 				"or skip it with 'group reset'", p.Topic, p.Partition)
 		}
 	}
+}
+
+// backlog describes waiting records, and the age of the oldest.
+func backlog(records uint64, seconds float64) string {
+	age := time.Duration(seconds * float64(time.Second)).Round(time.Millisecond)
+	return fmt.Sprintf("%d records, the oldest is %v old", records, units.Duration(age))
 }
 
 // LagCells returns the cells for the lag of a group, its age, the members, the dead records and the troubles. A "+"

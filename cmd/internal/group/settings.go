@@ -11,4 +11,6 @@ var usage = map[string]string{
 	"order":          "`none|key`; with key, records with the same key are delivered one at a time and in order",
 	"dead_letter":    "`topic` for copies of dead records, created if it is missing; '' leaves them where they are",
 	"filter_headers": "deliver only records with the header `NAME=VALUE`; repeatable",
+	"ranks": "topic or `pattern` whose records go before the others; repeatable, the most urgent first; " +
+		"'' removes the ranks",
 }

@@ -19,7 +19,7 @@ var (
 
 	// For these, the empty text is a value: none, or the default.
 	clearableFlags = []string{"ack-wait", "backoff", "cluster-join", "dead-letter", "kafka-compression", "kafka-configs",
-		"node-zone", "reason", "record-key"}
+		"node-zone", "reason", "record-key", "rank"}
 
 	// So it is for the addresses of a node, which begin with these words. An empty one closes its port.
 	clearablePrefixes = []string{"listen-", "advertise-"}

@@ -13,6 +13,7 @@ import (
 // withheld, or queued behind a record with the same key.
 type partition struct {
 	id               topic.PartitionID
+	rank             *rank
 	next             topic.Offset
 	scanned          []Scanned      // the scan results from next on, as far as they are known
 	scannedSize      int            // the length of the array behind scanned, which is freed as a whole
@@ -46,8 +47,11 @@ func (p *partition) moveTo(to *partitionList) {
 	}
 }
 
+// makeReady moves the partition to the back of those that Take looks at.
+func (p *partition) makeReady() { p.moveTo(&p.rank.ready) }
+
 // SetPartitions sets the partitions of the group. The partitions of one list are read together, in the order of
-// Scanned.Rank. New partitions start at their ack floor, and those that are no longer listed are forgotten.
+// Scanned.Sequence. New partitions start at their ack floor, and those that are no longer listed are forgotten.
 func (t *Table) SetPartitions(lists [][]topic.PartitionID, src Source) {
 	old := t.partitions
 	t.partitions = make(map[topic.PartitionID]*partition, len(old))
@@ -86,8 +90,11 @@ func (t *Table) forget(gone map[topic.PartitionID]*partition) {
 		t.scannedSize -= p.scannedSize
 	}
 
-	for _, list := range []*partitionList{&t.ready, &t.unscanned, &t.full} {
-		*list = slices.DeleteFunc(*list, func(p *partition) bool { return gone[p.id] != nil })
+	isGone := func(p *partition) bool { return gone[p.id] != nil }
+	t.unscanned = slices.DeleteFunc(t.unscanned, isGone)
+	t.full = slices.DeleteFunc(t.full, isGone)
+	for _, r := range t.ranks {
+		r.ready = slices.DeleteFunc(r.ready, isGone)
 	}
 
 	for p, h := range t.held.All() {
@@ -96,15 +103,17 @@ func (t *Table) forget(gone map[topic.PartitionID]*partition) {
 		}
 	}
 
-	for _, w := range []*waitingHeap{&t.next, &t.retries, &t.suspects} {
+	for w := range t.heaps() {
 		*w = slices.DeleteFunc(*w, func(w waitingRecord) bool { return gone[w.Partition] != nil })
 		heap.Init(w)
 	}
 
 	maps.DeleteFunc(t.lastDelivery, func(r Record, _ delivery) bool { return gone[r.Partition] != nil })
 	for r := range t.refused {
-		if gone[r.Partition] != nil {
-			t.forgetRefusal(r)
+		if p := gone[r.Partition]; p != nil {
+			delete(t.refused, r)
+			p.rank.refused--
+			t.wakeFull()
 		}
 	}
 
@@ -116,7 +125,7 @@ func (t *Table) forget(gone map[topic.PartitionID]*partition) {
 func (t *Table) Wake(id topic.PartitionID) {
 	// A partition with full queues takes no new records, but it does take replays.
 	if p := t.partitions[id]; p != nil && (p.list == nil || p.list == &t.full) {
-		p.moveTo(&t.ready)
+		p.makeReady()
 	}
 }
 

@@ -21,7 +21,7 @@ func (t *Table) isFull(p *partition) bool {
 
 // HasFullQueues reports whether a partition is not read because records wait behind failed ones with their key.
 func (t *Table) HasFullQueues() bool {
-	return len(t.full) > 0 && len(t.retries) > 0 && t.isFull(t.full[0])
+	return len(t.full) > 0 && len(t.full[0].rank.retries) > 0 && t.isFull(t.full[0])
 }
 
 // enqueue appends a record to the queue of its key, and reports whether it must wait behind other records.
@@ -66,7 +66,7 @@ func (t *Table) dequeued(p *partition) {
 	p.queued--
 	t.queued--
 	if p.list == &t.full {
-		p.moveTo(&t.ready)
+		p.makeReady()
 	}
 	if t.queued%1024 == 0 {
 		t.wakeFull()
@@ -76,7 +76,7 @@ func (t *Table) dequeued(p *partition) {
 // wakeFull lets Take look at the partitions again that have waited for room.
 func (t *Table) wakeFull() {
 	for len(t.full) > 0 {
-		t.full[0].moveTo(&t.ready)
+		t.full[0].makeReady()
 		t.unblocked++
 	}
 }

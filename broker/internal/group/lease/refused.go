@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// refusedMax is how many records may wait after a refusal, before the group gets no new ones.
+// refusedMax is how many records of one rank may wait after a refusal, before that rank gets no new ones.
 const refusedMax = 10_000
 
 // The delay before a record is delivered again after a refusal. It doubles with each further one. These deliveries do
@@ -25,6 +25,9 @@ func (t *Table) Refuse(now time.Time, r Record) (due time.Time) {
 	due = now.Add(delay)
 
 	t.Done(r, due)
+	if !t.isRefused(r) {
+		t.rankOf(r).refused++
+	}
 	t.refused[r] = delay
 	return due
 }
@@ -37,16 +40,21 @@ func (t *Table) isRefused(r Record) bool { return t.refused[r] > 0 }
 // forgetRefusal is called when the replicated state has taken a settlement of a record, or no longer has the record.
 // Even if that record was never refused, the ack floor may have risen.
 func (t *Table) forgetRefusal(r Record) {
-	if len(t.refused) > 0 {
-		delete(t.refused, r)
-		t.wakeFull()
+	if len(t.refused) == 0 {
+		return
 	}
+
+	if t.isRefused(r) {
+		delete(t.refused, r)
+		t.rankOf(r).refused--
+	}
+	t.wakeFull()
 }
 
 // mustNotBegin reports whether the next record of a partition must wait because of refusals. Records that overtake
 // withheld ones stop at the first refusal, because it is the overtaking for which their acknowledgements need memory.
 func (t *Table) mustNotBegin(u *unread) bool {
-	tooMany := len(t.refused) >= refusedMax || len(t.refused) > 0 && (t.LowMemory || t.Withholds())
+	tooMany := u.rank.refused >= refusedMax || len(t.refused) > 0 && (t.LowMemory || t.Withholds())
 	if !tooMany {
 		return false
 	}

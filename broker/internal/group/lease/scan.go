@@ -22,8 +22,8 @@ const (
 
 // Scanned is what the table needs to know about the contents of a record.
 type Scanned struct {
-	Key  OrderKey
-	Rank int64 // Among partitions that are read together, the lowest rank comes first.
+	Key      OrderKey
+	Sequence int64 // Among partitions that are read together, the lowest comes first.
 }
 
 // OrderKeyOf hashes the key of a record together with its topic. If two keys collide, their records merely wait for
@@ -44,8 +44,10 @@ func (t *Table) OrderKeyOf(in topic.Incarnation, origin string, key []byte) Orde
 func (t *Table) NeedsScan() bool { return len(t.unscanned) > 0 }
 
 // NextUnscanned returns the record from which the caller should scan next: one at which Take has stopped, in a
-// partition that mayRead allows. The partitions take turns.
+// partition that mayRead allows. One that holds up lower ranks comes first. Otherwise the partitions take turns.
 func (t *Table) NextUnscanned(src Source, mayRead func(topic.PartitionID) bool) (Record, bool) {
+	t.preferUrgentScan(mayRead)
+
 	for range len(t.unscanned) {
 		p := t.unscanned[0]
 		cursor, end, ok := src(p.id)
@@ -64,7 +66,7 @@ func (t *Table) NextUnscanned(src Source, mayRead func(topic.PartitionID) bool) 
 		// this one can continue.
 		if r.Offset >= end {
 			t.unblocked++
-			p.moveTo(&t.ready)
+			p.makeReady()
 			continue
 		}
 
@@ -100,7 +102,7 @@ func (t *Table) Skip(r Record, count uint32) {
 		p.unscannedReplays = slices.DeleteFunc(p.unscannedReplays,
 			func(at topic.Offset) bool { return at >= r.Offset && at < end })
 		t.advance(p, end)
-		p.moveTo(&t.ready)
+		p.makeReady()
 	}
 }
 
@@ -131,5 +133,5 @@ func (t *Table) AddScanned(r Record, scanned []Scanned) {
 		p.scanned, p.scannedSize = scanned[seen:], len(scanned)
 		t.scannedSize += p.scannedSize
 	}
-	p.moveTo(&t.ready)
+	p.makeReady()
 }

@@ -74,6 +74,10 @@ type Table struct {
 	// Postponed ones do not. By default all do.
 	Counted func(r Record, delivery uint64) uint64
 
+	// ScanWaits reports whether a partition cannot be scanned for now, so that lower ranks need not wait for it. It may be
+	// nil.
+	ScanWaits func(topic.PartitionID) bool
+
 	MaxDeliver uint64 // The group's limit of deliveries for each record; 0 means no limit.
 	LowMemory  bool   // While it is set, each partition queues only a few records behind their keys.
 
@@ -84,7 +88,7 @@ type Table struct {
 	now         time.Time // the latest time that a caller passed
 
 	partitions map[topic.PartitionID]*partition
-	ready      partitionList // partitions that may have new records
+	ranks      []*rank       // the highest first; never empty
 	unscanned  partitionList // partitions that wait for AddScanned
 	full       partitionList // partitions that wait for room in the queues, or for fewer refusals
 
@@ -95,13 +99,7 @@ type Table struct {
 	earliestExpiry time.Time // No lease expires before this time. It is zero if none can expire.
 	holders        map[Member]*holder
 
-	// The records that wait for a delivery.
-	next     waitingHeap // records that have not failed: returned, replayed, or now first in the queue of their key
-	retries  waitingHeap // records whose delivery has failed or was postponed
-	suspects waitingHeap // records that must be delivered alone
-
 	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
-	retryLead    time.Duration       // see retryLeadMax
 	recheckAt    time.Time           // a time for Due that the tops of the heaps do not show
 	unblocked    uint64              // see Unblocked
 	sweepAt      time.Time           // see Sweep
@@ -118,7 +116,7 @@ type Table struct {
 // New returns an empty table. maxInFlight 0 means no limit. With 1, a failed record is delivered again before any
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
-	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{},
+	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, ranks: []*rank{{}}, holders: map[Member]*holder{},
 		lastDelivery: map[Record]delivery{}, refused: map[Record]time.Duration{},
 		Counted: func(_ Record, number uint64) uint64 { return number }}
 }
@@ -183,13 +181,19 @@ func (h *heldRecord) setSettling(settling bool) {
 }
 
 // finish marks a record as settling, and accounts for the time that its member has spent on it: retries raise
-// retryLead, and first deliveries lower it. A refused record is a retry, although its attempt has not risen.
+// the retryLead of their rank, and first deliveries lower it. Both lower that of all higher ranks. A refused record is
+// a retry, although its attempt has not risen.
 func (t *Table) finish(now time.Time, r Record, h *heldRecord) {
 	h.setSettling(true)
-	if h.attempt > 1 || h.suspect || t.isRefused(r) {
-		t.retryLead += now.Sub(h.since)
-	} else if t.retryLead > 0 {
-		t.retryLead = max(t.retryLead-now.Sub(h.since), 0)
+
+	own := t.rankOf(r)
+	isRetry := h.attempt > 1 || h.suspect || t.isRefused(r)
+	for _, other := range t.ranks[:own.index+1] {
+		if other == own && isRetry {
+			other.retryLead += now.Sub(h.since)
+		} else if other.retryLead > 0 {
+			other.retryLead = max(other.retryLead-now.Sub(h.since), 0)
+		}
 	}
 }
 
@@ -251,15 +255,19 @@ const leaseBytes, LeaseBytesMax = 160, 1400
 // It leaves out retries, including postponed records, because the limits of the replicated state bound their number.
 func (t *Table) RecordBytes() int {
 	leases := max(leaseBytes*t.held.Len(), t.held.Bytes())
-	keys := max(len(t.queues)-len(t.retries), 0)
+	next, retries, suspects := t.countWaiting()
+	keys := max(len(t.queues)-retries, 0)
 
 	// A suspect also has an entry in lastDelivery. A refused record has that too, and one in retries.
-	entries := len(t.next) + keys + 2*len(t.suspects) + 3*len(t.refused)
+	entries := next + keys + 2*suspects + 3*len(t.refused)
 	return leases + 64*entries + 16*(t.queued+t.scannedSize)
 }
 
 // HasSuspects reports whether records wait to be delivered alone.
-func (t *Table) HasSuspects() bool { return len(t.suspects) > 0 }
+func (t *Table) HasSuspects() bool {
+	_, _, suspects := t.countWaiting()
+	return suspects > 0
+}
 
 // Lease describes a record that its member has not settled.
 type Lease struct {
@@ -452,24 +460,25 @@ func (t *Table) Done(r Record, due time.Time) {
 		t.release(r, h)
 		t.unblockNextOfKey(r, orderKey)
 	case h.suspect:
-		t.requeue(&t.suspects, r, h, due)
+		t.requeue(&t.rankOf(r).suspects, r, h, due)
 	default:
-		t.requeue(&t.retries, r, h, due)
+		t.requeue(&t.rankOf(r).retries, r, h, due)
 	}
 }
 
-// Return ends a lease whose delivery does not count. The record is leased again before new ones. But a suspect stays a
-// suspect, and a retry stays a retry: after a recall, a whole buffer of them would otherwise come first.
+// Return ends a lease whose delivery does not count. The record is leased again before new ones of its rank. But a
+// suspect stays a suspect, and a retry stays a retry: after a recall, a whole buffer of them would otherwise come
+// first.
 func (t *Table) Return(r Record) {
 	switch h := t.heldAt(r); {
 	case h == nil:
 	case h.suspect:
 		t.lastDelivery[r] = delivery{h.holder.name, h.attempt, h.answered}
-		t.requeue(&t.suspects, r, h, t.now)
+		t.requeue(&t.rankOf(r).suspects, r, h, t.now)
 	case h.attempt > 1 || t.isRefused(r):
-		t.requeue(&t.retries, r, h, t.now)
+		t.requeue(&t.rankOf(r).retries, r, h, t.now)
 	default:
-		t.requeue(&t.next, r, h, time.Time{})
+		t.requeue(&t.rankOf(r).next, r, h, time.Time{})
 	}
 }
 

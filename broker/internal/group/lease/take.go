@@ -3,18 +3,22 @@ package lease
 import (
 	"container/heap"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// retryLeadMax limits how much more of the members' time retries may get than first deliveries, while both are waiting.
-// If they took turns instead, a few slow retries would starve many fast records.
+// retryLeadMax limits how much more of the members' time the retries of a rank may get than its first deliveries and
+// all lower ranks, while both are waiting. If they took turns instead, a few slow retries would starve many fast
+// records.
 const retryLeadMax = time.Second
 
-// RetriesHadTheirShare reports whether new records now come before failed ones.
-func (t *Table) RetriesHadTheirShare() bool { return t.retryLead >= retryLeadMax }
+// RetriesHadTheirShare reports whether new records now come before the failed ones of some rank.
+func (t *Table) RetriesHadTheirShare() bool {
+	return slices.ContainsFunc(t.ranks, func(r *rank) bool { return r.retryLead >= retryLeadMax })
+}
 
 // Taker is a member that has room for records.
 type Taker struct {
@@ -35,9 +39,9 @@ type takeCall struct {
 	ranges []Range
 }
 
-// Take leases up to taker.Room records to a member, and returns them. Failed records come first, then those that were
-// given back or have waited for an earlier record of their key, then new ones. If failed records have had more than
-// their share of time, they come last, unless only one record may be in flight.
+// Take leases up to taker.Room records to a member, and returns them. Higher ranks come first. Within a rank, failed
+// records come first, then those that were given back or have waited for an earlier record of their key, then new ones.
+// If the failed records of a rank have had more than their share of time, they come after all ranks.
 func (t *Table) Take(now time.Time, taker Taker, src Source) []Range {
 	t.now = now
 	if t.maxInFlight > 0 {
@@ -53,36 +57,62 @@ func (t *Table) Take(now time.Time, taker Taker, src Source) []Range {
 		return nil
 	}
 
-	// With one record in flight the order is strict, so new records never overtake a failed one.
-	if t.retryLead < retryLeadMax || t.maxInFlight == 1 {
-		call.takeFailed()
-	}
+	served := call.takeByRank()
 
-	call.takeWaiting(&t.next)
-
-	// Each partition moves to the back of the list when it is visited, so that the partitions take turns.
-	for n := len(t.ready); n > 0 && len(t.ready) > 0 && call.wantsNew(); n-- {
-		p := t.ready[0]
-		p.moveTo(&t.ready)
-		if taker.MayRead(p.id) {
-			call.takeNew(p)
-		}
-	}
-
-	// Room is left, so failed records take nothing away from new ones. But new records may only be waiting for their scan:
+	// Room is left, so failed records take nothing away from others. But new records may only be waiting for their scan:
 	// then retries keep their lead, and only go to a member that would otherwise get nothing.
 	if call.Room > 0 && (len(t.unscanned) == 0 || len(call.ranges) == 0) {
-		if len(t.unscanned) == 0 {
-			t.retryLead = 0
+		for _, r := range served {
+			if len(t.unscanned) == 0 {
+				r.retryLead = 0
+			}
+			call.takeFailed(r)
 		}
-		call.takeFailed()
 	}
 	return call.ranges
 }
 
-// wantsNew reports whether a new record may be leased. With maxInFlight 1, records are delivered strictly in order.
-func (t *takeCall) wantsNew() bool {
-	return t.Room > 0 && (t.maxInFlight != 1 || len(t.next)+len(t.retries)+len(t.suspects) == 0)
+// takeByRank goes down the ranks, and returns those that have had their turn. It stops after one that may have records
+// of which the table cannot tell yet whether they are ready.
+func (t *takeCall) takeByRank() (served []*rank) {
+	for i, r := range t.ranks {
+		t.takeFrom(r)
+
+		// Records are withheld for seconds. A long job that began meanwhile could delay the urgent ones far longer.
+		if t.Room <= 0 || t.Withholds() || t.awaitsScan(r, t.MayRead) {
+			return t.ranks[:i+1]
+		}
+	}
+	return t.ranks
+}
+
+// takeFrom leases records of one rank.
+func (t *takeCall) takeFrom(r *rank) {
+	// With one record in flight, new records never overtake a failed one of their rank. Only lower ranks can.
+	if r.retryLead < retryLeadMax || t.maxInFlight == 1 && r == t.lowestRank() {
+		t.takeFailed(r)
+	}
+
+	t.takeWaiting(&r.next)
+
+	// Each partition moves to the back of the list when it is visited, so that the partitions take turns.
+	for n := len(r.ready); n > 0 && len(r.ready) > 0 && t.wantsNew(r); n-- {
+		p := r.ready[0]
+		p.makeReady()
+		if t.MayRead(p.id) {
+			t.takeNew(p)
+		}
+	}
+
+	// Visiting the partitions may have found replays, which must not wait for a lower rank.
+	if r != t.lowestRank() {
+		t.takeWaiting(&r.next)
+	}
+}
+
+// wantsNew reports whether a new record may be leased. With maxInFlight 1, a rank is delivered strictly in order.
+func (t *takeCall) wantsNew(r *rank) bool {
+	return t.Room > 0 && (t.maxInFlight != 1 || len(r.next)+len(r.retries)+len(r.suspects) == 0)
 }
 
 // give leases one record to the member, and adds it to the result.
@@ -102,13 +132,13 @@ func (r *Range) follows(record Record, attempt uint64) bool {
 }
 
 // takeFailed leases one suspect, or else retries that are due.
-func (t *takeCall) takeFailed() {
+func (t *takeCall) takeFailed(r *rank) {
 	if t.Room > 0 && (t.holder.active == 0 || t.Drains) {
-		if w, attempt, ok := t.nextDue(&t.suspects); ok {
+		if w, attempt, ok := t.nextDue(&r.suspects); ok {
 			t.takeSuspect(w, attempt)
 		}
 	}
-	t.takeWaiting(&t.retries)
+	t.takeWaiting(&r.retries)
 }
 
 // takeSuspect leases a suspect to the member, or puts it back while the member finishes its other records. That wait is
@@ -116,7 +146,7 @@ func (t *takeCall) takeFailed() {
 func (t *takeCall) takeSuspect(w waitingRecord, attempt uint64) {
 	wait := t.isolation(max(t.Counted(w.Record, attempt), 1))
 	if overdue := w.due.Add(wait); t.holder.active > 0 && overdue.After(t.now) {
-		heap.Push(&t.suspects, w)
+		heap.Push(&t.rankOf(w.Record).suspects, w)
 		t.recheckBy(overdue)
 	} else {
 		t.give(w.Record, attempt, w.orderKey)
@@ -234,7 +264,7 @@ func (t *takeCall) takeNew(p *partition) {
 		}
 	}
 
-	for t.wantsNew() {
+	for t.wantsNew(p.rank) {
 		switch u := firstOf(list); {
 		case u == nil:
 			p.moveTo(nil)
@@ -256,15 +286,15 @@ func (u *unread) needsScan() bool {
 	return len(u.unscannedReplays) > 0 || u.next < u.scanBelow && len(u.scanned) == 0
 }
 
-// firstOf returns the partition whose next record has the lowest rank, or nil if none has a record. A partition that
-// needs a scan is returned at once, because its next record might be the first.
+// firstOf returns the partition whose next record has the lowest sequence, or nil if none has a record. A partition
+// that needs a scan is returned at once, because its next record might be the first.
 func firstOf(list []unread) (first *unread) {
 	for i := range list {
 		switch u := &list[i]; {
 		case u.needsScan():
 			return u
 		case u.next >= u.end:
-		case first == nil || u.scanned[0].Rank < first.scanned[0].Rank:
+		case first == nil || u.scanned[0].Sequence < first.scanned[0].Sequence:
 			first = u
 		}
 	}
@@ -297,7 +327,7 @@ func (t *takeCall) takeNext(u *unread) {
 	case h != nil:
 		h.orderKey = orderKey
 	case attempts.Count > 0 && t.dueOf(&attempts).After(t.now):
-		heap.Push(&t.retries, waitingRecord{r, t.dueOf(&attempts), orderKey})
+		heap.Push(&u.rank.retries, waitingRecord{r, t.dueOf(&attempts), orderKey})
 	default:
 		t.give(r, attempts.Count+1, orderKey)
 	}
@@ -306,20 +336,22 @@ func (t *takeCall) takeNext(u *unread) {
 // Ready estimates how many records Take could lease now, and stops counting at about limit. If it returns 0, there are
 // certainly none.
 func (t *Table) Ready(now time.Time, limit int, src Source) (n int) {
-	for _, w := range []waitingHeap{t.next, t.retries, t.suspects} {
-		if len(w) > 0 && w[0].isDue(now, src) {
-			n += len(w)
+	for w := range t.heaps() {
+		if len(*w) > 0 && (*w)[0].isDue(now, src) {
+			n += len(*w)
 		}
 	}
 
-	for _, p := range t.ready {
-		if n >= limit {
-			break
-		}
-		_, end, _ := src(p.id)
+	for _, r := range t.ranks {
+		for _, p := range r.ready {
+			if n >= limit {
+				return n
+			}
+			_, end, _ := src(p.id)
 
-		// A ready partition counts at least once, because it may have replays.
-		n += int(min(max(end-p.next, 1), topic.Offset(limit)))
+			// A ready partition counts at least once, because it may have replays.
+			n += int(min(max(end-p.next, 1), topic.Offset(limit)))
+		}
 	}
 	return n
 }
@@ -332,9 +364,9 @@ func (t *Table) Due(now time.Time) (due time.Time) {
 		}
 	}
 
-	for _, w := range []waitingHeap{t.next, t.retries, t.suspects} {
-		if len(w) > 0 {
-			consider(w[0].due)
+	for w := range t.heaps() {
+		if len(*w) > 0 {
+			consider((*w)[0].due)
 		}
 	}
 

@@ -14,7 +14,7 @@ const sweepEvery = 2 * time.Second
 
 // unblock makes a record ready for any member: a replay, or the next record of a key.
 func (t *Table) unblock(r Record, orderKey OrderKey) {
-	heap.Push(&t.next, waitingRecord{r, t.now, orderKey})
+	heap.Push(&t.rankOf(r).next, waitingRecord{r, t.now, orderKey})
 	t.unblocked++
 }
 
@@ -25,7 +25,8 @@ func (t *Table) Unblocked() uint64 { return t.unblocked }
 // NextSweep returns when to call Sweep. Zero means that no failed record holds up another one.
 func (t *Table) NextSweep() time.Time {
 	// A failed record holds up others only through the queue of its key, or in strict order.
-	if len(t.retries)+len(t.suspects) == 0 || t.queued == 0 && t.maxInFlight != 1 {
+	_, retries, suspects := t.countWaiting()
+	if retries+suspects == 0 || t.queued == 0 && t.maxInFlight != 1 {
 		return time.Time{}
 	}
 	return t.sweepAt
@@ -59,8 +60,10 @@ func (t *Table) Sweep(now time.Time, src Source) {
 		return true
 	}
 
-	for _, list := range []*waitingHeap{&t.retries, &t.suspects} {
-		*list = slices.DeleteFunc(*list, forget)
-		heap.Init(list)
+	for _, r := range t.ranks {
+		for _, list := range []*waitingHeap{&r.retries, &r.suspects} {
+			*list = slices.DeleteFunc(*list, forget)
+			heap.Init(list)
+		}
 	}
 }

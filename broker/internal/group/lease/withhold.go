@@ -28,7 +28,7 @@ func (t *Table) IsWithheld(r Record) bool {
 
 // newPartition returns the position in a partition that the table has not read yet.
 func (t *Table) newPartition(id topic.PartitionID, cursor *state.Cursor) *partition {
-	p := &partition{id: id, next: cursor.AckFloor}
+	p := &partition{id: id, rank: t.lowestRank(), next: cursor.AckFloor}
 	if t.Withholds() {
 		p.termStart = t.termStart(id)
 		p.next = max(p.next, p.termStart)

@@ -22,6 +22,20 @@ type groupPage struct {
 	Expired, Filtered, Removed uint64
 }
 
+// rankRow is the lag of one rank, with its age as the templates take it.
+type rankRow struct {
+	protocol.RankLag
+	AgeMs int64
+}
+
+// RankRows returns the lag of each rank.
+func (p *groupPage) RankRows() (rows []rankRow) {
+	for _, lag := range p.RankLags {
+		rows = append(rows, rankRow{lag, int64(lag.Seconds * 1000)})
+	}
+	return rows
+}
+
 // loadGroup loads the page of a group: its positions, and its dead records if the caller may consume them.
 func loadGroup(req *pageRequest) (any, error) {
 	answer, err := call[*protocol.ConsumerGroup](req, &protocol.GroupGet{Name: req.Query("name")})

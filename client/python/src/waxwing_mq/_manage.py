@@ -48,6 +48,8 @@ class GroupSettings(TypedDict, total=False):
     order: Literal["none", "key"]
     dead_letter: str
     filter_headers: Mapping[str, bytes | str | None]
+    ranks: Sequence[str]
+    """Topics or patterns whose records are delivered first, the most urgent first. Other topics come last."""
 
 
 @dataclass(frozen=True)
@@ -87,6 +89,8 @@ def _spec(settings: Mapping[str, Any]) -> dict[str, Any]:
     }
     if "backoff" in spec:
         spec["backoff"] = [wire.milliseconds("backoff", delay) for delay in spec["backoff"]]
+    if "ranks" in spec:
+        spec["ranks"] = _names(spec["ranks"])
     if "filter_headers" in spec:
         spec["filter_headers"] = [
             {"name": name, "nil": value is None, "value": value.encode() if isinstance(value, str) else value or b""}

@@ -1,0 +1,125 @@
+package integration
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+// rankedSpec creates the topics of a group with two ranks.
+func (q queueTest) rankedSpec() client.GroupSpec {
+	admin := q.as("admin")
+	q.must(admin.Topics().Create(q.Context(), "g.urgent", client.TopicSpec{Queue: true}))
+	q.must(admin.Topics().Create(q.Context(), "g.bulk", client.TopicSpec{Queue: true}))
+	return client.GroupSpec{Topics: []string{"g.urgent", "g.bulk"}, Ranks: []string{"g.urgent"}}
+}
+
+// The worker has the default options, and so a buffer. The time is virtual, so only the broker's choices add delay.
+func TestAnUrgentJobOvertakesTheBacklog(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for name, c := range map[string]struct {
+		order protocol.Order
+		fails bool
+	}{
+		"that succeeds": {},
+		"that fails":    {fails: true},
+		"with an order": {order: client.OrderKey},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withQueue(t, 3, func(q queueTest) {
+				spec := q.rankedSpec()
+				spec.Order = c.order
+				admin := q.as("admin")
+				q.must(admin.Groups().Create(q.Context(), "g.workers", spec, client.Earliest()))
+
+				backlog := admin.NewPublishSet()
+				for range 1_000 {
+					backlog.Add(q.Context(), "g.bulk", client.Record{})
+				}
+				q.must(nil, backlog.Wait(q.Context()))
+
+				started := make(chan time.Time, 1)
+				handle := func(_ context.Context, job *client.Delivery) error {
+					if job.Topic == "g.urgent" {
+						started <- time.Now()
+						return nil
+					}
+					time.Sleep(10 * time.Millisecond)
+					if c.fails {
+						job.Nack()
+					}
+					return nil
+				}
+
+				worker := q.as("worker")
+				stop := tick.Start(q.Context(), func(ctx context.Context) {
+					_ = worker.Consume(ctx, "g.workers", client.ConsumeOptions{}, handle)
+				})
+				defer stop()
+
+				// From the second urgent job on, retries of the backlog are due as well.
+				for range 4 {
+					time.Sleep(777 * time.Millisecond)
+					published := time.Now()
+					q.must(admin.Publish(q.Context(), "g.urgent", client.Record{}))
+					if wait := (<-started).Sub(published); wait > 100*time.Millisecond {
+						q.Fatalf("an urgent job has waited for %v", wait)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestANewTopicGetsItsRank(t *testing.T) {
+	withQueue(t, 3, func(q queueTest) {
+		admin := q.as("admin")
+		q.must(admin.Topics().Create(q.Context(), "g.jobs.bulk", client.TopicSpec{}))
+		spec := client.GroupSpec{Topics: []string{"g.jobs.>"}, Ranks: []string{"g.jobs.urgent.*"}, MaxInFlight: 1}
+		q.must(admin.Groups().Create(q.Context(), "g.workers", spec, client.Earliest()))
+		for range 3 {
+			q.must(admin.Publish(q.Context(), "g.jobs.bulk", client.Record{}))
+		}
+
+		consumer, err := admin.OpenConsumer(q.Context(), "g.workers", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer consumer.Close()
+		job, err := consumer.Next(q.Context())
+		q.must(nil, err)
+
+		q.must(admin.Topics().Create(q.Context(), "g.jobs.urgent.eu", client.TopicSpec{}))
+		for range 2 {
+			q.must(admin.Publish(q.Context(), "g.jobs.urgent.eu", client.Record{}))
+		}
+
+		for _, want := range []string{"g.jobs.urgent.eu", "g.jobs.urgent.eu", "g.jobs.bulk"} {
+			job.Ack()
+			job, err = consumer.Next(q.Context())
+			q.must(nil, err)
+			if job.Topic != want {
+				q.Fatalf("got a job of %s, want one of %s", job.Topic, want)
+			}
+		}
+	})
+}
+
+func TestRanksWaitForTheUpgrade(t *testing.T) {
+	withQueue(t, 2, func(q queueTest) {
+		spec := q.rankedSpec()
+		groups := q.as("admin").Groups()
+		_, err := groups.Create(q.Context(), "g.workers", spec, client.Earliest())
+		wantText(t, err, "finalize the upgrade")
+
+		q.must(groups.Create(q.Context(), "g.workers", client.GroupSpec{Topics: spec.Topics}, client.Earliest()))
+		_, err = groups.Alter(q.Context(), "g.workers", client.GroupSpec{Ranks: spec.Ranks})
+		wantText(t, err, "finalize the upgrade")
+
+		// A client that writes back all settings names the ranks, too.
+		q.must(groups.Alter(q.Context(), "g.workers", client.GroupSpec{MaxDeliver: 3}, "ranks"))
+	})
+}

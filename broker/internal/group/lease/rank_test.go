@@ -1,0 +1,81 @@
+package lease_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const urgent, bulk topic.PartitionID = 1, 2
+
+// rankUrgentFirst gives a table the two partitions.
+func rankUrgentFirst(table *lease.Table, source lease.Source) {
+	table.SetPartitions([][]topic.PartitionID{{bulk}, {urgent}}, source)
+	table.SetRanks(2, func(id topic.PartitionID) int { return int(id - urgent) })
+}
+
+func TestRefusalsStopOnlyTheirOwnRank(t *testing.T) {
+	const refusedMax = 10_000
+	ends := map[topic.PartitionID]topic.Offset{bulk: 2 * refusedMax}
+	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	table := lease.New(ackWait, 0)
+	rankUrgentFirst(table, source)
+
+	now := time.Unix(1000, 0)
+	member := lease.Taker{Name: lease.Member{1}, Room: refusedMax, MayRead: anywhere}
+	table.Take(now, member, source)
+	for offset := range topic.Offset(refusedMax) {
+		table.Refuse(now, lease.Record{Partition: bulk, Offset: offset})
+	}
+
+	ends[urgent] = 5
+	table.Wake(urgent)
+	if got := table.Take(now, member, source); len(got) != 1 || got[0].Partition != urgent || got[0].Count != 5 {
+		t.Errorf("got %+v, want only the 5 urgent records", got)
+	}
+}
+
+func TestLowerRanksWaitForAScanUnlessItIsStuck(t *testing.T) {
+	ends := map[topic.PartitionID]topic.Offset{bulk: 10}
+	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	table := lease.NewScanning(ackWait, 0)
+	rankUrgentFirst(table, source)
+
+	now := time.Unix(1000, 0)
+	member := lease.Taker{Name: lease.Member{1}, Room: 1, MayRead: anywhere}
+	table.Take(now, member, source)
+
+	// The urgent partition needs its scan later than the other, but gets it first.
+	ends[urgent] = 1
+	table.Wake(urgent)
+	table.Take(now, member, source)
+	if r, _ := table.NextUnscanned(source, anywhere); r.Partition != urgent {
+		t.Errorf("the next scan is of partition %d, want the urgent one", r.Partition)
+	}
+
+	table.AddScanned(lease.Record{Partition: bulk}, []lease.Scanned{{Key: lease.Unordered}})
+	if got := table.Take(now, member, source); len(got) > 0 {
+		t.Errorf("got %+v before the urgent partition was scanned", got)
+	}
+
+	table.ScanWaits = func(id topic.PartitionID) bool { return id == urgent }
+	if got := table.Take(now, member, source); len(got) != 1 || got[0].Partition != bulk {
+		t.Errorf("got %+v while the urgent partition cannot be read, want the other record", got)
+	}
+}
+
+func TestLowerRanksDoNotOvertakeAfterAnElection(t *testing.T) {
+	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, 2, true }
+	table := lease.New(ackWait, 0)
+	table.Withhold(func(topic.PartitionID) topic.Offset { return 1 })
+	rankUrgentFirst(table, source)
+
+	member := lease.Taker{Name: lease.Member{1}, Room: 4, MayRead: anywhere}
+	want := lease.Record{Partition: urgent, Offset: 1}
+	if got := table.Take(time.Unix(1000, 0), member, source); len(got) != 1 || got[0].Record != want {
+		t.Errorf("got %+v, want only the new urgent record", got)
+	}
+}
