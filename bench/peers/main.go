@@ -4,6 +4,7 @@
 //
 //	go run . -rounds 5
 //	go run . -overview -plot peers.svg                  # long runs beside Kafka and NATS; see overview.go
+//	go run . -cost                                      # the nodes' CPU for a single job; see cost.go
 //	go run . -languages python,node -records 100000    # the libraries of Waxwing and NATS; see library.go
 //	../../.ci/rabbitmq go run . -languages celery       # Celery on Waxwing and on RabbitMQ
 //
@@ -64,6 +65,7 @@ type settings struct {
 	languages  string
 	scratch    string
 	binary     string
+	cost       bool
 
 	overview  bool
 	workloads string
@@ -79,6 +81,9 @@ const languageFlags = "languages rounds records slow size delay scratch waxwing"
 
 // celeryFlags are those that are left if Celery is among the languages.
 const celeryFlags = "languages rounds slow size scratch waxwing"
+
+// costFlags are the flags that may be combined with -cost.
+const costFlags = "cost rounds slow size scratch waxwing"
 
 // overviewOwnFlags need -overview, and overviewFlags are all that may be combined with it.
 const (
@@ -112,6 +117,7 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 		"in place of -systems and -jobs: python and node compare libraries with those of NATS, celery with RabbitMQ")
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
+	f.BoolVar(&s.cost, "cost", false, "in place of -systems and -jobs: the CPU that the nodes need for a single job")
 
 	s.duration = 30 * time.Second
 	f.BoolVar(&s.overview, "overview", false, "in place of -jobs: one table of long runs on "+overviewSystems)
@@ -146,6 +152,9 @@ func (s *settings) checkFlag(name string) error {
 	case s.overview:
 		mode = "-overview"
 		allowed = overviewFlags
+	case s.cost:
+		mode = "-cost"
+		allowed = costFlags
 	case strings.Contains(s.languages, "celery"):
 		allowed = celeryFlags
 	case slices.Contains(strings.Fields(overviewOwnFlags), name):
@@ -235,6 +244,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if s.overview {
 		defer fmt.Fprintln(stdout, strings.Join(missing, "\n"))
 		return s.compareOverview(ctx, dir, chosen, stdout, stderr)
+	}
+	if s.cost {
+		return s.compareCosts(ctx, dir, stdout, stderr)
 	}
 	if s.languages != "" {
 		return s.compareLibraries(ctx, dir, stdout, stderr)

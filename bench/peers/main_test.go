@@ -64,6 +64,20 @@ func TestEveryJob(t *testing.T) {
 	}
 }
 
+func TestCostHasARowForEachSetup(t *testing.T) {
+	var stdout, stderr bytes.Buffer
+	args := []string{"-cost", "-rounds", "1", "-slow", "20", "-scratch", t.TempDir()}
+	if err := run(t.Context(), args, &stdout, &stderr); err != nil {
+		t.Fatalf("%v\n%s", err, &stderr)
+	}
+
+	for _, setup := range costSetups {
+		if !strings.Contains(stdout.String(), "\n"+setup.name+"  ") {
+			t.Errorf("no row %q in\n%s", setup.name, &stdout)
+		}
+	}
+}
+
 // TestThreeNodes also has the fast batches of NATS, and two rounds.
 func TestThreeNodes(t *testing.T) {
 	systems, jobs := []string{"waxwing-3", "nats-3-fast"}, []job{allJobs[0], allJobs[6]}
