@@ -1,8 +1,6 @@
 package group
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
@@ -21,31 +19,26 @@ func (c *coordinator) leaseLocked(now time.Time, view *state.View) {
 	})
 }
 
-// candidate is a member that has room for records, during one call of assignLocked.
-type candidate struct {
-	*member
-	taker lease.Taker
-	room  int // how many more records it wants
-}
-
 // assignLocked gives members equal shares of the records that are ready, up to the number that wants returns for each.
 // The member that has waited longest comes first. A member gets less if it may not read the records, or if the group is
 // short of memory for leases.
 func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m *member, active int) int) {
 	source := c.source(view)
-	if c.table.Ready(now, 1, source) == 0 {
+	if !c.canLeaseLocked(now, source) {
 		return
 	}
 
-	candidates, room := c.candidatesLocked(now, wants)
+	// With as many candidates as records, each share is one record. More candidates would not change that.
+	search := c.searchCandidatesLocked(now, wants)
+	candidates, room := search.take(c.table.Ready(now, len(c.members), source))
 
 	// Each round divides the remaining records among the remaining candidates. Shares are rounded up, so that records are
 	// assigned even if there are fewer records than candidates.
 	for len(candidates) > 0 {
 		share := (c.table.Ready(now, room, source) + len(candidates) - 1) / len(candidates)
 		rest := candidates[:0]
-		for _, cand := range candidates {
-			if c.table.Ready(now, 1, source) == 0 {
+		for cand := range search.round(candidates) {
+			if !c.canLeaseLocked(now, source) {
 				return
 			}
 
@@ -81,34 +74,12 @@ func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m
 	}
 }
 
-// candidatesLocked returns the members that have room, longest waiting first, and the sum of their room.
-func (c *coordinator) candidatesLocked(now time.Time,
-	wants func(m *member, active int) int) (candidates []candidate, room int) {
-	var leastBusy *member
-	leastActive := 0 // Valid once leastBusy is set. Undone settlements can raise it beyond any window.
-	for _, m := range c.members {
-		if !m.canReceive() || c.table.Isolated(now, m.Name) {
-			continue
-		}
-
-		held, active := c.table.Held(m.Name)
-		if leastBusy == nil || active < leastActive || active == leastActive && m.turn < leastBusy.turn {
-			leastBusy, leastActive = m, active
-		}
-		if n := min(wants(m, active), m.Window-held); n > 0 {
-			candidates = append(candidates, candidate{m, lease.Taker{Name: m.Name, Buffers: m.Buffers, Stalled: m.stalled}, n})
-			room += n
-		}
+// canLeaseLocked reports whether it is worth offering records to a member.
+func (c *coordinator) canLeaseLocked(now time.Time, source lease.Source) bool {
+	if c.maxInFlight > 0 && c.table.InFlight() >= c.maxInFlight {
+		return false
 	}
-
-	// A suspect needs a member that works on nothing else. Draining a member leaves its other handlers idle, so among the
-	// members that work on several records at once, only the least busy one is drained.
-	for i := range candidates {
-		candidates[i].taker.Drains = candidates[i].demand <= 1 || candidates[i].member == leastBusy
-	}
-
-	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
-	return candidates, room
+	return c.table.Ready(now, 1, source) > 0
 }
 
 // giveLocked tells a member of its new leases, and returns their number.
@@ -117,8 +88,7 @@ func (c *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range,
 		return 0
 	}
 
-	c.turns++
-	m.turn = c.turns
+	c.endTurnLocked(m)
 	if m.Buffers {
 		c.recallAt = earlier(c.recallAt, now.Add(c.bufferTimeout(m)))
 	}

@@ -35,6 +35,7 @@ type coordinator struct {
 	closed  *apierror.Error          // Guarded by mu. Why the coordinator has ended.
 	table   *lease.Table             // Guarded by mu.
 	members map[lease.Member]*member // Guarded by mu.
+	lists   memberLists              // Guarded by mu. See addMemberLocked.
 	skipped skippedRecords           // Guarded by mu.
 	limit   lastLimit                // Guarded by mu.
 	times   settleTimes              // Guarded by mu.
@@ -42,10 +43,11 @@ type coordinator struct {
 	ranks   tableRanks               // Guarded by mu.
 
 	// Guarded by mu.
-	ackWait  time.Duration
-	turns    uint64                 // counts joins and assignments; see member.turn
-	recallAt time.Time              // when to look for records that wait in buffers; zero means never
-	takers   map[lease.Member]taker // the identities behind detached leases, as far as known here
+	ackWait     time.Duration
+	maxInFlight int                    // 0 means no limit
+	turns       uint64                 // counts joins and assignments; see member.turn
+	recallAt    time.Time              // when to look for records that wait in buffers; zero means never
+	takers      map[lease.Member]taker // the identities behind detached leases, as far as known here
 
 	// Guarded by mu. The coordinator's memory is charged to one identity; see memory.go.
 	payer     identity.Principal // the identity for which the loop was started
@@ -101,8 +103,8 @@ func (c *coordinator) closeLocked(fail *apierror.Error) {
 	c.closed = fail
 	for _, m := range c.members {
 		m.Receiver.Ended(fail)
+		c.removeMemberLocked(m)
 	}
-	clear(c.members)
 	c.answerRepeatsLocked(ErrNoAnswer)
 	c.signal()
 }
@@ -131,10 +133,8 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 		old.Receiver.Ended(errReplaced)
 	}
 
-	c.turns++
 	m.coordinator = c
-	m.turn = c.turns
-	c.members[m.Name] = m
+	c.addMemberLocked(m)
 	c.configureLocked(g)
 	c.startLocked(m.Principal)
 
@@ -184,8 +184,8 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 }
 
 func (c *coordinator) configureLocked(g *state.Group) {
-	c.table.Configure(settingsOf(g))
-	c.ackWait = g.Spec.AckWait
+	c.ackWait, c.maxInFlight = settingsOf(g)
+	c.table.Configure(c.ackWait, c.maxInFlight)
 	c.table.MaxDeliver = g.Spec.MaxDeliver
 }
 
@@ -210,7 +210,7 @@ func (m *member) Leave(delivered []protocol.HeldRecord) {
 		return
 	}
 
-	delete(coord.members, m.Name)
+	coord.removeMemberLocked(m)
 	coord.table.Reconcile(m.Name, among(delivered), true, time.Time{})
 	ended := coord.table.Leave(time.Now(), m.Name)
 	coord.mu.Unlock()
@@ -236,9 +236,10 @@ func (m *member) suspend(sent func(lease.Record, uint64) bool) {
 	m.Window = 0
 	m.node = ""
 	m.suspendedUntil = time.Now().Add(protocol.RejoinTime)
+	coord.lists.suspended.pushBack(m)
 	coord.table.Reconcile(m.Name, sent, false, m.suspendedUntil)
 	if _, active := coord.table.Held(m.Name); active == 0 {
-		delete(coord.members, m.Name)
+		coord.removeMemberLocked(m)
 	}
 	coord.signal()
 }
@@ -246,17 +247,16 @@ func (m *member) suspend(sent func(lease.Record, uint64) bool) {
 // removeLostLocked removes the suspended members that have not come back in time. It returns their deliveries, and when
 // the time of the next suspended member runs out.
 func (c *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, nextRun time.Time) {
-	for name, m := range c.members {
-		switch {
-		case m.suspendedUntil.IsZero():
-		case m.suspendedUntil.After(now):
-			nextRun = earlier(nextRun, m.suspendedUntil)
-		default:
-			delete(c.members, name)
-			ended = append(ended, c.table.Crash(now, name)...)
+	// All members get the same time to come back, so the list is in the order of their deadlines.
+	for m := range c.lists.suspended.all() {
+		if m.suspendedUntil.After(now) {
+			return ended, m.suspendedUntil
 		}
+
+		c.removeMemberLocked(m)
+		ended = append(ended, c.table.Crash(now, m.Name)...)
 	}
-	return ended, nextRun
+	return ended, time.Time{}
 }
 
 // among returns a function that reports whether a delivery (a record and its attempt) is in the list.
@@ -439,9 +439,9 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 
 // reportIdleLocked tells each member without leases, once, that there are no records for it.
 func (c *coordinator) reportIdleLocked() {
-	for _, m := range c.members {
-		if !m.idleSent && !c.holdsLocked(m) {
-			m.idleSent = true
+	for m := range c.lists.uninformed.all() {
+		if !c.holdsLocked(m) {
+			c.lists.uninformed.remove(m)
 			m.Receiver.Leased(nil, 0)
 		}
 	}

@@ -196,10 +196,10 @@ func (c *coordinator) reportCorrupt(id topic.PartitionID) {
 	part, _ := view.Partition(id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for name, m := range c.members {
+	for _, m := range c.members {
 		mayRead := c.allowedPartitions(m.Principal, view)
 		if mayRead != nil && mayRead(id) && m.Window > 0 && !c.holdsLocked(m) {
-			delete(c.members, name)
+			c.removeMemberLocked(m)
 			m.Receiver.Ended(apierror.Corrupt(part.Topic))
 		}
 	}

@@ -136,7 +136,6 @@ type member struct {
 	node           string    // the node that the member is connected to; empty while it is suspended
 	suspendedUntil time.Time // when a suspended member counts as lost; zero while it is connected
 	turn           uint64    // coordinator.turns when it joined or last got records; the lowest is served first
-	idleSent       bool      // whether it was told that there are no records
 	stalled        bool      // as in lease.Taker
 }
 
