@@ -11,6 +11,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -147,6 +148,34 @@ class TestWithOneWorker:
                         sent.add(site.send("add", 20, 22).id)
 
         assert {event["result"] for event in events if event["uuid"] in sent} == {"42"}
+
+
+def test_a_worker_runs_urgent_tasks_first(site: Site) -> None:
+    site.configure(task_queue_max_priority=3, task_default_priority=1)
+    site.send("note", "low", priority=0)
+    site.send("note", "default")
+    site.send("note", "high", priority=3)
+
+    site.worker("prefork", "--concurrency", "1")
+    until(lambda: len(site.notes()) == 3)
+    assert site.notes() == ["high", "default", "low"]
+
+
+def test_retries_chains_and_chords_keep_their_priority(site: Site, waxwing: Client) -> None:
+    site.configure(task_queue_max_priority=3, task_inherit_parent_priority=True)
+    site.worker("threads")
+    add = site.app.tasks["add"]
+    total = site.app.tasks["total"]
+
+    assert result_of(site.send("flaky", priority=1)) == [2, "celery"]
+    assert result_of((add.s(1, 2).set(priority=2) | add.s(3)).delay()) == 6
+    assert result_of(chord([add.s(1, 1).set(priority=3)], total.s().set(priority=3)).delay()) == 2
+
+    # The chord has its two tasks, and one chord_unlock for each time that Celery has looked at it.
+    topics = [site.queue, *(f"{site.queue}--priority.{priority}" for priority in (1, 2, 3))]
+    sent = [waxwing.describe_topic(topic).offsets[0].stop for topic in topics]
+    assert sent[:3] == [0, 3, 2]
+    assert sent[3] >= 3
 
 
 def test_an_eta_waits_in_the_broker(site: Site, waxwing: Client) -> None:
@@ -682,16 +711,18 @@ def test_a_task_that_cannot_be_sent_as_asked_is_refused(site: Site, waxwing: Cli
 
 def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     blocks = blocks_of("celery.md")
-    topics, policy = (text for language, text in blocks if language == "yaml")
+    topics, policy, priorities = (text for language, text in blocks if language == "yaml")
     tasks = next(text for language, text in blocks if language == "python")
     monkeypatch.chdir(site.folder)
     Path("tasks.py").write_text(tasks)
     Path("celery.yaml").write_text(topics)
+    Path("priorities.yaml").write_text(priorities)
     Path("policy.yaml").write_text(policy.replace("example.org", "dev.waxwing.local").replace("ops/*", "client/me"))
 
     with Broker() as broker:
         cli(broker, "policy", "apply", "-f", "policy.yaml")
         cli(broker, "apply", "-f", "celery.yaml")
+        cli(broker, "apply", "-f", "priorities.yaml")
         web = issue(broker, "web", site.folder)
         issue(broker, "worker", site.folder)
 
@@ -699,9 +730,22 @@ def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyP
             return os.environ | broker.env | {"WAXWING_CERT": f"{name}.crt", "WAXWING_KEY": f"{name}.key"}
 
         subprocess.run(program("import tasks; tasks.greet.delay('Ada')"), env=env_of("web"), check=True)
-        with running(sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c1", env=env_of("worker")) as worker:
+        command = sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c1"
+        with running(*command, env=env_of("worker")) as worker:
             assert worker.stderr
             assert any("hello Ada" in text for text in worker.stderr)
+
+        sender = """
+            import tasks
+            tasks.app.conf.task_queue_max_priority = 3
+            for priority in 1, 0, 3, 2:
+                tasks.greet.apply_async([priority], queue="reports", priority=priority)
+        """
+        subprocess.run(program(sender), env=env_of("web"), check=True)
+        with running(*command, "--queues=reports", env=env_of("worker")) as worker:
+            assert worker.stderr
+            greeted = (text.split()[-1] for text in worker.stderr if "hello" in text)
+            assert list(islice(greeted, 4)) == ["3", "2", "1", "0"]
 
         options = json.loads(json.dumps(broker.options | web, default=str))
         site.configure(broker_url="waxwing://", broker_transport_options=options)

@@ -108,7 +108,6 @@ def test_the_client_closes_with_the_last_connection(connection: Connection) -> N
 @pytest.mark.parametrize(
     ("queue", "text"),
     [
-        (Queue("q", max_priority=9), "x-max-priority"),
         (Queue("q", message_ttl=9), "x-message-ttl"),
         (Queue("q", queue_arguments={"x-dead-letter-exchange": "x"}), "x-dead-letter-exchange"),
         (Queue("q", queue_arguments={"x-queue-type": "stream"}), "stream"),

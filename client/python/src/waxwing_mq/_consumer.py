@@ -236,6 +236,16 @@ class Fetcher(Member):
             self.queue.clear()  # No call waits for these records, or it would have got them.
         super()._on_recall()
 
+    async def return_buffered(self) -> int:
+        """Gives back the records that no call has fetched yet. Returns how many."""
+        with self.lock:
+            count = len(self.queue)
+            while self.queue:
+                self._settle_locked(_RELEASE, self.queue.popleft())
+
+        self._send()
+        return count
+
     def _hand_over(self) -> None:
         while self._fetches and self.queue:
             fetch = self._fetches.popleft()

@@ -56,7 +56,7 @@ class Deployment:
         stack.callback(self.monitor.pool.force_close_all)
 
     def _follow_guide(self, queues: list[str]) -> None:
-        topics, policy = re.findall(r"```yaml\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+        topics, policy, priorities = re.findall(r"```yaml\n(.*?)```", GUIDE.read_text(), re.DOTALL)
         observer = self.observer.connect().identity
         domain = observer.split("/")[2]
 
@@ -69,7 +69,7 @@ class Deployment:
             "groups": {queue: {"topics": [queue], "dead_letter": "celery.dead"} for queue in queues},
         }
         issue(self.cluster, "ops", self._folder, "--id", f"spiffe://{domain}/ops/ada")
-        for document in topics, json.dumps(further):
+        for document in topics, priorities, json.dumps(further):
             file.write_text(document)
             self.operate("apply", "-f", file, "--yes")
 

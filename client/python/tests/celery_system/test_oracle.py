@@ -1,6 +1,7 @@
 """Every workflow that RabbitMQ always finishes under a fault must be finished on Waxwing, too.
 
-All combinations of pool, acknowledgement and workflow run at once, each in a queue of its own.
+All combinations of pool, acknowledgement and workflow run at once, each in a queue of its own. Beside them, a queue
+with priorities has a backlog, which both brokers must deliver in the same order after the fault.
 """
 
 import json
@@ -24,11 +25,16 @@ from celery import chord
 from deployment import Deployment, kill
 from rabbitmq import RabbitMQ
 from support import PATIENCE, until
+from workflows import PRIORITY_QUEUE
 
 POOLS = "prefork", "threads", "solo"
 ACKS = "early", "late"
 KINDS = "retry", "chain", "chord"
 NAMES = {"-".join(parts) for parts in product(POOLS, ACKS, KINDS)}
+
+PRIORITIES = 1, 0, 9, 2  # In the order of sending. One is above the queue's maximum.
+FIRST_RUNS = [f"{priority}/0" for priority in sorted(PRIORITIES, reverse=True)]
+REPORTS = {*FIRST_RUNS, *(f"{priority}/1" for priority in PRIORITIES)}
 
 FAULT_SECONDS = 25
 RABBITMQ_SECONDS = 15  # How long RabbitMQ gets for its workflows, once it has finished the first.
@@ -79,22 +85,30 @@ class Run:
         self._stack = stack
 
         (folder / "results").mkdir(exist_ok=True)
+        (folder / "reports").touch()
         self._app = workflows.create(folder, broker.sender)
         stack.callback(kombu.pools.reset)
 
     def start_workers(self) -> None:
         for pool, acks in product(POOLS, ACKS):
             queues = [f"{pool}-{acks}-{kind}" for kind in KINDS]
-            settings = self.broker.worker | {"task_acks_late": acks == "late"}
-            env = os.environ | {"WORKFLOWS_FOLDER": str(self.folder), "WORKFLOWS_SETTINGS": json.dumps(settings)}
 
             # A solo worker can wait at only one gate.
             for own in queues if pool == "solo" else [",".join(queues)]:
-                command = [sys.executable, "-m", "celery", "--quiet", "--app=workflows:application", "worker"]
-                command += [f"--hostname={own}", f"--queues={own}", f"--pool={pool}", f"--concurrency={len(KINDS)}"]
-                worker = subprocess.Popen(command, cwd=Path(__file__).parent, env=env, start_new_session=True)
-                self._stack.callback(kill, worker)
-                self.workers.append(worker)
+                self._start_worker(own, pool, len(KINDS), task_acks_late=acks == "late")
+
+        # This worker has no room for the backlog while it waits at the gate.
+        self._start_worker(PRIORITY_QUEUE, "threads", 1, task_acks_late=True, worker_prefetch_multiplier=1)
+
+    def _start_worker(self, queues: str, pool: str, concurrency: int, **settings: Any) -> None:
+        settings = self.broker.worker | settings
+        env = os.environ | {"WORKFLOWS_FOLDER": str(self.folder), "WORKFLOWS_SETTINGS": json.dumps(settings)}
+
+        command = [sys.executable, "-m", "celery", "--quiet", "--app=workflows:application", "worker"]
+        command += [f"--hostname={queues}", f"--queues={queues}", f"--pool={pool}", f"--concurrency={concurrency}"]
+        worker = subprocess.Popen(command, cwd=Path(__file__).parent, env=env, start_new_session=True)
+        self._stack.callback(kill, worker)
+        self.workers.append(worker)
 
     def _task(self, task: str, queue: str, argument: str) -> Any:
         return self._app.tasks[task].si(argument).set(queue=queue)
@@ -109,6 +123,18 @@ class Run:
             (steps | last).delay()
         else:
             chord([steps, self._task("mark", name, f"{name}.branch")], last, app=self._app).delay()
+
+    def send_reports(self) -> None:
+        """Stops the worker of the priority queue at the gate, and puts a backlog behind it."""
+        self._task("step", PRIORITY_QUEUE, PRIORITY_QUEUE).delay()
+        until(lambda: PRIORITY_QUEUE in self.names("started"), 3 * PATIENCE)
+
+        for priority in PRIORITIES:
+            self._app.tasks["report"].apply_async(queue=PRIORITY_QUEUE, priority=priority)
+
+    def reports(self) -> list[str]:
+        """Returns the reports in the order of their first runs. After a fault, a task may run twice."""
+        return list(dict.fromkeys((self.folder / "reports").read_text().split()))
 
     def names(self, suffix: str) -> set[str]:
         return {file.stem for file in self.folder.glob(f"*.{suffix}")}
@@ -145,6 +171,7 @@ def killed_workers(run: Run) -> None:
 class Outcome(NamedTuple):
     finished: set[str]
     delivery_info: dict[str, Any]  # Of an ordinary task.
+    reports: list[str]
 
 
 Fault = Callable[[Run], None]
@@ -160,6 +187,7 @@ def outcome_on(start: Callable[[ExitStack, Path], Broker], fault: Fault, wanted:
             run.send_workflow(name)
         run.start_workers()
         until(lambda: run.names("started") == NAMES, 3 * PATIENCE)
+        run.send_reports()
 
         fault(run)
         run.await_workers()
@@ -169,9 +197,18 @@ def outcome_on(start: Callable[[ExitStack, Path], Broker], fault: Fault, wanted:
                 until(lambda: run.names("finished"), 2 * PATIENCE)
             until(lambda: run.names("finished") >= wanted, seconds)
 
+        with suppress(AssertionError):
+            until(run.reports, 2 * PATIENCE)
+            until(lambda: set(run.reports()) >= REPORTS, seconds)
+
         info = folder / f"{min(NAMES)}.alive"
         until(info.read_text)
-        return Outcome(run.names("finished"), json.loads(info.read_text()))
+        return Outcome(run.names("finished"), json.loads(info.read_text()), run.reports())
+
+
+def first_runs(outcome: Outcome) -> list[str]:
+    """Leaves out the retries, because a fast worker may have the next task before the retry is sent."""
+    return [report for report in outcome.reports if report in FIRST_RUNS]
 
 
 @pytest.mark.parametrize("fault", [frozen_node, outage, killed_workers])
@@ -190,3 +227,12 @@ def test_waxwing_finishes_what_rabbitmq_always_does(fault: Fault) -> None:
 
     assert not lost
     assert ours.delivery_info == oracle.delivery_info
+
+    print(f"reports on RabbitMQ: {oracle.reports}; on Waxwing: {ours.reports}")
+    assert set(ours.reports) == REPORTS
+    assert first_runs(ours) == FIRST_RUNS
+
+    # RabbitMQ may have lost a retry, or been too slow for the last reports.
+    assert first_runs(oracle), "RabbitMQ has run no report, so it is no oracle"
+    assert first_runs(oracle) == [report for report in first_runs(ours) if report in oracle.reports]
+    assert set(oracle.reports) <= set(ours.reports)

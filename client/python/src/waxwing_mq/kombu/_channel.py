@@ -25,6 +25,7 @@ from ..errors import NotFoundError
 from ._envelope import Envelope
 from ._namespace import Binding, Namespace
 from ._patience import repeat_in_task
+from ._priorities import require_whole_number
 from ._private import PrivateQueue
 from ._settings import unsupported
 from ._shared import Outcome, Prefetch, Received, SharedQueue, received_of
@@ -193,8 +194,9 @@ class Channel(base.StdChannel):
 
         is_control = _CONTROL_OR_EVENTS.search(queue)
         if exclusive or (auto_delete and (is_control or _UNIQUE.search(queue))):
-            # Celery sets these two to clean up. Here the queue ends with its connection, and its topic has a max_age.
-            _refuse_arguments(f"queue {queue!r}", arguments, "x-expires", "x-message-ttl")
+            # Celery sets the times to clean up. Here the queue ends with its connection, and its topic has a max_age.
+            # Celery also gives each Broadcast the maximum priority. But its messages never wait in the broker.
+            _refuse_arguments(f"queue {queue!r}", arguments, "x-expires", "x-message-ttl", "x-max-priority")
             private[queue] = PrivateQueue(self.wake)
             return Declared(queue, 0, 0)
 
@@ -205,14 +207,21 @@ class Channel(base.StdChannel):
             raise unsupported(what, "use a durable queue, or another result backend")
         if (arguments or {}).get("x-queue-type") == "stream":
             raise unsupported(f"the stream queue {queue!r}", "subscribe to a topic with waxwing_mq.Client")
-        _refuse_arguments(f"queue {queue!r}", arguments, "x-queue-type")
+        _refuse_arguments(f"queue {queue!r}", arguments, "x-queue-type", "x-max-priority")
 
-        group = repeat_in_task(self._namespace.engine, partial(self._namespace.declare_queue, queue))
+        max_priority = (arguments or {}).get("x-max-priority")
+        if max_priority is not None:
+            require_whole_number(f"the maximum priority of queue {queue!r}", max_priority)
+
+        group = repeat_in_task(self._namespace.engine, partial(self._namespace.declare_queue, queue, max_priority))
         return _declared(queue, group)
 
     def _describe(self, queue: str) -> Declared:
+        return _declared(queue, self._group_of(queue))
+
+    def _group_of(self, queue: str) -> GroupInfo:
         try:
-            return _declared(queue, self._namespace.client.describe_group(self._namespace.queue_topic(queue)))
+            return self._namespace.client.describe_group(self._namespace.queue_topic(queue))
         except NotFoundError as error:
             raise ChannelError(f"NOT_FOUND - no queue {queue!r}: {error}", reply_code=404) from error
 
@@ -243,7 +252,7 @@ class Channel(base.StdChannel):
 
         count = self._describe(queue).message_count
         if count:
-            self._namespace.client.purge_topic(self._namespace.queue_topic(queue))
+            self._namespace.purge_queue(queue)
         return count
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
@@ -275,8 +284,8 @@ class Channel(base.StdChannel):
         headers: dict[str, Any] | None = None,
         properties: dict[str, Any] | None = None,
     ) -> Envelope:
-        if priority:
-            raise unsupported(f"priorities, such as {priority!r}", "give urgent tasks a queue of their own")
+        if priority is not None:
+            require_whole_number("the priority", priority)
 
         # This is kombu's last call before it declares the entities of a message.
         self._transport.forget_stale_declarations()
@@ -332,7 +341,9 @@ class Channel(base.StdChannel):
                 raise unsupported(f"the exclusive queue {queue!r} without an exchange", "bind it to a named one")
         else:
             self._namespace.require_bindings(queue)
-            source = SharedQueue(self._namespace.engine, self._namespace.queue_topic(queue), self._prefetch)
+            group = self._namespace.queue_topic(queue)
+            self._namespace.priorities.warn_of_unreachable(group)
+            source = SharedQueue(self._namespace.engine, group, self._prefetch)
             source.engine.submit(source.open()).result()
 
         tag = consumer_tag or str(uuid.uuid4())
@@ -362,12 +373,18 @@ class Channel(base.StdChannel):
         """Returns the next message, and about how many wait behind it."""
         if queue in self._getters:
             self._getters[queue].flush()  # A message that was just requeued must count as waiting.
-        waiting = self._describe(queue).message_count
+        group = self._group_of(queue)
+        waiting = _declared(queue, group).message_count
 
         if queue not in self._getters:
-            group = self._namespace.queue_topic(queue)
-            self._getters[queue] = self._namespace.client.open_consumer(group, time_limit=math.inf)
-        jobs = self._getters[queue].fetch(1, _GET_SECONDS if waiting else 0)
+            self._getters[queue] = self._namespace.client.open_consumer(group.name, time_limit=math.inf)
+        getter = self._getters[queue]
+
+        # The broker replaces each settled message at once. A more urgent one may have been sent since then.
+        if group.settings.get("ranks"):
+            waiting += self._namespace.engine.submit(getter._fetcher.return_buffered()).result()
+
+        jobs = getter.fetch(1, _GET_SECONDS if waiting else 0)
         return received_of(jobs[0]) if jobs else None, max(waiting - 1, 0)
 
     def message_of(self, received: Received, no_ack: bool, **delivery_info: Any) -> Message | None:

@@ -58,6 +58,10 @@ class Envelope:
         return {_HEADER: json.dumps({name: value for name, value in vars(self).items() if name != "body"})}
 
     @property
+    def priority(self) -> int:
+        return self.properties.get("priority") or 0
+
+    @property
     def is_task(self) -> bool:
         return "task" in self.headers and isinstance(self.headers.get("id"), str | int | UUID)
 

@@ -20,6 +20,7 @@ from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError, Unk
 from ..records import Record
 from ._envelope import Envelope
 from ._patience import PatientSingles, fail_without_retry, in_event_loop, is_worker, repeat_in_worker, require_open_port
+from ._priorities import Priorities
 from ._settings import unsupported
 from ._table import Table
 
@@ -79,6 +80,7 @@ class Namespace:
         self.client = _PatientClient(**options)
         self._event_loop_client = _Client(**options)  # Its writes end at the timeout. It connects at its first use.
         self.revocations = Table(f"{name}.revoked")
+        self.priorities = Priorities(self.client)
         self._name = name
         self._bindings = Table(f"{name}.bindings")
         self._unstored: set[Binding] = set()  # This process has declared them, but may not store them.
@@ -140,10 +142,16 @@ class Namespace:
             raise _missing(f"topic {topic}") from error
         self._existing[topic] = self.connected_at
 
-    def declare_queue(self, queue: str) -> GroupInfo | None:
+    def declare_queue(self, queue: str, max_priority: int | None) -> GroupInfo | None:
         """Creates what a shared queue lacks. Returns its group, unless this identity may only publish."""
         name = self.queue_topic(queue)
         self._create_if_missing(name, queue=True)
+        group = self._declare_group(name)
+        if max_priority is not None:
+            self.priorities.declare(name, max_priority, group)
+        return group
+
+    def _declare_group(self, name: str) -> GroupInfo | None:
         try:
             return self.client.describe_group(name)
         except DeniedError:
@@ -159,13 +167,20 @@ class Namespace:
         except DeniedError as error:
             raise _missing(f"group {name}") from error
 
+    def purge_queue(self, queue: str) -> None:
+        name = self.queue_topic(queue)
+        for topic in name, *self.priorities.topics(name):
+            self.client.purge_topic(topic)
+
     def delete_queue(self, queue: str) -> None:
         name = self.queue_topic(queue)
         self._forget(name)
+        self.priorities.forget()
 
-        # The topic comes first, so that a protected queue keeps its group.
-        with suppress(NotFoundError):
-            self.client.delete_topic(name)
+        # The queue's own topic comes first, so that a protected queue keeps its priorities and its group.
+        for topic in name, *self.priorities.topics(name):
+            with suppress(NotFoundError):
+                self.client.delete_topic(topic)
         with suppress(NotFoundError):
             self.client.delete_group(name)
         self.unbind(binding for binding in self.bindings() if binding.queue == queue)
@@ -234,6 +249,16 @@ class Namespace:
             self._send_unconfirmed(envelope)
             return
 
+        try:
+            self._send_confirmed(envelope, mandatory)
+        except NotFoundError:
+            if not envelope.priority:
+                raise
+
+            # Nothing was stored. If only the topic of the priority was deleted, the next lower one takes the message.
+            self._send_confirmed(envelope, mandatory)
+
+    def _send_confirmed(self, envelope: Envelope, mandatory: bool) -> None:
         require_open_port(self.engine)
         topics = repeat_in_worker(self.engine, partial(self._route, envelope))
         if not topics:
@@ -254,6 +279,7 @@ class Namespace:
             if error.code not in ("not_found", "recreated"):
                 raise
             self._forget(*topics)
+            self.priorities.forget()
             raise NotFoundError(f"topic {' or '.join(topics)} was deleted; declare it again", "not_found") from error
 
     def _revoke(self, keys: list[str]) -> None:
@@ -312,7 +338,10 @@ class Namespace:
                 return [self._broadcast_topic(exchange)]
             queues = {binding.queue for binding in bindings if binding.matches(envelope.routing_key)}
 
-        return [topic for topic in map(self.queue_topic, queues) if self._exists(topic)]
+        topics = [topic for topic in map(self.queue_topic, queues) if self._exists(topic)]
+        if envelope.priority:
+            return [self.priorities.topic_for(topic, envelope.priority) for topic in topics]
+        return topics
 
 
 def _escape(name: str) -> str:

@@ -22,6 +22,11 @@ _OPTIONS_OF_KOMBU = {
     "retry_errors",
 }
 
+PRIORITY_ADVICE = (
+    "set task_queue_max_priority or the queue's max_priority, and give urgent tasks the highest numbers, as on "
+    "RabbitMQ. Redis counts the other way, so reverse any numbers that were meant for it"
+)
+
 
 def unsupported(what: str, advice: str) -> ConfigError:
     """Returns the error for a feature of AMQP that the transport lacks. kombu neither retries nor hides it."""

@@ -7,6 +7,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from itertools import islice
 from typing import Literal, NamedTuple
 
 from .. import _wire as wire
@@ -18,6 +19,7 @@ from .._worker import LEAVE_SECONDS, Slot
 from ..errors import Failure
 from ..records import Delivery, Message
 from ._envelope import Envelope
+from ._priorities import priority_of
 
 Outcome = Literal["ack", "requeue", "retry", "reject", "release", "redeliver", "postpone"]
 """A "retry" is a "requeue" with back-off. The last three bring the message back, too, but use up no attempt.
@@ -278,11 +280,21 @@ class SharedQueue(Member):
             self._raise_demand()
 
     def on_frame(self, kind: int, fields: Fields) -> None:
+        buffered = len(self.queue)
         super().on_frame(kind, fields)
         if kind == wire.LEASED:
+            self._put_urgent_first(buffered)
             self._resume_lost()
             self._repeat_crossed_acks()
             self._prefetch.fill()
+
+    def _put_urgent_first(self, buffered: int) -> None:
+        """Lets new records overtake the `buffered` ones, which a fast worker has got beyond its prefetch limit."""
+        with self.lock:
+            if any(priority_of(job.topic) for job in islice(self.queue, buffered, None)):
+                jobs = sorted(self.queue, key=lambda job: -priority_of(job.topic))
+                self.queue.clear()
+                self.queue.extend(jobs)
 
     def _resume_lost(self) -> None:
         """Gives a new lease to the task that has lost it and is still running, instead of starting it a second time."""
