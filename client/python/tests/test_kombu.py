@@ -23,6 +23,7 @@ from waxwing_mq import Client, ConfigError, NotFoundError, UnavailableError, Unk
 from waxwing_mq.errors import _CODES, Failure
 from waxwing_mq.kombu._namespace import Binding
 from waxwing_mq.kombu._patience import patience_for
+from waxwing_mq.kombu._settings import _IGNORED
 from waxwing_mq.testing import Broker
 
 
@@ -65,7 +66,12 @@ class Inbox:
         ("waxwing://host?cert=a.crt", {}, "write waxwing://"),
         ("waxwing://a/one;waxwing://b/two", {}, "one namespace"),
         ("waxwing://host/a*", {}, "one namespace"),
-        ("waxwing://host", {"transport_options": {"visibility_timeout": 1}}, "unknown option visibility_timeout"),
+        ("waxwing://host", {"transport_options": {"visible_timeout": 1}}, "unknown option visible_timeout"),
+        ("waxwing://host", {"transport_options": {"global_keyprefix": "shop"}}, "global_keyprefix.*namespace"),
+        ("waxwing://host", {"transport_options": {"queue_name_prefix": "shop"}}, "queue_name_prefix.*namespace"),
+        ("waxwing://host", {"transport_options": {"fanout_prefix": "shop"}}, "fanout_prefix.*namespace"),
+        ("waxwing://host", {"transport_options": {"priority_steps": [0, 9]}}, "priority_steps.*Redis"),
+        ("waxwing://host", {"transport_options": {"queue_order_strategy": "priority"}}, "queue_order_strategy.*turns"),
         ("waxwing://host", {"transport_options": {"servers": "other"}}, "either"),
         ("waxwing://host", {"transport_options": {"key": b"-----BEGIN PRIVATE KEY"}}, "would show the key"),
     ],
@@ -73,6 +79,29 @@ class Inbox:
 def test_wrong_settings_are_refused(url: str, settings: dict[str, Any], text: str) -> None:
     with pytest.raises(ConfigError, match=text):
         Connection(url, **settings).connect()
+
+
+def test_options_that_cannot_matter_get_one_warning(name: str, caplog: pytest.LogCaptureFixture) -> None:
+    options = {
+        "visibility_timeout": 3600,
+        "socket_keepalive": True,
+        "sentinel_kwargs": {"password": "secret"},
+        "fanout_prefix": True,
+        "queue_order_strategy": "round_robin",
+        "max_retries": 3,
+    }
+    for _ in range(2):
+        with Connection(f"waxwing:///{name}", transport_options=options, connect_timeout=PATIENCE) as connection:
+            put(connection, "q", 1)
+
+    (warning,) = [text for text in caplog.messages if "broker_transport_options" in text]
+    assert {option for option in options if option not in warning} == {"max_retries"}
+    assert "secret" not in warning
+
+
+def test_the_reference_lists_the_ignored_options() -> None:
+    page = (Path(__file__).parents[3] / "docs/reference/celery.md").read_text()
+    assert {option for option in _IGNORED if f"`{option}`" not in page} == set()
 
 
 def test_any_of_the_urls_is_enough(waxwing_broker: Broker) -> None:

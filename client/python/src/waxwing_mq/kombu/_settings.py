@@ -2,10 +2,12 @@
 
 import os
 import re
+from functools import cache
 from typing import Any, cast
 from urllib.parse import urlsplit
 
 from .._config import Options, checked
+from .._log import log
 from ..errors import ConfigError
 
 # kombu keeps its own policy for retries among the transport's options. Publishes are always confirmed.
@@ -22,10 +24,54 @@ _OPTIONS_OF_KOMBU = {
     "retry_errors",
 }
 
+# These options of other transports cannot matter here. No option that keeps two applications apart may be among them.
+_IGNORED = {
+    # The library manages its own connection.
+    "client_name",
+    "health_check_interval",
+    "max_connections",
+    "read_timeout",
+    "retry_on_timeout",
+    "socket_connect_timeout",
+    "socket_keepalive",
+    "socket_keepalive_options",
+    "socket_settings",
+    "socket_timeout",
+    "write_timeout",
+    # The broker pushes tasks, and a worker extends its leases for as long as it lives.
+    "ack_emulation",
+    "polling_interval",
+    "unacked_mutex_expire",
+    "unacked_restore_limit",
+    "visibility_timeout",
+    "wait_time_seconds",
+    # These find the servers of Redis or SQS. Here broker_url does that.
+    "master_name",
+    "min_other_sentinels",
+    "region",
+    "sentinel_kwargs",
+    # These concern only how Redis stores messages.
+    "fanout_patterns",
+    "sep",
+}
+
+# These options are ignored only if they have their default value, which is what the transport does anyway.
+_IGNORED_DEFAULTS = {"fanout_prefix": True, "queue_order_strategy": "round_robin"}
+
 PRIORITY_ADVICE = (
     "set task_queue_max_priority or the queue's max_priority, and give urgent tasks the highest numbers, as on "
     "RabbitMQ. Redis counts the other way, so reverse any numbers that were meant for it"
 )
+_PREFIX_ADVICE = "put the prefix into broker_url as the namespace: waxwing://HOST:PORT/NAMESPACE"
+
+# What to do instead of the options that would change what the application does if they were ignored.
+_ADVICE = {
+    "fanout_prefix": _PREFIX_ADVICE,
+    "global_keyprefix": _PREFIX_ADVICE,
+    "queue_name_prefix": _PREFIX_ADVICE,
+    "priority_steps": f"remove it, {PRIORITY_ADVICE}",
+    "queue_order_strategy": "the queues of a worker take turns, so use priorities within one queue",
+}
 
 
 def unsupported(what: str, advice: str) -> ConfigError:
@@ -54,7 +100,7 @@ def settings_of(connection: Any) -> tuple[str, Options]:
     if names or not re.fullmatch(r"[\w.-]+", name, re.ASCII):
         raise ConfigError("broker_url: name one namespace, made of letters, digits, '.', '_' and '-'")
 
-    given = {key: value for key, value in connection.transport_options.items() if key not in _OPTIONS_OF_KOMBU}
+    given = _without_foreign_options(connection.transport_options)
     try:
         options = cast(Options, checked(given, Options))
     except (TypeError, ValueError) as error:
@@ -70,3 +116,23 @@ def settings_of(connection: Any) -> tuple[str, Options]:
     if servers:
         options["servers"] = servers
     return name, options
+
+
+def _without_foreign_options(options: dict[str, Any]) -> dict[str, Any]:
+    """Takes out the options of kombu and of other transports. Unknown names stay, so that the client refuses them."""
+    ignored = options.keys() & _IGNORED
+    ignored |= {key for key, default in _IGNORED_DEFAULTS.items() if options.get(key) == default}
+    if ignored:
+        _warn_once(", ".join(sorted(ignored)))
+
+    rest = {key: value for key, value in options.items() if key not in ignored | _OPTIONS_OF_KOMBU}
+    for key, advice in _ADVICE.items():
+        if key in rest:
+            raise unsupported(f"{key} in broker_transport_options", advice)
+    return rest
+
+
+@cache
+def _warn_once(names: str) -> None:
+    """Celery opens a dozen connections with the same options."""
+    log.warning("these broker_transport_options have no effect with Waxwing, so you can remove them: %s", names)
