@@ -2,12 +2,14 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -121,5 +123,34 @@ func TestRanksWaitForTheUpgrade(t *testing.T) {
 
 		// A client that writes back all settings names the ranks, too.
 		q.must(groups.Alter(q.Context(), "g.workers", client.GroupSpec{MaxDeliver: 3}, "ranks"))
+	})
+}
+
+// The leader must read the records of a group with an order, and it cannot read one of the urgent topic.
+func TestADamagedRankHoldsUpNoLowerOne(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withDamage(t, func(t *testing.T, n *brokertest.Node) {
+		const bulkJobs = 3
+		publisher := n.Dial(t, "publisher")
+		for i := range bulkJobs {
+			publisher.Publish("bulk", uint64(i), "job")
+		}
+		createGroup(t, n, "g", client.GroupSpec{Topics: []string{"t", "bulk"}, Ranks: []string{"t"}, Order: client.OrderKey})
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		done := 0
+		err := n.Cluster.Native("member").Consume(ctx, "g", client.ConsumeOptions{},
+			func(_ context.Context, job *client.Delivery) error {
+				time.Sleep(2 * time.Second)
+				if job.Topic == "bulk" {
+					done++
+				}
+				return nil
+			})
+		if done != bulkJobs || !errors.Is(err, client.ErrCorrupt) {
+			t.Errorf("got %d jobs of the lower rank and then %v, want %d and then corrupt", done, err, bulkJobs)
+		}
 	})
 }

@@ -45,7 +45,11 @@ func newLookahead() *lookahead {
 
 // scanWaitsLocked is lease.Table.ScanWaits. Only the loop may call it.
 func (c *coordinator) scanWaitsLocked(ahead *lookahead, id topic.PartitionID) bool {
-	return ahead.isDownloading(id) || time.Since(ahead.failedAt[id]) < lookaheadRetry || c.pausesScansLocked()
+	return ahead.isDownloading(id) || ahead.hasJustFailed(id) || c.pausesScansLocked()
+}
+
+func (l *lookahead) hasJustFailed(id topic.PartitionID) bool {
+	return time.Since(l.failedAt[id]) < lookaheadRetry
 }
 
 // pausesScansLocked reports whether a whole command of skipped records waits to be settled. Scans then pause, which
@@ -105,6 +109,7 @@ func (c *coordinator) nextUnscannedLocked(now time.Time, view *state.View, ahead
 // that a signal will wake the loop.
 func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record) (nextRun time.Time) {
 	ahead.cancel(c.options.Store) // Remove the waiter that the previous call may have left.
+	mayHoldUpRanks := len(g.Spec.Ranks) > 0 && !ahead.hasJustFailed(r.Partition)
 
 	memory, closed := c.reserveRead(readbudget.ReadBytes(lookaheadBytes, c.options.Replica.View().LargestBatch()))
 	if closed != nil {
@@ -149,11 +154,15 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 	if err != nil {
 		c.options.Logger.Error("records of a group cannot be read; if this repeats, see: waxwing storage status",
 			"group", c.name, "partition", r.Partition, "offset", r.Offset, "error", err)
-		if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
+		ahead.failedAt[r.Partition] = time.Now()
+
+		// Lower ranks may have waited for this scan, and get their turn now. If that leaves a member idle, the scan is
+		// repeated, and the member then learns of the damage.
+		if mayHoldUpRanks {
+			c.signal()
+		} else if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
 			c.reportCorrupt(r.Partition) // This ends the members that hold nothing and may read the partition.
 		}
-
-		ahead.failedAt[r.Partition] = time.Now()
 		return time.Now().Add(lookaheadRetry)
 	}
 

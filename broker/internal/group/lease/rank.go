@@ -111,10 +111,11 @@ func (t *Table) BusyRanks() (ranks uint64) {
 // holdsUpLowerRanks reports whether the lower ranks must wait until a partition that needs a scan has had it. Its
 // records may turn out to be ready, and then they come first.
 func (t *Table) holdsUpLowerRanks(p *partition, mayRead func(topic.PartitionID) bool) bool {
-	if p.rank == t.lowestRank() || t.ScanWaits != nil && t.ScanWaits(p.id) {
-		return false
-	}
-	return mayRead(p.id)
+	return p.rank != t.lowestRank() && t.canScan(p, mayRead)
+}
+
+func (t *Table) canScan(p *partition, mayRead func(topic.PartitionID) bool) bool {
+	return (t.ScanWaits == nil || !t.ScanWaits(p.id)) && mayRead(p.id)
 }
 
 // awaitsScan reports whether a scan in this rank holds up the lower ones, for a member that may read these partitions.
@@ -127,7 +128,7 @@ func (t *Table) awaitsScan(r *rank, mayRead func(topic.PartitionID) bool) bool {
 	})
 }
 
-// preferUrgentScan moves the partition of the highest rank that holds up others to the front of the unscanned ones.
+// preferUrgentScan moves the partition of the highest rank that can be scanned now to the front of the unscanned ones.
 func (t *Table) preferUrgentScan(mayRead func(topic.PartitionID) bool) {
 	if len(t.ranks) == 1 {
 		return
@@ -136,7 +137,7 @@ func (t *Table) preferUrgentScan(mayRead func(topic.PartitionID) bool) {
 	best := -1
 	for i, p := range t.unscanned {
 		isHigher := best < 0 || p.rank.index < t.unscanned[best].rank.index
-		if isHigher && t.holdsUpLowerRanks(p, mayRead) {
+		if isHigher && t.canScan(p, mayRead) {
 			best = i
 		}
 	}

@@ -44,7 +44,8 @@ func (t *Table) OrderKeyOf(in topic.Incarnation, origin string, key []byte) Orde
 func (t *Table) NeedsScan() bool { return len(t.unscanned) > 0 }
 
 // NextUnscanned returns the record from which the caller should scan next: one at which Take has stopped, in a
-// partition that mayRead allows. One that holds up lower ranks comes first. Otherwise the partitions take turns.
+// partition that mayRead allows. Higher ranks come first, unless they cannot be scanned now. Otherwise the partitions
+// take turns.
 func (t *Table) NextUnscanned(src Source, mayRead func(topic.PartitionID) bool) (Record, bool) {
 	t.preferUrgentScan(mayRead)
 
