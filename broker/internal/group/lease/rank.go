@@ -108,6 +108,15 @@ func (t *Table) BusyRanks() (ranks uint64) {
 	return ranks
 }
 
+// chargeGiveBack counts how long a member has held a record that it could not get. Such records wait among the
+// retries, and if they are many, some are always due. A whole range can come back after one wait, so the charge stops
+// once the retries have had their share.
+func (t *Table) chargeGiveBack(r *rank, held time.Duration) {
+	if r != t.lowestRank() && r.retryLead < retryLeadMax {
+		r.retryLead += held
+	}
+}
+
 // holdsUpLowerRanks reports whether the lower ranks must wait until a partition that needs a scan has had it. Its
 // records may turn out to be ready, and then they come first.
 func (t *Table) holdsUpLowerRanks(p *partition, mayRead func(topic.PartitionID) bool) bool {

@@ -327,6 +327,7 @@ func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) 
 func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, delay time.Duration) {
 	switch h := t.leaseOf(m, r, attempt); {
 	case h != nil && delay > 0:
+		t.chargeGiveBack(t.rankOf(r), now.Sub(h.since))
 		t.Done(r, now.Add(delay))
 	case h != nil:
 		t.Return(r)
