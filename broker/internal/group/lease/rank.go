@@ -117,6 +117,20 @@ func (t *Table) chargeGiveBack(r *rank, held time.Duration) {
 	}
 }
 
+// worksAbove reports whether the member works on a record of a higher rank than r.
+func (t *takeCall) worksAbove(r *rank) bool {
+	if r.index == 0 {
+		return false
+	}
+
+	for at, h := range t.held.All() {
+		if h.holder == t.holder && !h.settling && t.rankOf(recordAt(at)).index < r.index {
+			return true
+		}
+	}
+	return false
+}
+
 // holdsUpLowerRanks reports whether the lower ranks must wait until a partition that needs a scan has had it. Its
 // records may turn out to be ready, and then they come first.
 func (t *Table) holdsUpLowerRanks(p *partition, mayRead func(topic.PartitionID) bool) bool {

@@ -1,6 +1,7 @@
 package lease_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -101,4 +102,38 @@ func TestRecordsThatAreGivenBackStarveNoLowerRank(t *testing.T) {
 		table.GiveBack(now, member.Name, got.Record, got.Attempt, time.Second)
 	}
 	t.Error("the lower rank got nothing, although the member may read no urgent record")
+}
+
+// The last delivery of a suspect waits until its member holds nothing. That never happens while urgent jobs overlap.
+func TestASuspectDrainsNoMemberThatWorksOnHigherRanks(t *testing.T) {
+	ends := map[topic.PartitionID]topic.Offset{bulk: 2}
+	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	table := lease.New(ackWait, 0)
+	table.MaxDeliver = 1
+	rankUrgentFirst(table, source)
+
+	now := time.Unix(1000, 0)
+	crashes := lease.Taker{Name: lease.Member{1}, Room: 2, MayRead: anywhere, Buffers: true}
+	table.Take(now, crashes, source)
+	for _, ended := range table.Crash(now, crashes.Name) {
+		table.Done(ended.Record, now)
+	}
+
+	ends[urgent], ends[bulk] = 1, 5
+	table.Wake(urgent)
+	table.Wake(bulk)
+	member := lease.Taker{Name: lease.Member{2}, Room: 8, MayRead: anywhere, Drains: true}
+	want := []lease.Range{{Record: lease.Record{Partition: urgent}, Count: 1, Attempt: 1},
+		{Record: lease.Record{Partition: bulk, Offset: 2}, Count: 3, Attempt: 1}}
+	if got := table.Take(now, member, source); !slices.Equal(got, want) {
+		t.Fatalf("got %+v, want the urgent record and the new ones of the lower rank", got)
+	}
+
+	// Once the urgent job is over, the member is drained.
+	table.Done(want[0].Record, time.Time{})
+	ends[bulk]++
+	table.Wake(bulk)
+	if got := table.Take(now, member, source); len(got) > 0 {
+		t.Errorf("got %+v while a suspect waits for the member", got)
+	}
 }
