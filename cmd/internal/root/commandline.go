@@ -48,11 +48,16 @@ func checkCommandLine(c *cobra.Command, line, args []string) error {
 
 	given := map[string]string{}
 	return flags.ParseAll(line, func(flag *pflag.Flag, value string) error {
-		if before, repeated := given[flag.Name]; repeated && !mayRepeat(c, flag, before == value) {
+		before, repeated := given[flag.Name]
+		if repeated && !mayRepeat(c, flag, before == value) {
 			return cli.UsageError("--%s takes one value, but is given twice; run the command once for each", flag.Name)
 		}
 		given[flag.Name] = value
 
+		// An empty value clears a list, and so would drop the others without a word.
+		if repeated && cli.IsList(flag) && isClearable(flag) && (before == "" || value == "") {
+			return cli.UsageError("--%s is empty once, and given again; an empty one must stand alone", flag.Name)
+		}
 		if hasEmptyValue(flag, value) && !isClearable(flag) {
 			return cli.UsageError("--%s is empty; give it a value, or omit the flag", flag.Name)
 		}
