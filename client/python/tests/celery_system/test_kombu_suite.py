@@ -81,16 +81,11 @@ def test_passes(name: str, waxwing_broker: Broker) -> None:
 
 @pytest.mark.parametrize("name", FAILURES)
 def test_fails_as_the_guide_says(name: str, waxwing_broker: Broker) -> None:
-    # On a busy machine, a test may reach its own timeout before the line at which it must fail.
-    for _ in range(ATTEMPTS):
-        with pytest.raises(Exception) as failure:
-            run_once(TESTS[name], waxwing_broker)
+    test = TESTS[name]
+    with pytest.raises(Exception) as failure:
+        run_once(test, waxwing_broker)
 
-        trace = "".join(traceback.format_exception(failure.value))
-        if FAILURES[name] in trace:
-            break
-
-    assert FAILURES[name] in trace
+    assert FAILURES[name] in "".join(traceback.format_exception(failure.value))
 
 
 def test_the_guide_counts_them() -> None:
