@@ -138,6 +138,15 @@ def test_a_priority_needs_a_maximum(connection: Connection, waxwing: Client, nam
     assert stored(waxwing, name) == {"plain": 2, "flat": 1}
 
 
+def test_a_retry_is_not_lost_for_want_of_a_maximum(
+    connection: Connection, waxwing: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Celery retries a task through its exchange, without declaring its queue. If that fails, it drops the task."""
+    send(connection, Queue("plain"), 2, headers={"task": "t", "id": "1", "retries": 1})
+    assert stored(waxwing, name) == {"plain": 1}
+    assert ["get priority 0" in text for text in caplog.messages] == [True]
+
+
 @pytest.mark.parametrize("value", [-1, 1.5, "1"])
 def test_only_whole_numbers_from_zero_are_priorities(connection: Connection, value: Any) -> None:
     with pytest.raises(ConfigError, match="whole number"):

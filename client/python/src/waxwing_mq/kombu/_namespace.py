@@ -340,7 +340,7 @@ class Namespace:
 
         topics = [topic for topic in map(self.queue_topic, queues) if self._exists(topic)]
         if envelope.priority:
-            return [self.priorities.topic_for(topic, envelope.priority) for topic in topics]
+            return [self.priorities.topic_for(topic, envelope.priority, envelope.is_retry) for topic in topics]
         return topics
 
 

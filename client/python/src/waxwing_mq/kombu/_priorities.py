@@ -81,10 +81,14 @@ class Priorities:
             text = f"the priorities of {queue} need cluster version 3; upgrade the brokers and finalize the upgrade"
             raise ConfigError(f"{text}, or remove the queue's maximum ({error})", "unsupported") from error
 
-    def topic_for(self, queue: str, priority: int) -> str:
+    def topic_for(self, queue: str, priority: int, is_retry: bool) -> str:
         """Returns the topic for a message with a priority above 0. The sender need not have declared the queue."""
         levels = self._usable(queue)
         maximum = self._maxima.get(queue, max(levels, default=None))
+
+        # Celery may retry a task without declaring its queue, and drops the task if that send fails.
+        if maximum is None and is_retry:
+            maximum = PRIORITY_MAX
         if maximum is None:
             self._levels.pop(queue, None)  # The next send must notice at once if a worker has declared a maximum.
             raise unsupported(f"priorities, such as {priority}, without a maximum for {queue}", PRIORITY_ADVICE)
