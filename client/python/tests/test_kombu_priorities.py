@@ -12,7 +12,7 @@ from kombu.entity import Exchange, Queue
 from support import PATIENCE, cli, issue, settled, until
 from test_kombu import Inbox
 
-from waxwing_mq import Client, ConfigError
+from waxwing_mq import Client, ConfigError, DeniedError
 from waxwing_mq.errors import _CODES, Failure
 from waxwing_mq.testing import Broker
 
@@ -291,6 +291,19 @@ class TestWithoutManage:
             Inbox(worker, Queue("low"))
 
         assert sum("celery.queue.low--priority.*" in text for text in caplog.messages) == warnings
+
+    @pytest.mark.parametrize("action", ["purge", "delete"])
+    def test_hidden_priorities_are_not_reported_as_gone(self, action: str) -> None:
+        with Connection("waxwing://", transport_options=self.broker.options) as sender:
+            send(sender, Queue("low"), 0, 1)
+
+        own = {"verbs": ["manage", "describe"], "topics": ["celery.queue.low"], "groups": ["celery.queue.low"]}
+        with self.connect(own, {"verbs": ["subscribe", "publish"], "topics": ["celery.bindings"]}) as owner:
+            with pytest.raises(DeniedError, match="--priority"):
+                getattr(Queue("low")(owner), action)()
+
+            assert stored(self.operator, "celery") == {"low": 1, "low--priority.1": 1}
+            assert Queue("low")(owner).queue_declare(passive=True).message_count
 
 
 def test_a_cluster_without_ranks_is_named_as_the_cause(

@@ -250,8 +250,9 @@ class Channel(base.StdChannel):
         if queue in self._transport.private:
             return self._transport.private[queue].purge()
 
-        count = self._describe(queue).message_count
-        if count:
+        group = self._group_of(queue)
+        count = _declared(queue, group).message_count
+        if count or group.incomplete:
             self._namespace.purge_queue(queue)
         return count
 

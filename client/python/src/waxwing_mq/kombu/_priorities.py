@@ -124,8 +124,23 @@ class Priorities:
         self._levels.clear()
 
     def topics(self, queue: str) -> list[str]:
-        """Returns the topics that exist for priorities above 0, whether or not the group consumes them."""
-        return [_topic(queue, priority) for priority in sorted(self._existing(queue))]
+        """Returns the topics that exist for priorities above 0, whether or not the group consumes them.
+
+        Raises DeniedError if the policy hides one that the group ranks, so that no purge or deletion passes over it.
+        """
+        existing = self._existing(queue)
+        for priority in sorted(self._possibly_hidden(queue) - existing):
+            with suppress(NotFoundError):
+                self._client.describe_topic(_topic(queue, priority))
+
+        return [_topic(queue, priority) for priority in sorted(existing)]
+
+    def _possibly_hidden(self, queue: str) -> set[int]:
+        try:
+            group = self._client.describe_group(queue)
+        except (DeniedError, NotFoundError):
+            return set()
+        return _ranked(queue, group) if group.incomplete else set()
 
     def warn_of_unreachable(self, queue: str) -> None:
         """A worker calls it at its start, because nothing else would show that some tasks never reach it."""
