@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -304,6 +305,15 @@ class TestWithoutManage:
 
             assert stored(self.operator, "celery") == {"low": 1, "low--priority.1": 1}
             assert Queue("low")(owner).queue_declare(passive=True).message_count
+
+    def test_the_group_is_attached_to_a_new_priority(self) -> None:
+        """The operator, who has given the group its priorities, has lost the permission to attach it."""
+        with self.connect({"verbs": ["manage", "describe"], "topics": ["celery.>"], "groups": ["celery.>"]}) as app:
+            Queue("low", max_priority=2)(app).declare()
+
+        files = f"--cert={self.folder}/app.crt", f"--key={self.folder}/app.key"
+        show = partial(cli, self.broker, "topic", "show", "celery.queue.low--priority.2", *files)
+        until(lambda: "attached\tcelery.queue.low " in show())
 
 
 def test_a_cluster_without_ranks_is_named_as_the_cause(

@@ -57,12 +57,18 @@ class Priorities:
 
     def _create(self, queue: str, maximum: int, group: GroupInfo) -> None:
         wanted = set(range(1, maximum + 1))
+        missing = wanted - self._existing(queue)
 
         # The group comes first. A sender that may not see the group uses every topic that exists.
         if not wanted <= _ranked(queue, group):
             self._rank(queue, group)
+        elif missing:
+            # A new topic deletes finished tasks only if the group is attached to it. That takes the permission of an
+            # identity that has named the pattern, and the earlier ones may have lost theirs.
+            with suppress(DeniedError):
+                self._client.alter_group(group.name, group.topics)
 
-        for priority in sorted(wanted - self._existing(queue)):
+        for priority in sorted(missing):
             self._client.create_topic(_topic(queue, priority), queue=True, exist_ok=True)
 
     def _rank(self, queue: str, group: GroupInfo) -> None:
