@@ -11,12 +11,13 @@ from celery.exceptions import Reject
 from celery.signals import task_failure, task_postrun
 from kombu.common import Broadcast
 from kombu.entity import Exchange, Queue
+from result_files import backend_in
 from support import until
 
 
 def create(folder: Path) -> Celery:
     """Returns an application with the settings in the folder."""
-    app = Celery("tests", backend=f"file://{folder}", set_as_current=False)
+    app = Celery("tests", backend=backend_in(folder), set_as_current=False)
     app.conf.update(json.loads((folder / "settings.json").read_text()))
 
     def add(x: int, y: int) -> int:

@@ -89,6 +89,7 @@ class Deployment:
         command += [f"--hostname=celery@{name}", "--queues=celery,mail"]
         command += [f"--pool={pool}", f"--concurrency={concurrency}", f"--prefetch-multiplier={prefetch}"]
         env = os.environ | {"SHOP_FOLDER": str(self._folder), "SHOP_URL": self.url}
+        env["PYTHONPATH"] = str(Path(__file__).parent.parent)  # It has the result backend.
 
         worker = subprocess.Popen(command, cwd=Path(__file__).parent, env=env, start_new_session=True)
         self._stack.callback(kill, worker)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from celery import Celery
+from result_files import backend_in
 
 
 def broker_settings(folder: Path, url: str, identity: str) -> dict[str, Any]:
@@ -15,7 +16,7 @@ def broker_settings(folder: Path, url: str, identity: str) -> dict[str, Any]:
 
 def create(folder: Path, url: str, identity: str) -> Celery:
     """Returns the application for an identity. The folder has the certificates, the journal and the results."""
-    app = Celery("shop", backend=f"file://{folder}/results", set_as_current=False)
+    app = Celery("shop", backend=backend_in(folder / "results"), set_as_current=False)
     app.conf.update(broker_settings(folder, url, identity))
     app.conf.task_routes = {"mail": {"queue": "mail"}}
 

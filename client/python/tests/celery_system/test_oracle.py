@@ -103,6 +103,7 @@ class Run:
     def _start_worker(self, queues: str, pool: str, concurrency: int, **settings: Any) -> None:
         settings = self.broker.worker | settings
         env = os.environ | {"WORKFLOWS_FOLDER": str(self.folder), "WORKFLOWS_SETTINGS": json.dumps(settings)}
+        env["PYTHONPATH"] = str(Path(__file__).parent.parent)  # It has the result backend.
 
         command = [sys.executable, "-m", "celery", "--quiet", "--app=workflows:application", "worker"]
         command += [f"--hostname={queues}", f"--queues={queues}", f"--pool={pool}", f"--concurrency={concurrency}"]

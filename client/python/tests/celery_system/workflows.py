@@ -8,13 +8,14 @@ from typing import Any
 
 from celery import Celery
 from kombu.entity import Queue
+from result_files import backend_in
 
 PRIORITY_QUEUE = "reports"  # The guide declares it, with the maximum 3.
 
 
 def create(folder: Path, settings: dict[str, Any]) -> Celery:
     """Tasks report their progress by files in the folder, such as `NAME.finished`."""
-    app = Celery("workflows", backend=f"file://{folder}/results", set_as_current=False)
+    app = Celery("workflows", backend=backend_in(folder / "results"), set_as_current=False)
     app.conf.update(settings)
     app.amqp.queues.add(Queue(PRIORITY_QUEUE, routing_key=PRIORITY_QUEUE, max_priority=3))
 
