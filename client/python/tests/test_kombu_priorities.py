@@ -47,6 +47,11 @@ def drain(inbox: Inbox, count: int) -> list[Any]:
     return priorities
 
 
+def priority_warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
+    """The client of an earlier test can still log something else, because it reports failures with a delay."""
+    return [text for text in caplog.messages if "priorit" in text]
+
+
 def stored(waxwing: Client, name: str) -> dict[str, int]:
     """Returns the numbers of records in the topics of the queues, except for the empty ones."""
     topics = waxwing.list_topics(f"{name}.queue.>")
@@ -120,7 +125,7 @@ def test_there_are_eleven_levels(
     send(connection, Queue("q", max_priority=255), 9, 10, 11, 255)
     assert stored(waxwing, name) == {"q--priority.9": 1, "q--priority.10": 3}
     assert len(list(waxwing.list_topics(f"{name}.queue.>"))) == 11
-    assert ["above 10 count as 10" in text for text in caplog.messages] == [True]
+    assert ["above 10 count as 10" in text for text in priority_warnings(caplog)] == [True]
 
 
 def test_no_queue_has_the_topic_of_a_priority(connection: Connection) -> None:
@@ -145,7 +150,7 @@ def test_a_retry_is_not_lost_for_want_of_a_maximum(
     """Celery retries a task through its exchange, without declaring its queue. If that fails, it drops the task."""
     send(connection, Queue("plain"), 2, headers={"task": "t", "id": "1", "retries": 1})
     assert stored(waxwing, name) == {"plain": 1}
-    assert ["get priority 0" in text for text in caplog.messages] == [True]
+    assert ["get priority 0" in text for text in priority_warnings(caplog)] == [True]
 
 
 @pytest.mark.parametrize("value", [-1, 1.5, "1"])
@@ -164,7 +169,7 @@ def test_a_sender_need_not_declare_the_queues(
 
     other.Producer().publish("", exchange="x", priority=2)
     assert stored(waxwing, name) == {"a--priority.1": 1, "b--priority.2": 1}
-    assert not caplog.messages
+    assert not priority_warnings(caplog)
 
 
 def test_a_broadcast_may_have_a_priority(connection: Connection) -> None:
