@@ -25,6 +25,8 @@ type partition struct {
 
 	scanRequiredBelow topic.Offset // see RequireScan
 
+	givenBack map[topic.Offset]bool // the unsettled records that GiveBack has delayed
+
 	termStart, visitedEnd topic.Offset // see withhold.go
 }
 
@@ -87,6 +89,7 @@ func (t *Table) SetPartitions(lists [][]topic.PartitionID, src Source) {
 func (t *Table) forget(gone map[topic.PartitionID]*partition) {
 	for _, p := range gone {
 		t.queued -= p.queued
+		t.givenBack -= len(p.givenBack)
 		t.scannedSize -= p.scannedSize
 	}
 

@@ -108,15 +108,6 @@ func (t *Table) BusyRanks() (ranks uint64) {
 	return ranks
 }
 
-// chargeGiveBack counts how long a member has held a record that it could not get. Such records wait among the
-// retries, and if they are many, some are always due. A whole range can come back after one wait, so the charge stops
-// once the retries have had their share.
-func (t *Table) chargeGiveBack(r *rank, held time.Duration) {
-	if r != t.lowestRank() && r.retryLead < retryLeadMax {
-		r.retryLead += held
-	}
-}
-
 // worksAbove reports whether the member works on a record of a higher rank than r.
 func (t *takeCall) worksAbove(r *rank) bool {
 	if r.index == 0 {

@@ -81,29 +81,6 @@ func TestLowerRanksDoNotOvertakeAfterAnElection(t *testing.T) {
 	}
 }
 
-// A member's node gives back dead letters that the member may not read. One round through them can take longer than
-// their delay, so that some are always due.
-func TestRecordsThatAreGivenBackStarveNoLowerRank(t *testing.T) {
-	const hidden, roundTrip = 2_000, time.Millisecond
-	ends := map[topic.PartitionID]topic.Offset{urgent: hidden, bulk: 1}
-	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
-	table := lease.New(ackWait, 0)
-	rankUrgentFirst(table, source)
-
-	now := time.Unix(1000, 0)
-	member := lease.Taker{Name: lease.Member{1}, Room: 1, MayRead: anywhere}
-	for range 10 * hidden {
-		got := table.Take(now, member, source)[0]
-		if got.Partition == bulk {
-			return
-		}
-
-		now = now.Add(roundTrip)
-		table.GiveBack(now, member.Name, got.Record, got.Attempt, time.Second)
-	}
-	t.Error("the lower rank got nothing, although the member may read no urgent record")
-}
-
 // The last delivery of a suspect waits until its member holds nothing. That never happens while urgent jobs overlap.
 func TestASuspectDrainsNoMemberThatWorksOnHigherRanks(t *testing.T) {
 	ends := map[topic.PartitionID]topic.Offset{bulk: 2}

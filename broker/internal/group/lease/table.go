@@ -104,7 +104,8 @@ type Table struct {
 	unblocked    uint64              // see Unblocked
 	sweepAt      time.Time           // see Sweep
 
-	refused map[Record]time.Duration // the last delay of each record; see Refuse
+	refused   map[Record]time.Duration // the last delay of each record; see Refuse
+	givenBack int                      // the sum of the sizes of givenBack over all partitions
 
 	// queues has, for each key, the scanned records that may still be unsettled, in order. The first is leased or waiting;
 	// the others follow one by one.
@@ -259,7 +260,8 @@ func (t *Table) RecordBytes() int {
 	keys := max(len(t.queues)-retries, 0)
 
 	// A suspect also has an entry in lastDelivery. A refused record has that too, and one in retries.
-	entries := next + keys + 2*suspects + 3*len(t.refused)
+	// A record that was given back has one in retries, and one in its partition.
+	entries := next + keys + 2*suspects + 3*len(t.refused) + 2*t.givenBack
 	return leases + 64*entries + 16*(t.queued+t.scannedSize)
 }
 
@@ -321,17 +323,6 @@ func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) 
 	t.hold(r, moved)
 	t.heldAt(r).setSettling(true)
 	return true
-}
-
-// GiveBack ends the lease of a record that never reached its member. The record can be leased again after a delay.
-func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, delay time.Duration) {
-	switch h := t.leaseOf(m, r, attempt); {
-	case h != nil && delay > 0:
-		t.chargeGiveBack(t.rankOf(r), now.Sub(h.since))
-		t.Done(r, now.Add(delay))
-	case h != nil:
-		t.Return(r)
-	}
 }
 
 // Reconcile compares a member's leases with the records that it really has. Leases for which holds is false end, and do
@@ -446,6 +437,7 @@ func (t *Table) Done(r Record, due time.Time) {
 
 	if h.settling || due.IsZero() {
 		t.forgetRefusal(r)
+		t.forgetGiveBack(r)
 	}
 
 	// Remember the member, which may still settle late. A record that is not settling comes from GiveBack, and has never

@@ -211,6 +211,7 @@ func (t *takeCall) nextDue(from *waitingHeap) (_ waitingRecord, attempt uint64, 
 			t.unblockNextOfKey(w.Record, w.orderKey)
 			delete(t.lastDelivery, w.Record)
 			t.forgetRefusal(w.Record)
+			t.forgetGiveBack(w.Record)
 			continue
 		}
 
@@ -279,6 +280,8 @@ func (t *takeCall) takeNew(p *partition) {
 		case t.isFull(u.partition), t.mustNotBegin(u):
 			p.moveTo(nil)
 			u.moveTo(&t.full)
+		case t.hasTooManyGivenBack(u.partition):
+			// p stays ready. Those records come back again and again, so Take looks at it soon.
 		default:
 			t.takeNext(u)
 			continue

@@ -57,6 +57,7 @@ func (t *Table) Sweep(now time.Time, src Source) {
 		t.unblockNextOfKey(w.Record, w.orderKey)
 		delete(t.lastDelivery, w.Record)
 		t.forgetRefusal(w.Record)
+		t.forgetGiveBack(w.Record)
 		return true
 	}
 

@@ -1,0 +1,80 @@
+package lease
+
+import (
+	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Limits on the records of a group that were given back with a delay, and are not yet settled. Only the table knows of
+// them, so it must bound their number. They are shared among the partitions like those of queuedMax.
+const (
+	givenBackMax          = 100_000
+	givenBackPartitionMin = 100
+	givenBackLowMemory    = 16 // the limit for each partition while memory is low
+)
+
+// GiveBack ends the lease of a record that never reached its member. The record can be leased again after a delay.
+func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, delay time.Duration) {
+	h := t.leaseOf(m, r, attempt)
+	if h == nil {
+		return
+	}
+
+	if delay <= 0 {
+		t.Return(r)
+		return
+	}
+
+	// The record waits among the retries. If such records are many, some are always due, so their time must count. A whole
+	// range can come back after one wait, so the charge stops once the retries have had their share.
+	if own := t.rankOf(r); own.retryLead < retryLeadMax {
+		own.retryLead += now.Sub(h.since)
+	}
+
+	t.rememberGiveBack(r)
+	t.Done(r, now.Add(delay))
+}
+
+func (t *Table) rememberGiveBack(r Record) {
+	p := t.partitions[r.Partition]
+	if p == nil || p.givenBack[r.Offset] {
+		return
+	}
+
+	if p.givenBack == nil {
+		p.givenBack = map[topic.Offset]bool{}
+	}
+	p.givenBack[r.Offset] = true
+	t.givenBack++
+}
+
+// forgetGiveBack is called when the replicated state has taken a settlement of a record, or no longer has the record.
+func (t *Table) forgetGiveBack(r Record) {
+	if t.givenBack == 0 {
+		return
+	}
+
+	p := t.partitions[r.Partition]
+	if p == nil || !p.givenBack[r.Offset] {
+		return
+	}
+
+	if t.hasTooManyGivenBack(p) {
+		t.unblocked++
+	}
+
+	delete(p.givenBack, r.Offset)
+	t.givenBack--
+
+	// A map does not shrink.
+	if len(p.givenBack) == 0 {
+		p.givenBack = nil
+	}
+}
+
+// hasTooManyGivenBack reports whether the new records of a partition must wait until members can get its older ones.
+func (t *Table) hasTooManyGivenBack(p *partition) bool {
+	count := len(p.givenBack)
+	return count >= max(givenBackMax-t.givenBack, givenBackPartitionMin) || t.LowMemory && count >= givenBackLowMemory
+}
