@@ -76,7 +76,7 @@ func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m
 
 // canLeaseLocked reports whether it is worth offering records to a member.
 func (c *coordinator) canLeaseLocked(now time.Time, source lease.Source) bool {
-	if c.maxInFlight > 0 && c.table.InFlight() >= c.maxInFlight {
+	if c.table.AtMaxInFlight() {
 		return false
 	}
 	return c.table.Ready(now, 1, source) > 0

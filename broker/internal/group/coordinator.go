@@ -43,11 +43,10 @@ type coordinator struct {
 	ranks   tableRanks               // Guarded by mu.
 
 	// Guarded by mu.
-	ackWait     time.Duration
-	maxInFlight int                    // 0 means no limit
-	turns       uint64                 // counts joins and assignments; see member.turn
-	recallAt    time.Time              // when to look for records that wait in buffers; zero means never
-	takers      map[lease.Member]taker // the identities behind detached leases, as far as known here
+	ackWait  time.Duration
+	turns    uint64                 // counts joins and assignments; see member.turn
+	recallAt time.Time              // when to look for records that wait in buffers; zero means never
+	takers   map[lease.Member]taker // the identities behind detached leases, as far as known here
 
 	// Guarded by mu. The coordinator's memory is charged to one identity; see memory.go.
 	payer     identity.Principal // the identity for which the loop was started
@@ -184,8 +183,8 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 }
 
 func (c *coordinator) configureLocked(g *state.Group) {
-	c.ackWait, c.maxInFlight = settingsOf(g)
-	c.table.Configure(c.ackWait, c.maxInFlight)
+	c.ackWait = g.Spec.AckWait
+	c.table.Configure(settingsOf(g))
 	c.table.MaxDeliver = g.Spec.MaxDeliver
 }
 

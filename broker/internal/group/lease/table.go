@@ -236,6 +236,9 @@ func (t *Table) Isolated(now time.Time, m Member) bool {
 	return t.holders[m] != nil && t.holders[m].isolatedUntil.After(now)
 }
 
+// AtMaxInFlight reports whether the group's limit allows no further lease.
+func (t *Table) AtMaxInFlight() bool { return t.maxInFlight > 0 && t.held.Len() >= t.maxInFlight }
+
 // InFlight returns the number of leased records.
 func (t *Table) InFlight() int { return t.held.Len() }
 
