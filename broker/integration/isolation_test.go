@@ -339,17 +339,32 @@ func TestWorkOfAFilteredGroupConfirmsNoGuess(t *testing.T) {
 	})
 }
 
+// writeSecretLetters turns records of a topic that the stranger may not read into dead letters in g.letters.
+func (q queueTest) writeSecretLetters(records ...client.Record) {
+	ctx := q.Context()
+	admin := q.as("admin")
+	q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
+
+	spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
+	q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
+	rejecter, err := q.as("worker").OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
+	q.must(nil, err)
+	defer rejecter.Close()
+
+	for _, record := range records {
+		q.must(admin.Publish(ctx, "secret", record))
+		job, err := rejecter.Next(ctx)
+		q.must(nil, err)
+		q.must(nil, job.Term(ctx, "wrong"))
+	}
+}
+
 // A dead letter has the headers of its original, so reading it needs the right on that topic too.
 func TestFiltersConfirmNoHeaderOfADeadLetter(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		ctx := q.Context()
-		admin := q.as("admin")
-		q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
-
-		spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
-		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
-		q.reject(q.as("worker"), "secret", "g.workers")
+		q.writeSecretLetters(client.Record{})
 		q.must(q.as("stranger").Groups().Create(ctx, "g.guess", guessOf("g.letters", "ada"), client.Earliest()))
 
 		for who, want := range map[string]uint64{"admin": 0, "stranger": 1} {
@@ -366,23 +381,11 @@ func TestOrderConfirmsNoKeyOfADeadLetter(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		ctx := q.Context()
-		admin := q.as("admin")
-		q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
-		q.must(admin.Publish(ctx, "secret", client.Record{Key: []byte("ada")}))
-
-		spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
-		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
-		rejecter, err := q.as("worker").OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
-		q.must(nil, err)
-		defer rejecter.Close()
-
-		job, err := rejecter.Next(ctx)
-		q.must(nil, err)
-		q.must(nil, job.Term(ctx, "wrong"))
-		q.must(admin.Publish(ctx, "g.letters", client.Record{Key: []byte("ada"), Body: []byte("guess")}))
+		q.writeSecretLetters(client.Record{Key: []byte("ada")})
+		q.must(q.as("admin").Publish(ctx, "g.letters", client.Record{Key: []byte("ada"), Body: []byte("guess")}))
 
 		stranger := q.as("stranger")
-		spec = client.GroupSpec{Topics: []string{"g.letters"}, Order: client.OrderKey}
+		spec := client.GroupSpec{Topics: []string{"g.letters"}, Order: client.OrderKey}
 		q.must(stranger.Groups().Create(ctx, "g.guess", spec, client.Earliest()))
 		guesser, err := stranger.OpenConsumer(ctx, "g.guess", client.ConsumeOptions{})
 		q.must(nil, err)
@@ -400,21 +403,7 @@ func TestAckFloorConfirmsNoHeaderOfADeadLetter(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		ctx := q.Context()
-		admin := q.as("admin")
-		q.must(admin.Topics().Create(ctx, "secret", client.TopicSpec{}))
-
-		spec := client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "g.letters"}
-		q.must(admin.Groups().Create(ctx, "g.workers", spec, client.Earliest()))
-		rejecter, err := q.as("worker").OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
-		q.must(nil, err)
-		defer rejecter.Close()
-
-		for _, user := range []string{"bob", "ada"} {
-			q.must(admin.Publish(ctx, "secret", userRecord(user)))
-			job, err := rejecter.Next(ctx)
-			q.must(nil, err)
-			q.must(nil, job.Term(ctx, "wrong"))
-		}
+		q.writeSecretLetters(userRecord("bob"), userRecord("ada"))
 
 		stranger := q.as("stranger")
 		q.must(stranger.Groups().Create(ctx, "g.guess", guessOf("g.letters", "ada"), client.Earliest()))
