@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,11 +14,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// rankedSpec creates the topics of a group with two ranks.
+// rankedSpec creates the topics of a group with two ranks. Partitions take turns even without ranks, so the lower rank
+// has many.
 func (q queueTest) rankedSpec() client.GroupSpec {
 	admin := q.as("admin")
 	q.must(admin.Topics().Create(q.Context(), "g.urgent", client.TopicSpec{Queue: true}))
-	q.must(admin.Topics().Create(q.Context(), "g.bulk", client.TopicSpec{Queue: true}))
+	q.must(admin.Topics().Create(q.Context(), "g.bulk", client.TopicSpec{Queue: true, Partitions: 64}))
 	return client.GroupSpec{Topics: []string{"g.urgent", "g.bulk"}, Ranks: []string{"g.urgent"}}
 }
 
@@ -40,8 +42,8 @@ func TestAnUrgentJobOvertakesTheBacklog(t *testing.T) {
 				q.must(admin.Groups().Create(q.Context(), "g.workers", spec, client.Earliest()))
 
 				backlog := admin.NewPublishSet()
-				for range 1_000 {
-					backlog.Add(q.Context(), "g.bulk", client.Record{})
+				for i := range 1_000 {
+					backlog.Add(q.Context(), "g.bulk", client.Record{Key: []byte(strconv.Itoa(i))})
 				}
 				q.must(nil, backlog.Wait(q.Context()))
 
