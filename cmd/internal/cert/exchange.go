@@ -123,8 +123,8 @@ func (e *exchanger) prepareAgent(f agentFlags) error {
 	return safefile.MkdirAll(filepath.Dir(e.files.Cert), 0o700)
 }
 
-// checkReplaceable returns an error if the agent would overwrite anything but a certificate for an OIDC token and its
-// key. Only those can be got again.
+// checkReplaceable returns an error if the agent would overwrite anything but a certificate for an OIDC token, its key
+// and its roots. Only those can be got again.
 func (e *exchanger) checkReplaceable() error {
 	if e.files.Cert == e.files.Key || filepath.Clean(e.files.Cert) == e.roots {
 		return cli.UsageError("cert agent: the agent needs %s for the key or the roots; name another file, such as "+
@@ -139,6 +139,10 @@ func (e *exchanger) checkReplaceable() error {
 			return cli.UsageError("cert agent: %s exists, and does not belong to a certificate for an OIDC token; name "+
 				"another file, or delete it", file)
 		}
+	}
+
+	if e.replacesOtherRoots() {
+		return cli.UsageError("cert agent: %s has other roots than --ca; choose another folder, or delete it", e.roots)
 	}
 	return nil
 }

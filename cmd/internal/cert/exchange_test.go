@@ -1,12 +1,15 @@
 package cert
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
 
 func TestTheAgentOfATokenOverwritesNoOtherFile(t *testing.T) {
@@ -32,6 +35,34 @@ func TestTheAgentOfATokenOverwritesNoOtherFile(t *testing.T) {
 		err := e.prepareAgent(agentFlags{})
 		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "name another file") {
 			t.Errorf("%s: got the error %v; want a refusal: %t", file, err, isRefused)
+		}
+	}
+}
+
+func TestTheAgentOfATokenKeepsTheRootsOfAnotherCA(t *testing.T) {
+	dir := t.TempDir()
+	e := exchanger{files: filesOf(filepath.Join(dir, "tls.crt")), roots: filepath.Join(dir, "roots.crt"),
+		brokers: client.Options{CAFile: filepath.Join(dir, "ca.crt")}}
+	present := identitytest.New(t).RootsPEM()
+	other := identitytest.New(t).RootsPEM()
+
+	for _, c := range []struct {
+		name      string
+		caFile    []byte
+		isRefused bool
+	}{
+		{"the same root", present, false},
+		{"one more root", slices.Concat(present, other), false},
+		{"another root", other, true},
+	} {
+		err := errors.Join(os.WriteFile(e.roots, present, 0o600), os.WriteFile(e.brokers.CAFile, c.caFile, 0o600))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		err = e.prepareAgent(agentFlags{})
+		if (err != nil) != c.isRefused || c.isRefused && !strings.Contains(err.Error(), "other roots") {
+			t.Errorf("%s: got the error %v; want a refusal: %t", c.name, err, c.isRefused)
 		}
 	}
 }
