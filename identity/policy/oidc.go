@@ -247,9 +247,7 @@ func (r *oidcRule) mixesTenantsWith(other *oidcRule) bool {
 	}
 
 	for i := range own {
-		// If one rule has the tenant here and the other a fixed text, then the author has named that tenant on purpose.
-		hasTenant := namesTenant(own[i]) || namesTenant(theirs[i])
-		if hasTenant && (own[i] == theirs[i] || !isVariable(own[i]) || !isVariable(theirs[i])) {
+		if r.agreesOnTenantAt(i, other) || other.agreesOnTenantAt(i, r) {
 			return false
 		}
 
@@ -259,6 +257,15 @@ func (r *oidcRule) mixesTenantsWith(other *oidcRule) bool {
 		}
 	}
 	return true
+}
+
+// agreesOnTenantAt reports whether a segment of the identity is the tenant, and means the same to the other rule.
+func (r *oidcRule) agreesOnTenantAt(index int, other *oidcRule) bool {
+	own, theirs := r.identity.parts[index], other.identity.parts[index]
+
+	// With a fixed text the author has named that tenant on purpose, unless that rule has its tenant somewhere else.
+	isNamed := !isVariable(theirs) && !slices.ContainsFunc(other.identity.parts, namesTenant)
+	return namesTenant(own) && (own == theirs || isNamed)
 }
 
 // checkOIDC checks the oidc rules against each other and against the bindings, once the whole document is read.
