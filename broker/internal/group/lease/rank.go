@@ -108,18 +108,18 @@ func (t *Table) BusyRanks() (ranks uint64) {
 	return ranks
 }
 
-// worksAbove reports whether the member works on a record of a higher rank than r.
-func (t *takeCall) worksAbove(r *rank) bool {
+// worksOnlyAbove reports whether all records that the member works on have a higher rank than r.
+func (t *takeCall) worksOnlyAbove(r *rank) bool {
 	if r.index == 0 {
 		return false
 	}
 
 	for at, h := range t.held.All() {
-		if h.holder == t.holder && !h.settling && t.rankOf(recordAt(at)).index < r.index {
-			return true
+		if h.holder == t.holder && !h.settling && t.rankOf(recordAt(at)).index >= r.index {
+			return false
 		}
 	}
-	return false
+	return true
 }
 
 // holdsUpLowerRanks reports whether the lower ranks must wait until a partition that needs a scan has had it. Its

@@ -114,3 +114,32 @@ func TestASuspectDrainsNoMemberThatWorksOnHigherRanks(t *testing.T) {
 		t.Errorf("got %+v while a suspect waits for the member", got)
 	}
 }
+
+// If each urgent job let the member fill up from the lower rank, it would never become empty.
+func TestAnUrgentJobDoesNotEndTheDrainingForASuspect(t *testing.T) {
+	ends := map[topic.PartitionID]topic.Offset{bulk: 2}
+	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	table := lease.New(ackWait, 0)
+	table.MaxDeliver = 1
+	rankUrgentFirst(table, source)
+
+	now := time.Unix(1000, 0)
+	crashes := lease.Taker{Name: lease.Member{1}, Room: 2, MayRead: anywhere, Buffers: true}
+	table.Take(now, crashes, source)
+
+	ends[bulk]++
+	table.Wake(bulk)
+	member := lease.Taker{Name: lease.Member{2}, Room: 8, MayRead: anywhere, Drains: true}
+	table.Take(now, member, source)
+	for _, ended := range table.Crash(now, crashes.Name) {
+		table.Done(ended.Record, now)
+	}
+
+	ends[urgent], ends[bulk] = 1, 10
+	table.Wake(urgent)
+	table.Wake(bulk)
+	want := []lease.Range{{Record: lease.Record{Partition: urgent}, Count: 1, Attempt: 1}}
+	if got := table.Take(now, member, source); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want only the urgent record", got)
+	}
+}

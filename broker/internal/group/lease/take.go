@@ -142,15 +142,15 @@ func (t *takeCall) takeFailed(r *rank) {
 }
 
 // takeSuspect leases a suspect to the member, or puts it back while the member finishes its other records. That wait is
-// limited; see isolation. Either way the member gets nothing more from this call, unless it works on a higher rank. It
-// keeps getting such records and may never finish them all, so its free handlers would be idle in vain.
+// limited; see isolation. Either way the member gets nothing more from this call, unless it works only on higher
+// ranks. It keeps getting such records and may never finish them all, so its free handlers would be idle in vain.
 func (t *takeCall) takeSuspect(w waitingRecord, attempt uint64) {
 	wait := t.isolation(max(t.Counted(w.Record, attempt), 1))
 	if overdue := w.due.Add(wait); t.holder.active > 0 && overdue.After(t.now) {
 		r := t.rankOf(w.Record)
 		heap.Push(&r.suspects, w)
 		t.recheckBy(overdue)
-		if t.worksAbove(r) {
+		if t.worksOnlyAbove(r) {
 			return
 		}
 	} else {
