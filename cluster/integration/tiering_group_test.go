@@ -2,6 +2,8 @@ package integration
 
 import (
 	"context"
+	"errors"
+	"os"
 	"testing"
 	"time"
 
@@ -50,4 +52,27 @@ func TestTieringKeepsExpiredRecordsThatAGroupDeliversAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The lower rank is still on its way from the bucket when the leader finds the object of the urgent topic missing.
+func TestADamagedRankEndsNoMemberWhileALowerOneIsDownloaded(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withSite(t, brokertest.Options{}, 0, func(s *tierSite) {
+		const bulkJobs = 300
+		s.create("urgent", client.TopicSpec{})
+		s.create("bulk", client.TopicSpec{})
+		s.publish("urgent", 0, 3, 100)
+		s.publish("bulk", 0, bulkJobs, 20_000)
+		s.awaitTiered("urgent", "bulk")
+		s.must(os.Remove(s.largestObject("urgent")))
+
+		worker := s.join("workers", client.GroupSpec{Topics: []string{"urgent", "bulk"}, Ranks: []string{"urgent"}})
+		s.consume(worker, "bulk", bulkJobs)
+
+		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+		defer cancel()
+		if _, err := worker.Next(ctx); !errors.Is(err, client.ErrCorrupt) {
+			s.t.Errorf("got %v after the lower rank, want corrupt", err)
+		}
+	})
 }

@@ -158,9 +158,12 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 
 		// Lower ranks may have waited for this scan, and get their turn now. If that leaves a member idle, the scan is
 		// repeated, and the member then learns of the damage.
-		if mayHoldUpRanks {
+		switch {
+		case mayHoldUpRanks:
 			c.signal()
-		} else if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
+		case len(g.Spec.Ranks) > 0 && ahead.expectsDownload():
+			// Idle members are about to get other records. The end of the download wakes the loop.
+		case errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt):
 			c.reportCorrupt(r.Partition) // This ends the members that hold nothing and may read the partition.
 		}
 		return time.Now().Add(lookaheadRetry)
