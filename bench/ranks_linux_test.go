@@ -2,8 +2,8 @@ package bench_test
 
 import (
 	"context"
-	"errors"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,43 +13,51 @@ import (
 
 // BenchmarkUrgentJob measures the time from publishing an urgent job to its start, behind a million waiting jobs of
 // 10 ms, on three broker processes. A worker with 32 handlers and otherwise default options runs them. It reports the
-// median and the p99, and the median of the same group without a backlog. An operation is one urgent job; run it with
-// -benchtime 300x.
+// median and the p99. The controls are a group without a backlog, and one without ranks. An operation is one urgent
+// job; run it with -benchtime 300x.
 func BenchmarkUrgentJob(b *testing.B) {
 	s := &replicated{threeNodes: startThreeNodes(b, 2048)}
 	s.lead = s.leader()
 	c := s.dialLeader(b)
 
 	urgent := s.newTopic(b, c)
-	bulk := s.newTopic(b, c)
+
+	// Partitions take turns even without ranks, so ranks gain little over a backlog in a single one.
+	const bulk = "bench.bulk"
+	if _, err := c.Topics().Create(b.Context(), bulk, client.TopicSpec{Partitions: 64}); err != nil {
+		b.Fatal(err)
+	}
+
 	backlog := c.NewPublishSet()
-	for range 1_000_000 {
-		backlog.Add(b.Context(), bulk, client.Record{Body: make([]byte, recordBytes)})
+	for i := range 1_000_000 {
+		backlog.Add(b.Context(), bulk, client.Record{Key: []byte(strconv.Itoa(i / 100)), Body: make([]byte, recordBytes)})
 	}
 	if err := backlog.Wait(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 
 	for _, row := range []struct {
-		name    string
-		topics  []string
-		outcome error
+		name   string
+		topics []string
+		ranks  []string
+		fails  bool
 	}{
-		{"no-backlog", []string{urgent}, nil},
-		{"backlog", []string{urgent, bulk}, nil},
-		{"failing-backlog", []string{urgent, bulk}, errors.New("the database is down")},
+		{"no-backlog", []string{urgent}, []string{urgent}, false},
+		{"no-ranks", []string{urgent, bulk}, nil, false},
+		{"backlog", []string{urgent, bulk}, []string{urgent}, false},
+		{"failing-backlog", []string{urgent, bulk}, []string{urgent}, true},
 	} {
 		b.Run(row.name, func(b *testing.B) {
 			if _, err := c.Topics().Purge(b.Context(), urgent); err != nil {
 				b.Fatal(err)
 			}
 
-			spec := client.GroupSpec{Topics: row.topics, Ranks: []string{urgent}}
+			spec := client.GroupSpec{Topics: row.topics, Ranks: row.ranks}
 			if _, err := c.Groups().Create(b.Context(), row.name, spec, client.Earliest()); err != nil {
 				b.Fatal(err)
 			}
 
-			waits := urgentWaits(b, c, s.dialLeader(b), row.name, urgent, row.outcome)
+			waits := urgentWaits(b, c, s.dialLeader(b), row.name, urgent, row.fails)
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(ms(at(waits, 0.5)), "p50-ms")
 			b.ReportMetric(ms(at(waits, 0.99)), "p99-ms")
@@ -57,9 +65,9 @@ func BenchmarkUrgentJob(b *testing.B) {
 	}
 }
 
-// urgentWaits publishes urgent jobs one after the other while a worker runs, and returns their sorted waits. All other
-// jobs end with outcome.
-func urgentWaits(b *testing.B, publisher, worker *client.Client, group, urgent string, outcome error) []time.Duration {
+// urgentWaits publishes urgent jobs one after the other while a worker runs, and returns their sorted waits. fails says
+// whether all other jobs fail.
+func urgentWaits(b *testing.B, publisher, worker *client.Client, group, urgent string, fails bool) []time.Duration {
 	started := make(chan time.Time, 1)
 	handle := func(ctx context.Context, job *client.Delivery) error {
 		if job.Topic == urgent {
@@ -67,7 +75,10 @@ func urgentWaits(b *testing.B, publisher, worker *client.Client, group, urgent s
 			return nil
 		}
 		tick.Pause(ctx, 10*time.Millisecond)
-		return outcome
+		if fails {
+			job.Nack()
+		}
+		return nil
 	}
 
 	stop := tick.Start(b.Context(), func(ctx context.Context) {
