@@ -210,6 +210,7 @@ class Proxy:
 class Cluster(Broker):
     def __init__(self) -> None:
         self._restarted: list[subprocess.Popen[bytes]] = []
+        self._reserved: dict[str, socket.socket] = {}
         super().__init__(nodes=3)
 
     def node(self, name: str) -> dict[str, Any]:
@@ -231,7 +232,7 @@ class Cluster(Broker):
         for name in names:
             os.kill(self.node(name)["pid"], signal.SIGKILL)
         try:
-            until(lambda: not any(listens(self.node(name)["client"]) for name in names))
+            self._reserve_ports(names)
             yield
         finally:
             for name in names:
@@ -243,8 +244,25 @@ class Cluster(Broker):
                 with self.client(servers=self.node(name)["client"], timeout=PATIENCE) as client:
                     client.publish("ready", name)
 
+    def _reserve_ports(self, names: tuple[str, ...]) -> None:
+        """Waits until these nodes have stopped listening, and then keeps other programs from getting their ports.
+
+        'waxwing dev' does that, too, but it ends when all nodes that it has started were killed.
+        """
+        nodes = json.loads((self.dir / "dev/nodes.json").read_text())["nodes"]
+        addresses = {node[kind] for node in nodes if node["id"] in names for kind in ("client", "peer")}
+        until(lambda: not any(listens(address) for address in addresses))
+
+        # Linux gives nobody a port that is bound. The node can still listen on it, since both sockets allow reuse.
+        for address in addresses - self._reserved.keys():
+            holder = self._reserved[address] = socket.socket()
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            holder.bind(("127.0.0.1", int(address.rpartition(":")[2])))
+
     def close(self) -> None:
         for process in self._restarted:
             process.kill()
             process.wait()
+        for holder in self._reserved.values():
+            holder.close()
         super().close()
