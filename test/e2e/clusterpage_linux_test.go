@@ -70,11 +70,10 @@ func TestClusterPage(t *testing.T) {
 	for _, publish = range blocks[7].script() {
 		service.sh(strings.Replace(publish, "TOKEN", token, 1))
 	}
-	members := admin.sh("waxwing cluster members")
+
+	// The leader of a new cluster records the advertised addresses up to a second after it is ready.
 	for i := range 3 {
-		if want := fmt.Sprintf("n%d.example.org:7420", i+1); !strings.Contains(members, want) {
-			t.Errorf("no node advertises %s:\n%s", want, members)
-		}
+		admin.await(fmt.Sprintf("waxwing cluster members | grep -F n%d.example.org:7420", i+1))
 	}
 
 	// No command runs meanwhile, so the admin's certificate expires, and only the agent can renew the service's.
