@@ -133,7 +133,9 @@ func (s *clockSite) leaderIsBehind() {
 	s.admin.await("waxwing cluster transfer-leader node-1")
 
 	s.set(due+time.Hour, s.admin, s.hosts[1], s.hosts[2])
-	s.status("another leader", func(c *admin.ClusterInfo) bool { return c.Leader != "node-1" })
+
+	// The status is that of one node. The old leader refuses the others' certificates, and may never hear of the new one.
+	s.admin.await(`waxwing cluster status -s n2.example.org --discovery off -o json | grep '"leader": "node-[23]"'`)
 	s.publishAt(s.hosts[1:]...)
 
 	s.set(due+time.Hour, s.hosts[0])
