@@ -121,6 +121,21 @@ def test_inspect_can_send_settings_with_paths(waxwing_broker: Broker) -> None:
         assert ca in json.dumps(connection.info())
 
 
+def test_another_thread_may_change_the_options_during_a_connect(waxwing_broker: Broker) -> None:
+    """kombu writes the retry policy of each publish into the options, which the connections of a pool share."""
+    options: dict[str, Any] = {}
+
+    class PathThatIsReadDuringAPublish:
+        def __fspath__(self) -> str:
+            options["max_retries"] = 3
+            return str(waxwing_broker.env["WAXWING_CA"])
+
+    options["ca"] = PathThatIsReadDuringAPublish()
+    with Connection("waxwing://", transport_options=options) as connection:
+        connection.connect()
+        assert connection.connected
+
+
 def test_the_client_closes_with_the_last_connection(connection: Connection) -> None:
     engine = connection.connection.namespace.engine
     with connection.clone() as other:

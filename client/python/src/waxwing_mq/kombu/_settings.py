@@ -79,8 +79,13 @@ def unsupported(what: str, advice: str) -> ConfigError:
     return ConfigError(f"Waxwing does not support {what}; {advice}", "unsupported")
 
 
-def with_paths_as_text(options: dict[str, Any]) -> dict[str, Any]:
-    """A worker answers `inspect stats` with its options, and JSON has no type for paths."""
+def transport_options_of(connection: Any) -> dict[str, Any]:
+    """Returns a copy of the options of a kombu.Connection, with paths as text."""
+    # The connections of a pool share their options, and each publish writes its retry policy there. So another thread
+    # can change them during a loop, but not during the single step of a copy.
+    options = connection.transport_options.copy()
+
+    # A worker answers `inspect stats` with its options, and JSON has no type for paths.
     return {key: os.fspath(value) if isinstance(value, os.PathLike) else value for key, value in options.items()}
 
 
@@ -100,7 +105,7 @@ def settings_of(connection: Any) -> tuple[str, Options]:
     if names or not re.fullmatch(r"[\w.-]+", name, re.ASCII):
         raise ConfigError("broker_url: name one namespace, made of letters, digits, '.', '_' and '-'")
 
-    given = _without_foreign_options(connection.transport_options)
+    given = _without_foreign_options(transport_options_of(connection))
     try:
         options = cast(Options, checked(given, Options))
     except (TypeError, ValueError) as error:

@@ -25,7 +25,7 @@ from ._channel import EXCHANGE_TYPES, Channel, Reader
 from ._namespace import Namespace
 from ._patience import connect, is_worker, patience_for
 from ._private import PrivateQueue
-from ._settings import settings_of, with_paths_as_text
+from ._settings import settings_of, transport_options_of
 
 _BURST_MAX = 100  # The most messages that are delivered before the event loop does its other work.
 _REREAD_SECONDS = 1  # The pause after the revocations could not be read.
@@ -107,7 +107,7 @@ class Transport(base.Transport):
             require(CELERY_PARTS, celery_release())
 
         settings: Any = self.client
-        settings.transport_options = with_paths_as_text(settings.transport_options)
+        settings.transport_options = transport_options_of(settings)
         name, options = settings_of(settings)
         namespace = _namespaces.acquire(self, name, options)
 
