@@ -113,6 +113,8 @@ func TestAJobOfGitHubPublishes(t *testing.T) {
 	s.step("mkdir other && cp system.crt other/roots.crt")
 	s.want("cert enroll --dir other --token-file token --ca roots.crt", cmdtest.ExitUsage, "other roots")
 	s.want("cert enroll --dir other --if-missing --token-file token --ca roots.crt", cmdtest.ExitUsage, "other roots")
+	s.want("cert agent other/tls.crt --token-file token --ca roots.crt", cmdtest.ExitUsage, "other roots")
+	s.step("cmp system.crt other/roots.crt")
 	s.want("cert renew waxwing/tls.crt", cmdtest.ExitDenied, "--token-file")
 	s.want("cert agent admin/admin.crt --token-file token --ca roots.crt", cmdtest.ExitUsage, "name another file")
 	s.want("cert agent new/tls.crt --token-file ./missing --ca roots.crt", cmdtest.ExitUsage, "no such file")

@@ -75,10 +75,8 @@ func enrollWithFile(ctx context.Context, a *cli.App, name, tokenFile string, to 
 	}
 
 	// If --if-missing replaces an expired certificate, the folder's roots are those of that one, and may be out of date.
-	if !to.force && missing(files.Cert) && e.replacesOtherRoots() {
-		return cli.UsageError("%s has other roots than --ca; choose another --dir, or use --force to replace it", e.roots)
-	}
-	return e.enroll(ctx)
+	keepRoots := !to.force && missing(files.Cert)
+	return e.enroll(ctx, keepRoots)
 }
 
 // enroll exchanges a token for a certificate, and writes it with its key, the roots and a context. With --if-missing it

@@ -42,26 +42,38 @@ func newExchanger(a *cli.App, files renew.Files, tokenFile string) (*exchanger, 
 	return &exchanger{app: a, files: files, roots: filepath.Join(filepath.Dir(files.Cert), ca.RootsFile), brokers: o}, nil
 }
 
-// replacesOtherRoots reports whether the folder has a root that the CA file lacks. Other certificates may need it.
-func (e *exchanger) replacesOtherRoots() bool {
+// dropsRoots reports whether the folder has a root that the credentials lack. Other certificates may need it. The CA
+// file alone cannot tell: a run that was interrupted may have left a root that came from the brokers.
+func (e *exchanger) dropsRoots(c *identity.Credentials) bool {
 	present, _ := identity.ReadCertificates(e.roots)
-	given, err := identity.ReadCertificates(e.brokers.CAFile)
+	given, _ := identity.ParseCertificates("", c.CAPEM)
 
-	// The exchange reports a CA file that cannot be read.
-	return err == nil && slices.ContainsFunc(present, func(root *x509.Certificate) bool {
+	return slices.ContainsFunc(present, func(root *x509.Certificate) bool {
 		return !slices.ContainsFunc(given, root.Equal)
 	})
 }
 
-// enroll gets one certificate.
-func (e *exchanger) enroll(ctx context.Context) (err error) {
+// hasCertificate reports whether the folder already has a certificate for an OIDC token. Its roots then belong to that.
+func (e *exchanger) hasCertificate() bool {
+	chain, err := identity.ReadCertificates(e.files.Cert)
+	return err == nil && identity.ExchangeMark(chain[0]) != ""
+}
+
+// enroll gets one certificate. With keepRoots, it fails rather than remove a root from the folder.
+func (e *exchanger) enroll(ctx context.Context, keepRoots bool) (err error) {
 	ctx, cancel := e.app.SlowRequest(ctx)
 	defer cancel()
 
 	// The provider's first report, good or bad, ends the watch.
 	e.brokers.Identity().Provider.Watch(ctx, func(c *identity.Credentials, failure error) {
 		cancel()
-		if err = failure; err == nil {
+
+		switch {
+		case failure != nil:
+			err = failure
+		case keepRoots && e.dropsRoots(c):
+			err = cli.UsageError("%s has other roots than --ca; choose another --dir, or use --force to replace it", e.roots)
+		default:
 			_, err = e.store(c)
 		}
 	})
@@ -95,6 +107,12 @@ func (e *exchanger) runAgent(ctx context.Context, f agentFlags) (err error) {
 			return
 		}
 
+		if !started && !e.hasCertificate() && e.dropsRoots(c) {
+			err = cli.UsageError("cert agent: %s has other roots than --ca; choose another folder, or delete it", e.roots)
+			cancel()
+			return
+		}
+
 		started = true
 		changed, failure := e.store(c)
 		announced = announced && !changed
@@ -123,14 +141,14 @@ func (e *exchanger) prepareAgent(f agentFlags) error {
 	return safefile.MkdirAll(filepath.Dir(e.files.Cert), 0o700)
 }
 
-// checkReplaceable returns an error if the agent would overwrite anything but a certificate for an OIDC token, its key
-// and its roots. Only those can be got again.
+// checkReplaceable returns an error if the agent would overwrite anything but a certificate for an OIDC token and its
+// key. Only those can be got again.
 func (e *exchanger) checkReplaceable() error {
 	if e.files.Cert == e.files.Key || filepath.Clean(e.files.Cert) == e.roots {
 		return cli.UsageError("cert agent: the agent needs %s for the key or the roots; name another file, such as "+
 			"tls.crt", e.files.Cert)
 	}
-	if chain, err := identity.ReadCertificates(e.files.Cert); err == nil && identity.ExchangeMark(chain[0]) != "" {
+	if e.hasCertificate() {
 		return nil
 	}
 
@@ -139,10 +157,6 @@ func (e *exchanger) checkReplaceable() error {
 			return cli.UsageError("cert agent: %s exists, and does not belong to a certificate for an OIDC token; name "+
 				"another file, or delete it", file)
 		}
-	}
-
-	if e.replacesOtherRoots() {
-		return cli.UsageError("cert agent: %s has other roots than --ca; choose another folder, or delete it", e.roots)
 	}
 	return nil
 }

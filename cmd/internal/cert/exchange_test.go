@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
 
@@ -39,30 +40,25 @@ func TestTheAgentOfATokenOverwritesNoOtherFile(t *testing.T) {
 	}
 }
 
-func TestTheAgentOfATokenKeepsTheRootsOfAnotherCA(t *testing.T) {
+// During a change of the root, the agent may be killed between writing the roots and its first certificate.
+func TestTheAgentOfATokenKnowsTheRootsThatItHasLeft(t *testing.T) {
 	dir := t.TempDir()
 	e := exchanger{files: filesOf(filepath.Join(dir, "tls.crt")), roots: filepath.Join(dir, "roots.crt"),
 		brokers: client.Options{CAFile: filepath.Join(dir, "ca.crt")}}
-	present := identitytest.New(t).RootsPEM()
-	other := identitytest.New(t).RootsPEM()
+	old := identitytest.New(t).RootsPEM()
+	both := slices.Concat(old, identitytest.New(t).RootsPEM())
 
-	for _, c := range []struct {
-		name      string
-		caFile    []byte
-		isRefused bool
-	}{
-		{"the same root", present, false},
-		{"one more root", slices.Concat(present, other), false},
-		{"another root", other, true},
-	} {
-		err := errors.Join(os.WriteFile(e.roots, present, 0o600), os.WriteFile(e.brokers.CAFile, c.caFile, 0o600))
-		if err != nil {
-			t.Fatal(err)
-		}
+	if err := errors.Join(os.WriteFile(e.roots, both, 0o600), os.WriteFile(e.brokers.CAFile, old, 0o600)); err != nil {
+		t.Fatal(err)
+	}
 
-		err = e.prepareAgent(agentFlags{})
-		if (err != nil) != c.isRefused || c.isRefused && !strings.Contains(err.Error(), "other roots") {
-			t.Errorf("%s: got the error %v; want a refusal: %t", c.name, err, c.isRefused)
-		}
+	if err := e.prepareAgent(agentFlags{}); err != nil {
+		t.Errorf("the agent does not start: %v", err)
+	}
+	if e.dropsRoots(&identity.Credentials{CAPEM: both}) {
+		t.Error("a root that the brokers have sent counts as that of another CA")
+	}
+	if !e.dropsRoots(&identity.Credentials{CAPEM: old}) {
+		t.Error("a root that neither the CA file nor the brokers have would be overwritten")
 	}
 }
