@@ -18,10 +18,32 @@ func rankUrgentFirst(table *lease.Table, source lease.Source) {
 	table.SetRanks(2, func(id topic.PartitionID) int { return int(id - urgent) })
 }
 
+// unsettledUpTo is a source whose partitions end where the map says, also after it has changed.
+func unsettledUpTo(ends map[topic.PartitionID]topic.Offset) lease.Source {
+	return func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+}
+
+// withDoomedMember returns a table with ranks, in which a member holds two records. crash turns them into suspects that
+// have one delivery left.
+func withDoomedMember(now time.Time, source lease.Source) (table *lease.Table, crash func()) {
+	table = lease.New(ackWait, 0)
+	table.MaxDeliver = 1
+	rankUrgentFirst(table, source)
+
+	doomed := lease.Taker{Name: lease.Member{1}, Room: 2, MayRead: anywhere, Buffers: true}
+	table.Take(now, doomed, source)
+
+	return table, func() {
+		for _, ended := range table.Crash(now, doomed.Name) {
+			table.Done(ended.Record, now)
+		}
+	}
+}
+
 func TestRefusalsStopOnlyTheirOwnRank(t *testing.T) {
 	const refusedMax = 10_000
 	ends := map[topic.PartitionID]topic.Offset{bulk: 2 * refusedMax}
-	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	source := unsettledUpTo(ends)
 	table := lease.New(ackWait, 0)
 	rankUrgentFirst(table, source)
 
@@ -41,7 +63,7 @@ func TestRefusalsStopOnlyTheirOwnRank(t *testing.T) {
 
 func TestLowerRanksWaitForAScanUnlessItIsStuck(t *testing.T) {
 	ends := map[topic.PartitionID]topic.Offset{bulk: 10}
-	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	source := unsettledUpTo(ends)
 	table := lease.NewScanning(ackWait, 0)
 	rankUrgentFirst(table, source)
 
@@ -84,17 +106,10 @@ func TestLowerRanksDoNotOvertakeAfterAnElection(t *testing.T) {
 // The last delivery of a suspect waits until its member holds nothing. That never happens while urgent jobs overlap.
 func TestASuspectDrainsNoMemberThatWorksOnHigherRanks(t *testing.T) {
 	ends := map[topic.PartitionID]topic.Offset{bulk: 2}
-	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
-	table := lease.New(ackWait, 0)
-	table.MaxDeliver = 1
-	rankUrgentFirst(table, source)
-
+	source := unsettledUpTo(ends)
 	now := time.Unix(1000, 0)
-	crashes := lease.Taker{Name: lease.Member{1}, Room: 2, MayRead: anywhere, Buffers: true}
-	table.Take(now, crashes, source)
-	for _, ended := range table.Crash(now, crashes.Name) {
-		table.Done(ended.Record, now)
-	}
+	table, crash := withDoomedMember(now, source)
+	crash()
 
 	ends[urgent], ends[bulk] = 1, 5
 	table.Wake(urgent)
@@ -118,22 +133,15 @@ func TestASuspectDrainsNoMemberThatWorksOnHigherRanks(t *testing.T) {
 // If each urgent job let the member fill up from the lower rank, it would never become empty.
 func TestAnUrgentJobDoesNotEndTheDrainingForASuspect(t *testing.T) {
 	ends := map[topic.PartitionID]topic.Offset{bulk: 2}
-	source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
-	table := lease.New(ackWait, 0)
-	table.MaxDeliver = 1
-	rankUrgentFirst(table, source)
-
+	source := unsettledUpTo(ends)
 	now := time.Unix(1000, 0)
-	crashes := lease.Taker{Name: lease.Member{1}, Room: 2, MayRead: anywhere, Buffers: true}
-	table.Take(now, crashes, source)
+	table, crash := withDoomedMember(now, source)
 
 	ends[bulk]++
 	table.Wake(bulk)
 	member := lease.Taker{Name: lease.Member{2}, Room: 8, MayRead: anywhere, Drains: true}
 	table.Take(now, member, source)
-	for _, ended := range table.Crash(now, crashes.Name) {
-		table.Done(ended.Record, now)
-	}
+	crash()
 
 	ends[urgent], ends[bulk] = 1, 10
 	table.Wake(urgent)
