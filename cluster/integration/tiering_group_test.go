@@ -3,7 +3,10 @@ package integration
 import (
 	"context"
 	"errors"
+	"io"
+	"log/slog"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,7 +60,25 @@ func TestTieringKeepsExpiredRecordsThatAGroupDeliversAgain(t *testing.T) {
 // The lower rank is still on its way from the bucket when the leader finds the object of the urgent topic missing.
 func TestADamagedRankEndsNoMemberWhileALowerOneIsDownloaded(t *testing.T) {
 	suite.Need(t, suite.Check)
-	withSite(t, brokertest.Options{}, 0, func(s *tierSite) {
+	consumeBelowADamagedRank(t, brokertest.Options{})
+}
+
+// The leader needs so long to log the missing object that the download of the lower rank ends meanwhile.
+func TestADamagedRankEndsNoMemberJustAsADownloadEnds(t *testing.T) {
+	suite.Need(t, suite.Check)
+	slowly := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey && strings.HasPrefix(a.Value.String(), "records of a group cannot be read") {
+			time.Sleep(10 * latency)
+		}
+		return a
+	}
+
+	logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: slowly}))
+	consumeBelowADamagedRank(t, brokertest.Options{Logger: logger})
+}
+
+func consumeBelowADamagedRank(t *testing.T, o brokertest.Options) {
+	withSite(t, o, 0, func(s *tierSite) {
 		const bulkJobs = 300
 		s.create("urgent", client.TopicSpec{})
 		s.create("bulk", client.TopicSpec{})

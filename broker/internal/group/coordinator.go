@@ -373,6 +373,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	for _, w := range woken {
 		c.table.Wake(w.Partition)
 	}
+	ahead.forgetEndedDownloads()
 
 	// End deliveries before leasing, so that the table knows which members are stalled.
 	lost, nextRun := c.removeLostLocked(now)

@@ -2,6 +2,7 @@ package group
 
 import (
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -56,18 +57,19 @@ func (l *lookahead) hasJustFailed(id topic.PartitionID) bool {
 // bounds that list.
 func (c *coordinator) pausesScansLocked() bool { return len(c.skipped.list) >= state.SettleItemsMax }
 
-// isDownloading reports whether a partition waits for the bucket. It forgets a download that has ended.
-func (l *lookahead) isDownloading(id topic.PartitionID) bool {
-	if p := l.downloads[id]; p != nil && p.IsDone() {
-		delete(l.downloads, id)
-	}
-	return l.downloads[id] != nil
+// forgetEndedDownloads is called only at the start of a round. If a download could end within one, its partition might
+// first be passed over and then not be waited for, and members would count as idle although records are there.
+func (l *lookahead) forgetEndedDownloads() {
+	maps.DeleteFunc(l.downloads, func(_ topic.PartitionID, p *tier.Pending) bool { return p.IsDone() })
 }
+
+// isDownloading reports whether a partition waits for the bucket.
+func (l *lookahead) isDownloading(id topic.PartitionID) bool { return l.downloads[id] != nil }
 
 // expectsDownload reports whether records are about to arrive from the bucket.
 func (l *lookahead) expectsDownload() bool {
-	for id, p := range l.downloads {
-		if l.isDownloading(id) && p.Cause == nil {
+	for _, p := range l.downloads {
+		if p.Cause == nil {
 			return true
 		}
 	}
