@@ -419,6 +419,10 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 		if c.table.HasFullQueues() && c.table.InFlight() == 0 {
 			c.noteSlowdownLocked(now, errQueuedRecords)
 		}
+		if c.table.StoppedAtGivenBack(now) {
+			c.noteSlowdownLocked(now, errGivenBackRecords)
+		}
+
 		nextRun = earlier(nextRun, c.table.NextSweep())
 	}
 

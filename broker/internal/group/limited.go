@@ -27,6 +27,9 @@ var (
 		"or give the nodes more memory").WithLimit("group_memory")
 	errQueuedRecords = apierror.Rejected(protocol.CodeLimit, "a partition is not read further, because too many "+
 		"records wait behind earlier ones with their key; settle the oldest ones").WithLimit("queued_records")
+	errGivenBackRecords = apierror.Rejected(protocol.CodeLimit, "a partition is not read further, because too many "+
+		"of its records reach no member; for dead letters, give a member `consume` on the topics that they came from; "+
+		"for other records, see: waxwing storage status").WithLimit("given_back_records")
 )
 
 // lastLimit is the limit that has last held a group back.

@@ -123,7 +123,7 @@ var countedLimits = []string{
 	"in_flight_bytes", "requests", "requests_per_identity", "subscriptions", "partitions_per_subscription",
 	"partitions_per_identity", "leases_per_identity", "topics", "partitions", "groups", "group_bytes",
 	"group_partitions", "kafka_members", "parked_records", "idempotency_keys", "scheduled", "scheduled_bytes",
-	"kafka_producers", "kafka_assignments", "queued_records",
+	"kafka_producers", "kafka_assignments", "queued_records", "given_back_records",
 	"tokens", "certificates", "renewals", "revocations", "snapshots", "publish_quota", "read_quota", "storage_quota",
 	"transactions", "transaction_bytes", "compaction_backlog", "tier_backlog", "group_memory", "changes_per_day",
 	"imports",

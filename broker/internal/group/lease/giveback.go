@@ -6,13 +6,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Limits on the records of a group that were given back with a delay, and are not yet settled. Only the table knows of
-// them, so it must bound their number. They are shared among the partitions like those of queuedMax.
-const (
-	givenBackMax          = 100_000
-	givenBackPartitionMin = 100
-	givenBackLowMemory    = 16 // the limit for each partition while memory is low
-)
+// givenBackMax limits the records of a group that were given back with a delay, and are not yet settled. Only the table
+// knows of them, so it must bound their number. See hasUsedShare.
+const givenBackMax = 100_000
 
 // GiveBack ends the lease of a record that never reached its member. The record can be leased again after a delay.
 func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, delay time.Duration) {
@@ -75,6 +71,9 @@ func (t *Table) forgetGiveBack(r Record) {
 
 // hasTooManyGivenBack reports whether the new records of a partition must wait until members can get its older ones.
 func (t *Table) hasTooManyGivenBack(p *partition) bool {
-	count := len(p.givenBack)
-	return count >= max(givenBackMax-t.givenBack, givenBackPartitionMin) || t.LowMemory && count >= givenBackLowMemory
+	return t.hasUsedShare(len(p.givenBack), givenBackMax-t.givenBack)
 }
+
+// StoppedAtGivenBack reports whether a Take at the time now has left a partition's new records alone, because too many
+// of its older ones were given back.
+func (t *Table) StoppedAtGivenBack(now time.Time) bool { return t.givenBackStop.Equal(now) }

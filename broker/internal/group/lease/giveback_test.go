@@ -18,6 +18,7 @@ type giveBackTest struct {
 	cursor  state.Cursor // of the partition urgent
 	hidden  topic.Offset // the number of records that are given back
 	reached topic.Offset // the offset after the highest one that was given back
+	stopped bool         // the table has told that a partition is at its limit
 }
 
 func newGiveBackTest(hidden topic.Offset, room int) *giveBackTest {
@@ -48,6 +49,7 @@ func (g *giveBackTest) publish(id topic.PartitionID) {
 func (g *giveBackTest) run(limit, roundTrip time.Duration) bool {
 	for end := g.now.Add(limit); g.now.Before(end); {
 		ranges := g.table.Take(g.now, g.member, g.source)
+		g.stopped = g.stopped || g.table.StoppedAtGivenBack(g.now)
 		g.now = g.now.Add(roundTrip)
 
 		for _, leased := range ranges {
@@ -87,6 +89,9 @@ func TestRecordsThatAreGivenBackStarveNoOthers(t *testing.T) {
 			if !g.run(10*time.Second, time.Millisecond) {
 				t.Error("the member did not get the only record that it may read")
 			}
+			if g.stopped {
+				t.Error("the table tells of a limit that was not reached")
+			}
 		})
 	}
 }
@@ -112,6 +117,9 @@ func TestRecordsThatAreGivenBackNeedLimitedMemory(t *testing.T) {
 			}
 			if got := g.table.RecordBytes(); got < 64*int(g.reached) {
 				t.Errorf("%d records that were given back are charged with only %d bytes", g.reached, got)
+			}
+			if !g.stopped {
+				t.Error("the table does not tell that the partition has stopped")
 			}
 
 			g.publish(bulk)

@@ -6,18 +6,23 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Limits on the records of a group that wait for earlier records with their key, at 16 bytes each. A partition may
-// queue as many records as are still free of queuedMax, so a single partition gets half and leaves room for others. A
-// partition at its limit is not read until some records are settled.
+// queuedMax limits the records of a group that wait for earlier records with their key, at 16 bytes each. A partition
+// that has used its share is not read until some records are settled.
+const queuedMax = 200_000
+
+// A partition's share of a limit of its group, in records.
 const (
-	queuedMax          = 200_000
-	queuedPartitionMin = 100
-	queuedLowMemory    = 16 // the limit for each partition while memory is low
+	shareMin       = 100
+	shareLowMemory = 16 // while memory is low
 )
 
-func (t *Table) isFull(p *partition) bool {
-	return p.queued >= max(queuedMax-t.queued, queuedPartitionMin) || t.LowMemory && p.queued >= queuedLowMemory
+// hasUsedShare reports whether a partition that holds used records must stop, while the group has room for free more.
+// It may hold as many as are still free, so a single partition gets half and leaves room for others.
+func (t *Table) hasUsedShare(used, free int) bool {
+	return used >= max(free, shareMin) || t.LowMemory && used >= shareLowMemory
 }
+
+func (t *Table) isFull(p *partition) bool { return t.hasUsedShare(p.queued, queuedMax-t.queued) }
 
 // HasFullQueues reports whether a partition is not read because records wait behind failed ones with their key.
 func (t *Table) HasFullQueues() bool {

@@ -104,8 +104,10 @@ type Table struct {
 	unblocked    uint64              // see Unblocked
 	sweepAt      time.Time           // see Sweep
 
-	refused   map[Record]time.Duration // the last delay of each record; see Refuse
-	givenBack int                      // the sum of the sizes of givenBack over all partitions
+	refused map[Record]time.Duration // the last delay of each record; see Refuse
+
+	givenBack     int       // the sum of the sizes of givenBack over all partitions
+	givenBackStop time.Time // when Take has last found a partition with too many of them
 
 	// queues has, for each key, the scanned records that may still be unsettled, in order. The first is leased or waiting;
 	// the others follow one by one.

@@ -282,6 +282,7 @@ func (t *takeCall) takeNew(p *partition) {
 			u.moveTo(&t.full)
 		case t.hasTooManyGivenBack(u.partition):
 			// p stays ready. Those records come back again and again, so Take looks at it soon.
+			t.givenBackStop = t.now
 		default:
 			t.takeNext(u)
 			continue
