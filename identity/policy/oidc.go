@@ -262,10 +262,23 @@ func (r *oidcRule) mixesTenantsWith(other *oidcRule) bool {
 // agreesOnTenantAt reports whether a segment of the identity is the tenant, and means the same to the other rule.
 func (r *oidcRule) agreesOnTenantAt(index int, other *oidcRule) bool {
 	own, theirs := r.identity.parts[index], other.identity.parts[index]
+	if !namesTenant(own) {
+		return false
+	}
 
-	// With a fixed text the author has named that tenant on purpose, unless that rule has its tenant somewhere else.
-	isNamed := !isVariable(theirs) && !slices.ContainsFunc(other.identity.parts, namesTenant)
-	return namesTenant(own) && (own == theirs || isNamed)
+	claim, _, _ := parseCapture(own)
+	return own == theirs || other.spellsOutTenant(claim, theirs)
+}
+
+// spellsOutTenant reports whether a segment of the identity is a fixed text that stands for the rule's own value of a
+// tenant claim. A rule without a condition on that claim lists its tenants in another way, so its author is believed.
+func (r *oidcRule) spellsOutTenant(claim, segment string) bool {
+	if isVariable(segment) || slices.ContainsFunc(r.identity.parts, namesTenant) {
+		return false
+	}
+
+	admitted := r.conditions[claim]
+	return admitted == nil || slices.Equal(admitted, []string{segment})
 }
 
 // checkOIDC checks the oidc rules against each other and against the bindings, once the whole document is read.
