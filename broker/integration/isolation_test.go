@@ -437,6 +437,34 @@ func TestAckFloorConfirmsNoHeaderOfADeadLetter(t *testing.T) {
 	})
 }
 
+// The member's node gives back the dead letters that the member may not read, and each is due again a second later. One
+// round through them takes longer than that, so some are always due. Without a distance it would take no time.
+func TestHiddenDeadLettersStarveNoOtherRecord(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		const letters, distance = 100, 20 * time.Millisecond
+		q := queueTest{T: t, cluster: brokertest.StartCluster(t,
+			brokertest.Options{Nodes: 3, Memory: true, Distance: distance, Policy: queuePolicy})}
+		q.cluster.AwaitLeader()
+
+		ctx := q.Context()
+		q.writeSecretLetters(make([]client.Record, letters)...)
+		q.must(q.as("admin").Publish(ctx, "g.letters", client.Record{Body: []byte("public")}))
+
+		stranger := q.as("stranger")
+		q.must(stranger.Groups().Create(ctx, "g.readers", client.GroupSpec{Topics: []string{"g.letters"}},
+			client.Earliest()))
+		reader, err := stranger.OpenConsumer(ctx, "g.readers", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer reader.Close()
+
+		got, err := reader.Fetch(ctx, 1, 30*time.Second)
+		if err != nil || len(got) != 1 || string(got[0].Body) != "public" {
+			q.Errorf("got %v, %v; want the record behind the dead letters", got, err)
+		}
+	})
+}
+
 func TestExplainShowsNoQuotaOfHiddenTopics(t *testing.T) {
 	suite.Need(t, suite.Check)
 	document := `
