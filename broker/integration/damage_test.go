@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -81,7 +82,8 @@ func createGroup(t *testing.T, n *brokertest.Node, name string, spec client.Grou
 func TestOnlyDamagedRecordsAreRefused(t *testing.T) {
 	suite.Need(t, suite.Check)
 	for name, test := range map[string]func(*testing.T, *brokertest.Node){"subscription": subscribeToDamage,
-		"group": consumeDamage, "take": takeDamage, "https": getDamage, "kafka": fetchDamage,
+		"group": consumeDamage, "restart": restartAtDamage, "take": takeDamage, "https": getDamage,
+		"kafka":        fetchDamage,
 		"dead letters": listDamage} {
 		t.Run(name, func(t *testing.T) { withDamage(t, test) })
 	}
@@ -139,6 +141,40 @@ func takeDamage(t *testing.T, n *brokertest.Node) {
 	}
 	wantOffsets(t, "take", got, 0, 1, 2, 3, 4, 6, 7, 8)
 	h.Do("POST", "/v1/groups/g/take?wait=10s", "").Want(http.StatusInternalServerError, `"corrupt"`)
+
+	// The damaged record is due again when the next request comes.
+	n.Dial(t, "publisher").Publish("t", storedRecords, "new")
+	time.Sleep(5 * time.Second)
+	h.Do("POST", "/v1/groups/g/take", "").Want(http.StatusOK, `"offset":9`)
+
+	time.Sleep(5 * time.Second)
+	h.Do("POST", "/v1/groups/g/take", "").Want(http.StatusInternalServerError, `"corrupt"`)
+}
+
+// A worker ends with the error, and is restarted when the damaged record is due again.
+func restartAtDamage(t *testing.T, n *brokertest.Node) {
+	createGroup(t, n, "g", client.GroupSpec{Topics: []string{"t"}})
+	work := func() (got []int64) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		err := n.Cluster.Native("member").Consume(ctx, "g", client.ConsumeOptions{},
+			func(_ context.Context, job *client.Delivery) error {
+				time.Sleep(2 * time.Second)
+				got = append(got, job.Offset)
+				return nil
+			})
+		wantError(t, err, client.ErrCorrupt)
+		return got
+	}
+
+	wantOffsets(t, "the first run", work(), 0, 1, 2, 3, 4, 6, 7, 8)
+
+	publisher := n.Dial(t, "publisher")
+	publisher.Publish("t", storedRecords, "new")
+	publisher.Publish("t", storedRecords+1, "new")
+	time.Sleep(5 * time.Second)
+	wantOffsets(t, "the second run", work(), 9, 10)
 }
 
 func getDamage(t *testing.T, n *brokertest.Node) {

@@ -43,6 +43,8 @@ type consumer struct {
 	registerAfter time.Time        // earliest time of the next registration
 	attachedUnder uint64           // the version of the policy under which attach has succeeded
 	attachedSpec  *state.GroupSpec // the settings of the group at that time
+	damage        *apierror.Error  // the first damage since the last intact record; see meetDamage
+	damageAt      time.Time        // when that was found
 
 	sending sync.Mutex // keeps the client's settlements in order
 
@@ -350,6 +352,7 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		if fail != nil {
 			break
 		}
+		c.damage = nil
 	}
 
 	if fail != nil && fail.Code() == protocol.CodeCorrupt {
@@ -358,6 +361,21 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		if leased.Count > 0 || c.busy() { // An error now would end the leases of intact records.
 			return nil
 		}
+		return c.meetDamage(fail)
+	}
+	return fail
+}
+
+// meetDamage returns fail once the member has got nothing but damaged records for as long as these stay away. The
+// coordinator leases them before new ones, so a worker that ended at once would get nothing else after each restart.
+func (c *consumer) meetDamage(fail *apierror.Error) *apierror.Error {
+	if c.damage == nil {
+		c.damage = fail
+		c.damageAt = time.Now()
+	}
+
+	if time.Since(c.damageAt) < refusedDelay {
+		return nil
 	}
 	return fail
 }

@@ -99,7 +99,7 @@ func (t *take) run(wait time.Duration) *apierror.Error {
 }
 
 // collect waits for the first records. It returns without any once the wait has passed and the coordinator has said
-// that there are none.
+// that there are none. If it has met a damaged record by then, it returns that error.
 func (t *take) collect(wait time.Duration) *apierror.Error {
 	waited := time.After(wait)
 	timeout := time.After(wait + group.AnswerTimeout)
@@ -114,7 +114,7 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 
 		// Even a take that does not want to wait needs the coordinator's first answer, or it would never get a record.
 		if _, idle := t.current(); idle && waited == nil {
-			return nil
+			return t.damage
 		}
 
 		select {
