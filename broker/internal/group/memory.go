@@ -39,6 +39,7 @@ func (c *coordinator) chargeLocked(partitions int) int {
 	// Records may use only the first half of the share, so that they keep no other group of the identity from starting.
 	// The share is held+room, so (room-held)/2 is what remains of that half.
 	c.spare = max((room-held)/2, recordsBytesMin-records)
+	c.table.SpareBytes = c.spare
 	c.table.LowMemory = c.spare < lease.LeaseBytesMax
 	c.overdrawn = room < 0
 	return room

@@ -10,6 +10,9 @@ import (
 // knows of them, so it must bound their number. See hasUsedShare.
 const givenBackMax = 100_000
 
+// givenBackBytes is the memory of such a record: it has an entry in retries, and one in its partition.
+const givenBackBytes = 128
+
 // GiveBack ends the lease of a record that never reached its member. The record can be leased again after a delay.
 func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, delay time.Duration) {
 	h := t.leaseOf(m, r, attempt)
@@ -71,7 +74,16 @@ func (t *Table) forgetGiveBack(r Record) {
 
 // hasTooManyGivenBack reports whether the new records of a partition must wait until members can get its older ones.
 func (t *Table) hasTooManyGivenBack(p *partition) bool {
-	return t.hasUsedShare(len(p.givenBack), givenBackMax-t.givenBack)
+	// The records can stay for long, so they must leave memory for the leases of the identity's other groups.
+	free := min(givenBackMax-t.givenBack, t.SpareBytes/givenBackBytes)
+
+	// After an election, newer records may have used the whole share before the withheld ones had their turn.
+	used := len(p.givenBack)
+	if p.next < p.termStart {
+		used /= 2
+	}
+
+	return t.hasUsedShare(used, free)
 }
 
 // StoppedAtGivenBack reports whether a Take at the time now has left a partition's new records alone, because too many

@@ -16,9 +16,12 @@ type giveBackTest struct {
 	member  lease.Taker
 	ends    map[topic.PartitionID]topic.Offset
 	cursor  state.Cursor // of the partition urgent
-	hidden  topic.Offset // the number of records that are given back
+	intact  topic.Offset // the first offset that is given back
+	hidden  topic.Offset // the offset after the last one that is given back
 	reached topic.Offset // the offset after the highest one that was given back
 	stopped bool         // the table has told that a partition is at its limit
+
+	spareBytes int // the memory that the table may use
 }
 
 func newGiveBackTest(hidden topic.Offset, room int) *giveBackTest {
@@ -28,6 +31,8 @@ func newGiveBackTest(hidden topic.Offset, room int) *giveBackTest {
 		member: lease.Taker{Name: lease.Member{1}, Room: room, MayRead: anywhere},
 		ends:   map[topic.PartitionID]topic.Offset{urgent: hidden},
 		hidden: hidden,
+
+		spareBytes: 1 << 30,
 	}
 	g.table.SetPartitions([][]topic.PartitionID{{urgent}, {bulk}}, g.source)
 	return g
@@ -48,6 +53,7 @@ func (g *giveBackTest) publish(id topic.PartitionID) {
 // run lets the member take records once in each round trip. It reports whether the member got one that it may keep.
 func (g *giveBackTest) run(limit, roundTrip time.Duration) bool {
 	for end := g.now.Add(limit); g.now.Before(end); {
+		g.table.SpareBytes = g.spareBytes - g.table.RecordBytes()
 		ranges := g.table.Take(g.now, g.member, g.source)
 		g.stopped = g.stopped || g.table.StoppedAtGivenBack(g.now)
 		g.now = g.now.Add(roundTrip)
@@ -55,7 +61,7 @@ func (g *giveBackTest) run(limit, roundTrip time.Duration) bool {
 		for _, leased := range ranges {
 			for i := range topic.Offset(leased.Count) {
 				r := lease.Record{Partition: leased.Partition, Offset: leased.Offset + i}
-				if r.Partition != urgent || r.Offset >= g.hidden {
+				if r.Partition != urgent || r.Offset < g.intact || r.Offset >= g.hidden {
 					return true
 				}
 
@@ -100,15 +106,17 @@ func TestRecordsThatAreGivenBackStarveNoOthers(t *testing.T) {
 func TestRecordsThatAreGivenBackNeedLimitedMemory(t *testing.T) {
 	const backlog, room, roundTrip = 1_000_000, 1_000, 50 * time.Millisecond
 	for name, c := range map[string]struct {
-		lowMemory bool
-		limit     topic.Offset
+		spareBytes int // before the first record
+		limit      topic.Offset
 	}{
-		"with memory to spare": {limit: 50_000},
-		"with low memory":      {limit: 16, lowMemory: true},
+		"with memory to spare": {limit: 50_000, spareBytes: 1 << 30},
+		"with little memory":   {limit: 16_384, spareBytes: 4 << 20}, // Half of it remains for other groups.
+		"with low memory":      {limit: 16},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newGiveBackTest(backlog, room)
-			g.table.LowMemory = c.lowMemory
+			g.table.LowMemory = c.spareBytes == 0
+			g.spareBytes = c.spareBytes
 			rankUrgentFirst(g.table, g.source)
 
 			g.run(6*time.Second, roundTrip)
@@ -134,5 +142,24 @@ func TestRecordsThatAreGivenBackNeedLimitedMemory(t *testing.T) {
 				t.Error("the partition stays stopped after its records were deleted")
 			}
 		})
+	}
+}
+
+// After an election, new records overtake the withheld ones. They can reach the limit before those have had their turn.
+func TestRecordsThatAreGivenBackStopNoOlderOnes(t *testing.T) {
+	g := newGiveBackTest(100, 1)
+	g.intact = 1
+	g.table = lease.New(ackWait, 0)
+	g.table.LowMemory = true
+	g.table.Withhold(func(topic.PartitionID) topic.Offset { return g.intact })
+	g.table.SetPartitions([][]topic.PartitionID{{urgent}}, g.source)
+
+	if g.run(5*time.Second, time.Millisecond) || !g.stopped {
+		t.Fatal("the new records have not reached the limit")
+	}
+
+	g.table.EndWithholding()
+	if !g.run(5*time.Second, time.Millisecond) {
+		t.Error("the member did not get the withheld record")
 	}
 }

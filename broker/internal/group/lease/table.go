@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"iter"
 	"maps"
+	"math"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -80,6 +81,7 @@ type Table struct {
 
 	MaxDeliver uint64 // The group's limit of deliveries for each record; 0 means no limit.
 	LowMemory  bool   // While it is set, each partition queues only a few records behind their keys.
+	SpareBytes int    // The memory that the group's identity has left for records. It limits those that are given back.
 
 	ackWait     time.Duration
 	maxInFlight int
@@ -121,7 +123,7 @@ type Table struct {
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, ranks: []*rank{{}}, holders: map[Member]*holder{},
 		lastDelivery: map[Record]delivery{}, refused: map[Record]time.Duration{},
-		Counted: func(_ Record, number uint64) uint64 { return number }}
+		SpareBytes: math.MaxInt, Counted: func(_ Record, number uint64) uint64 { return number }}
 }
 
 // NewScanning returns a table that leases a record only after it was scanned (AddScanned), and leases records with the
@@ -265,9 +267,8 @@ func (t *Table) RecordBytes() int {
 	keys := max(len(t.queues)-retries, 0)
 
 	// A suspect also has an entry in lastDelivery. A refused record has that too, and one in retries.
-	// A record that was given back has one in retries, and one in its partition.
-	entries := next + keys + 2*suspects + 3*len(t.refused) + 2*t.givenBack
-	return leases + 64*entries + 16*(t.queued+t.scannedSize)
+	entries := next + keys + 2*suspects + 3*len(t.refused)
+	return leases + 64*entries + givenBackBytes*t.givenBack + 16*(t.queued+t.scannedSize)
 }
 
 // HasSuspects reports whether records wait to be delivered alone.
