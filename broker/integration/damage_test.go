@@ -82,8 +82,8 @@ func createGroup(t *testing.T, n *brokertest.Node, name string, spec client.Grou
 func TestOnlyDamagedRecordsAreRefused(t *testing.T) {
 	suite.Need(t, suite.Check)
 	for name, test := range map[string]func(*testing.T, *brokertest.Node){"subscription": subscribeToDamage,
-		"group": consumeDamage, "restart": restartAtDamage, "take": takeDamage, "https": getDamage,
-		"kafka":        fetchDamage,
+		"group": consumeDamage, "restart": restartAtDamage, "drain": drainDamage, "take": takeDamage,
+		"https": getDamage, "kafka": fetchDamage,
 		"dead letters": listDamage} {
 		t.Run(name, func(t *testing.T) { withDamage(t, test) })
 	}
@@ -149,6 +149,33 @@ func takeDamage(t *testing.T, n *brokertest.Node) {
 
 	time.Sleep(5 * time.Second)
 	h.Do("POST", "/v1/groups/g/take", "").Want(http.StatusInternalServerError, `"corrupt"`)
+}
+
+// A periodic job fetches until nothing comes for a moment. It must not believe that it has done everything.
+func drainDamage(t *testing.T, n *brokertest.Node) {
+	createGroup(t, n, "g", client.GroupSpec{Topics: []string{"t"}})
+	drain := func() (got []int64) {
+		k, err := n.Cluster.Native("member").OpenConsumer(t.Context(), "g", client.ConsumeOptions{})
+		wantError(t, err, nil)
+		defer k.Close()
+
+		for {
+			list, err := k.Fetch(t.Context(), 10, 200*time.Millisecond)
+			if len(list) == 0 {
+				wantError(t, err, client.ErrCorrupt)
+				return got
+			}
+
+			for _, d := range list {
+				got = append(got, d.Offset)
+				d.Ack()
+			}
+		}
+	}
+
+	wantOffsets(t, "the first run", drain(), 0, 1, 2, 3, 4, 6, 7, 8)
+	time.Sleep(10 * time.Second)
+	wantOffsets(t, "the second run", drain())
 }
 
 // A worker ends with the error, and is restarted when the damaged record is due again.

@@ -285,6 +285,11 @@ func (m *member) GiveBack(leased lease.Range, after time.Duration) {
 		r := lease.Record{Partition: leased.Partition, Offset: leased.Offset + i}
 		coord.table.GiveBack(now, m.Name, r, leased.Attempt, after)
 	}
+
+	// If the records are damaged, the member ends with that error as soon as it hears that there are no others.
+	if after > 0 {
+		coord.lists.uninformed.pushBack(m)
+	}
 	coord.signal()
 }
 
@@ -441,10 +446,10 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	return earlier(nextRun, c.settleSkipped()), true
 }
 
-// reportIdleLocked tells each member without leases, once, that there are no records for it.
+// reportIdleLocked tells each member that wants records and has none, once, that there are none for it.
 func (c *coordinator) reportIdleLocked() {
 	for m := range c.lists.uninformed.all() {
-		if !c.holdsLocked(m) {
+		if m.demand > 0 && !c.holdsLocked(m) {
 			c.lists.uninformed.remove(m)
 			m.Receiver.Leased(nil, 0)
 		}

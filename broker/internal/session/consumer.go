@@ -43,8 +43,7 @@ type consumer struct {
 	registerAfter time.Time        // earliest time of the next registration
 	attachedUnder uint64           // the version of the policy under which attach has succeeded
 	attachedSpec  *state.GroupSpec // the settings of the group at that time
-	damage        *apierror.Error  // the first damage since the last intact record; see meetDamage
-	damageAt      time.Time        // when that was found
+	damage        damage
 
 	sending sync.Mutex // keeps the client's settlements in order
 
@@ -193,8 +192,11 @@ func (c *consumer) runOnce() *apierror.Error {
 		}
 
 		leased, registration, fail := c.next()
-		if fail != nil || registration == nil {
+		if fail != nil {
 			return fail
+		}
+		if registration == nil {
+			return c.damageIfExhausted()
 		}
 
 		// The lease comes from the leader, so this node may not have the records yet.
@@ -352,30 +354,13 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		if fail != nil {
 			break
 		}
-		c.damage = nil
+		c.damage.onlySince = time.Time{}
 	}
 
 	if fail != nil && fail.Code() == protocol.CodeCorrupt {
 		// All leased records of a batch that cannot be unpacked go back at once, so that it is not tried for each of them.
 		giveBack(uint32(max(b.End()-leased.Offset, 1)), refusedDelay)
-		if leased.Count > 0 || c.busy() { // An error now would end the leases of intact records.
-			return nil
-		}
-		return c.meetDamage(fail)
-	}
-	return fail
-}
-
-// meetDamage returns fail once the member has got nothing but damaged records for as long as these stay away. The
-// coordinator leases them before new ones, so a worker that ended at once would get nothing else after each restart.
-func (c *consumer) meetDamage(fail *apierror.Error) *apierror.Error {
-	if c.damage == nil {
-		c.damage = fail
-		c.damageAt = time.Now()
-	}
-
-	if time.Since(c.damageAt) < refusedDelay {
-		return nil
+		return c.meetDamage(fail, leased.Count > 0 || c.busy())
 	}
 	return fail
 }

@@ -142,8 +142,15 @@ func (c *consumer) onSettled(settlement *pendingSettlement, joined *membership, 
 		c.releaseHeldLocked(settlement)
 		c.chargeHeldLocked()
 	}
+	isExhausted := c.membership != nil && c.membership.exhausted
 	c.mu.Unlock()
+
 	settlement.done(answer, fail)
+
+	// The coordinator's word that it has no records can overtake this answer; see damageIfExhausted.
+	if isExhausted {
+		c.Signal()
+	}
 }
 
 // releaseHeldLocked applies an answered settlement to the held records. Extensions move the end of a lease, and all

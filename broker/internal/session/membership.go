@@ -15,6 +15,7 @@ type membership struct {
 	consumer     *consumer
 	registration group.Registration // Guarded by consumer.mu. It is nil until Register has returned.
 	idle         bool               // Guarded by consumer.mu. The coordinator had no records for it at some time.
+	exhausted    bool               // Guarded by consumer.mu. That was the coordinator's last word.
 	recall       recallState        // Guarded by consumer.mu.
 	demand       uint32             // Guarded by consumer.mu. The last demand that the coordinator was told.
 }
@@ -27,6 +28,8 @@ func (m *membership) Leased(ranges []lease.Range, index uint64) {
 		return
 	}
 	m.idle = m.idle || len(ranges) == 0
+	m.exhausted = len(ranges) == 0
+
 	now := time.Now()
 	for _, leased := range ranges {
 		m.consumer.leases = append(m.consumer.leases, pendingLease{leased, index, now})

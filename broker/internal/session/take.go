@@ -114,7 +114,7 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 
 		// Even a take that does not want to wait needs the coordinator's first answer, or it would never get a record.
 		if _, idle := t.current(); idle && waited == nil {
-			return t.damage
+			return t.damage.last
 		}
 
 		select {
