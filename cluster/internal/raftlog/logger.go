@@ -84,10 +84,18 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 
 	attrs := []any{"component", "raft"}
 	for i := 0; i+1 < len(args); i += 2 {
-		attrs = append(attrs, fmt.Sprint(args[i]), fmt.Sprint(args[i+1]))
+		attrs = append(attrs, freeKey(fmt.Sprint(args[i])), fmt.Sprint(args[i+1]))
 	}
 	if to >= slog.LevelWarn {
 		attrs = append(attrs, "do", "nothing, unless this repeats; then see: waxwing cluster status")
 	}
 	s.log.Log(context.Background(), to, msg, attrs...)
+}
+
+// freeKey renames a key of raft that every line already has. A second "time" would replace the line's timestamp.
+func freeKey(key string) string {
+	if key == slog.TimeKey || key == slog.LevelKey || key == slog.MessageKey {
+		return "raft_" + key
+	}
+	return key
 }
