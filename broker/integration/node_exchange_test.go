@@ -302,8 +302,11 @@ func TestRemovingARuleEndsItsCertificatesBesideAnotherRule(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPlatform(t, one, nil, func(t *testing.T, p *platform) {
 				regular := p.saved(p.pod("shop", "orders-1", "n1"))
+
+				// A policy cannot give the identities of a listed namespace to another, so it lists only one for now.
 				added := fmt.Sprintf(rule, c.namespace, c.identity, c.lifetime)
-				wantError(t, p.apply(strings.Replace(exchangePolicy, "oidc:", added, 1)), nil)
+				interim := strings.NewReplacer("oidc:", added, "[shop, idle]", "["+c.namespace+"]").Replace(exchangePolicy)
+				wantError(t, p.apply(interim), nil)
 
 				thief := p.saved(p.pod(c.namespace, "thief", "n1"))
 				wantError(t, p.publish(thief), nil)
