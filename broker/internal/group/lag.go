@@ -260,12 +260,14 @@ func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
 
 	known := r.scans.get(position)
 	scan := known
+	isRecount := false
 	switch {
 	case scan.next <= position.floor || scan.next > end: // There is no scan yet, or it was made with a later view.
 		scan = lagScan{next: position.floor}
 	case scan.Records > 0 && r.nowMs >= scan.recountMs && r.mayRead():
 		// Counted records may be gone. There was no readable record before the first, so the recount starts there.
 		scan = lagScan{next: scan.first}
+		isRecount = true
 	}
 
 	for more := true; more && scan.next < end && scan.bytes < lagCountBytes && r.mayRead(); {
@@ -273,6 +275,11 @@ func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
 	}
 	if r.ManyGroups && scan.Records == 0 && scan.next < end && !r.Exhausted() {
 		r.read(&p, &scan, position.group, cursor, 1) // A read returns at least one batch.
+	}
+
+	// A read fails if its records were deleted after the view was taken. The last scan still knows which ones expire.
+	if isRecount && scan.next == known.first {
+		scan = known
 	}
 
 	// count has noted the time of a batch without readable records. The next record may come much later.
