@@ -120,7 +120,7 @@ func (p *tokenProvider) refreshLocked(ctx context.Context) error {
 	p.caFile = caFile
 
 	if p.current != nil && !renew.IsDue(p.leaf) {
-		answer, err := p.checkLocked(ctx, roots)
+		answer, err := p.checkLocked(ctx)
 
 		// A broker refuses a certificate whose CA was retired, for example. The token may still be worth a new one.
 		_, refused := errors.AsType[*RefusedError](err)
@@ -128,6 +128,7 @@ func (p *tokenProvider) refreshLocked(ctx context.Context) error {
 			return fmt.Errorf("check for a new CA: %w", err)
 		}
 		if err == nil && !answer.Renew {
+			p.forgetRetiredLocked(answer.Retired)
 			return checkRoots(roots, answer)
 		}
 	}
@@ -170,8 +171,13 @@ func (p *tokenProvider) exchangeLocked(ctx context.Context) error {
 	return nil
 }
 
-// checkLocked asks a broker whether the present certificate should be replaced.
-func (p *tokenProvider) checkLocked(ctx context.Context, roots []*x509.Certificate) (*protocol.CertIssued, error) {
+// checkLocked asks a broker whether the present certificate should be replaced, and which roots are retired.
+func (p *tokenProvider) checkLocked(ctx context.Context) (*protocol.CertIssued, error) {
+	roots, err := identity.ParseCertificates("the roots", p.current.CAPEM)
+	if err != nil {
+		return nil, err
+	}
+
 	source, err := identity.OpenClient(identity.ClientOptions{CertPEM: p.current.CertPEM, KeyPEM: p.current.KeyPEM,
 		CAPEM: p.current.CAPEM, ServerName: p.opts.ServerName, TrustDomain: p.opts.TrustDomain})
 	if err != nil {
@@ -182,11 +188,27 @@ func (p *tokenProvider) checkLocked(ctx context.Context, roots []*x509.Certifica
 	return r.send(ctx, &protocol.CertRequest{Roots: renew.RootKeys(roots)})
 }
 
+// forgetRetiredLocked stops trusting the retired roots that came with the certificate. Those of the CA file stay.
+func (p *tokenProvider) forgetRetiredLocked(retired []byte) {
+	if len(retired) == 0 {
+		return
+	}
+
+	// The text was parsed for the check, so the only possible error is that no root remains.
+	remaining, _ := identity.ParseCertificates("", renew.WithRoots(p.current.CAPEM, nil, retired))
+	p.current = &identity.Credentials{CertPEM: p.current.CertPEM, KeyPEM: p.current.KeyPEM,
+		CAPEM: renew.WithRoots(p.caFile, remaining, nil)}
+}
+
 // checkRoots returns an error if the roots of the CA file differ from those of the brokers in a way that will hurt, at
 // the latest after a restart. The client cannot mend that, because the file belongs to its platform.
 func checkRoots(own []*x509.Certificate, answer *protocol.CertIssued) error {
 	const advice = "update the CA file; in Kubernetes, see docs/operations/kubernetes.md#certificates"
-	if len(answer.Retired) > 0 {
+	isRetired := func(root *x509.Certificate) bool {
+		key := identity.SPKIHash(root)
+		return bytes.Contains(answer.Retired, key[:])
+	}
+	if slices.ContainsFunc(own, isRetired) {
 		return errors.New("the CA file has a root that the brokers have retired; " + advice)
 	}
 

@@ -444,33 +444,37 @@ func TestAPodFollowsANewCA(t *testing.T) {
 	})
 }
 
+// watchRoots keeps the credentials of a pod current. trustsAfter waits, and then reports whether they have a CA's root.
+func watchRoots(t *testing.T, o client.Options) (trustsAfter func(time.Duration, *ca.Authority) bool) {
+	var newest atomic.Pointer[identity.Credentials]
+	go o.Identity().Provider.Watch(t.Context(), func(c *identity.Credentials, _ error) {
+		if c != nil {
+			newest.Store(c)
+		}
+	})
+
+	return func(wait time.Duration, a *ca.Authority) bool {
+		time.Sleep(wait)
+		synctest.Wait()
+		return bytes.Contains(newest.Load().CAPEM, a.RootsPEM())
+	}
+}
+
 // `waxwing pki retire` waits only for certificates of the old CA. So whoever has one of the new CA must have its root.
 func TestAPodGetsANewRootWithItsCertificate(t *testing.T) {
 	withPlatform(t, one, nil, func(t *testing.T, p *platform) {
 		o := p.pod("shop", "orders-1", "n1")
-
-		var newest atomic.Pointer[identity.Credentials]
-		go o.Identity().Provider.Watch(t.Context(), func(c *identity.Credentials, _ error) {
-			if c != nil {
-				newest.Store(c)
-			}
-		})
-
+		trustsAfter := watchRoots(t, o)
 		next := identitytest.New(t).Authority
-		trustsNextAfter := func(wait time.Duration) bool {
-			time.Sleep(wait)
-			synctest.Wait()
-			return bytes.Contains(newest.Load().CAPEM, next.RootsPEM())
-		}
 
 		p.trust(next)
-		if trustsNextAfter(5 * time.Minute) {
+		if trustsAfter(5*time.Minute, next) {
 			t.Error("the pod trusts a root that has not signed its certificate")
 		}
 
 		p.issueFrom("n1", next)
 		for range 5 {
-			if !trustsNextAfter(time.Minute) {
+			if !trustsAfter(time.Minute, next) {
 				t.Fatal("the pod lacks the root of its certificate while the CA file is behind")
 			}
 		}
@@ -478,8 +482,39 @@ func TestAPodGetsANewRootWithItsCertificate(t *testing.T) {
 		// A new CA file has the last word, even over a root that a broker has sent.
 		p.stop()
 		wantError(t, os.WriteFile(o.CAFile, identitytest.New(t).RootsPEM(), 0o600), nil)
-		if trustsNextAfter(time.Minute) {
+		if trustsAfter(time.Minute, next) {
 			t.Error("the pod trusts a root that its new CA file lacks")
+		}
+	})
+}
+
+// The CA file misses two changes of the root. The root between them has only come with certificates.
+func TestAPodForgetsARetiredRootThatCameWithItsCertificate(t *testing.T) {
+	suite.Need(t, suite.Full)
+	withPlatform(t, one, nil, func(t *testing.T, p *platform) {
+		wantError(t, p.apply(strings.Replace(exchangePolicy, "3m", "7d", 1)), nil)
+		o := p.pod("shop", "orders-1", "n1")
+		trustsAfter := watchRoots(t, o)
+
+		middle, last := identitytest.New(t).Authority, identitytest.New(t).Authority
+		for _, a := range []*ca.Authority{middle, last} {
+			time.Sleep(time.Minute)
+			p.giveToken(o, "shop", "orders-1")
+			p.trust(a)
+			p.issueFrom("n1", a)
+
+			// The node renews its own certificate meanwhile, so that the root before can be retired.
+			if !trustsAfter(20*time.Hour, middle) {
+				t.Fatal("the pod lacks the root of the node's certificate")
+			}
+		}
+
+		p.revoke(admin.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(middle.Root()))})
+		if trustsAfter(2*time.Minute, middle) {
+			t.Error("the pod still trusts the retired root")
+		}
+		if !trustsAfter(0, last) {
+			t.Error("the pod has lost the root of its own certificate")
 		}
 	})
 }
