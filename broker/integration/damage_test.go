@@ -140,6 +140,7 @@ func takeDamage(t *testing.T, n *brokertest.Node) {
 		got = append(got, r.Offset)
 	}
 	wantOffsets(t, "take", got, 0, 1, 2, 3, 4, 6, 7, 8)
+	h.Do("POST", "/v1/groups/g/take", "").Want(http.StatusInternalServerError, `"corrupt"`)
 	h.Do("POST", "/v1/groups/g/take?wait=10s", "").Want(http.StatusInternalServerError, `"corrupt"`)
 
 	// The damaged record is due again when the next request comes.
@@ -176,6 +177,7 @@ func drainDamage(t *testing.T, n *brokertest.Node) {
 	wantOffsets(t, "the first run", drain(), 0, 1, 2, 3, 4, 6, 7, 8)
 	time.Sleep(10 * time.Second)
 	wantOffsets(t, "the second run", drain())
+	wantOffsets(t, "a run right after that", drain())
 }
 
 // A worker ends with the error, and is restarted when the damaged record is due again.

@@ -137,10 +137,13 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 	c.configureLocked(g)
 	c.startLocked(m.Principal)
 
+	// A member learns of damage only by meeting it. It would take the group for empty while the record is delayed.
+	now := time.Now()
+	c.table.HurryGivenBack(now)
+
 	// Restore the leases that the member claims, as far as the memory allows. The list comes from the client, so each
 	// claim must be permitted and plausible. A record whose claim is ignored is simply delivered again.
 	_, room := c.share(0) // Charging nothing only asks how much memory is left.
-	now := time.Now()
 	before := c.table.RecordBytes()
 	for _, claim := range records {
 		if c.table.RecordBytes()-before > max(room, 0) {

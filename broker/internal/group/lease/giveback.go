@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"container/heap"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -33,6 +35,28 @@ func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, dela
 
 	t.rememberGiveBack(r)
 	t.Done(r, now.Add(delay))
+}
+
+// HurryGivenBack ends the delay of one record that was given back, if there is any.
+func (t *Table) HurryGivenBack(now time.Time) {
+	if t.givenBack == 0 {
+		return
+	}
+
+	isGivenBack := func(w waitingRecord) bool {
+		p := t.partitions[w.Partition]
+		return p != nil && p.givenBack[w.Offset]
+	}
+
+	for _, r := range t.ranks {
+		if i := slices.IndexFunc(r.retries, isGivenBack); i >= 0 {
+			if r.retries[i].due.After(now) {
+				r.retries[i].due = now
+				heap.Fix(&r.retries, i)
+			}
+			return
+		}
+	}
 }
 
 func (t *Table) rememberGiveBack(r Record) {
