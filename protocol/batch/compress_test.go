@@ -119,7 +119,7 @@ func TestCompressedExpiry(t *testing.T) {
 		info, _ := batch.Scan(blob, batch.DefaultLimits())
 		stored := batch.Append(nil, &batch.Meta{Count: 2, Flags: info.Flags, MinTTLMs: info.MinTTLMs}, blob)
 		for now, want := range map[int64]uint32{999: 2, 1000: want} {
-			if _, left, err := batch.RemoveExpired(stored, now, nil); left != want || err != nil {
+			if _, left, err := batch.RemoveExpired(stored, now); left != want || err != nil {
 				t.Errorf("TTLs of 1s and %v, at %d ms: %d records are left, %v", other, now, left, err)
 			}
 		}

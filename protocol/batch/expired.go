@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Expired reports whether the time to live of a record of this batch has ended at nowMs (unix ms). It starts at the
@@ -32,15 +31,14 @@ func ExpiresMs(stored []byte) int64 {
 }
 
 // RemoveExpired removes from b the batches in which every record has expired at nowMs. A batch with one live record
-// stays complete. If unwanted is not nil, it also removes the batches whose Origin is a topic for which unwanted
-// returns true.
+// stays complete.
 //
 // b must hold complete batches, and is changed in place. RemoveExpired returns the remaining batches and the number of
 // their records. Damaged bytes are an error.
-func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (left []byte, records uint32, err error) {
+func RemoveExpired(b []byte, nowMs int64) (left []byte, records uint32, err error) {
 	rest, kept := b, 0
 	for len(rest) > 0 {
-		size, count, drop, err := droppable(rest, nowMs, unwanted)
+		size, count, drop, err := droppable(rest, nowMs)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -60,7 +58,7 @@ func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (lef
 
 // droppable returns the size and the number of records of the first batch of b, and whether to remove it. For most
 // batches the header is enough to decide, which saves computing the CRC and decoding the records.
-func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, count uint32, drop bool, err error) {
+func droppable(b []byte, nowMs int64) (size int, count uint32, drop bool, err error) {
 	if size, err = sizeOf(b); err != nil {
 		return 0, 0, false, err
 	}
@@ -68,12 +66,8 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	parsed := Batch{}
 	c := codec.NewCursor(b[headerAt:size])
 	compacted := parseHeaderStart(&c, &parsed.Meta)
-	origin := skipToOrigin(&c)
 	if err := c.Err(); err != nil {
 		return 0, 0, false, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
-	}
-	if len(origin) > 0 && unwanted != nil && unwanted(origin) {
-		return size, parsed.Count, true, nil
 	}
 
 	mayExpire := parsed.MinTTLMs > 0 && nowMs-parsed.TimeMs >= int64(parsed.MinTTLMs)
@@ -89,21 +83,6 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 		drop, err = parsed.allExpired(nowMs)
 	}
 	return size, parsed.Len(), drop, err
-}
-
-// skipToOrigin continues after parseHeaderStart, and returns the topic of the batch's origin, or nil if it has none.
-func skipToOrigin(c *codec.Cursor) []byte {
-	c.Str(publisherBytesMax) // publisher
-	c.Bin(32)                // key hash
-	c.Uint()                 // policy version
-	c.Bin(16)                // producer ID
-	c.Uint()                 // epoch
-	c.Uint()                 // base sequence
-	if c.Nil() {
-		return nil
-	}
-	c.Array(originFields)
-	return c.Str(topic.MaxBytes)
 }
 
 // allExpired reports whether every record has expired, after the minimum time to live has ended. A compressed batch

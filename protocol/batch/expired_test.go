@@ -44,14 +44,14 @@ func TestDrop(t *testing.T) {
 		{1099, join(forever, mixed, long), 6},
 		{1100, join(forever, mixed), 5},
 	} {
-		got, records, err := batch.RemoveExpired(bytes.Clone(all), c.now, nil)
+		got, records, err := batch.RemoveExpired(bytes.Clone(all), c.now)
 		if err != nil || !bytes.Equal(got, c.want) || records != c.records {
 			t.Errorf("at %d: %d bytes, %d records, %v; want %d, %d", c.now, len(got), records, err, len(c.want),
 				c.records)
 		}
 	}
 
-	if got, records, err := batch.RemoveExpired(bytes.Clone(brief), 1010, nil); err != nil || len(got) != 0 ||
+	if got, records, err := batch.RemoveExpired(bytes.Clone(brief), 1010); err != nil || len(got) != 0 ||
 		records != 0 {
 		t.Errorf("nothing should be left: %d bytes, %d records, %v", len(got), records, err)
 	}
@@ -71,12 +71,16 @@ func TestDropUnwanted(t *testing.T) {
 
 	secret := func(topic []byte) bool { return string(topic) == "secret" }
 	all := bytes.Join([][]byte{moved("secret"), records, moved("open"), moved("secret")}, nil)
-	got, n, err := batch.RemoveExpired(bytes.Clone(all), 0, secret)
-	if want := bytes.Join([][]byte{records, moved("open")}, nil); err != nil || n != 2 || !bytes.Equal(got, want) {
-		t.Errorf("%d records, %d bytes, %v", n, len(got), err)
+	got, gaps, err := batch.RemoveByOrigin(bytes.Clone(all), secret, nil)
+	want := bytes.Join([][]byte{records, moved("open")}, nil)
+	if err != nil || !bytes.Equal(got, want) {
+		t.Errorf("got %d bytes and %v, want %d bytes", len(got), err, len(want))
 	}
-	if got, _, err := batch.RemoveExpired(bytes.Clone(all), 0, nil); err != nil || !bytes.Equal(got, all) {
-		t.Errorf("%d bytes of %d, %v", len(got), len(all), err)
+	if len(gaps) != 2 || gaps[0].Position != 0 || gaps[1].Position != len(want) || gaps[1].End != 1 {
+		t.Errorf("got the gaps %+v, want one record before and one after the remaining %d bytes", gaps, len(want))
+	}
+	if _, _, err := batch.RemoveByOrigin(all[:len(all)-1], secret, nil); !errors.Is(err, batch.ErrShort) {
+		t.Errorf("a cut batch: got %v, want ErrShort", err)
 	}
 }
 
@@ -84,17 +88,17 @@ func TestDropUnwanted(t *testing.T) {
 func TestDropDamaged(t *testing.T) {
 	b := living(0, 5)
 	b[len(b)-1] ^= 1
-	if _, _, err := batch.RemoveExpired(b, 2000, nil); !errors.Is(err, batch.ErrCorrupt) {
+	if _, _, err := batch.RemoveExpired(b, 2000); !errors.Is(err, batch.ErrCorrupt) {
 		t.Errorf("a damaged batch was left out: %v", err)
 	}
-	if _, _, err := batch.RemoveExpired(living(0, 5)[:30], 2000, nil); !errors.Is(err, batch.ErrShort) {
+	if _, _, err := batch.RemoveExpired(living(0, 5)[:30], 2000); !errors.Is(err, batch.ErrShort) {
 		t.Errorf("half a batch: %v", err)
 	}
 }
 
 func TestDropAllocates(t *testing.T) {
 	b := bytes.Join([][]byte{living(0, 0, 0), living(2, 100, 0), living(4, 0)}, nil)
-	if n := testing.AllocsPerRun(1000, func() { _, _, _ = batch.RemoveExpired(b, 1050, nil) }); n != 0 {
+	if n := testing.AllocsPerRun(1000, func() { _, _, _ = batch.RemoveExpired(b, 1050) }); n != 0 {
 		t.Errorf("%v allocations, want 0", n)
 	}
 }

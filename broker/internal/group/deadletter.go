@@ -66,8 +66,12 @@ func (c *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error)
 	}
 
 	target, _ := deadLetterTarget(view, c.options.Authority.Policy(), g)
+	load := func(id topic.PartitionID, at topic.Offset, buf []byte) ([]byte, error) {
+		stored, _, _, err := c.options.Store.Read(view, g.CreatedBy, id, at, OneBatch, buf)
+		return stored, err
+	}
 	return &deadLetterWriter{options: c.options, view: view, group: g, target: target,
-		records: RecordReader{Log: c.options.Store, View: view, By: g.CreatedBy}}, nil
+		records: RecordReader{Load: load}}, nil
 }
 
 // deadLetterTarget returns the dead-letter topic of a group. If the group cannot write to it, it says why instead.
@@ -171,7 +175,7 @@ func (c *coordinator) proposeNextDeadLetters(request *deadLetterRequest) (*tier.
 		memory.Release()
 
 		// Start the downloads for the other dead records as well, instead of waiting for them one by one.
-		c.options.Store.Prefetch(w.records.By, request.deadRecords)
+		c.options.Store.Prefetch(w.group.CreatedBy, request.deadRecords)
 		return tier.AsPending(err), apierror.From(c.options.Logger, err)
 	}
 

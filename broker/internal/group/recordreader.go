@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
-	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -15,11 +13,14 @@ import (
 // ErrCompacted means that compaction has removed a record, or that it has expired and was erased.
 var ErrCompacted = errors.New("a later record with the same key has replaced the record, or it has expired")
 
+// OneBatch is the size of a read that returns exactly one batch, because every read returns at least one.
+const OneBatch = 1
+
 // RecordReader reads single records. It keeps the last batch, because the next record is often in the same one.
 type RecordReader struct {
-	Log   *tier.Log
-	View  *state.View
-	By    string // the identity that reads
+	// Load appends the batch that contains an offset to buf. It appends nothing if the offset is not readable yet.
+	Load func(id topic.PartitionID, at topic.Offset, buf []byte) ([]byte, error)
+
 	buf   []byte
 	batch batch.Batch // parsed from buf; its Count is 0 if there is none
 	bytes int         // the unpacked size of all batches that were read
@@ -55,8 +56,7 @@ func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 	r.offsets = nil
 	r.records = nil
 
-	// A read returns at least one whole batch, so a limit of one byte asks for exactly one.
-	buf, _, _, err := r.Log.Read(r.View, r.By, id, at, 1, r.buf[:0])
+	buf, err := r.Load(id, at, r.buf[:0])
 	if err != nil {
 		r.buf = nil // The caller may now wait for the bucket, and has no memory reserved meanwhile.
 		return err

@@ -115,7 +115,8 @@ func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 func (f *Fetch) Run(a *session.Access) (release func()) {
 	c, right := session.CallerOf(a)
 	f.MaxBytes = c.LimitDelivery(f.MaxBytes)
-	running := &fetching{Fetch: f, caller: c, wake: make(chan struct{}, 1), right: right}
+	running := &fetching{Fetch: f, caller: c, wake: make(chan struct{}, 1), right: right,
+		reader: c.NewReader(right.Verb)}
 	if fail := running.run(); fail != nil {
 		running.discard()
 		for i := range running.Parts {
@@ -139,7 +140,7 @@ func (f *Fetch) Run(a *session.Access) (release func()) {
 		c.FetchAfter.Store(new(time.Now().Add(pause)))
 	}
 
-	c.CountDelivered(int64(running.cost.records), int64(running.cost.bytes))
+	running.reader.CountDelivered(int64(running.cost.records), int64(running.cost.bytes))
 	return running.outputReleaser()
 }
 

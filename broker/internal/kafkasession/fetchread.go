@@ -198,12 +198,10 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 	f.scanned += f.reader.Scanned()
 
 	// The client would commit past a record that is left out, and a queue would then delete it.
-	if p.inQueue {
-		if before, at, found := f.reader.CutAtHidden(stored); found {
-			stored = before
-			next = max(at, p.next)
-			p.blocked = true
-		}
+	if hidden := f.reader.Hidden; p.inQueue && len(hidden) > 0 {
+		stored = stored[:hidden[0].Position]
+		next = max(hidden[0].From, p.next)
+		p.blocked = true
 	}
 
 	if stored, _, fail = f.reader.Deliverable(stored); fail != nil {

@@ -46,7 +46,7 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 		first: ms != LargestTimestamp, at: -1, ms: -1}
 	s.reader.OffsetsOnly = true
 	s.reader.Uncommitted = uncommitted
-	defer func() { t.caller.ChargeRead(int64(max(s.scanned-searchBytesFree, 0))) }()
+	defer func() { s.reader.ChargeQuota(int64(max(s.scanned-searchBytesFree, 0))) }()
 
 	// A search for a time has one lower bound. A search for the largest timestamp tries the maximum of each span as its
 	// bound, the highest first, because a high bound skips most segments and batches. It needs a lower bound only if the

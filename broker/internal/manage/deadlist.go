@@ -32,13 +32,15 @@ const (
 
 // deadLetterPage fills one answer to DEAD_LIST.
 type deadLetterPage struct {
-	node    *session.Node
-	view    *state.View
-	group   *state.Group
-	reader  session.Reader
-	records group.RecordReader
-	caller  *session.Caller
-	memory  *readbudget.Reservation // held from the first read on, except while the page waits for the bucket
+	node   *session.Node
+	view   *state.View
+	group  *state.Group
+	caller *session.Caller
+	memory *readbudget.Reservation // held from the first read on, except while the page waits for the bucket
+
+	reader    *session.Reader
+	parked    *group.RecordReader // reads through reader
+	originals *group.RecordReader // only checks that the originals of dead letters still exist
 
 	later       []topic.PartitionID // the partitions after the current one
 	deadLetters []byte              // the dead letters after the current one that are read already
@@ -47,6 +49,7 @@ type deadLetterPage struct {
 	recordsMax      int
 	bodies          bool
 	bytes, bytesMax int
+	hiddenBytes     int // the size of the parked records that were read, but are hidden from the caller
 }
 
 // ListDeadRecords returns one page of the dead records of a group, ordered by partition id and offset. A dead record is
@@ -81,10 +84,13 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	memory := c.ReadReservation(deadReadBytes + bytesMax + view.LargestBatch())
 	defer memory.Release()
 
-	page := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
-		caller: c, memory: memory,
-		records: group.RecordReader{Log: c.Node.Store, View: view, By: string(c.Peer.Principal)},
-		answer:  &protocol.DeadRecords{GroupID: uint64(g.ID)}, recordsMax: pageOf(m.Max, deadPageMax),
+	reader := c.NewReader(policy.Consume)
+	originals := reader
+	originals.OffsetsOnly = true
+
+	page := &deadLetterPage{node: c.Node, view: view, group: g, caller: c, memory: memory,
+		reader: &reader, parked: reader.Records(), originals: originals.Records(),
+		answer: &protocol.DeadRecords{GroupID: uint64(g.ID)}, recordsMax: pageOf(m.Max, deadPageMax),
 		bodies: m.Bodies, bytesMax: bytesMax}
 
 	// Hidden tells the client that the list may be incomplete. Skipping a record sets it too, because the group may have
@@ -114,7 +120,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		return nil, apierror.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
 	}
 	if m.Bodies {
-		c.ChargeRead(int64(page.bytes))
+		reader.ChargeQuota(int64(page.bytes))
 	}
 	return page.answer, nil
 }
@@ -153,7 +159,13 @@ func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID,
 			return p.stop(id, at), nil
 		}
 
-		b, raw, err := p.recordAt(ctx, id, at)
+		b, raw, err := p.recordAt(ctx, p.parked, id, at)
+		if errors.Is(err, session.ErrHidden) {
+			p.answer.Hidden = true
+			p.hiddenBytes += p.reader.Scanned()
+			continue
+		}
+
 		removed := errors.Is(err, group.ErrCompacted)
 		_, objectDamaged := errors.AsType[*tier.Damage](err)
 		if errors.Is(err, storage.ErrTrimmed) { // Retention has deleted the record since the view was taken.
@@ -180,7 +192,7 @@ func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID,
 // and filter. The page also ends after deadScanBytes, even if it is empty, and before a read that fails.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *apierror.Error) {
-	p.node.Store.Prefetch(p.records.By, p.upcoming)
+	p.prefetch()
 	defer func() { p.deadLetters = nil }()
 
 	var rest []byte
@@ -189,7 +201,8 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			return p.stop(part.ID, from), nil
 		}
 
-		rest, _, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, p.memory)
+		var next topic.Offset
+		rest, next, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, p.memory)
 		if fail != nil && fail.Code() != protocol.CodeTrimmed {
 			return p.stopAtError(part.ID, from, fail)
 		}
@@ -199,8 +212,16 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			from = current.Low
 			continue
 		}
-		if len(rest) == 0 {
+		if next <= from {
 			return false, nil
+		}
+
+		// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it.
+		isListed := func(epoch uint64, at topic.Offset) bool {
+			return state.GroupID(epoch) == p.group.ID && !cur.Settled(at)
+		}
+		for _, hidden := range p.reader.Hidden {
+			p.answer.Hidden = p.answer.Hidden || isListed(hidden.Epoch, hidden.From)
 		}
 
 		seen += p.reader.Scanned()
@@ -209,24 +230,16 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			if rest, fail = p.reader.Parse(rest, &b); fail != nil {
 				return false, fail
 			}
-			from = b.BaseOffset
 			if p.full() {
-				return p.stop(part.ID, from), nil
+				return p.stop(part.ID, b.BaseOffset), nil
 			}
-			from = b.End()
 
-			// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it. Hides is true if the
-			// caller may not consume the topic that the record came from.
-			ofThisGroup := b.IsDeadLetterIn(part.Topic) && state.GroupID(b.Epoch) == p.group.ID
-			switch {
-			case !ofThisGroup || cur.Settled(b.BaseOffset):
-			case p.reader.Hides(&b.Meta):
-				p.answer.Hidden = true
-			default:
+			if b.IsDeadLetterIn(part.Topic) && isListed(b.Epoch, b.BaseOffset) {
 				p.deadLetters = rest // for upcoming
 				p.addDeadLetter(ctx, part, &b)
 			}
 		}
+		from = next
 	}
 	return false, nil
 }
@@ -258,7 +271,7 @@ func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, d
 	if !mayBeRemoved(part, deadLetter) {
 		return false
 	}
-	_, _, err := p.recordAt(ctx, part.ID, deadLetter.Origin.Offset)
+	_, _, err := p.recordAt(ctx, p.originals, part.ID, deadLetter.Origin.Offset)
 	return errors.Is(err, group.ErrCompacted)
 }
 
@@ -273,6 +286,10 @@ func mayBeRemoved(part *state.Partition, deadLetter *batch.Batch) bool {
 
 // prefetchMax is how many partitions a page looks ahead.
 const prefetchMax = 64
+
+func (p *deadLetterPage) prefetch() {
+	p.node.Store.Prefetch(string(p.caller.Peer.Principal), p.upcoming)
+}
 
 // upcoming yields the records that the page is likely to read next, so that the tier can download them in parallel: the
 // originals of the next dead letters, and the first dead record of each later partition.
@@ -321,17 +338,17 @@ func (p *deadLetterPage) originOf(deadLetter *batch.Batch) (state.Partition, boo
 }
 
 // recordAt reads one record. If that is in the bucket, it waits for the download without holding memory.
-func (p *deadLetterPage) recordAt(ctx context.Context, id topic.PartitionID, at topic.Offset) (b *batch.Batch,
-	raw []byte, err error) {
+func (p *deadLetterPage) recordAt(ctx context.Context, records *group.RecordReader, id topic.PartitionID,
+	at topic.Offset) (b *batch.Batch, raw []byte, err error) {
 	err = tier.Await(ctx, func() error {
 		if !p.memory.Acquire(p.caller.Context()) {
 			return apierror.ErrShutdown
 		}
 
-		b, raw, err = p.records.At(id, at)
+		b, raw, err = records.At(id, at)
 		if tier.AsPending(err) != nil {
 			p.memory.Release()
-			p.node.Store.Prefetch(p.records.By, p.upcoming)
+			p.prefetch()
 		}
 		return err
 	})
@@ -349,7 +366,8 @@ func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
 }
 
 func (p *deadLetterPage) full() bool {
-	return len(p.answer.Records) >= p.recordsMax || p.bytes >= p.bytesMax || p.records.BytesRead() >= deadOriginalsBytes
+	read := p.parked.BytesRead() + p.originals.BytesRead() + p.hiddenBytes
+	return len(p.answer.Records) >= p.recordsMax || p.bytes >= p.bytesMax || read >= deadOriginalsBytes
 }
 
 // stopAtError ends the page before a record that cannot be read. Only a page that is still empty fails, so the client

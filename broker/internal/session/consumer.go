@@ -327,7 +327,7 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		return nil
 	case fail == apierror.ErrPending: // The records are in the bucket; see awaitDownload.
 		return nil
-	case fail == ErrTrimmed, fail == errGone, fail == nil && len(stored) == 0:
+	case fail == ErrTrimmed, fail == errGone, fail == nil && len(stored) == 0 && len(c.reader.Hidden) == 0:
 		// The store lacks records that the coordinator's state still had. The two will agree in a moment.
 		giveBack(leased.Count, group.RetryDelay)
 		return nil
@@ -335,17 +335,18 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 
 	// The read has limited only the stored bytes. Compressed batches grow, so limit the unpacked bytes too.
 	var b batch.Batch
-	for unpacked := 0; len(stored) > 0 && leased.Count > 0 && unpacked < DeliverBytes; {
-		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
-			break
-		}
-
-		// A dead letter is hidden from a caller that may not consume its original topic. Another member may have that right.
-		if c.reader.Hides(&b.Meta) {
-			giveBack(uint32(b.End()-leased.Offset), refusedDelay)
+	hidden := c.reader.Hidden
+	for unpacked := 0; len(stored)+len(hidden) > 0 && leased.Count > 0 && unpacked < DeliverBytes; {
+		// Another member may have the permission to read a dead letter that is hidden from this one.
+		if len(hidden) > 0 && hidden[0].From <= leased.Offset {
+			giveBack(uint32(hidden[0].End-leased.Offset), refusedDelay)
+			hidden = hidden[1:]
 			continue
 		}
 
+		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
+			break
+		}
 		if fail = c.reader.Unpack(&b); fail != nil {
 			break
 		}
@@ -519,7 +520,7 @@ func (c *consumer) flush() {
 }
 
 func (c *consumer) countDelivered(m *protocol.Run) {
-	c.caller.CountDelivered(int64(m.Count), int64(len(m.Records)))
+	c.reader.CountDelivered(int64(m.Count), int64(len(m.Records)))
 }
 
 // Settle handles a member's settlements, and answers once they are in the log. It runs in the goroutine that reads

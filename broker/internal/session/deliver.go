@@ -229,7 +229,7 @@ func (s *subscription) send(d *delivery) {
 		}
 
 		s.spend(d.cost)
-		s.caller.CountDelivered(d.cost.records, d.cost.bytes)
+		s.reader.CountDelivered(d.cost.records, d.cost.bytes)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}

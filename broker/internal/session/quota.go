@@ -110,9 +110,10 @@ func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
 	}
 }
 
-// ChargeRead counts bytes that are sent to the caller. The caller gets its next delivery once the identity's quota has
+// ChargeQuota counts bytes that are sent to the caller. The caller gets its next delivery once the identity's quota has
 // covered these bytes and all earlier ones, so the connections of an identity take turns.
-func (c *Caller) ChargeRead(bytes int64) {
+func (r *Reader) ChargeQuota(bytes int64) {
+	c := r.caller
 	c.Account.read.Count(bytes)
 	if rate := c.rates().read.Bytes; rate > 0 && bytes > 0 {
 		c.readTicket.Store(c.Account.read.Take(rate, bytes) + bytes)
@@ -142,7 +143,7 @@ func (c *Caller) needsNoWait(wait time.Duration) bool {
 }
 
 // AwaitRead waits for the read quota, for a request whose answer has records. It returns the size that the answer
-// should have, at most maxBytes. Pass the actual size to ChargeRead.
+// should have, at most maxBytes. Pass the actual size to Reader.ChargeQuota.
 func (c *Caller) AwaitRead(maxBytes int) (int, *apierror.Error) {
 	for ticket := c.readTicket.Load(); ; {
 		wait := c.Account.read.Wait(c.rates().read.Bytes, ticket)

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -23,11 +23,19 @@ var (
 	errGone    = apierror.New(protocol.CodeNotCaughtUp, "the topic was deleted, or the node is stopping; try again")
 	ErrBehind  = apierror.New(protocol.CodeNotCaughtUp,
 		"this node does not have the offset, and may be behind; try again, or ask the leader")
+
+	// ErrHidden means that a single record is a dead letter from a topic that the caller may not read.
+	ErrHidden = errors.New("the record is a dead letter from a topic that the caller may not read")
+
+	errPolicyChanged = apierror.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
 )
 
-// Reader reads stored records for a caller. Subscriptions, consumers and Kafka fetches all use it. It decides by the
-// policy that was in force when it was made, so records may only be sent if InForce still holds after they were read.
-// One goroutine uses it.
+// Reader is the only source of the record bodies that clients get, in every protocol; test/architecture enforces that.
+// It returns nothing of a topic that the ACLs deny, and no dead letter that came from such a topic. It also writes the
+// audit log's read lines, and keeps the account of the read quota.
+//
+// It decides by the policy that was in force when it was made, so records may only be sent if InForce still holds after
+// they were read. One goroutine uses it.
 type Reader struct {
 	caller *Caller
 	verb   policy.Verb
@@ -41,6 +49,7 @@ type Reader struct {
 	from      topic.Offset
 	nowMs     int64 // log time
 	scanned   int
+	Hidden    []batch.Gap   // the dead letters that were left out, in order
 	Pending   *tier.Pending // the download to wait for, if the read has failed with apierror.ErrPending
 }
 
@@ -54,44 +63,85 @@ func (r *Reader) subject() *policy.Subject { return r.policy.For(string(r.caller
 // May reports whether the caller may read the records of a topic.
 func (r *Reader) May(name topic.Name) bool { return r.subject().Decide(r.verb, name).Allow }
 
-// Hides reports whether a batch is a dead letter from a topic that the caller may not read.
-func (r *Reader) Hides(b *batch.Meta) bool {
-	return b.Origin != nil && b.Origin.Topic != "" && !r.May(topic.Name(b.Origin.Topic))
-}
-
 // InForce reports whether the records that were read may be sent. If not, the right to them may have ended since.
 func (r *Reader) InForce() bool {
 	a := r.caller.Node.Authority
 	return !a.CatchUp() && a.Policy() == r.policy
 }
 
-// Read appends batches to *buf and returns them, with the offset at which to continue; see tier.Log.Read. Unless
-// Uncommitted is set, it returns only committed records; see state.View.Committed.
+// Read appends batches to *buf and returns them, with the offset at which to continue; see tier.Log.Read. It leaves out
+// the dead letters from topics that the caller may not read, and lists them in Hidden. Unless Uncommitted is set, it
+// returns only committed records; see state.View.Committed. Pass what is sent to CountDelivered.
 func (r *Reader) Read(id topic.PartitionID, from topic.Offset, maxBytes int, buf *[]byte) (stored []byte,
 	next topic.Offset, fail *apierror.Error) {
-	n := r.caller.Node
 	start := len(*buf)
-
-	// The store needs the view to hide open and aborted transactions. Without one it returns everything.
-	var view *state.View
-	if !r.Uncommitted {
-		view = n.Replica.View()
-	}
-
-	var err error
-	*buf, next, r.scanned, err = n.Store.Read(view, string(r.caller.Peer.Principal), id, from, maxBytes, *buf)
+	out, next, err := r.read(id, from, maxBytes, *buf)
 	r.Pending = tier.AsPending(err)
-	if err != nil {
-		return nil, from, n.ReadError(id, from, err)
+	switch {
+	case errors.Is(err, errPolicyChanged): // InForce tells the caller to read again.
+		return nil, from, nil
+	case err != nil:
+		return nil, from, r.caller.Node.ReadError(id, from, err)
 	}
 
+	*buf = out
+	return out[start:], next, nil
+}
+
+// Records returns a reader of single records that applies the same rules as Read. Its errors are those of the store,
+// and ErrHidden. It shares the fields that describe the last read.
+func (r *Reader) Records() *group.RecordReader {
+	return &group.RecordReader{Load: func(id topic.PartitionID, at topic.Offset, buf []byte) ([]byte, error) {
+		stored, _, err := r.read(id, at, group.OneBatch, buf)
+		if len(r.Hidden) > 0 {
+			return nil, ErrHidden
+		}
+		return stored, err
+	}}
+}
+
+// read is the one place where records leave the store for a client.
+func (r *Reader) read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []byte) ([]byte, topic.Offset, error) {
+	n := r.caller.Node
 	r.partition = id
 	r.from = from
+	r.scanned = 0
+	r.Hidden = nil
+
+	view := n.Replica.View()
+	partition, exists := view.Partition(id)
+	if !exists {
+		return nil, from, storage.ErrClosed
+	}
+	if decision := r.subject().Decide(r.verb, partition.Topic); !decision.Allow {
+		if !r.InForce() { // A newer policy may have allowed the request.
+			return nil, from, errPolicyChanged
+		}
+		return nil, from, r.caller.Denied(r.verb, string(partition.Topic), decision)
+	}
+
+	// The store needs the view to hide open and aborted transactions. Without one it returns everything.
+	if r.Uncommitted {
+		view = nil
+	}
+	out, next, scanned, err := n.Store.Read(view, string(r.caller.Peer.Principal), id, from, maxBytes, dst)
+	if err != nil {
+		return nil, from, err
+	}
+	r.scanned = scanned
 	r.nowMs = n.Replica.LogTimeMs()
-	if len(*buf) > start && !r.OffsetsOnly {
+
+	mayNotRead := func(origin []byte) bool { return !r.May(topic.Name(origin)) }
+	visible, hidden, err := batch.RemoveByOrigin(out[len(dst):], mayNotRead, nil)
+	if err != nil {
+		return nil, from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+	}
+	r.Hidden = hidden
+
+	if len(visible) > 0 && !r.OffsetsOnly {
 		r.caller.auditRead(id)
 	}
-	return (*buf)[start:], next, nil
+	return out[:len(dst)+len(visible)], next, nil
 }
 
 // ReadWaiting is like Read, but waits for records in the bucket until the download fails or ctx ends. It acquires
@@ -156,24 +206,10 @@ func (r *Reader) Expired(b *batch.Batch, record *batch.Record) bool {
 	return b.Expired(record, r.nowMs)
 }
 
-// CutAtHidden returns the batches before the first one that Hides selects, and the offset of that one. Damaged bytes
-// end the search, because they also end every read.
-func (r *Reader) CutAtHidden(stored []byte) (before []byte, at topic.Offset, found bool) {
-	var b batch.Batch
-	for rest, err := batch.Parse(stored, &b); err == nil; rest, err = batch.Parse(rest, &b) {
-		if r.Hides(&b.Meta) {
-			return stored[:len(stored)-len(rest)-len(b.Raw)], b.BaseOffset, true
-		}
-	}
-
-	return stored, 0, false
-}
-
-// Deliverable removes, in place, the batches that the caller must not get: hidden dead letters (see Hides), and batches
-// in which every record has expired. It mostly reads only their headers. It converts the remaining batches to a format
-// that the client knows.
+// Deliverable removes, in place, the batches in which every record has expired. It mostly reads only their headers. It
+// converts the remaining batches to a format that the client knows.
 func (r *Reader) Deliverable(stored []byte) (left []byte, records uint32, _ *apierror.Error) {
-	left, records, err := batch.RemoveExpired(stored, r.nowMs, func(from []byte) bool { return !r.May(topic.Name(from)) })
+	left, records, err := batch.RemoveExpired(stored, r.nowMs)
 	if err == nil {
 		left, err = batch.Downgrade(left, r.caller.BatchVersion)
 	}
@@ -256,13 +292,14 @@ func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *apie
 // right to the topic has ended, and reports whether the batch must be left out by now.
 func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *apierror.Error) {
 	r := a.caller.NewReader(a.right.Verb)
-	return r.Hides(b), a.caller.Require(Right{Verb: a.right.Verb}, name)
+	hidden = b.IsDeadLetterIn(name) && !r.May(topic.Name(b.Origin.Topic))
+	return hidden, a.caller.Require(Right{Verb: a.right.Verb}, name)
 }
 
-// CountDelivered counts records that are sent to a caller.
-func (c *Caller) CountDelivered(records, size int64) {
-	n := c.Node
-	c.ChargeRead(size)
+// CountDelivered counts records that are sent to the caller, in the read quota and in the metrics.
+func (r *Reader) CountDelivered(records, size int64) {
+	n := r.caller.Node
+	r.ChargeQuota(size)
 	n.Metrics.Delivered.Add(float64(records))
 	n.Metrics.DeliveredBytes.Add(float64(size))
 	n.Activity.Delivered.Add(records)
