@@ -14,6 +14,7 @@
 //	kafka_test.go     a Kafka group; kafkaconsumer_test.go has a member of the consumer protocol, and
 //	                  kafkaowners_test.go the actions of such members and what is promised to them
 //	restore_test.go   the removal and the restore of a topic, which brings back all that it had
+//	order_test.go     scheduled and restored records wait for plain ones with their key, and the reverse
 //	deletion_test.go  a queue deletes a job only after a worker got it, or because somebody chose that
 //	limits_test.go    finished jobs fill neither the limits of a queue nor its quota
 //	counts_test.go    zero means none, and no stranger hides or holds a job

@@ -44,6 +44,7 @@ type record struct {
 	badRuns   int           // after so many runs in a group, it succeeds
 	workTime  time.Duration // if it lingers
 
+	scheduled bool      // the broker appends it later, so its id says nothing about its place
 	sent      time.Time // it was not appended before this time
 	confirmed bool      // the publisher knows that it is stored
 	consumed  bool      // all groups of its queue had settled it before one of them began anew
@@ -62,6 +63,14 @@ type place struct {
 func (r *record) String() string {
 	return fmt.Sprintf("#%d (%d@%d, key %q, ttl %v, %s x%d)", r.id, r.partition, r.offset, r.key, r.ttl, r.behaviour,
 		r.badRuns)
+}
+
+// precedes reports whether r is known to have been appended before other.
+func (r *record) precedes(other *record) bool {
+	if r.scheduled || other.scheduled {
+		return r.partition == other.partition && r.offset >= 0 && r.offset < other.offset
+	}
+	return r.id < other.id
 }
 
 // mayHaveExpired allows for log time being a little ahead.
@@ -216,8 +225,8 @@ func (m *model) checkDelivery(j *job, attempt uint64) error {
 		return fmt.Errorf("postponing is free: %v has postponed attempt %d, and gets attempt %d", j, j.postponed, attempt)
 	}
 
-	for _, earlier := range m.jobs[:j.id] {
-		unsettled := m.owes(earlier) && !m.mayDie(earlier) && !m.mayRemove(earlier.record)
+	for _, earlier := range m.jobs {
+		unsettled := earlier.precedes(j.record) && m.owes(earlier) && !m.mayDie(earlier) && !m.mayRemove(earlier.record)
 		if unsettled && m.sameKey(earlier, j) && j.confirmed && !earlier.replayed && !j.replayed {
 			return fmt.Errorf("order of keys: %v is delivered before %v is settled", j, earlier)
 		}

@@ -129,14 +129,28 @@ func (s *scenario) sendNative(records ...*record) {
 	}
 }
 
+// slowRecord returns a record whose handler takes half the ack wait, so that it holds up its key.
+func (s *scenario) slowRecord(key string) *record {
+	return &record{key: key, marked: true, behaviour: lingers, badRuns: 1, workTime: s.ackWait / 2, sent: time.Now(),
+		place: place{offset: -1}}
+}
+
 // publishLater schedules a record. The model learns its offset only from a delivery, so it could not follow retention.
 func (s *scenario) publishLater() {
 	if s.spec.MaxAge > 0 || s.spec.MaxRecords > 0 || s.spec.Compact {
 		return
 	}
 	delay := pick(s.dice, time.Millisecond, 3*time.Second)
-	r := s.drawRecords(1)[0]
-	r.key = ""
+	s.schedule(s.drawRecords(1)[0], delay)
+}
+
+// schedule schedules a record, behind a plain one with the same key, for which it must wait.
+func (s *scenario) schedule(r *record, delay time.Duration) {
+	if r.key != "" {
+		s.sendNative(s.slowRecord(r.key))
+	}
+
+	r.scheduled = true
 	r.sent = r.sent.Add(delay)
 
 	s.announce(r)

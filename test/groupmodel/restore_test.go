@@ -24,6 +24,7 @@ func (s *scenario) removeAndRestore() {
 		return
 	}
 
+	s.sendNative(s.slowRecord("a"), s.slowRecord("a"))
 	isFull := s.limitToPresentSize()
 	prunes := s.dice.oneIn(2)
 
@@ -58,6 +59,9 @@ func (s *scenario) removeAndRestore() {
 			g.allow(0)
 		}
 	})
+
+	// A plain record must wait for a restored one with its key.
+	s.sendNative(s.slowRecord("a"))
 }
 
 // limitToPresentSize sets max_bytes to just what the topic holds, and reports whether it did. That size is exact only

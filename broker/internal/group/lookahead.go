@@ -278,7 +278,7 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 	// must not test the headers of a dead letter that none of them may read. Such a record is leased like one that
 	// matches. If a member with the permission gets it later, the node of that member applies the filters.
 	filtersOf := func(b *batch.Batch) []protocol.HeaderFilter {
-		origin := topic.Name(originOf(b))
+		origin := topic.Name(deadLetterOrigin(b, part.Topic))
 		if len(spec.Filters) == 0 || origin == "" {
 			return spec.Filters
 		}
@@ -316,7 +316,7 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 			case spec.Order == protocol.OrderKey && r.Key != nil:
 				// After partitions were added, a publisher that has not noticed still uses the key's old partition.
 				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
-				key := c.table.OrderKeyOf(t.Incarnation, originOf(&b), r.Key)
+				key := c.table.OrderKeyOf(t.Incarnation, deadLetterOrigin(&b, part.Topic), r.Key)
 				scanned = append(scanned, lease.Scanned{Key: key, Sequence: sequence(b.TimeMs, moved)})
 			default:
 				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
@@ -342,9 +342,10 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 	return scanned, reasons, nil
 }
 
-// originOf returns the topic that the dead letters of a batch came from, or "" for other records.
-func originOf(b *batch.Batch) string {
-	if b.Origin == nil {
+// deadLetterOrigin returns the topic that the dead letters of a batch came from, or "" for other records. Scheduled and
+// restored records have an origin too, which is their own topic.
+func deadLetterOrigin(b *batch.Batch, in topic.Name) string {
+	if !b.IsDeadLetterIn(in) {
 		return ""
 	}
 	return b.Origin.Topic
