@@ -41,7 +41,12 @@ func (c checksummed) parse(b []byte, visit func(*codec.Fields)) error {
 		return err
 	}
 	if err := codec.ReadAll(body, visit); err != nil {
-		return fmt.Errorf("%w: %w", c.corrupt, err)
+		return fmt.Errorf("%w: %w", c.corrupt, layoutError{err})
 	}
 	return nil
 }
+
+// layoutError means that a file has the right checksum, but not the fields of its format.
+type layoutError struct{ error }
+
+func (e layoutError) Unwrap() error { return e.error }

@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/keyring"
@@ -151,7 +152,7 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 // ParseDescription decodes a chunk of snapshot.KindSegment. An error wraps snapshot.ErrCorrupt or ErrNewer.
 func ParseDescription(payload []byte) (*Summary, error) {
 	summary, err := parseSummary(payload)
-	if errors.Is(err, ErrNewer) {
+	if format.IsIncompatible(err) {
 		return nil, err
 	}
 	return summary, inSnapshot(err)

@@ -144,7 +144,11 @@ func openSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
 // parseSummary reads and checks a plain summary.
 func parseSummary(b []byte) (*Summary, error) {
 	summary := new(Summary)
-	if err := summaryFormat.parse(b, summary.fields); err != nil {
+	err := summaryFormat.parse(b, summary.fields)
+	if _, isIntact := errors.AsType[layoutError](err); isIntact && b[0] == format.Segment.At(format.First) {
+		return nil, format.ErrPrerelease
+	}
+	if err != nil {
 		return nil, err
 	}
 	return summary, summary.check()

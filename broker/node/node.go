@@ -116,6 +116,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := datadir.CheckVersion(o.DataDir); err != nil {
 		return nil, err
 	}
+	if err := cluster.CheckLayout(o.DataDir, o.Storage.Keys); err != nil {
+		return nil, err
+	}
 	if err := cluster.CheckKeys(o.DataDir, o.Storage.Keys); err != nil {
 		return nil, optionsError{err}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -32,6 +33,10 @@ type StoppedEntry struct {
 
 // OpenStoppedEntry reads an entry that the next start would apply. It changes nothing.
 func OpenStoppedEntry(path string, keys *keyring.Ring, index uint64) (*StoppedEntry, error) {
+	if err := cluster.CheckLayout(path, keys); err != nil {
+		return nil, err
+	}
+
 	dir, err := datadir.LockStopped(path)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -42,6 +43,10 @@ func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
 
 // withStoppedNode locks the folder of a stopped node, checks that it belongs to that node, and calls write.
 func withStoppedNode(path, node string, write func(*datadir.Dir) error) (err error) {
+	if err := cluster.CheckLayout(path, nil); err != nil {
+		return err
+	}
+
 	dir, err := datadir.LockStopped(path)
 	if err != nil {
 		return err

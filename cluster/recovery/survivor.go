@@ -90,6 +90,9 @@ type SurvivorPartition struct {
 // segment that was read. It returns an error if something is damaged, or if the node was never one of several.
 func OpenSurvivor(ctx context.Context, path string, keys *keyring.Ring,
 	report func(storage.SegmentStatus)) (*Survivor, error) {
+	if err := cluster.CheckLayout(path, keys); err != nil {
+		return nil, err
+	}
 	if err := cluster.CheckKeys(path, keys); err != nil {
 		return nil, err
 	}

@@ -45,29 +45,39 @@ type restorer struct {
 type optionalCounts struct{ nodeKeys, ticketKeys, groups, cursors, scheduled uint64 }
 
 // Restore makes a machine from the chunks of a checkpoint. It checks everything: malformed, missing, misplaced or
-// inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them.
+// inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them. For
+// chunks of version 1 it may also wrap format.ErrPrerelease, which takes precedence.
 func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	r := &restorer{m: New(l), listedParts: map[topic.PartitionID]*partition{}}
-	var newer error
+	var otherRelease error
+	converts := false
 	for b, err := range chunks {
 		if err != nil {
 			return nil, err
 		}
-		if newer != nil {
-			// Read on to the end. A checksum after the last chunk may show that the version byte is corrupt, and not newer.
+		if otherRelease != nil {
+			// Read on to the end. A checksum after the last chunk may show that the chunk is corrupt instead.
 			continue
 		}
 
-		if err := r.readChunk(b); errors.Is(err, ErrVersion) {
-			newer = err
-		} else if err != nil {
+		converts = converts || r.count == 0 && IsPrereleaseHead(b)
+		if converts {
+			b = convertPrerelease(b)
+		}
+
+		switch err := r.readChunk(b); {
+		case errors.Is(err, ErrVersion):
+			otherRelease = err
+		case err != nil && isFirstVersion(b):
+			otherRelease = prereleaseError{}
+		case err != nil:
 			return nil, fmt.Errorf("chunk %d: %w", r.count, err)
 		}
 		r.count++
 	}
 
-	if newer != nil {
-		return nil, newer
+	if otherRelease != nil {
+		return nil, otherRelease
 	}
 	if err := r.finish(); err != nil {
 		return nil, err

@@ -56,6 +56,13 @@ func define(name string, raisedAt ...ClusterVersion) Format {
 // repair, replace or delete it.
 var ErrNewer = errors.New("a newer waxwing wrote it; upgrade this program")
 
+// ErrPrerelease is wrapped by every error about intact data in a layout that only development builds have written.
+var ErrPrerelease = errors.New("a build before 0.1.0 wrote it in another layout; it is intact, and was not changed; " +
+	"to move its records, follow docs/runbooks/prerelease-data.md")
+
+// IsIncompatible reports whether an error is about intact data of another release, which nobody may repair or delete.
+func IsIncompatible(err error) bool { return errors.Is(err, ErrNewer) || errors.Is(err, ErrPrerelease) }
+
 // Check returns an error that wraps ErrNewer if this program cannot work in v.
 func (v ClusterVersion) Check() error {
 	if v > Latest {

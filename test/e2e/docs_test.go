@@ -44,6 +44,7 @@ var testedCommands = []struct {
 	{"docs/guides/apply.md", `^\$ waxwing `, "TestApplyPage"},
 	{"docs/operations/audit.md", `^waxwing audit verify `, "TestAuditFile"},
 	{"docs/runbooks/bad-entry.md", `^\$ `, "TestBadEntryPage"},
+	{"docs/runbooks/prerelease-data.md", `^\$ `, "TestDataOfBuildsBeforeTheFirstRelease"},
 	{"docs/guides/web-page.md", `^waxwing ui$`, "TestUI"},
 	{"docs/reference/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/operations/certificates.md", `^\$ `, "TestCertificatePage"},

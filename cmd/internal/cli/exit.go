@@ -27,7 +27,7 @@ const (
 	ExitUnreadable = 74 // the broker ended itself or did not start: its data is damaged or unreadable
 	ExitFull       = 75 // the broker ended itself or did not start: the disk is full
 	ExitRemoved    = 76 // the broker ended itself or did not start: its node was removed from the cluster
-	ExitNewer      = 77 // the data or the cluster is newer than this program
+	ExitNewer      = 77 // the data or the cluster is newer than this program, or older than 0.1.0
 	ExitConfig     = 78 // serve did not start: its configuration is wrong (not 2, which a Go panic also returns)
 	ExitInterrupt  = 130
 )
@@ -81,7 +81,7 @@ func ExitCode(ctx context.Context, err error) int {
 		return known.Code
 	case ctx.Err() != nil:
 		return ExitInterrupt
-	case errors.Is(err, format.ErrNewer):
+	case format.IsIncompatible(err):
 		return ExitNewer
 	case errors.Is(err, client.ErrOptions):
 		return ExitUsage

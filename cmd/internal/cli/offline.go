@@ -21,7 +21,7 @@ const (
 
 // AuditOffline records in the node's audit log what a command did while the node was stopped.
 func (a *App) AuditOffline(dir, node, request, detail string, err error) {
-	if errors.Is(err, format.ErrNewer) { // the command has done nothing, and the folder stays as it is
+	if format.IsIncompatible(err) { // the command has done nothing, and the folder stays as it is
 		return
 	}
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
@@ -136,6 +137,13 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 	cli.SetUmask()
 	if o.dir, err = folder(o.dir, o.nodes); err != nil {
 		return err
+	}
+
+	// Prepare may replace certificates, which the build that wrote a refused directory still needs.
+	for _, name := range append(NodeNames(o.nodes), dataDir) {
+		if err := cluster.CheckLayout(filepath.Join(o.dir, name), nil); err != nil {
+			return err
+		}
 	}
 
 	if !o.noContext && hasOwnContext(a) {

@@ -31,6 +31,8 @@ func fatalReason(err error) fatalError {
 	switch {
 	case errors.Is(err, format.ErrNewer):
 		return fatalError{cli.ExitNewer, "this program is too old for the data: start the node with a newer one"}
+	case errors.Is(err, format.ErrPrerelease):
+		return fatalError{cli.ExitNewer, "a build before 0.1.0 wrote the data: see docs/runbooks/prerelease-data.md"}
 	case errors.Is(err, keyring.ErrNoKey):
 		return fatalError{cli.ExitConfig, "an encryption key is missing: add it and start the node again"}
 	case durable.IsDiskFull(err):

@@ -141,7 +141,10 @@ type folderLogJSON struct {
 // verifyFolder checks the segments, the raft log and the files of a stopped node, and changes nothing. It goes on after
 // damage, so that all of it is listed, and fails at the end.
 func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Ring) error {
-	// Check the keys first, so that a missing key is not reported as damage.
+	// Check these first, so that neither another layout nor a missing key is reported as damage.
+	if err := cluster.CheckLayout(dir, keys); err != nil {
+		return err
+	}
 	if err := cluster.CheckKeys(dir, keys); err != nil {
 		return cli.UsageError("%w", err)
 	}
