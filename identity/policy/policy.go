@@ -29,6 +29,10 @@ type Policy struct {
 
 // Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
 // Compile does not run the tests of the document; see Test.
+//
+// Compile also reads stored policies, and a node whose policy does not compile denies everything. So it must never
+// refuse a document that an earlier release accepted. Add a new check where new documents are applied, as
+// CheckTrustDomain is.
 func Compile(doc []byte, version uint64) (*Policy, error) {
 	d, err := parse(doc)
 	if err != nil {
