@@ -7,8 +7,8 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
-CHECK   := fmt tidy vet demo test texts smoke
-FULL    := workflows style staticcheck errcheck vuln static tls browser modules compose kafka race slow
+CHECK   := fmt tidy vet lint-go demo test texts smoke
+FULL    := workflows unused vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
 NIGHTLY := vuln short race-long slow-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
 NIGHTLY += runtimes shuffled sleepers celery-long soak-long fuzz-long
@@ -117,7 +117,7 @@ report: # another part may be using it
 # The parts of `make check`.
 
 fmt:
-	@out=$$(gofmt -l $$(git ls-files '*.go')) && test -z "$$out" || { echo "run make fix for:" $$out; exit 1; }
+	@.ci/golangci-lint fmt --diff || { echo "FAIL: run make fix"; exit 1; }
 
 tidy: ## the nested modules must follow a change of go.mod
 	@printf '%s\n' $(ALL_MODULES) | xargs -P 4 -I @ sh -c \
@@ -125,6 +125,9 @@ tidy: ## the nested modules must follow a change of go.mod
 
 vet: # it also compiles most of what the other parts need
 	GOGC=300 $(GO) vet ./...
+
+lint-go: ## golangci-lint on the new code of all modules
+	@.ci/lint go
 
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
@@ -147,17 +150,8 @@ workflows:
 	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ github.com/rhysd/actionlint/cmd/actionlint
 	$(BIN)/actionlint
 
-style: ## what `make fix` would change
-	@$(GO) list -deps -test ./... >/dev/null # Otherwise the messages of downloads would count as changes.
-	@out=$$($(GO) fix -diff ./... 2>&1); test -z "$$out" || { echo "$$out"; echo "run make fix"; exit 1; }
-
-staticcheck:
-	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ honnef.co/go/tools/cmd/staticcheck
-	$(BIN)/staticcheck ./...
-
-errcheck: ## errors that the program drops; tools/errcheck.txt has the exceptions
-	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ github.com/kisielk/errcheck
-	$(BIN)/errcheck -ignoretests -exclude tools/errcheck.txt $$($(GO) list ./... | grep -v /test/)
+unused: ## a change can leave old code unused, and lint-go reports only new lines
+	.ci/golangci-lint run --enable-only unused ./...
 
 vuln: ## known vulnerabilities in the program
 	$(GO) build -ldflags=-w -o $(BIN)/waxwing-symbols ./cmd/waxwing

@@ -1,7 +1,6 @@
-// Package architecture tests the structure of the project: imports only go down the layers, and each large dependency
-// has one owner. The tables are in layers.go.
+// Package architecture tests the structure of the project. Imports only go down the layers, which layers.go lists.
 //
-// It reads import declarations and a few calls as syntax; it does not type-check.
+// It has only the rules that golangci-lint cannot express. Dependency owners and forbidden calls are in .golangci.yml.
 //
 // This package is not part of the promised API, and may change in any release.
 package architecture

@@ -87,91 +87,6 @@ var layers = [][]string{
 	{"test/harness/powercut/cmd", "test/harness/report", "test/harness/sleepers"},
 }
 
-// owner says that only the named components may import a dependency.
-type owner struct {
-	imports string // import path; itself and everything below it
-	by      []string
-}
-
-// owners says who may import a library of docs/internals/dependencies.md. Tests are free to use a dependency as
-// an oracle, so only non-test files must follow it.
-var owners = []owner{
-	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},
-	{imports: "github.com/spf13/pflag", by: []string{"cmd"}},
-	{imports: "go.yaml.in/yaml", by: []string{"cmd", "identity/policy"}},
-	{imports: "github.com/HdrHistogram/hdrhistogram-go", by: []string{"bench"}},
-	{imports: "github.com/prometheus/client_golang/prometheus/promhttp", by: []string{"broker/internal/web"}},
-	{imports: "github.com/hashicorp/raft", by: []string{"cluster", "cluster/datadir", "cluster/recovery"}},
-	{imports: "github.com/hashicorp/raft-wal", by: []string{"cluster"}},
-	{imports: "github.com/RoaringBitmap/roaring", by: []string{"cluster/state"}},
-	{imports: "filippo.io/age", by: []string{"cluster/archive"}},
-	{imports: "github.com/dgraph-io/badger", by: []string{"storage"}},
-	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity", "identity/workload"}},
-	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", by: []string{"identity/workload"}},
-	{imports: "github.com/go-jose/go-jose", by: []string{"identity/oidc"}},
-	{imports: "google.golang.org/grpc", by: []string{"identity/workload"}},
-	{imports: "github.com/vmihailenco/msgpack", by: []string{"internal/codec"}},
-	{imports: "github.com/klauspost/compress", by: []string{"protocol/batch", "broker/internal/kafka",
-		"broker/internal/web"}},
-	{imports: "github.com/minio/minio-go", by: []string{"storage/bucket"}},
-	{imports: "github.com/pierrec/lz4", by: []string{"broker/internal/kafka"}},
-	{imports: "github.com/twmb/franz-go", by: []string{"broker/internal/kafka", "broker/kafkaprobe"}},
-	{imports: "github.com/fsnotify/fsnotify", by: []string{"identity", "cmd"}},
-	{imports: "github.com/KimMachineGun/automemlimit", by: []string{"cmd"}},
-	{imports: "github.com/anishathalye/porcupine", by: []string{"test/harness/history"}},
-	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "identity/renew",
-		"broker/node", "bench/tlsbench", "cmd/uiproxy", "internal/publicroots"}},
-}
-
-// selectors are calls and literals with an owner: "package.Name".
-var selectors = []struct {
-	name       string
-	components []string
-}{
-	{"os.Exit", []string{"cmd", "examples", "test/harness/powercut/cmd", "test/harness/report",
-		"test/harness/sleepers"}},
-	{"log.Fatal", nil},
-	{"log.Fatalf", nil},
-	{"x509.ParseCertificate", []string{"identity", "cmd/internal/tlstrace"}},
-	{"x509.ParseCertificates", []string{"identity"}},
-	{"x509.ParsePKCS8PrivateKey", []string{"identity"}},
-	{"x509.ParseECPrivateKey", []string{"identity"}},
-	{"x509.ParsePKCS1PrivateKey", []string{"identity"}},
-	{"tls.X509KeyPair", []string{"identity"}},
-	{"tls.LoadX509KeyPair", []string{"identity"}},
-	{"http.Server", []string{"broker/internal/web", "cmd/uiproxy"}},
-	{"http.ListenAndServe", []string{"broker/internal/web"}},
-	{"http.Serve", []string{"broker/internal/web"}},
-	{"http.NewServeMux", []string{"broker/internal/web"}},
-	{"syscall.Flock", []string{"internal/filelock"}},
-	{"unix.Flock", nil},
-	{"time.Sleep", nil},
-	{"time.ParseDuration", []string{"internal/units"}}, // so that 1d means the same everywhere
-}
-
-// frontEnds only translate messages. They ask a session.Access for everything else.
-var frontEnds = []string{"broker/internal/web", "broker/internal/kafka"}
-
-// What front ends must not use, because it leads to the replica, the store or the policy in force.
-var (
-	backPackages = []string{"cluster", "storage", "broker/internal/authz", "broker/internal/group"}
-	valuesOnly   = []string{"cluster/state", "cluster/tier"} // allowed for their types and errors
-	backTypes    = []string{"state.Machine", "tier.Log",
-		"session.Caller", "session.CallerOf", "session.Node", "broker.Session", "state.View"}
-	backMethods = []string{"Authority", "Connect"} // of broker.Server
-)
-
-// starters are the functions that start a broker, with the folders whose test code may call them. The first is
-// the harness that all other tests use.
-var starters = map[string][]string{
-	"node.Start":   {"test/harness/brokertest", "waxwingtest"},
-	"launch.Start": {"test/harness/processtest", "bench/launch", "client/main_test.go"}, // examples have no testing.T
-	"launch.Spawn": {"test/harness/processtest", "bench/launch"},
-}
-
-// vague are package names that say nothing.
-var vague = []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared"}
-
 // componentOf finds the component of a folder.
 func componentOf(dir string) (component, bool) {
 	var best component
@@ -200,17 +115,4 @@ func within(path, root string) bool {
 // mayImport reports whether code in folder from may import the project folder to.
 func mayImport(from, to component) bool {
 	return from.path == to.path || to.layer < from.layer
-}
-
-// allowed reports whether component is named in components, itself or by a parent.
-func allowed(path string, components []string) bool {
-	return slices.ContainsFunc(components, func(root string) bool { return within(path, root) })
-}
-
-// owns reports whether a component is one of the owners, or internal to one. Lying in an owner's folder is not enough:
-// cluster/state must not know raft.
-func owns(c component, owners []string) bool {
-	return slices.ContainsFunc(owners, func(owner string) bool {
-		return c.path == owner || within(c.path, owner+"/internal")
-	})
 }

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -81,24 +80,6 @@ func TestTypeScriptHasNoCircularImports(t *testing.T) {
 
 	if len(imports) > 0 {
 		t.Errorf("these files are in a circle of imports, or import one: %s", slices.Sorted(maps.Keys(imports)))
-	}
-}
-
-// TestLinesAreShort: no line of Go is longer than 120 columns, where a tab counts as one.
-func TestLinesAreShort(t *testing.T) {
-	suite.Need(t, suite.Check)
-	seen := 0
-	for path, text := range files(t, "*.go") {
-		for line := range strings.SplitSeq(text, "\n") {
-			seen++
-			if n := utf8.RuneCountInString(line); n > 120 {
-				t.Errorf("%s: %d columns: %.60s…", path, n, strings.TrimSpace(line))
-			}
-		}
-	}
-
-	if seen < 10_000 {
-		t.Errorf("only %d lines found", seen)
 	}
 }
 
