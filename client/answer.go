@@ -14,7 +14,7 @@ type verdict uint8
 const (
 	sendAgain   verdict = iota // the batch may be in the log: send it again with the same sequences
 	renumber                   // the batch is not in the log: send it again under a higher epoch
-	isolate                    // the batch is not in the log, perhaps because of some records: send the others again
+	isolate                    // the batch is not in the log, because of some records: send the others again
 	failKnown                  // the batch is not in the log and never will be: fail it
 	failUnknown                // the client cannot find out whether the batch is in the log: report that
 )
@@ -51,7 +51,7 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 		return failKnown
 	case b.unknown:
 		return q.classifyUnknown(b, kind)
-	case blamesRecord(m) && !q.atomic && b.parts[0].Count > 1:
+	case !q.atomic && b.parts[0].Count > 1 && blamesRecord(m, b.parts[0].Count):
 		return isolate
 	case kind == refusedPermanently, kind == refusedStale && q.atomic:
 		// An atomic batch was built for the old incarnation of its topics, so publishAtomic has to build a new one.
@@ -178,7 +178,6 @@ func (p *producer) acceptLocked(b *pubBatch, stored []protocol.PublishedBatch) {
 	p.finishLocked(b, nil)
 
 	q.retry.reset()
-	q.topic.halving.onStored(b.parts[0].Count)
 	q.renumberIfDue()
 	p.offerLocked(q)
 }
@@ -213,7 +212,7 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		}
 	case isolate:
 		q.leaveGap(b)
-		p.isolateLocked(b, m)
+		p.splitLocked(b, m.Refused)
 	case failKnown:
 		b.outdated = kind == refusedStale // publishAtomic may then build a new batch
 		q.leaveGap(b)

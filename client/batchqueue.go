@@ -73,8 +73,6 @@ func (q *batchQueue) sendable() bool {
 		return true // even if renumbering is due, which waits for the outcome of these batches
 	case q.renumber || q.numbered == len(q.batches) || q.sent >= inFlightMax:
 		return false
-	case q.sent > 0 && q.batches[0].isSuspect:
-		return false // it may be refused again, and then all batches behind it would be sent in vain
 	}
 	return q.sent < eagerBatches+q.topic.producer.trip.steps() || q.urgent()
 }

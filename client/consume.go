@@ -145,7 +145,7 @@ func (w *workers) settle(ctx, leaseCtx context.Context, d *Delivery, err error) 
 			}
 		})
 	case postponed:
-		return w.postpone(ctx, d, postponement.delay)
+		d.postpone(postponement.delay)
 	case ctx.Err() != nil || leaseCtx.Err() != nil:
 		// The shutdown or the lost lease may have caused the error, so the record is not charged with a failed delivery.
 		d.Release()

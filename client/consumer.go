@@ -494,7 +494,7 @@ func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	defer c.wakeLocked()
 
 	for i := range m.Runs {
-		if err := c.addRunLocked(&m.Runs[i], m.CanPostpone); err != nil {
+		if err := c.addRunLocked(&m.Runs[i]); err != nil {
 			return err
 		}
 	}
@@ -502,7 +502,7 @@ func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 }
 
 // addRunLocked decodes consecutive records of one batch, and buffers them for the program. An error ends the session.
-func (c *Consumer) addRunLocked(run *protocol.Run, canPostpone bool) error {
+func (c *Consumer) addRunLocked(run *protocol.Run) error {
 	// Check the count before allocating for it; a record has at least one byte. The window gets some slack, because
 	// records whose lease has expired are still held here.
 	if c.held.Len()+int(run.Count) > c.window+consumeWindowMax || int(run.Count) > len(run.Records) {
@@ -522,7 +522,7 @@ func (c *Consumer) addRunLocked(run *protocol.Run, canPostpone bool) error {
 	for i := range int64(run.Count) {
 		d := &deliveries[i]
 		*d = Delivery{consumer: c, partitionID: run.ID, generation: c.generation, number: run.Attempt,
-			Attempt: run.Attempt - run.Postponed, Postponed: run.Postponed, canPostpone: canPostpone,
+			Attempt: run.Attempt - run.Postponed, Postponed: run.Postponed,
 			Message: Message{Topic: run.Topic, Partition: run.Partition, Incarnation: run.Incarnation, Offset: run.Offset + i,
 				Time: timeOf(run.TimeMs), Publisher: run.Publisher, PublisherSPKI: run.SPKI,
 				PolicyVersion: run.PolicyVer,
@@ -648,7 +648,7 @@ func (c *Consumer) dropExcusedLocked() {
 	var excused []*Delivery
 	for _, held := range c.held.All() {
 		d := *held
-		if d.interruptedLocked() || d.postponeRefused && !d.settled {
+		if d.interruptedLocked() {
 			excused = append(excused, d)
 		}
 	}

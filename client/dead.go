@@ -18,7 +18,7 @@ type DeadRecord struct {
 	protocol.DeadRecord
 	Record // only PeekDeadRecords sets it
 
-	// GroupID tells the group from earlier and later ones of the same name. It is 0 from a broker of 0.2.0 or older.
+	// GroupID tells the group from earlier and later ones of the same name.
 	GroupID uint64 `json:"-"`
 }
 
@@ -96,7 +96,7 @@ func (g *Groups) Purge(ctx context.Context, name string, records ...*DeadRecord)
 }
 
 // CheckPurge returns the error that Purge would return now, such as for a missing permission or a protected topic. It
-// changes nothing. A broker of 0.2.0 or older refuses it as invalid.
+// changes nothing.
 func (g *Groups) CheckPurge(ctx context.Context, name string, records ...*DeadRecord) error {
 	_, err := g.settleDead(ctx, "check purge of dead records of group", name, protocol.DeadCheckPurge, records)
 	return err

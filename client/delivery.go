@@ -21,16 +21,14 @@ type Delivery struct {
 	consumer    *Consumer
 	partitionID uint64
 	number      uint64 // names the delivery on the wire; unlike Attempt, it counts postponed ones
-	canPostpone bool
-	generation  int // Consumer.generation when the record arrived
+	generation  int    // Consumer.generation when the record arrived
 
 	// Guarded by consumer.mu.
 	state      deliveryState
 	viaConsume bool // a handler of Consume got the record
 	settled    bool // the program has settled the record, so a further settlement means nothing
 
-	work            context.Context // what KeepAliveContext has returned; may be nil
-	postponeRefused bool            // the cluster could not postpone the record
+	work context.Context // what KeepAliveContext has returned; may be nil
 }
 
 type deliveryState uint8

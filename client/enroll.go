@@ -343,8 +343,7 @@ func (r *certificateRequest) connectAndAsk(ctx context.Context, a *attempt,
 
 	switch m := answer.(type) {
 	case *protocol.CertIssued:
-		// Older brokers do not name their cluster here.
-		if err := a.checkCluster(m.Cluster); err != nil && m.Cluster != "" {
+		if err := a.checkCluster(m.Cluster); err != nil {
 			return nil, &ConnectError{Server: server, Err: err}
 		}
 		return m, nil
@@ -361,7 +360,7 @@ func (r *certificateRequest) connectAndAsk(ctx context.Context, a *attempt,
 func (r *certificateRequest) exchange(a *attempt, conn *tls.Conn,
 	request *protocol.CertRequest) (protocol.Message, error) {
 	// Enrolment and renewal have their own ALPN protocols. A node without an issuing key does not offer that of
-	// enrolment, and an older one offers neither.
+	// enrollment.
 	err := conn.Handshake()
 	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
 		return nil, ErrNoIssuer

@@ -178,7 +178,7 @@ func TestSilentAddressDoesNotDelayTheReturnOfAnother(t *testing.T) {
 }
 
 func TestClientForgetsFormerMembers(t *testing.T) {
-	// The same cluster sends another list. A new cluster sends none, as 0.1.0 does.
+	// The same cluster sends another list. A new cluster sends none.
 	for cluster, members := range map[string][]string{"old": {memberB}, "new": nil} {
 		withSites(t, func(_ *testing.T, s *sites) {
 			s.options.MemberCache = &client.MemberCache{File: filepath.Join(t.TempDir(), "members")}

@@ -41,7 +41,6 @@ type topicState struct {
 	used        bool // the topic was used since producer.refreshedAt
 
 	compression compressBackoff
-	halving     halvingBudget
 }
 
 // topicLocked returns the state of a topic. For a new topic it asks the broker, without waiting for the answer.

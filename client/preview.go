@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -15,7 +13,7 @@ import (
 type TopicLoss = protocol.TopicLoss
 
 // PreviewDelete says what Delete would delete now, and changes nothing. It needs the permission "manage", and fails
-// with ErrConflict if the topic is protected. A broker of 0.1.0 reports only the number of records.
+// with ErrConflict if the topic is protected.
 func (t *Topics) PreviewDelete(ctx context.Context, name string) (TopicLoss, error) {
 	return t.preview(ctx, "delete topic", &protocol.TopicPreview{Name: name})
 }
@@ -26,31 +24,13 @@ func (t *Topics) PreviewPurge(ctx context.Context, name string) (TopicLoss, erro
 }
 
 // PreviewAlter is PreviewDelete for Alter. The result has no lines unless the topic would delete records sooner than
-// before. A broker of 0.1.0 always reports the number of all records.
+// before.
 func (t *Topics) PreviewAlter(ctx context.Context, name string, change TopicSpec, reset ...string) (TopicLoss, error) {
 	return t.preview(ctx, "alter topic", &protocol.TopicPreview{Name: name, Alter: true, Spec: change, Reset: reset})
 }
 
 func (t *Topics) preview(ctx context.Context, op string, m *protocol.TopicPreview) (TopicLoss, error) {
-	loss, err := rpc.Call[*protocol.TopicLoss](ctx, caller{t.c}, op, m.Name, rpc.Again, m)
-	if err == nil {
-		return *loss, nil
-	}
-
-	rejected, ok := errors.AsType[*RejectedError](err)
-	if !ok || rejected.Code != protocol.CodeUnsupported {
-		return TopicLoss{}, err
-	}
-
-	info, err := t.Get(ctx, m.Name)
-	if err != nil {
-		return TopicLoss{}, err
-	}
-
-	return TopicLoss{Incarnation: info.Incarnation, Lines: []string{
-		fmt.Sprintf("Records to delete: up to %d.", info.Records),
-		"This broker is too old to report scheduled records, unfinished groups and the archive.",
-	}}, nil
+	return rpc.Value(rpc.Call[*protocol.TopicLoss](ctx, caller{t.c}, op, m.Name, rpc.Again, m))
 }
 
 // IfIncarnation returns a Topics whose Delete and Purge fail with ErrRecreated unless the topic has this incarnation.

@@ -35,7 +35,6 @@ type pubBatch struct {
 	// Guarded by producer.mu.
 	whole     *pubBatch // if this is a piece of a split: the original batch, which has the futures
 	positions []uint32  // the index of each of its records there
-	isSuspect bool      // this piece is a half, so it may still have the record that the broker has refused
 	parts     []protocol.PublishBatch
 	schedule  *protocol.Schedule // set if the batch is one scheduled record
 	keyed     *keyedRecord       // set if the batch is one record with an idempotency key

@@ -2,16 +2,15 @@ package client
 
 import (
 	"slices"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// The broker refuses a whole batch for one record that its topic does not take. The producer then splits the batch into
-// pieces: the records that the broker has named fail, and the others are sent again. If the broker names none, as up to
-// 0.2.0, the pieces are halves. They take the batch's place in its queue, so the order holds. The futures stay with the
-// original batch, which completes after its last piece.
+// The broker refuses a whole batch if its topic does not accept one of the records. The producer then splits the batch
+// into pieces: the records that the broker has named fail, and the others are sent again. That piece takes the batch's
+// place in its queue, so the order holds. The futures stay with the original batch, which completes after its last
+// piece.
 
 // split has the outcomes of a batch that was split.
 type split struct {
@@ -24,64 +23,9 @@ type recordOutcome struct {
 	err    error
 }
 
-// blamesRecord reports whether a single record may be the cause of a refusal.
-func blamesRecord(m *protocol.Error) bool {
-	return m != &errClonedProducer && (m.Code == protocol.CodeInvalid || m.Code == protocol.CodeTooLarge)
-}
-
-// The limits of halving. The broker slows down a connection with many failures, also for its other topics.
-const (
-	halvingsMax       = 100              // how often a topic's batches are halved while none of its records is stored
-	recordsPerHalving = 16               // this many stored records allow one more halving
-	halvingsKeptFor   = 10 * time.Second // after this time without a halving, the count starts again
-)
-
-// unnamedText is added to the error of a batch that may not be halved any more.
-const unnamedText = "; the cause may be another record of the same batch: upgrade the brokers, so that they name it"
-
-// halvingBudget limits the halving in one topic. The zero value is a full budget.
-type halvingBudget struct {
-	debt   int // in records
-	usedAt time.Time
-}
-
-// take reports whether one more batch may be halved, and counts that.
-func (h *halvingBudget) take() bool {
-	if time.Since(h.usedAt) > halvingsKeptFor {
-		h.debt = 0
-	}
-	if h.debt >= halvingsMax*recordsPerHalving {
-		return false
-	}
-
-	h.debt += recordsPerHalving
-	h.usedAt = time.Now()
-	return true
-}
-
-func (h *halvingBudget) onStored(records uint32) { h.debt = max(0, h.debt-int(records)) }
-
-// isolateLocked handles a batch that may have been refused for only some of its records.
-func (p *producer) isolateLocked(b *pubBatch, m *protocol.Error) {
-	name, count := b.parts[0].Topic, b.parts[0].Count
-
-	switch {
-	case namesAny(m.Refused, count):
-		// Piece 0 has the records that are sent again, and each reason has a further piece.
-		errs := []error{nil}
-		for _, reason := range m.Refused {
-			errs = append(errs, &RejectedError{Op: "publish", Resource: name, Code: reason.Code, Text: reason.Text})
-		}
-		p.splitLocked(b, errs, func(position uint32) int {
-			return 1 + slices.IndexFunc(m.Refused, func(r protocol.RefusedRecords) bool { return r.Has(position) })
-		})
-
-	case b.queue.topic.halving.take():
-		p.splitLocked(b, []error{nil, nil}, func(position uint32) int { return int(2 * position / count) })
-
-	default:
-		p.finishLocked(b, &RejectedError{Op: "publish", Resource: name, Code: m.Code, Text: m.Text + unnamedText})
-	}
+// blamesRecord reports whether a refusal is caused by individual records, and names some of the count in the batch.
+func blamesRecord(m *protocol.Error, count uint32) bool {
+	return (m.Code == protocol.CodeInvalid || m.Code == protocol.CodeTooLarge) && namesAny(m.Refused, count)
 }
 
 // namesAny reports whether a refusal names one of the count records of its batch. If not, splitting by it would send
@@ -95,9 +39,9 @@ func namesAny(refused []protocol.RefusedRecords, count uint32) bool {
 	return false
 }
 
-// splitLocked replaces a batch that the broker has just refused by one piece for each entry of errs. pieceOf assigns
-// the records. A piece with an error fails, and the others wait for new sequences.
-func (p *producer) splitLocked(b *pubBatch, errs []error, pieceOf func(position uint32) int) {
+// splitLocked replaces a batch that the broker has just refused by pieces. Piece 0 has the records that are sent again
+// with new sequences. Each reason for the refusal has a further piece, which fails.
+func (p *producer) splitLocked(b *pubBatch, refused []protocol.RefusedRecords) {
 	q, part := b.queue, &b.parts[0]
 	whole := b.whole
 	if whole == nil {
@@ -106,7 +50,7 @@ func (p *producer) splitLocked(b *pubBatch, errs []error, pieceOf func(position 
 		b.lastErr = nil // it does not apply to every record
 	}
 
-	pieces := make([]*pubBatch, len(errs))
+	pieces := make([]*pubBatch, 1+len(refused))
 	for i := range pieces {
 		pieces[i] = &pubBatch{producer: p, created: b.created, whole: whole,
 			parts: []protocol.PublishBatch{{Topic: part.Topic, Partition: part.Partition, Sequence: part.Sequence}}}
@@ -124,29 +68,25 @@ func (p *producer) splitLocked(b *pubBatch, errs []error, pieceOf func(position 
 			inWhole = b.positions[position]
 		}
 
-		piece := pieces[pieceOf(position)]
+		reason := slices.IndexFunc(refused, func(r protocol.RefusedRecords) bool { return r.Has(position) })
+		piece := pieces[1+reason]
 		piece.positions = append(piece.positions, inWhole)
 		piece.parts[0].Records = append(piece.parts[0].Records, encoded...)
 		piece.parts[0].Count++
 	}
 	part.Records = nil
 
-	var again []*pubBatch
-	for i, piece := range pieces {
-		switch {
-		case len(piece.positions) == 0:
-		case errs[i] != nil:
-			p.finishLocked(piece, errs[i])
-		default:
-			piece.queue = q
-			q.setState(piece, rejected)
-			again = append(again, piece)
+	for i, reason := range refused {
+		if piece := pieces[1+i]; len(piece.positions) > 0 {
+			p.finishLocked(piece, &RejectedError{Op: "publish", Resource: part.Topic, Code: reason.Code, Text: reason.Text})
 		}
 	}
 
-	// Only halving leaves two pieces. If the broker has named the bad records, the one piece is free of them.
-	for _, piece := range again {
-		piece.isSuspect = len(again) > 1
+	var again []*pubBatch
+	if others := pieces[0]; len(others.positions) > 0 {
+		others.queue = q
+		q.setState(others, rejected)
+		again = append(again, others)
 	}
 
 	at := slices.Index(q.batches, b)

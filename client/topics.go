@@ -88,7 +88,7 @@ func (t *Topics) Alter(ctx context.Context, name string, spec TopicSpec, reset .
 type TopicCheck = protocol.TopicCheck
 
 // Check fails as Create would, or as Alter would if the topic exists. It changes nothing, and needs any permission on
-// the topic, or "admin". A broker of 0.1.0 rejects it as unsupported.
+// the topic, or "admin".
 func (t *Topics) Check(ctx context.Context, check TopicCheck) error {
 	_, err := rpc.Call[*protocol.OK](ctx, caller{t.c}, "check topic", check.Name, rpc.Again, &check)
 	return err

@@ -58,7 +58,7 @@ func (p *Policy) Apply(ctx context.Context, change PolicyChange) (PolicyDocument
 	return rpc.Value(rpc.Call[*protocol.Policy](ctx, p.caller, "apply policy", "", rpc.Once, m))
 }
 
-// Check fails as Apply would, and changes nothing. A broker of version 0.1.0 rejects it as unsupported.
+// Check fails as Apply would, and changes nothing.
 func (p *Policy) Check(ctx context.Context, change PolicyChange) error {
 	m := &protocol.PolicyCheck{Expect: change.Expect, Force: change.Force, Document: change.Document}
 	_, err := rpc.Call[*protocol.OK](ctx, p.caller, "check policy", "", rpc.Again, m)

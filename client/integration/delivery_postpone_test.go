@@ -1,21 +1,12 @@
 package integration
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"path/filepath"
-	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/client/admin"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -114,95 +105,5 @@ func TestAPostponedJobKeepsItsAttemptAndItsPlace(t *testing.T) {
 
 		s.replay(0)
 		s.wantCounts(s.expect(member, 0, time.Second), 1, 0)
-	})
-}
-
-func TestPostponingWaitsForTheUpgradeAndHarmsNoJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dir := golden.Unpack(t, filepath.Join(golden.Set(t, format.First), "alone.tar.gz"))
-		time.Sleep(10 * time.Minute) // The folder was written at about this time.
-
-		s := &site{t: t, Cluster: brokertest.StartCluster(t, brokertest.Options{Memory: true, Dir: dir})}
-		c := s.Native("a")
-		_, err := c.Topics().Create(t.Context(), "limited", client.TopicSpec{})
-		s.must(err)
-		_, err = c.Publish(t.Context(), "limited", client.Record{})
-		s.must(err)
-		spec := client.GroupSpec{Topics: []string{"limited"}, MaxDeliver: 1}
-		_, err = c.Groups().Create(t.Context(), "limited", spec, client.Earliest())
-		s.must(err)
-
-		// A program that closes its consumer because of the refusal must leave the job its only attempt.
-		consumer, err := c.OpenConsumer(t.Context(), "limited", client.ConsumeOptions{})
-		s.must(err)
-		err = s.expect(consumer, 0, 10*time.Second).Postpone(time.Minute)
-		if err == nil {
-			t.Fatal("a fetched job was postponed before cluster version 2")
-		}
-		s.must(consumer.Close())
-
-		// The broker refuses a client that does not look at LEASED.
-		raw := s.Leader().Dial(t, "a")
-		raw.Request(&protocol.Consume{Sub: 1, Group: "limited", Window: 1, Buffers: true})
-		raw.Receive() // the recall
-		item := protocol.Settlement{Op: protocol.SettlePostpone, Count: 1, Attempt: 1, HasDelay: true}
-		for _, request := range []protocol.Message{
-			&protocol.Settle{Sub: 1, Items: []protocol.Settlement{item}},
-			&protocol.TakeSettle{Group: "limited", Items: []protocol.TakeSettlement{{Settlement: item}}},
-		} {
-			answer := raw.Request(request)
-			if brokertest.Code(answer) != protocol.CodeUnsupported {
-				t.Errorf("%v: got %+v, want unsupported", request.Kind(), answer)
-			}
-		}
-
-		ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer stop()
-
-		var codes []protocol.Code
-		onError := func(_ *client.Delivery, err error) error {
-			rejected, ok := errors.AsType[*client.RejectedError](err)
-			if !ok {
-				return err
-			}
-
-			codes = append(codes, rejected.Code)
-			if len(codes) == 2 {
-				return admin.New(c).Cluster().FinalizeUpgrade(ctx, 2)
-			}
-			return nil
-		}
-
-		var began time.Time
-		var runs []time.Duration
-		handle := func(_ context.Context, job *client.Delivery) error {
-			if began.IsZero() {
-				began = time.Now()
-				return job.Postpone(time.Minute)
-			}
-
-			runs = append(runs, time.Since(began).Round(time.Second))
-			if job.Postponed > 0 {
-				stop()
-			}
-			return fmt.Errorf("rate limit: %w", client.Postpone(time.Minute))
-		}
-		err = c.Consume(ctx, "limited", client.ConsumeOptions{OnError: onError}, handle)
-
-		want := []time.Duration{5 * time.Second, 10 * time.Second, 70 * time.Second}
-		if !slices.Equal(runs, want) {
-			t.Errorf("the job has returned after %v, want %v; Consume says: %v", runs, want, err)
-		}
-		if !slices.Equal(codes, []protocol.Code{protocol.CodeUnsupported, protocol.CodeUnsupported}) {
-			t.Errorf("OnError got %v, want unsupported twice", codes)
-		}
-
-		// The last handler has postponed its job while Consume was stopping.
-		info, err := c.Groups().Get(t.Context(), "limited")
-		s.must(err)
-		waiting := info.Retries.List
-		if len(waiting) != 1 || !waiting[0].Postponed || !waiting[0].Due.After(time.Now()) {
-			t.Errorf("got %+v, want the job to be postponed", waiting)
-		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 // useOwnCluster gives the scene nodes that it may destroy.
 func (s *scene) useOwnCluster(nodes int) {
 	s.suite = &suite{binary: s.binary, languages: s.languages}
-	s.cluster = processtest.Start(s, processtest.Options{Nodes: nodes, Binary: s.binary, OldPolicy: true})
+	s.cluster = processtest.Start(s, processtest.Options{Nodes: nodes, Binary: s.binary})
 	s.admin = s.cluster.Dial(s, s.cluster.ClientOptions("admin", 0))
 }
 

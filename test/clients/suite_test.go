@@ -38,7 +38,7 @@ func TestClients(t *testing.T) {
 	}
 	s.run(t, "no-majority", keepJobsWithoutMajority)
 	s.run(t, "health", reportHealth)
-	s.run(t, "older-cluster", useOlderCluster) // It runs alone, because it compiles a broker.
+	s.run(t, "oldest-broker", useOldestBroker) // It runs alone, because it compiles a broker.
 
 	for _, row := range []struct {
 		name string
@@ -55,6 +55,7 @@ func TestClients(t *testing.T) {
 		{"silent-servers", atStandIns(passSilentServers)},
 		{"outage", atStandIns(logOutage)},
 		{"bad-records", failOnlyBadRecords},
+		{"batch-limit", fillBatchesToTheLimit},
 		{"stuck-handler", outlastStuckHandlers},
 		{"eager-tasks", runEagerTasks},
 		{"values", exchangeValues},

@@ -2,25 +2,12 @@
 
 import asyncio
 from datetime import timedelta
-from time import monotonic
 from typing import Any
 
 import pytest
-from support import Proxy, background, fetch_all, fill, settled, until
+from support import Proxy, background, fetch_all, fill, settled
 
-from waxwing_mq import AsyncClient, Client, Delivery, Postpone, Reject, RejectedError, Retry
-from waxwing_mq._member import Member
-
-
-@pytest.fixture
-def older_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Cuts LEASED to the fields of 0.1.0. The common suite in test/clients runs a real older cluster."""
-    on_leased = Member._on_leased
-
-    def without_news(member: Member, *fields: Any) -> None:
-        on_leased(member, *fields[:3])
-
-    monkeypatch.setattr(Member, "_on_leased", without_news)
+from waxwing_mq import AsyncClient, Client, Delivery, Postpone, Reject, Retry
 
 
 def test_postponing_keeps_the_attempt_and_the_order(
@@ -98,42 +85,3 @@ def test_postponements_survive_a_lost_connection(waxwing: Client, name: str, pro
 def test_an_impossible_delay_is_refused(delay: Any) -> None:
     with pytest.raises(ValueError, match="delay is"):
         Postpone(delay)
-
-
-@pytest.mark.usefixtures("older_cluster")
-def test_an_older_cluster_leaves_a_fetched_job_unsettled(waxwing: Client, name: str) -> None:
-    fill(waxwing, name, 1)
-    with waxwing.open_consumer(name) as consumer:
-        (job,) = fetch_all(consumer, 1)
-        with pytest.raises(RejectedError, match="finalize-upgrade") as refusal:
-            job.postpone(1)
-
-        assert refusal.value.code == "unsupported"
-        job.ack().result()
-
-
-@pytest.mark.usefixtures("older_cluster")
-def test_an_older_cluster_does_not_kill_a_job(waxwing: Client, name: str, caplog: pytest.LogCaptureFixture) -> None:
-    fill(waxwing, name, 1, max_deliver=1, ack_wait=3)
-    times = []
-
-    def handle(job: Delivery) -> None:
-        times.append(monotonic())
-        if len(times) == 1:
-            raise Postpone(3600)
-
-    background(lambda: waxwing.consume(name, handle, time_limit=3))
-    settled(waxwing, name)
-    assert waxwing.describe_group(name).dead == 0
-    assert times[1] - times[0] >= 5
-    until(lambda: "finalize-upgrade" in caplog.text)
-
-
-@pytest.mark.usefixtures("older_cluster")
-def test_a_refusal_that_ends_the_consumer_does_not_kill_the_job(waxwing: Client, name: str) -> None:
-    fill(waxwing, name, 1, max_deliver=1)
-    with pytest.raises(RejectedError), waxwing.open_consumer(name) as consumer:
-        fetch_all(consumer, 1)[0].postpone(1)
-
-    until(lambda: waxwing.describe_group(name).in_flight == 0)
-    assert waxwing.describe_group(name).dead == 0

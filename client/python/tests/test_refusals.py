@@ -9,25 +9,24 @@ from waxwing_mq import Client
 from waxwing_mq.errors import Failure
 
 
-def watch_refusals(monkeypatch: pytest.MonkeyPatch, names_records: bool) -> list[Failure]:
-    """Collects the broker's errors. Without `names_records`, they end where those of 0.2.0 do."""
+def watch_refusals(monkeypatch: pytest.MonkeyPatch) -> list[Failure]:
+    """Collects the broker's errors."""
     refusals: list[Failure] = []
     read = Failure.of
 
     def of(fields: list[Any]) -> Failure:
-        refusals.append(read(fields if names_records else fields[:10]))
+        refusals.append(read(fields))
         return refusals[-1]
 
     monkeypatch.setattr(Failure, "of", of)
     return refusals
 
 
-@pytest.mark.parametrize("names_records", [True, False])
 def test_many_bad_records_are_rejected_with_few_attempts(
-    waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch, names_records: bool
+    waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     waxwing.create_topic(name, compact=True)
-    refusals = watch_refusals(monkeypatch, names_records)
+    refusals = watch_refusals(monkeypatch)
     receipts = [waxwing.send(name, "", key=str(i), ttl=60) for i in range(5000)]
 
     for receipt in receipts:
@@ -36,12 +35,12 @@ def test_many_bad_records_are_rejected_with_few_attempts(
     assert len(refusals) < 500
 
 
-@pytest.mark.parametrize(("names_records", "every"), [(True, 3), (False, 1000)])
 def test_each_bad_record_has_its_own_reason_and_the_others_keep_their_order(
-    waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch, names_records: bool, every: int
+    waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     waxwing.create_topic(name, compact=True, max_message_bytes=1000)
-    refusals = watch_refusals(monkeypatch, names_records)
+    refusals = watch_refusals(monkeypatch)
+    every = 3
     bad = {0: "needs a key", 1: "max_message_bytes"}
     receipts = [
         waxwing.send(name, "x" * 1001 if i % every == 1 else "", key=None if i % every == 0 else "k")
@@ -60,12 +59,13 @@ def test_each_bad_record_has_its_own_reason_and_the_others_keep_their_order(
     assert len(refusals) < 500
 
 
-def test_a_refusal_that_names_no_record_of_the_batch_is_not_repeated_for_ever(
-    waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("refused", [[], [[4, "nobody", b""]]])
+def test_a_refusal_that_names_no_record_fails_the_batch(
+    waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch, refused: list[Any]
 ) -> None:
     waxwing.create_topic(name, compact=True)
     read = Failure.of
-    monkeypatch.setattr(Failure, "of", lambda fields: read([*fields[:10], [[4, "nobody", b""]]]))
+    monkeypatch.setattr(Failure, "of", lambda fields: read([*fields[:10], refused]))
 
     for receipt in [waxwing.send(name, "") for _ in range(20)]:
         with pytest.raises(mq.RejectedError, match="needs a key"):

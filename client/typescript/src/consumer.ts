@@ -1,9 +1,9 @@
 import { Context } from "./context.js";
 import type { RecordFields, Run } from "./decode.js";
 import { Delivery } from "./delivery.js";
-import { checkInteger, failure, Postpone, Reject, Retry, textOf, WaxwingError } from "./errors.js";
+import { checkInteger, Postpone, Reject, Retry, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
-import { cannotPostpone, Member, timeLimitDefault, type Work, windowDefault, windowMax } from "./member.js";
+import { Member, timeLimitDefault, type Work, windowDefault, windowMax } from "./member.js";
 import { Op } from "./settlements.js";
 import { checkHandler, stopped } from "./stream.js";
 import { checkOptions, checkTimeout } from "./wait.js";
@@ -26,7 +26,6 @@ export interface ConsumeOptions {
 export type Handler = (delivery: Delivery) => unknown;
 
 const sliceMs = 5; // handlers that never wait for I/O yield after this time, so that the connection is served
-const holdBackMs = 5000; // the longest time for which a record waits here if the cluster cannot postpone it
 
 /** A member that calls a handler for each record. */
 export class Worker extends Member<Delivery> {
@@ -106,8 +105,7 @@ export class Worker extends Member<Delivery> {
 
   #onThrown(work: Work, error: unknown): void {
     if (error instanceof Postpone) {
-      if (this.canPostpone) this.finish(work, Op.postpone, { delay: error.delay });
-      else void this.#holdBack(work, error.delay);
+      this.finish(work, Op.postpone, { delay: error.delay });
       return;
     }
 
@@ -125,15 +123,6 @@ export class Worker extends Member<Delivery> {
     if (repeatsAbort(error, work.delivery.signal)) return;
     const text = `${this.describe(work.delivery)}: ${reason}`;
     this.link.warn(new WaxwingError("handler_failed", text, { cause: error }));
-  }
-
-  /** Stands in for postponing on an older cluster. A release uses no attempt, and the pause avoids a busy loop. */
-  async #holdBack(work: Work, delay: number): Promise<void> {
-    this.link.warn(failure(this.describe(work.delivery), cannotPostpone()));
-    work.deadline = Infinity;
-
-    await this.changed.within(Math.min(delay, holdBackMs), () => this.stopping || work.delivery.signal.aborted);
-    this.finish(work, Op.release);
   }
 
   protected async finishWork(): Promise<void> {

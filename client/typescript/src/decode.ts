@@ -265,7 +265,6 @@ function leased(fields: Fields) {
     resets: fields[1] as number,
     ackWait: fields[2] as number,
     runs: list(fields[3], run),
-    canPostpone: (fields[4] ?? false) as boolean,
   };
 }
 

@@ -3,7 +3,7 @@ import type { RecordFields, Run } from "./decode.js";
 import { Delivery } from "./delivery.js";
 import { checkDelay, checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
-import { cannotPostpone, isExcused, Member, timeLimitDefault, type Work, windowDefault, windowMax } from "./member.js";
+import { isExcused, Member, timeLimitDefault, type Work, windowDefault, windowMax } from "./member.js";
 import { type Details, Op } from "./settlements.js";
 import { stopped } from "./stream.js";
 import { checkOptions, checkTimeout, Wait } from "./wait.js";
@@ -68,15 +68,9 @@ export class Job extends Delivery {
     return this.#settle(Op.reject, () => ({ reason: reasonOf(reason) }));
   }
 
-  /**
-   * The record comes again after `delay` milliseconds, at most a year, and this attempt does not count. Before cluster
-   * version 2 it fails with `unsupported`, and the job stays unsettled.
-   */
+  /** The record comes again after `delay` milliseconds, at most a year, and this attempt does not count. */
   postpone(delay: number): Promise<void> {
-    return this.#settle(Op.postpone, () => {
-      this.#fetcher.checkCanPostpone(this);
-      return { delay: checkDelay(delay) };
-    });
+    return this.#settle(Op.postpone, () => ({ delay: checkDelay(delay) }));
   }
 
   /** Gives the record back at once, as if it had never been fetched. It does nothing after another outcome. */
@@ -117,8 +111,6 @@ const waitMsMin = 100;
 export class Fetcher extends Member<Job> implements Consumer {
   /** In the order of the calls. */
   readonly #fetches = new Map<Wait, Fetch>();
-  /** The jobs that the cluster could not postpone. They use no attempt if that error makes the program close. */
-  readonly #notPostponed = new WeakSet<Delivery>();
 
   constructor(link: Link, group: string, options: ConsumerOptions) {
     checkOptions(options, ["window", "timeLimit"]);
@@ -196,13 +188,6 @@ export class Fetcher extends Member<Job> implements Consumer {
     });
   }
 
-  checkCanPostpone(job: Job): void {
-    if (this.canPostpone) return;
-
-    this.#notPostponed.add(job);
-    throw cannotPostpone();
-  }
-
   release(job: Job): void {
     const work = this.running.get(job);
     if (work) this.finish(work, Op.release);
@@ -218,7 +203,7 @@ export class Fetcher extends Member<Job> implements Consumer {
   protected async finishWork(): Promise<void> {
     for (const wait of this.#fetches.keys()) wait.end(stopped());
     for (const work of this.running.values()) {
-      if (work.lease !== "held" || this.#notPostponed.has(work.delivery)) this.finish(work, Op.release);
+      if (work.lease !== "held") this.finish(work, Op.release);
     }
   }
 

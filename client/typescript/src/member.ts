@@ -31,8 +31,6 @@ const leaveMs = 5000; // how long a stopping member waits for the broker's last 
 
 /** A member of a consumer group. It keeps leases and sends settlements; a subclass gives the records to the program. */
 export abstract class Member<D extends Delivery> extends Stream {
-  /** Whether the cluster can postpone records, as the last LEASED has said. */
-  canPostpone = false;
   /** The deliveries that the program has got and not settled. */
   protected readonly running = new Map<Delivery, Work>();
   /** The deliveries that the program has not got yet. The broker may recall them. */
@@ -159,8 +157,7 @@ export abstract class Member<D extends Delivery> extends Stream {
   onFrame(connection: Connection, frame: Frame): void {
     if (connection !== this.connection || frame.kind !== Kind.leased || this.stopping) return;
 
-    const { resets, ackWait, runs, canPostpone } = frame;
-    this.canPostpone = canPostpone;
+    const { resets, ackWait, runs } = frame;
     this.#resets = resets;
     if (ackWait !== this.#ackWait) {
       this.#ackWait = ackWait;
@@ -377,9 +374,4 @@ function abort({ context, delivery }: Work, reason: WaxwingError): void {
 
 function leaseLost(why: string): WaxwingError {
   return new WaxwingError("lease_lost", `${why}; another member may get it`);
-}
-
-export function cannotPostpone(): WaxwingError {
-  const advice = "upgrade all nodes, and then run: waxwing cluster finalize-upgrade 2";
-  return new WaxwingError("unsupported", `this cluster cannot postpone records; ${advice}`);
 }

@@ -22,8 +22,6 @@ interface Pending {
   deadline: number;
   /** The record is in a batch, which may reach the log. */
   sent: boolean;
-  /** The most records that this record's batch may have. It is halved while a bad record is being isolated. */
-  batchRecordsMax: number;
   done: boolean;
   resolve(ack: Ack): void;
   reject(error: WaxwingError): void;
@@ -43,32 +41,6 @@ interface Batch {
   uncertain: boolean;
 }
 
-// The limits of halving. The broker slows down a connection with many failures, also for its other topics.
-const halvingsMax = 100; // how often a topic's batches are halved while none of its records is stored
-const recordsPerHalving = 16; // this many stored records allow one more halving
-const halvingsKeptMs = 10_000; // after this time without a halving, the count starts again
-const unnamed = "the cause may be another record of the same batch: upgrade the brokers, so that they name it";
-
-/** Limits the search for bad records in one topic. It is needed for brokers up to 0.2.0, which do not name them. */
-class HalvingBudget {
-  #debt = 0; // in records
-  #usedAt = -Infinity;
-
-  /** Says whether one more batch may be halved, and counts that. */
-  take(): boolean {
-    if (performance.now() - this.#usedAt > halvingsKeptMs) this.#debt = 0;
-    if (this.#debt >= halvingsMax * recordsPerHalving) return false;
-
-    this.#debt += recordsPerHalving;
-    this.#usedAt = performance.now();
-    return true;
-  }
-
-  onStored(records: number): void {
-    this.#debt = Math.max(0, this.#debt - records);
-  }
-}
-
 class Topic {
   readonly name: string;
   readonly queue = new Queue<Pending>();
@@ -76,7 +48,6 @@ class Topic {
   readonly batches = new Set<Batch>();
   /** The epoch and sequence of each partition's next batch. A partition without an entry starts a new epoch. */
   readonly numbers = new Map<number, { epoch: number; sequence: number }>();
-  readonly halving = new HalvingBudget();
   incarnation = 0;
   partitions = 0;
   /** After this time, the incarnation and the number of partitions must be resolved again. */
@@ -146,7 +117,6 @@ export class Producer implements User {
         record,
         deadline,
         sent: false,
-        batchRecordsMax: Infinity,
         done: false,
         resolve,
         reject,
@@ -306,7 +276,6 @@ export class Producer implements User {
     const lists = new Map<number, Pending[]>();
     const { batchBytes, batchRecords } = limits;
     let room = Math.min(roundBytes, batchBytes);
-    let recordsMax = batchRecords;
     let count = 0;
     topic.keylessCounter++;
 
@@ -317,8 +286,7 @@ export class Producer implements User {
 
       // The first record is always taken, so that a large one cannot block the queue.
       room -= pending.record.bytes.length;
-      recordsMax = Math.min(recordsMax, pending.batchRecordsMax);
-      if (count > 0 && (room < 0 || count >= recordsMax)) {
+      if (count > 0 && (room < 0 || count >= batchRecords)) {
         topic.queue.unshift(pending);
         break;
       }
@@ -384,7 +352,6 @@ export class Producer implements User {
 
     topic.failures = 0;
     topic.reason = undefined;
-    topic.halving.onStored(records.length);
 
     let offset = first;
     for (const pending of records) {
@@ -439,13 +406,8 @@ export class Producer implements User {
     }
     if (isNamed) return;
 
-    if (topic.halving.take()) {
-      for (const pending of records) pending.batchRecordsMax = Math.ceil(records.length / 2);
-      return;
-    }
-
-    const refusal = new WaxwingError(error.code, `${error.message}; ${unnamed}`);
-    for (const pending of records) this.#fail(topic, pending, refusal, "rejected");
+    // Without a named record, another attempt would be refused in the same way.
+    for (const pending of records) this.#fail(topic, pending, error, "rejected");
   }
 
   /** Gives up the producer ID of a batch, unless that has already happened. The next batch makes a new ID. */

@@ -49,7 +49,7 @@ export function sendTraced<T>(
     const encodeWith = (flat: FlatHeaders) => encodeFields({ ...fields, headers: flat.length > 0 ? flat : null });
     record.bytes = encodeWith(span.headers);
 
-    // An older cluster only compares digests, so it would take a repeat in another span for a conflict.
+    // The digest omits trace headers, so that a repeat in another span matches.
     record.untraced = () => encodeWith(withoutHeaders(fields.headers ?? [], traceHeaders));
     return span;
   });

@@ -34,21 +34,3 @@ test("a fetched job is postponed by hand", async (t) => {
   const [waiting] = (await client.groups.describe("hand")).retries.list;
   assert.deepEqual([waiting.postponed, Math.round((waiting.due - job.timestamp) / 3_600_000)], [true, 1]);
 });
-
-test("a job that the cluster cannot postpone keeps its attempt if the consumer closes", async (t) => {
-  const client = clientOf(t, broker);
-  await fill(client, "older", ["x"], { maxDeliver: 1 });
-  const consumer = await client.openConsumer("older");
-  const [job] = await consumer.fetch(1, { wait: Infinity });
-
-  consumer.canPostpone = false; // as after a LEASED of 0.1.0
-  await assert.rejects(job.postpone(1), { code: "unsupported" });
-  await consumer.close();
-
-  let attempt;
-  void client.consume("older", (again) => {
-    attempt = again.attempt;
-  });
-  await settled(client, "older");
-  assert.equal(attempt, 1);
-});

@@ -78,25 +78,26 @@ test("the broker names the bad records, so the others need one more attempt", as
   assert.ok(reasons.mock.callCount() <= calls.length, "a record was in two refused batches");
 });
 
-test("halving is bounded if the broker names no records, as 0.2.0 does", async (t) => {
+test("a refusal that names no record fails the batch with the broker's error", async (t) => {
   const client = clientOf(t, broker);
   await client.topics.create("unnamed", { compact: true });
+  t.mock.method(WaxwingError.prototype, "reasonFor", () => undefined);
 
-  let refusals = 0;
-  const { reasonFor } = WaxwingError.prototype;
-  WaxwingError.prototype.reasonFor = (position) => {
-    if (position === 0) refusals++;
-  };
-  t.after(() => Object.assign(WaxwingError.prototype, { reasonFor }));
-
-  const publish = (ttl) => client.publish("unnamed", "", { key: "k", ttl });
-  const few = await Promise.allSettled(range(1000).map((i) => publish(i % 400 === 0 ? 60_000 : undefined)));
-  assert.equal(few.filter(({ status }) => status === "rejected").length, 3);
-
-  for (const { reason } of await Promise.allSettled(range(5000).map(() => publish(60_000)))) {
-    assert.deepEqual([reason.code, reason.outcome], ["invalid", "rejected"]);
+  const calls = [undefined, 60_000, undefined].map((ttl) => client.publish("unnamed", "", { key: "k", ttl }));
+  for (const { reason } of await Promise.allSettled(calls)) {
+    assert.deepEqual([reason?.code, reason?.outcome], ["invalid", "rejected"]);
+    assert.match(reason.message, /no time to live/);
   }
-  assert.ok(refusals < 200, `${refusals} batches were refused`);
+});
+
+test("a batch has at most as many records as the broker allows", async (t) => {
+  const client = clientOf(t, broker);
+  await client.topics.create("counted");
+
+  // The records are queued together, and are too small to reach the byte limit first.
+  const batchRecords = 65_535;
+  const acks = await Promise.all(range(batchRecords + 1).map(() => client.publish("counted", "")));
+  assert.equal(acks.at(-1).offset, batchRecords);
 });
 
 test("a bad record fails alone", async (t) => {

@@ -15,13 +15,13 @@ from weakref import WeakKeyDictionary
 from . import _wire as wire
 from ._config import checked
 from ._engine import Engine
-from ._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, CANNOT_POSTPONE, ConsumeOptions, Member
+from ._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, ConsumeOptions, Member
 from ._native import current_greenlet, monotonic
 from ._pending import Pending
 from ._signal import Signal
 from ._wire import Fields
 from ._worker import Slot
-from .errors import ClosedError, Failure, LeaseLostError, Postpone, RejectedError, Retry, WaxwingError, unknown
+from .errors import ClosedError, Failure, LeaseLostError, Postpone, Retry, WaxwingError, unknown
 from .records import Delivery, Duration
 
 # The broker sends records only to a call that waits. With a shorter wait, a program that polls would never get any.
@@ -114,7 +114,7 @@ class Job(Delivery):
     _slot: Slot[Delivery]
     _generation: int
     _expires: float  # When the time limit ends.
-    _counts_at_close = False  # The program has got it, and has not tried in vain to postpone it.
+    _counts_at_close = False  # The program has got it.
 
     def ack(self) -> Settlement:
         """The job is done."""
@@ -129,14 +129,7 @@ class Job(Delivery):
         return self._settle(_REJECT, reason)
 
     def postpone(self, delay: Duration) -> Settlement:
-        """The record comes again after `delay` seconds, at most a year, and this attempt does not count.
-
-        Before cluster version 2, it raises a RejectedError with the code "unsupported", and the job stays unsettled.
-        """
-        fetcher = self._consumer._fetcher
-        if not fetcher.can_postpone:
-            self._counts_at_close = False
-            raise RejectedError(f"{fetcher.what}: postpone {self!r}: {CANNOT_POSTPONE}", "unsupported")
+        """The record comes again after `delay` seconds, at most a year, and this attempt does not count."""
         return self._settle(_POSTPONE, delay=Postpone(delay).delay)
 
     def release(self) -> None:

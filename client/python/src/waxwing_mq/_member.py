@@ -25,11 +25,6 @@ _STUCK_SECONDS = 5  # How long a handler may take to return after its time limit
 _SETTLE_FRAMES_MAX = 2  # The most SETTLE frames in flight. Further settlements are merged meanwhile.
 _SETTLE_ITEMS_MAX = 1000  # The protocol's limit for one SETTLE.
 _RECORDS_MAX = 10_000  # The protocol's limit for one SETTLE, and for a list of held records.
-_HOLD_SECONDS_MAX = 5  # How long a member keeps a record that the cluster cannot postpone.
-
-CANNOT_POSTPONE = (
-    "this cluster cannot postpone records; upgrade all nodes, and then run: waxwing cluster finalize-upgrade 2"
-)
 
 
 class ConsumeOptions(WorkerOptions, total=False):
@@ -56,7 +51,6 @@ class Member(Worker[Delivery]):
         self._time_limit: float = self.options.get("time_limit", 900)
 
         self._cluster = ""
-        self.can_postpone = False  # As in the last LEASED.
         self._resets = 0
         self._ack_wait = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -68,7 +62,6 @@ class Member(Worker[Delivery]):
         self._in_flight: dict[int, list[Fields]] = {}  # The settlements of each unanswered SETTLE, by id() of the list.
         self._send_scheduled = False
         self._forgotten: set[Delivery] = set()  # Running handlers whose outcome must not be sent.
-        self._release_at: dict[Slot[Delivery], float] = {}  # The records of _hold_locked.
 
     def registration(self, connection: Connection) -> tuple[int, Fields]:
         # Another cluster may have other records at the same offsets.
@@ -84,7 +77,7 @@ class Member(Worker[Delivery]):
         return wire.CONSUME, [*member, held, self._resets, wire.LINEARIZABLE, self.epoch + 1, True]
 
     def _running_locked(self) -> list[tuple[Slot[Delivery], Delivery]]:
-        return [(slot, slot.job) for slot in (*self.slots, *self._release_at) if slot.job and not slot.abandoned]
+        return [(slot, slot.job) for slot in self.slots if slot.job and not slot.abandoned]
 
     def _held_locked(self, leaving: bool = False) -> list[Fields]:
         """Lists the records that the member holds. The broker takes all others back."""
@@ -133,7 +126,6 @@ class Member(Worker[Delivery]):
             self._generation += 1
             self._outbox = []
             self._in_flight = {}
-            self._release_at = {}
             for slot in self.slots:
                 if slot.job:
                     self._forgotten.add(slot.job)
@@ -150,7 +142,7 @@ class Member(Worker[Delivery]):
 
     def on_frame(self, kind: int, fields: Fields) -> None:
         if kind == wire.LEASED:
-            self._on_leased(*fields[1:5])
+            self._on_leased(*fields[1:4])
         elif kind == wire.EVENT and fields[0] == wire.RECALL:
             self._on_recall()
         elif kind == wire.EVENT and fields[0] == wire.EXTENDED:
@@ -178,12 +170,11 @@ class Member(Worker[Delivery]):
         if self.accepted and demand:
             self.accepted.send(wire.DEMAND, [self.id, demand, False, []])
 
-    def _on_leased(self, resets: int, ack_wait_ms: int, runs: list[Fields], can_postpone: bool = False) -> None:
+    def _on_leased(self, resets: int, ack_wait_ms: int, runs: list[Fields]) -> None:
         """Queues the records of a LEASED frame, and makes sure that the timer for their extension runs."""
         if self.stopping:
             return
 
-        self.can_postpone = can_postpone
         jobs: list[Delivery] = []
         redelivered: set[tuple[int, int]] = set()
         for run in runs:
@@ -219,7 +210,7 @@ class Member(Worker[Delivery]):
 
     def _on_timer(self) -> None:
         self._timer = None
-        if not self.ended and (not self._is_idle() or self._release_at):
+        if not self.ended and not self._is_idle():
             self._set_timer()
             self._extend()
 
@@ -238,7 +229,6 @@ class Member(Worker[Delivery]):
         now = monotonic()
         limit = self._time_limit
         with self.lock:
-            self._release_held_locked(now)
             for slot, job in self._running_locked():
                 if now - slot.since > limit:
                     self._time_out_locked(slot, job)
@@ -270,10 +260,8 @@ class Member(Worker[Delivery]):
         reason = ""
         delay = None
         if isinstance(error, Postpone):
-            op = _POSTPONE if self.can_postpone else _RELEASE
+            op = _POSTPONE
             delay = error.delay
-            if op == _RELEASE:
-                log.warning("%s: %r is released: %s", self.what, job, CANNOT_POSTPONE, exc_info=error)
         elif error is not None and job.lease_lost:  # The interruption may be the cause, so no attempt is counted.
             op = _RELEASE
             log.warning("%s: attempt %d of %r was interrupted", self.what, job.attempt, job, exc_info=error)
@@ -286,9 +274,7 @@ class Member(Worker[Delivery]):
         with self.lock:
             slot.job = None
 
-            if op == _RELEASE and delay is not None and not slot.abandoned:
-                self._hold_locked(job, delay)
-            elif not slot.abandoned or (op == _ACK and job not in self._forgotten):
+            if not slot.abandoned or (op == _ACK and job not in self._forgotten):
                 # An abandoned record is still acknowledged after a success, because the broker may accept a late ack.
                 self._settle_locked(op, job, reason, delay)
             if slot.abandoned:
@@ -302,19 +288,6 @@ class Member(Worker[Delivery]):
 
         if self.stopping:
             self.signal.notify()
-
-    def _hold_locked(self, job: Delivery, delay: float) -> None:
-        """Keeps the lease of a record that the cluster cannot postpone. Released at once, it would run in a loop."""
-        slot: Slot[Delivery] = Slot()
-        slot.job = job
-        slot.since = float("inf")  # No handler runs, so the time limit does not apply.
-        self._release_at[slot] = monotonic() + min(delay, _HOLD_SECONDS_MAX)
-
-    def _release_held_locked(self, now: float) -> None:
-        for slot in [slot for slot, due in self._release_at.items() if due <= now]:
-            del self._release_at[slot]
-            if slot.job and not slot.abandoned:
-                self._settle_locked(_RELEASE, slot.job)
 
     def _settle_locked(self, op: int, job: Delivery, reason: str = "", delay: float | None = None) -> None:
         """Queues a settlement. Acknowledgements of consecutive records are merged into one."""

@@ -12,7 +12,6 @@ import random
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
-from copy import copy
 from functools import partial
 from math import inf
 from typing import Any, TypeVar
@@ -39,34 +38,6 @@ _RECORD_OVERHEAD = 64  # The memory of a record beyond its bytes. It also keeps 
 _TOPIC_SECONDS = 30  # After this time an idle topic is forgotten, and a busy one is asked for new partitions.
 _FAILED = "records are not acknowledged"
 
-# The limits of halving. The broker slows down a connection with many failures, also for its other topics.
-_HALVINGS_MAX = 100  # How often a topic's batches are halved while none of its records is stored.
-_RECORDS_PER_HALVING = 16  # This many stored records allow one more halving.
-_HALVINGS_KEPT_SECONDS = 10  # After this time without a halving, the count starts again.
-_UNNAMED = "; the cause may be another record of the same batch: upgrade the brokers, so that they name it"
-
-
-class HalvingBudget:
-    """Limits the search for bad records in one topic. It is needed for brokers up to 0.2.0, which do not name them."""
-
-    def __init__(self) -> None:
-        self._debt = 0  # In records.
-        self._used = -inf
-
-    def take(self) -> bool:
-        """Whether one more batch may be halved. That is counted."""
-        if monotonic() - self._used > _HALVINGS_KEPT_SECONDS:
-            self._debt = 0
-        if self._debt >= _HALVINGS_MAX * _RECORDS_PER_HALVING:
-            return False
-
-        self._debt += _RECORDS_PER_HALVING
-        self._used = monotonic()
-        return True
-
-    def on_stored(self, records: int) -> None:
-        self._debt = max(0, self._debt - records)
-
 
 class Topic:
     def __init__(self, name: str, incarnation: int, partitions: int) -> None:
@@ -77,7 +48,6 @@ class Topic:
         self.keyless_counter = random.getrandbits(31)  # Picks the partition for records without a key.
         self.resolved = monotonic()
         self.used = self.resolved  # When its latest batch began.
-        self.halving = HalvingBudget()
 
         # Set when the broker has not found the topic or a partition. New records wait until it is resolved again.
         self.stale = False
@@ -510,7 +480,6 @@ class Producer:
             batch.offset = offset
             batch.time_ms = time_ms
             partition.sequence += len(batch.records)
-            partition.topic.halving.on_stored(len(batch.records))
             self._finish_locked(batch, None)
         elif result is None:
             # The connection was lost. The batch is sent again over the next one.
@@ -557,12 +526,8 @@ class Producer:
             if others:
                 pieces.append((others, None))
             self._split_locked(batch, pieces)
-        elif batch.partition.topic.halving.take():
-            self._split_locked(batch, [(range(count // 2), None), (range(count // 2, count), None)])
         else:
-            refusal = copy(failure)  # The other batches of the frame may share it.
-            refusal.text += _UNNAMED
-            self._finish_locked(batch, refusal.error(batch.what))
+            self._finish_locked(batch, failure.error(batch.what))
 
     def _split_locked(self, batch: Batch, pieces: Sequence[tuple[Sequence[int], Failure | None]]) -> None:
         """Replaces a batch by pieces, each with the positions of its records. Those with a failure must come first."""

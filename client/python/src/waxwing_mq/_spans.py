@@ -47,7 +47,7 @@ class Spans:
         fields = msgpack.unpackb(record.blob)
         traced = self.start(record.topic, fields)
 
-        # An older cluster only compares digests, so it would take a repeat in another span for a conflict.
+        # The digest omits trace headers, so that a repeat in another span matches.
         key, headers, *rest = fields
         untraced = [key, without_headers(headers or [], _TRACE_HEADERS) or None, *rest]
         return record._replace(blob=msgpack.packb(traced), hashed=msgpack.packb(untraced))

@@ -285,7 +285,7 @@ class Delivery(Message):
     def postponed(self) -> int:
         """How often the record was postponed."""
         run: tuple[Any, ...] = self._run
-        return int(run[wire.RUN_POSTPONED]) if len(run) > wire.RUN_POSTPONED else 0  # 0.1.0 lacks the field.
+        return int(run[wire.RUN_POSTPONED]) if len(run) > wire.RUN_POSTPONED else 0  # The broker omits a 0.
 
 
 class DeadRecord(Content):

@@ -28,7 +28,7 @@ Outcome = Literal["ack", "requeue", "retry", "reject", "release", "redeliver", "
 `redelivered`, and after "postpone" with that flag and back-off.
 """
 
-_OPERATIONS = {"ack": _ACK, "reject": _REJECT, "release": _RELEASE, "redeliver": _RELEASE}
+_OPERATIONS = {"ack": _ACK, "reject": _REJECT, "release": _RELEASE}
 _REASONS = {
     "requeue": "the consumer has requeued it",
     "retry": "the task's time limit has ended while a send was waiting; see the worker's log",
@@ -70,7 +70,7 @@ def received_of(job: Job) -> Received:
                 job.retry(_REASONS[outcome], delay=0)
             case "reject":
                 job.reject(_REASONS[outcome])
-            case "redeliver" if job._consumer._fetcher.can_postpone and not job._consumer._fetcher.ended:
+            case "redeliver" if not job._consumer._fetcher.ended:
                 job.postpone(0)
             case "release" | "redeliver":
                 job.release()
@@ -162,7 +162,7 @@ class SharedQueue(Member):
         return not self.accepted or not job or job in self._in_doubt or job.lease_lost
 
     def detach(self) -> None:
-        # Only a new delivery ends the doubt. Release 0.1.0 also extends a record that another member has finished.
+        # Only a new delivery ends the doubt.
         self._in_doubt = {slot.job for slot in self.taken if slot.job}
         for slot in self.taken:
             slot.saw_outage = True
@@ -248,19 +248,17 @@ class SharedQueue(Member):
         self._stop_if_done()
 
     def _operation_for(self, outcome: Outcome, job: Delivery) -> tuple[int, float | None]:
-        """Returns the operation of SETTLE and its delay. Before cluster version 2, nothing can be postponed."""
+        """Returns the operation of SETTLE and its delay."""
         match outcome:
             case "requeue":
                 return _NACK, 0
             case "retry":
                 operation = _NACK if job.attempt < _RETRY_ATTEMPTS_MAX else _REJECT
                 return operation, None
-            case "redeliver" if self.can_postpone:  # A release would leave no trace for the next consumer.
+            case "redeliver":  # A release would leave no trace for the next consumer.
                 return _POSTPONE, 0
-            case "postpone" if self.can_postpone:
-                return _POSTPONE, _BACKOFF_SECONDS[min(job.postponed, len(_BACKOFF_SECONDS) - 1)]
             case "postpone":
-                return _NACK, None
+                return _POSTPONE, _BACKOFF_SECONDS[min(job.postponed, len(_BACKOFF_SECONDS) - 1)]
         return _OPERATIONS[outcome], None
 
     def _drop_locked(self, slot: Prefetched) -> None:
