@@ -2,7 +2,6 @@ package apply
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	policycmd "github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -350,7 +348,7 @@ func (p *plan) prune(pattern string) {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
 			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name, stakes: p.jobsAtStake(name, nil),
-				do: func(ctx context.Context) error { return p.pruneGroup(ctx, name) }})
+				do: func(ctx context.Context) error { return p.client.Groups().Prune(ctx, name) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -385,15 +383,6 @@ func (p *plan) prune(pattern string) {
 
 	at := p.firstToLeave(topics)
 	p.changes = slices.Concat(p.changes[:at], topics, p.changes[at:], groups)
-}
-
-// pruneGroup deletes a group, and marks it as pruned if the broker can. Version 0.1.0 refuses that mark.
-func (p *plan) pruneGroup(ctx context.Context, name string) error {
-	err := p.client.Groups().Prune(ctx, name)
-	if isUnsupported(err) {
-		return p.client.Groups().Delete(ctx, name)
-	}
-	return err
 }
 
 // firstToLeave returns the index of the first change that takes a deleted topic from a group that consumes it. Without
@@ -546,28 +535,10 @@ func (p *plan) checkWithBroker(ctx context.Context) error {
 			continue
 		}
 
-		err := c.check(ctx)
-
-		// An old broker cannot check changes in advance. They are then made unchecked.
-		if isUnsupported(err) && !p.brokerChecks(ctx) {
-			return nil
-		}
-		if err != nil {
+		if err := c.check(ctx); err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 	}
 
 	return nil
-}
-
-// brokerChecks reports whether the broker can check changes in advance. Version 0.1.0 answers every check with
-// "unsupported", and newer ones use the same code to refuse a single setting.
-func (p *plan) brokerChecks(ctx context.Context) bool {
-	err := p.client.Topics().Check(ctx, client.TopicCheck{}) // a newer broker answers "invalid": there is no name
-	return !isUnsupported(err)
-}
-
-func isUnsupported(err error) bool {
-	rejected, ok := errors.AsType[*client.RejectedError](err)
-	return ok && rejected.Code == protocol.CodeUnsupported
 }

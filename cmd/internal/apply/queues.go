@@ -91,9 +91,9 @@ func (p *plan) mayBeEmptied(ctx context.Context, queue string) (bool, error) {
 		return exists, nil
 	}
 
-	// The broker lists all attached groups only for a caller who may manage the queue, and version 0.1.0 never does.
+	// The broker lists all attached groups only for a caller who may manage the queue.
 	manages, err := admin.New(p.client).Policy().Explain(ctx, "", policy.Manage.String(), queue)
-	if err != nil || !manages.Allow || !p.brokerChecks(ctx) {
+	if err != nil || !manages.Allow {
 		return true, err
 	}
 

@@ -89,7 +89,7 @@ func withoutHost(address string) string {
 }
 
 // ParseShared reads protocol.NodeFigures.Settings. They come from the network and go into a configuration file, so it
-// drops the keys that are not shared, and encodes each value afresh. The result is empty for a node of 0.2.0.
+// drops the keys that are not shared, and encodes each value afresh.
 func ParseShared(lines []string) Shared {
 	shared := Shared{}
 	for _, line := range lines {

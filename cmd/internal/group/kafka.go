@@ -33,10 +33,7 @@ func showKafkaGroup(a *cli.App, info *client.GroupInfo) error {
 // members and assignors, so these are escaped.
 func showKafkaMembers(a *cli.App, info *client.GroupInfo) {
 	kafka := info.KafkaInfo
-	if kafka == nil { // A broker of release 0.1.0 only names the identities.
-		for _, m := range info.Members.List {
-			a.Infof("%s is a member", m.Identity)
-		}
+	if kafka == nil { // The field is optional on the wire.
 		return
 	}
 

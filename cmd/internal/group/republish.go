@@ -25,9 +25,6 @@ const (
 	lastPurgeTimeout = 5 * time.Second
 )
 
-var errOldNode = errors.New("--republish needs a node that is newer than 0.2.0; upgrade the node, " +
-	"or give only newer nodes with --server")
-
 // republisher publishes the selected dead letters whose originals are gone, and then purges them
 // (docs/internals/groups.md).
 type republisher struct {
@@ -70,8 +67,6 @@ func (p *republisher) check(ctx context.Context) error {
 			return err
 		case !isOrphan(r):
 			continue
-		case r.GroupID == 0:
-			return errOldNode
 		}
 
 		if p.targets[r.Topic] == nil {
@@ -290,10 +285,6 @@ func (p *republisher) publishAll(ctx context.Context) (unpurged []*client.DeadRe
 
 // publish publishes one dead letter, unless the caller has done that in the last ten minutes.
 func (p *republisher) publish(ctx context.Context, target *republishTarget, r *client.DeadRecord) error {
-	// The client may have reconnected to an older node. Without the ID, the key would differ from that of another run.
-	if r.GroupID == 0 {
-		return errOldNode
-	}
 	key := fmt.Sprintf("dead-letter/%d/%d/%d", r.GroupID, r.Item.DeadLetterID, r.Item.DeadLetterOffset)
 
 	// As in a replay, the job must not expire before a worker gets it. It will be the last copy.
