@@ -7,7 +7,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
-CHECK   := fmt tidy vet lint-go demo test texts smoke
+CHECK   := fmt tidy vet lint-go lint-python lint-typescript demo test texts smoke
 FULL    := workflows unused vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
 NIGHTLY := vuln short race-long slow-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
@@ -129,6 +129,12 @@ vet: # it also compiles most of what the other parts need
 lint-go: ## golangci-lint on the new code of all modules
 	@.ci/lint go
 
+lint-python: ## ruff on new Python, and mypy on the library's source
+	@.ci/lint python
+
+lint-typescript: ## Biome on new TypeScript and JavaScript, and tsc on the library's source
+	@.ci/lint typescript
+
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
 
@@ -176,7 +182,7 @@ modules: report ## the nested modules that have no part of their own
 	$(GO) vet -C test/soak .
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
 
-clients: report ## the Python and TypeScript libraries: lint, types, their own tests, and those that they share with Go
+clients: report ## the Python and TypeScript libraries: their own tests, and those that they share with Go
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step python client/python/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step typescript client/typescript/check

@@ -19,5 +19,8 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # the linters compare with an earlier commit
+      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
+        with:
+          node-version-file: .node-version
       - run: make packages FOR=check
       - run: make check
