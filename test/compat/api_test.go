@@ -208,7 +208,7 @@ A sentence about 'client.Mentioned'.
 
 // TestAPIOfEveryRelease compares with each commit in testdata/formats/RELEASES.
 func TestAPIOfEveryRelease(t *testing.T) {
-	releases := run(t, root, nil, `awk '/^[0-9]/ && $4 != "-" { print $1, $4 }' testdata/formats/RELEASES`)
+	releases := run(t, root, nil, `awk '/^[^#]/ && $4 != "-" { print $1, $4 }' testdata/formats/RELEASES`)
 	if releases == "" {
 		t.Fatal("no release has a commit")
 	}

@@ -102,7 +102,7 @@ func isReleased(t *testing.T, set string) bool {
 // write replaces a set, once all of the new one is there.
 func write(t *testing.T, set string) {
 	if isReleased(t, set) {
-		t.Fatalf("%s is released, and cannot be written again; a change of a format needs a new cluster version", set)
+		t.Fatalf("%s is frozen, and cannot be written again; a change of a format needs a new cluster version", set)
 	}
 
 	dir := t.TempDir()

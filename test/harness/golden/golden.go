@@ -43,13 +43,13 @@ func Set(t testing.TB, v format.ClusterVersion) string {
 
 // Release is a line of testdata/formats/RELEASES.
 type Release struct {
-	Version string
+	Version string // or the name of an unreleased commit at which a cluster version was frozen
 	Set     string // the name of its folder
 	Sum     string // SHA-256 of the set's SHA256SUMS, in hexadecimal
 	Commit  string // "" = not recorded yet
 }
 
-// Releases returns all releases, the oldest first.
+// Releases returns all lines, the oldest first.
 func Releases(t testing.TB) (list []Release) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(Root(t), releasesFile))
