@@ -81,7 +81,7 @@ func TestMixedClusterLogsNoNewCommand(t *testing.T) {
 				}
 				_, _, err = g.SubmitAndWait(t.Context(), propose.AuthVersion{}, cmd)
 				if o, ok := errors.AsType[*propose.OutcomeError](err); !ok || o.Outcome != propose.Rejected ||
-					!strings.Contains(err.Error(), cluster.ErrMixedVersions.Error()) {
+					!strings.Contains(err.Error(), "run: waxwing cluster finalize-upgrade ") {
 					t.Errorf("a new command through %s: %v", id, err)
 				}
 			}
@@ -103,6 +103,29 @@ func TestMixedClusterLogsNoNewCommand(t *testing.T) {
 			if got := m.highestVersion(t); got > format.Command.Newest() {
 				t.Errorf("%s has a command of version %d in its log", id, got)
 			}
+		}
+	})
+}
+
+// A new cluster begins with the highest version that all its nodes support, which must never be version 1.
+func TestNodeOfTheFirstVersionFoundsNoCluster(t *testing.T) {
+	suite.Need(t, suite.Check)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.start("n1")
+		f.start("n2")
+		f.start("n3", func(p *cluster.PeerOptions) { p.SetVersionMax(format.First) })
+		time.Sleep(time.Minute)
+
+		for id, m := range f.nodes {
+			if view := m.Replica.View(); view.ClusterID() != "" {
+				t.Fatalf("%s is in a cluster of version %d, want no cluster", id, view.ClusterVersion())
+			}
+		}
+
+		f.stop("n3")
+		f.start("n3")
+		if got := f.ready(f.ids...).Replica.View().ClusterVersion(); got != format.Latest {
+			t.Errorf("the cluster has version %d, want %d", got, format.Latest)
 		}
 	})
 }

@@ -79,6 +79,8 @@ type Replica struct {
 	network     network
 	brokerLinks brokerLinks
 
+	awaitsVersion atomic.Bool // see Status.AwaitsVersion
+
 	ready    chan struct{} // closed when the log was replayed and the replica can write
 	startErr chan error    // cap 1: the error that has ended the start
 	stopped  chan struct{} // closed when Shutdown begins
@@ -357,7 +359,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	start := startup{options: &r.options, single: r.SingleNode(), node: r.node, fsm: r.fsm, propose: r.ProposeAndWait,
 		timeSync: r.timeSync, canRepair: r.installer.CanFetch(), opened: r.opened, failed: make(chan error, 1),
 		directory: r.network.directory, resetPolicy: r.resetPolicy, resetRevocations: r.resetRevocations,
-		reads: r.reads}
+		reads: r.reads, awaitsVersion: &r.awaitsVersion}
 	wg.Go(func() {
 		if err := r.node.Run(ctx, start.onBarrierError); err != nil {
 			r.fail(err)

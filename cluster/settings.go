@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -20,10 +21,8 @@ var ErrNoArchive = errors.New("a tiered topic keeps old records in the archive's
 // or tiering needs an archive (ErrNoArchive). A topic that is already tiered is exempt from the second check, so that
 // it can still be changed.
 func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
-	for v := range setting.Topic.Values(spec) {
-		if !v.IsZero() && v.Since > r.View().ClusterVersion() {
-			return r.needsVersion("the setting "+v.Name, v.Since)
-		}
+	if err := r.checkVersions(setting.Topic.Values(spec)); err != nil {
+		return err
 	}
 	if t, exists := r.View().Topic(name); spec.Tiered && r.options.Archive == nil && !(exists && t.Spec.Tiered) {
 		return ErrNoArchive
@@ -31,13 +30,24 @@ func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
 	return nil
 }
 
-// CheckPolicy is CheckSettings for the verbs and auto_create rules of a policy that replaces current, which may be nil.
+// CheckGroupSettings returns an error if a setting in spec needs a newer cluster version.
+func (r *Replica) CheckGroupSettings(spec *state.GroupSpec) error {
+	return r.checkVersions(setting.Group.Values(spec))
+}
+
+func (r *Replica) checkVersions(settings iter.Seq[setting.Value]) error {
+	for v := range settings {
+		if !v.IsZero() && v.Since > r.View().ClusterVersion() {
+			return r.needsVersion("the setting "+v.Name, v.Since)
+		}
+	}
+	return nil
+}
+
+// CheckPolicy is CheckSettings for a policy that replaces current, which may be nil.
 func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
 	if next.Since() > r.View().ClusterVersion() {
 		return r.needsVersion("a setting of an auto_create rule", next.Since())
-	}
-	if next.Names(policy.Import) && r.View().ClusterVersion() < policy.ImportSince {
-		return r.needsVersion("the verb import", policy.ImportSince)
 	}
 	if next.NamesOIDC() && r.View().ClusterVersion() < policy.OIDCSince {
 		return r.needsVersion("the section oidc", policy.OIDCSince)
@@ -49,6 +59,6 @@ func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
 }
 
 func (r *Replica) needsVersion(what string, version format.ClusterVersion) error {
-	return fmt.Errorf("%s needs cluster version %d, but the cluster has version %d; upgrade all nodes, then run: "+
-		"waxwing cluster finalize-upgrade %[2]d", what, version, r.View().ClusterVersion())
+	return fmt.Errorf("%s needs cluster version %d, but the cluster has version %d; upgrade all nodes, then run: %s",
+		what, version, r.View().ClusterVersion(), version.FinalizeCommand())
 }

@@ -3,8 +3,10 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
@@ -12,10 +14,16 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/readindex"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // startupInterval is how often a starting node checks how far it has applied the log.
 const startupInterval = 50 * time.Millisecond
+
+// ErrFirstVersion describes a node that waits for its leader to raise the cluster version. A leader with release 0.2.0
+// or 0.3.0 does not do that by itself.
+var ErrFirstVersion = errors.New("this node serves no clients at cluster version 1, and waits for the leader to " +
+	"raise it; if the leader runs an older release, run: " + format.FirstServed.FinalizeCommand())
 
 // startup brings a node from the start of raft to the first client.
 type startup struct {
@@ -34,6 +42,8 @@ type startup struct {
 	resetRevocations, resetPolicy func(context.Context) (done bool, err error)
 
 	goal uint64 // the entry that a follower must apply: the first read index that it has learned
+
+	awaitsVersion *atomic.Bool // set once the node waits for a leader to raise the cluster version
 }
 
 // run waits until there is a leader, everything that was committed before is applied, and the cluster has an ID, which
@@ -44,7 +54,7 @@ func (s *startup) run(ctx context.Context) error {
 
 	// The steps run in order. Each is repeated until it is done, at every tick and every change of the leader.
 	steps := []func(context.Context) (bool, error){s.isReplayed, s.checkCoverage, s.ensureClusterID, s.catchUpLogTime,
-		s.resetRevocations, s.resetPolicy}
+		s.ensureServedVersion, s.resetRevocations, s.resetPolicy}
 	for _, step := range steps {
 		for {
 			_, changed := s.node.Leader().Watch() // before the step, so that no change is missed
@@ -171,4 +181,35 @@ func (s *startup) catchUpLogTime(ctx context.Context) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// ensureServedVersion reports whether the cluster version allows serving clients. If it does not and this node leads,
+// it raises the version. Unlike finalize-upgrade, it does not wait for every member, because a cluster with a dead node
+// would never serve. That is safe because no node with an older program gets a link.
+func (s *startup) ensureServedVersion(ctx context.Context) (bool, error) {
+	// A recovery must remain the last command in the log, so the next ordinary start raises the version.
+	version := s.fsm.machine.View().ClusterVersion()
+	if version >= format.FirstServed || s.options.Recovering {
+		return true, nil
+	}
+
+	if !s.node.Leader().Get().Ready {
+		logged := s.awaitsVersion.Swap(true)
+		if !logged {
+			s.options.Logger.Info(ErrFirstVersion.Error())
+		}
+		return false, nil
+	}
+
+	result, _, err := s.propose(ctx, state.Encode(&state.FinalizeUpgrade{Version: format.FirstServed}))
+	if err != nil && s.single {
+		return false, fmt.Errorf("raise the cluster version to %d: %w", format.FirstServed, err)
+	}
+	if err == nil && result.Status.Done() {
+		s.options.Logger.Warn("the cluster version was raised; release 0.1.0 can no longer open this data",
+			"from", version, "to", format.FirstServed)
+	}
+
+	// In a cluster, a failed proposal is repeated by this leader or the next one.
+	return s.fsm.machine.View().ClusterVersion() >= format.FirstServed, nil
 }

@@ -157,6 +157,8 @@ type Status struct {
 	Last    uint64 // last index of the raft log
 	Ready   bool
 	Stuck   error // why this node cannot write, merge, erase or catch up; nil = it can
+
+	AwaitsVersion bool // the node is not ready because of ErrFirstVersion
 }
 
 // Status returns the current state of the replica.
@@ -174,6 +176,7 @@ func (r *Replica) Status() Status {
 	case <-r.ready:
 		s.Ready = true
 	default:
+		s.AwaitsVersion = r.awaitsVersion.Load()
 	}
 	return s
 }

@@ -153,9 +153,5 @@ func (r *Replica) ResumeCommand(ctx context.Context, by string) (*state.ResumeDe
 		return nil, errNoBucket
 	}
 
-	if cmd := state.Encode(&state.ResumeDeletions{}); r.View().NeedsUpgrade(cmd) {
-		return nil, r.needsVersion("this", state.CommandSince(byte(state.CommandKind(cmd))))
-	}
-
 	return r.offloader.Guard.ResumeCommand(ctx, by)
 }

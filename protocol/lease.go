@@ -37,16 +37,6 @@ const (
 // leaseAddressBytes has room for an IPv6 address with its zone and port.
 const leaseAddressBytes = 128
 
-// leaseListMax is the limit of a list that a follower sends to the leader. A node of release 0.1.0 accepts only sendMax
-// items, but may send more. So the limit for reading is higher than that for writing.
-func leaseListMax(f *codec.Fields, sendMax int) int {
-	const readMax = 60_000
-	if f.Reading() {
-		return readMax
-	}
-	return sendMax
-}
-
 // LeaseJoin registers a client of the sender as a member of a group at the coordinator. Registration identifies the
 // member on this link.
 type LeaseJoin struct {
@@ -76,7 +66,7 @@ func (m *LeaseJoin) fields(f *codec.Fields) {
 	codec.Str(f, &m.Principal, identityBytes)
 	f.Bin(&m.SPKI, 32)
 	codec.Uint(f, &m.Window)
-	codec.Structs(f, &m.Held, leaseListMax(f, HeldMax), (*HeldRecord).fields)
+	codec.Structs(f, &m.Held, HeldMax, (*HeldRecord).fields)
 	codec.Uint(f, &m.Epoch)
 	f.Bool(&m.Buffers)
 	if !f.Missing() {
@@ -96,7 +86,7 @@ func (*LeaseLeave) Kind() Kind { return KindLeaseLeave }
 func (m *LeaseLeave) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
 	f.Bool(&m.Lost)
-	codec.Structs(f, &m.Held, leaseListMax(f, HeldMax), (*HeldRecord).fields)
+	codec.Structs(f, &m.Held, HeldMax, (*HeldRecord).fields)
 }
 
 // LeaseSettle settles deliveries of a member. The answer is Settled or Error.
@@ -110,7 +100,7 @@ func (*LeaseSettle) Kind() Kind { return KindLeaseSettle }
 func (m *LeaseSettle) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
 	codec.Uint(f, &m.RevocationVer)
-	codec.Structs(f, &m.Items, leaseListMax(f, SettlementsMax), (*Settlement).fields)
+	codec.Structs(f, &m.Items, SettlementsMax, (*Settlement).fields)
 }
 
 // LeaseReturn returns records that never reached the member.
@@ -174,7 +164,7 @@ func (m *LeaseEnd) fields(f *codec.Fields) {
 // LeaseCountMax is the most groups of one LeaseCount.
 const LeaseCountMax = 10_000
 
-// LeaseCount asks the leader for the members and leases of many groups. It needs cluster version 2.
+// LeaseCount asks the leader for the members and leases of many groups.
 type LeaseCount struct {
 	Groups []uint64 // their ids
 }

@@ -10,11 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/client/topicimport"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -164,23 +162,6 @@ func TestEveryImportStepNeedsThreeRightsAndItsOwnImport(t *testing.T) {
 		}
 		s.want(&protocol.ImportAbort{Name: "jobs"}, 0, "")
 		s.want(&protocol.ImportAbort{Name: "jobs"}, protocol.CodeNotFound, "")
-	})
-}
-
-func TestImportNeedsAFinalizedUpgrade(t *testing.T) {
-	suite.Need(t, suite.Check)
-	synctest.Test(t, func(t *testing.T) {
-		o := brokertest.Options{Nodes: 3, Memory: true}
-		o.Change = func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = 1 }
-		s := importScene{T: t, importer: brokertest.StartCluster(t, o).AwaitLeader().Dial(t, "admin")}
-
-		s.want(beginOf("jobs", "jobs", 0), protocol.CodeDenied, "finalize-upgrade 2")
-
-		onlyInATest := brokertest.Policy + "tests: [{identity: " + importerID + ", cannot: [import jobs]}]"
-		for _, document := range []string{importRights("import", "jobs"), onlyInATest} {
-			s.want(&protocol.PolicyApply{Expect: 1, Document: []byte(document)}, protocol.CodePolicyInvalid,
-				"the verb import needs cluster version 2")
-		}
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -34,38 +33,10 @@ func withFirstVersion(t *testing.T, o ca.Options, test func(*testing.T, *issuing
 	})
 }
 
-func (c *issuingCluster) finalize() {
-	wantError(c.t, c.asAdmin("a", func(conn *client.Client) error {
-		return admin.New(conn).Cluster().FinalizeUpgrade(c.t.Context(), 2)
-	}), nil)
-}
-
-func TestAReloadTakesANewFormOfCAOnlyAfterTheUpgrade(t *testing.T) {
-	withFirstVersion(t, ca.Options{URIConstraint: true}, func(t *testing.T, c *issuingCluster) {
-		service := c.offline(c.pki.Authority, ca.Request{Name: "a"})
-		next := identitytest.New(t).Authority
-		c.trust(next)
-
-		wantText(t, c.started["n1"].SetIssuer(next, nil), "finalize-upgrade 2")
-		wantError(t, client.Renew(t.Context(), service), nil)
-		wantError(t, leaf(t, service.CertFile).CheckSignatureFrom(c.pki.Issuer()), nil)
-
-		c.finalize()
-		c.issueFrom("n1", next)
-		wantError(t, client.Renew(t.Context(), service), nil)
-		wantError(t, leaf(t, service.CertFile).CheckSignatureFrom(next.Issuer()), nil)
-	})
-}
-
-// TestOldDataWithANewCAServesAndWaitsForTheUpgrade is the case of an old backup on the hosts of a new cluster.
-func TestOldDataWithANewCAServesAndWaitsForTheUpgrade(t *testing.T) {
+// This is the case of an old backup on the hosts of a new cluster, whose CA has no name constraint on URIs.
+func TestDataOfTheFirstVersionIssuesFromANewCA(t *testing.T) {
 	withFirstVersion(t, ca.Options{}, func(t *testing.T, c *issuingCluster) {
 		service := c.offline(c.pki.Authority, ca.Request{Name: "a"})
-		wantText(t, client.Renew(t.Context(), service), "finalize-upgrade 2")
-		_, err := client.CheckCA(t.Context(), service)
-		wantText(t, err, "finalize-upgrade 2")
-
-		c.finalize()
 		wantError(t, client.Renew(t.Context(), service), nil)
 	})
 }

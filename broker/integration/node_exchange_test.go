@@ -521,8 +521,7 @@ func TestAPodForgetsARetiredRootThatCameWithItsCertificate(t *testing.T) {
 
 func TestOIDCRulesWaitForTheUpgrade(t *testing.T) {
 	withFirstVersion(t, ca.Options{URIConstraint: true}, func(t *testing.T, c *issuingCluster) {
-		c.finalize()
-		wantText(t, c.apply(exchangePolicy), "finalize-upgrade 3")
+		wantText(t, c.apply(exchangePolicy), "waxwing cluster finalize-upgrade 3")
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -49,7 +48,6 @@ const (
 type queueTest struct {
 	*testing.T
 	cluster *brokertest.Cluster
-	version *format.ClusterVersion // the highest that nodes know from their next start on
 }
 
 func withQueue(t *testing.T, version format.ClusterVersion, test func(q queueTest)) {
@@ -61,19 +59,8 @@ func withQueue(t *testing.T, version format.ClusterVersion, test func(q queueTes
 		if got := cluster.AwaitLeader().Replica.View().ClusterVersion(); got != version {
 			t.Fatalf("the cluster has version %d, want %d", got, version)
 		}
-		test(queueTest{t, cluster, &version})
+		test(queueTest{t, cluster})
 	})
-}
-
-func (q queueTest) finalizeUpgrade() {
-	*q.version = 2
-	for _, id := range q.cluster.IDs {
-		q.cluster.Stop(id)
-		q.cluster.Start(id)
-	}
-
-	time.Sleep(10 * time.Second)
-	q.must(nil, clientadmin.New(q.as("admin")).Cluster().FinalizeUpgrade(q.Context(), 2))
 }
 
 func (q queueTest) as(name string) *client.Client { return dial(q, q.cluster.Followers()[0], name) }
@@ -178,49 +165,47 @@ func deadRecord(item protocol.DeadItem) *client.DeadRecord {
 
 func TestOnlyConsumersMakeAQueueDelete(t *testing.T) {
 	suite.Need(t, suite.Check)
-	for _, version := range []format.ClusterVersion{1, 2} {
-		withQueue(t, version, func(q queueTest) {
-			ctx, monitor := q.Context(), q.as("monitor").Groups()
-			filtered := client.GroupSpec{Filters: []protocol.HeaderFilter{{Name: "none"}}}
-			q.publish(10)
+	withQueue(t, 2, func(q queueTest) {
+		ctx, monitor := q.Context(), q.as("monitor").Groups()
+		filtered := client.GroupSpec{Filters: []protocol.HeaderFilter{{Name: "none"}}}
+		q.publish(10)
 
-			_, err := q.as("stranger").Groups().Create(ctx, "g.spy",
-				client.GroupSpec{Topics: []string{">"}, Filters: filtered.Filters}, client.Earliest())
-			if strings.Contains(fmt.Sprint(err), "secret") {
-				q.Errorf("a stranger has learnt the name of the queue: %v", err)
-			}
+		_, err := q.as("stranger").Groups().Create(ctx, "g.spy",
+			client.GroupSpec{Topics: []string{">"}, Filters: filtered.Filters}, client.Earliest())
+		if strings.Contains(fmt.Sprint(err), "secret") {
+			q.Errorf("a stranger has learnt the name of the queue: %v", err)
+		}
 
-			q.createGroup("monitor", "g.own")
-			q.denied(monitor.PlanReset(ctx, "g.own", client.GroupReset{To: client.Latest()}))
-			q.must(nil, monitor.Delete(ctx, "g.own"))
+		q.createGroup("monitor", "g.own")
+		q.denied(monitor.PlanReset(ctx, "g.own", client.GroupReset{To: client.Latest()}))
+		q.must(nil, monitor.Delete(ctx, "g.own"))
 
-			q.createGroup("worker", "g.workers")
-			if _, err := monitor.Alter(ctx, "g.workers", filtered); err == nil {
-				q.Error("a monitor has made the group skip all jobs")
-			}
-			q.denied(monitor.Alter(ctx, "g.workers", client.GroupSpec{Topics: []string{"other.>"}}))
-			q.denied(monitor.Replay(ctx, "g.workers", deadRecord(protocol.DeadItem{DeadLetterID: 1})))
+		q.createGroup("worker", "g.workers")
+		if _, err := monitor.Alter(ctx, "g.workers", filtered); err == nil {
+			q.Error("a monitor has made the group skip all jobs")
+		}
+		q.denied(monitor.Alter(ctx, "g.workers", client.GroupSpec{Topics: []string{"other.>"}}))
+		q.denied(monitor.Replay(ctx, "g.workers", deadRecord(protocol.DeadItem{DeadLetterID: 1})))
 
-			info, err := q.as("monitor").Topics().Get(ctx, "secret")
-			q.must(nil, err)
-			q.denied(monitor.Purge(ctx, "g.workers", deadRecord(protocol.DeadItem{ID: info.Offsets[0].ID})))
-			q.denied(nil, monitor.Delete(ctx, "g.workers"))
+		info, err := q.as("monitor").Topics().Get(ctx, "secret")
+		q.must(nil, err)
+		q.denied(monitor.Purge(ctx, "g.workers", deadRecord(protocol.DeadItem{ID: info.Offsets[0].ID})))
+		q.denied(nil, monitor.Delete(ctx, "g.workers"))
 
-			q.commit("worker", "g.kafka", 11, commitOutOfRange)
-			q.commit("worker", "g.kafka", 4, committed)
-			q.commit("subscriber", "g.kafka", 10, commitDenied)
-			deletion := kafkatest.Do[kmsg.Response](kafkatest.Dial(q, q.cluster.Leader(), "monitor"),
-				&kmsg.OffsetDeleteRequest{Group: "g.kafka", Topics: []kmsg.OffsetDeleteRequestTopic{
-					{Topic: "secret", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
-			if kafkaCodes(deletion) == nil {
-				q.Error("a monitor has deleted the offsets of consumers")
-			}
-			q.keeps(10)
+		q.commit("worker", "g.kafka", 11, commitOutOfRange)
+		q.commit("worker", "g.kafka", 4, committed)
+		q.commit("subscriber", "g.kafka", 10, commitDenied)
+		deletion := kafkatest.Do[kmsg.Response](kafkatest.Dial(q, q.cluster.Leader(), "monitor"),
+			&kmsg.OffsetDeleteRequest{Group: "g.kafka", Topics: []kmsg.OffsetDeleteRequestTopic{
+				{Topic: "secret", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
+		if kafkaCodes(deletion) == nil {
+			q.Error("a monitor has deleted the offsets of consumers")
+		}
+		q.keeps(10)
 
-			q.work("g.workers", 10)
-			q.keeps(6)
-		})
-	}
+		q.work("g.workers", 10)
+		q.keeps(6)
+	})
 }
 
 func TestStrangersGroupHoldsNothingBack(t *testing.T) {
@@ -367,43 +352,41 @@ func TestPositionInARemovedQueueDeletesNoNewJobs(t *testing.T) {
 
 func TestPositionInARemovedQueueIsRefusedOnANewConnection(t *testing.T) {
 	suite.Need(t, suite.Check)
-	for _, version := range []format.ClusterVersion{1, 2} {
-		withQueue(t, version, func(q queueTest) {
-			reconnect := func() *kafkatest.Client { return kafkatest.Dial(q, q.cluster.Leader(), "worker") }
-			q.publish(3)
-			q.fetchFrom("worker", 0)
-			q.commitOn(reconnect(), "g.assigned", 3, committed)
+	withQueue(t, 2, func(q queueTest) {
+		reconnect := func() *kafkatest.Client { return kafkatest.Dial(q, q.cluster.Leader(), "worker") }
+		q.publish(3)
+		q.fetchFrom("worker", 0)
+		q.commitOn(reconnect(), "g.assigned", 3, committed)
 
-			q.must(nil, q.as("admin").Topics().Delete(q.Context(), "secret"))
-			q.publish(5)
+		q.must(nil, q.as("admin").Topics().Delete(q.Context(), "secret"))
+		q.publish(5)
 
-			// Java may commit its old position before it fetches again.
-			early := kafkatest.Do[kmsg.Response](reconnect(), &kmsg.OffsetCommitRequest{Version: 6, Group: "g.assigned",
-				Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
-					{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 3, LeaderEpoch: 0}}}}})
-			if got := fmt.Sprint(kafkaCodes(early)); got != commitNoMember {
-				q.Errorf("a commit with an epoch gets the codes %s", got)
-			}
+		// Java may commit its old position before it fetches again.
+		early := kafkatest.Do[kmsg.Response](reconnect(), &kmsg.OffsetCommitRequest{Version: 6, Group: "g.assigned",
+			Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+				{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 3, LeaderEpoch: 0}}}}})
+		if got := fmt.Sprint(kafkaCodes(early)); got != commitNoMember {
+			q.Errorf("a commit with an epoch gets the codes %s", got)
+		}
 
-			q.fetchFrom("worker", 3)
-			q.fetchFrom("subscriber", 0)
+		q.fetchFrom("worker", 3)
+		q.fetchFrom("subscriber", 0)
 
-			// Neither a refusal nor another identity's fetch makes the position valid.
-			conn := reconnect()
-			q.commitOn(conn, "g.assigned", 6, commitOutOfRange)
-			q.commitOn(conn, "g.assigned", 5, commitNoMember)
-			q.commitOn(conn, "g.assigned", 5, commitNoMember)
-			q.commitOn(kafkatest.Dial(q, q.cluster.Followers()[0], "worker"), "g.assigned", 5, commitElsewhere)
-			q.keeps(5)
+		// Neither a refusal nor another identity's fetch makes the position valid.
+		conn := reconnect()
+		q.commitOn(conn, "g.assigned", 6, commitOutOfRange)
+		q.commitOn(conn, "g.assigned", 5, commitNoMember)
+		q.commitOn(conn, "g.assigned", 5, commitNoMember)
+		q.commitOn(kafkatest.Dial(q, q.cluster.Followers()[0], "worker"), "g.assigned", 5, commitElsewhere)
+		q.keeps(5)
 
-			// A tool may skip jobs. With the identity of such a consumer, it must begin at the first one.
-			q.commit("admin", "g.tool", 2, committed)
-			q.commitOn(reconnect(), "g.reset", 0, committed)
-			q.commitOn(reconnect(), "g.reset", 2, committed)
+		// A tool may skip jobs. With the identity of such a consumer, it must begin at the first one.
+		q.commit("admin", "g.tool", 2, committed)
+		q.commitOn(reconnect(), "g.reset", 0, committed)
+		q.commitOn(reconnect(), "g.reset", 2, committed)
 
-			q.fetchFrom("worker", 0)
-			q.commitOn(conn, "g.assigned", 5, committed)
-			q.keeps(3)
-		})
-	}
+		q.fetchFrom("worker", 0)
+		q.commitOn(conn, "g.assigned", 5, committed)
+		q.keeps(3)
+	})
 }

@@ -1,15 +1,26 @@
 package integration
 
 import (
+	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -221,29 +232,67 @@ func TestHiddenJobWaitsVisibly(t *testing.T) {
 // The worker's next commit would make the queue delete what the subscriber has skipped.
 func TestSubscriberCannotMoveWorkersFromBeforeTheAttachment(t *testing.T) {
 	suite.Need(t, suite.Check)
-	usePlainTopic := func(q queueTest) {
+	withQueue(t, 2, func(q queueTest) {
 		q.must(q.as("admin").Topics().Create(q.Context(), "secret", client.TopicSpec{}))
 		q.publish(4)
 		q.commit("worker", "g.workers", 1, committed)
 		q.commit("subscriber", "g.workers", 1, committed)
 		q.commit("subscriber", "g.readers", 1, committed)
 		q.must(q.as("admin").Topics().Alter(q.Context(), "secret", client.TopicSpec{Queue: true}))
-	}
 
-	wantOnlyOwnGroupMoved := func(q queueTest) {
 		time.Sleep(25 * time.Second)
 		q.commit("subscriber", "g.workers", 4, commitDenied)
 		q.commit("subscriber", "g.readers", 4, committed)
+	})
+}
+
+// Raising cluster version 1 attaches every matching group, without knowing anybody's permissions.
+func TestSubscriberCannotMoveWorkersFromTheFirstVersion(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		dir := golden.Unpack(t, filepath.Join(golden.Set(t, format.First), "alone.tar.gz"))
+		time.Sleep(10 * time.Minute) // The directory was written at about this time.
+		addQueueAtFirstVersion(t, dir)
+
+		q := queueTest{t, brokertest.StartCluster(t, brokertest.Options{Memory: true, AllPorts: true, Dir: dir})}
+		q.commit("subscriber", "g.workers", 0, commitDenied)
+		q.commit("subscriber", "g.readers", 0, committed)
+	})
+}
+
+// addQueueAtFirstVersion stores queuePolicy, the queue, and a Kafka group each of the worker and the subscriber.
+func addQueueAtFirstVersion(t *testing.T, dir string) {
+	// Only a recovering replica stays at cluster version 1.
+	disk := storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)}
+	store, err := cluster.OpenStore(t.Context(), disk, cluster.Options{Dir: dir, NodeID: "n1", Recovering: true})
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	withQueue(t, 2, func(q queueTest) {
-		usePlainTopic(q)
-		wantOnlyOwnGroupMoved(q)
-	})
+	stop := tick.Start(t.Context(), func(ctx context.Context) { store.Run(ctx) })
+	defer func() {
+		wantError(t, store.Replica.Shutdown(t.Context()), nil)
+		stop()
+		wantError(t, store.Close(), nil)
+	}()
+	wantError(t, store.Replica.WaitReady(t.Context()), nil)
 
-	withQueue(t, 1, func(q queueTest) {
-		usePlainTopic(q)
-		q.finalizeUpgrade()
-		wantOnlyOwnGroupMoved(q)
-	})
+	propose := func(cmd []byte) {
+		result, _, err := store.Replica.ProposeAndWait(t.Context(), cmd)
+		if err != nil || !result.Status.Done() {
+			t.Fatalf("got %+v and %v, want success", result, err)
+		}
+	}
+	propose(state.Encode(&state.SetPolicy{Expect: store.Replica.View().Policy().Version, Document: []byte(queuePolicy)}))
+	propose(state.Encode(&state.CreateTopic{Name: "secret", Spec: state.Spec{Queue: true}}))
+
+	queue, _ := store.Replica.View().Topic("secret")
+	for group, by := range map[topic.Name]string{"g.workers": "worker", "g.readers": "subscriber"} {
+		propose(state.Encode(&state.CommitOffsets{Group: group, By: "spiffe://test.example/client/" + by,
+			Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+	}
+
+	if got := store.Replica.View().ClusterVersion(); got != format.First {
+		t.Fatalf("the cluster has version %d, want %d", got, format.First)
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // rankedSpec creates the topics of a group with two ranks. Partitions take turns even without ranks, so the lower rank
@@ -113,15 +114,22 @@ func TestANewTopicGetsItsRank(t *testing.T) {
 }
 
 func TestRanksWaitForTheUpgrade(t *testing.T) {
+	const advice = "ranks needs cluster version 3, but the cluster has version 2; upgrade all nodes, then run: " +
+		"waxwing cluster finalize-upgrade 3"
+
 	withQueue(t, 2, func(q queueTest) {
 		spec := q.rankedSpec()
 		groups := q.as("admin").Groups()
 		_, err := groups.Create(q.Context(), "g.workers", spec, client.Earliest())
-		wantText(t, err, "finalize the upgrade")
+		wantText(t, err, advice)
 
 		q.must(groups.Create(q.Context(), "g.workers", client.GroupSpec{Topics: spec.Topics}, client.Earliest()))
 		_, err = groups.Alter(q.Context(), "g.workers", client.GroupSpec{Ranks: spec.Ranks})
-		wantText(t, err, "finalize the upgrade")
+		wantText(t, err, advice)
+
+		https := webtest.Dial(q, q.cluster.Followers()[0], "admin")
+		https.Do("PUT", "/v1/groups/g.web", `{"topics":["g.urgent"],"ranks":["g.urgent"]}`).Want(400, advice)
+		https.Do("PATCH", "/v1/groups/g.workers", `{"ranks":["g.urgent"]}`).Want(400, advice)
 
 		// A client that writes back all settings names the ranks, too.
 		q.must(groups.Alter(q.Context(), "g.workers", client.GroupSpec{MaxDeliver: 3}, "ranks"))

@@ -61,10 +61,6 @@ func (n *Node) SetIssuer(authority *ca.Authority, hosts ca.Hosts) error {
 	}
 
 	if authority != nil {
-		if err := n.issuer.CheckVersion(authority); err != nil {
-			return err
-		}
-
 		n.issuing.Store(&issuer.Config{CA: authority, Hosts: hosts})
 		if !authority.Issuer().Equal(old.CA.Issuer()) {
 			n.log.Info("the issuing CA has changed", "ca", authority.Issuer().Subject.String())

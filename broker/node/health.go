@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -70,6 +71,8 @@ func (n *Node) replicaError() error {
 			"'waxwing cluster status' shows which do not answer")
 	case status.Stuck != nil:
 		return fmt.Errorf("the node cannot catch up: %w", status.Stuck)
+	case status.AwaitsVersion:
+		return cluster.ErrFirstVersion
 	case !status.Ready:
 		return errors.New("the log is being replayed; 'waxwing cluster status' shows the progress")
 	case !member:

@@ -16,9 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
-	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -202,35 +200,5 @@ func TestAStrayClaimStopsNoLocks(t *testing.T) {
 			_, extended := locks.Extended.Load(s.NewestObject("a"))
 			return extended
 		})
-	})
-}
-
-// No election may follow for months, and until then a clone would write under the same ID.
-func TestFinalizingBeginsAWriter(t *testing.T) {
-	suite.Need(t, suite.Check)
-	synctest.Test(t, func(t *testing.T) {
-		s := archivetest.NewSite(t, 3)
-		s.Change = func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = 1 }
-		s.Start(s.IDs...)
-
-		s.Change = nil
-		for _, id := range s.IDs {
-			s.Stop(id)
-			s.Start(id)
-		}
-
-		s.Publish(1)
-		s.AwaitComplete()
-		if s.Writer() != 0 {
-			t.Fatal("cluster version 1 has a writer ID")
-		}
-
-		s.Check(admin.New(s.Native("admin")).Cluster().FinalizeUpgrade(t.Context(), 2))
-		s.Work(time.Minute)
-		s.AwaitComplete()
-		if s.Writer() == 0 {
-			t.Error("the leader still has no writer ID")
-		}
-		s.Verify(s.Status().Restorable)
 	})
 }

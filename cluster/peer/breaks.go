@@ -74,7 +74,7 @@ func (l *Links) Breaking() string {
 	return strings.Join(problems, "; ")
 }
 
-// noteRefusedMessage counts and logs a message that a link could not send or decode.
+// noteRefusedMessage counts and logs a message that a link could not send.
 func (l *Links) noteRefusedMessage(c *Conn, cause error) {
 	purpose := c.key.Purpose.String()
 	l.metrics.refusedMessages.WithLabelValues(purpose).Inc()

@@ -64,7 +64,7 @@ func nextKind(t *testing.T, frames *protocol.FrameReader) protocol.Kind {
 	return kind
 }
 
-// The limits are those of release 0.1.0, which a node must keep for as long as it can share a cluster with one.
+// The limits are those of earlier releases, which a node must keep for as long as it can share a cluster with them.
 func TestMessagesOverALimitFailAlone(t *testing.T) {
 	type message = protocol.Message
 	held := func(n int) []protocol.HeldRecord { return make([]protocol.HeldRecord, n) }
@@ -132,30 +132,6 @@ func TestLinkSkipsANotificationOnlyIfMessagesAreIndependent(t *testing.T) {
 		link.Notify(tooLarge)
 		if _, err := link.Call(t.Context(), &protocol.ReadIndex{}); err != nil {
 			t.Errorf("the next request: %v", err)
-		}
-	})
-}
-
-// Release 0.1.0 writes its frames without a check, as AppendFrame does.
-func TestLinkOutlastsTheFramesOfTheFirstRelease(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		n1, _ := w.startAnswering(peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax, Independent: true})
-		conn := w.dialGroupLink(n1)
-		frames := protocol.NewFrameReader(conn, 1<<10)
-
-		for _, c := range []struct {
-			request protocol.Message
-			want    protocol.Kind
-		}{
-			{&protocol.LeaseSettle{Items: make([]protocol.Settlement, 10_000)}, protocol.KindOK},
-			{&protocol.LeaseJoin{Held: make([]protocol.HeldRecord, 60_001)}, protocol.KindError},
-			{&protocol.LeaseJoin{Held: make([]protocol.HeldRecord, 60_000)}, protocol.KindOK},
-			{&protocol.LeaseLeave{Held: make([]protocol.HeldRecord, 59_999)}, protocol.KindOK},
-		} {
-			conn.Write(protocol.AppendFrame(nil, c.request, 1))
-			if got := nextKind(t, frames); got != c.want {
-				t.Errorf("%v gets %v, want %v", c.request.Kind(), got, c.want)
-			}
 		}
 	})
 }

@@ -77,7 +77,7 @@ type LinkOptions struct {
 	SendBytesMax int
 
 	// Independent says that the messages belong to different clients, so that one can fail alone. The link then skips a
-	// message that it cannot decode, and a notification that exceeds a limit. Otherwise these end the link.
+	// notification that exceeds a limit, which otherwise ends the link.
 	Independent bool
 
 	// QueueBytesMax pauses reading while this many bytes wait to be sent. A node that does not read its answers then gets
@@ -411,7 +411,7 @@ func (l *Link) awaitRoom(ctx context.Context) bool {
 func (l *Link) onFrame(body []byte) error {
 	id, m, err := protocol.Decode(body)
 	if err != nil {
-		return l.onUndecodable(body, err)
+		return err
 	}
 
 	switch m.(type) {
@@ -430,36 +430,6 @@ func (l *Link) onFrame(body []byte) error {
 		return fmt.Errorf("the other node sent %v", m.Kind())
 	}
 	return l.options.OnMessage(id, m)
-}
-
-// onUndecodable handles a frame that cannot be decoded. If the link's messages are independent, only that request
-// fails; otherwise the link ends. Such frames can come from release 0.1.0, which does not check the limits of what it
-// sends.
-func (l *Link) onUndecodable(body []byte, cause error) error {
-	_, id, err := protocol.Peek(body)
-	if err != nil || !l.options.Independent {
-		return cause
-	}
-
-	l.conn.links.noteRefusedMessage(l.conn, cause)
-	if id == 0 {
-		return nil // nobody waits for the answer to a notification
-	}
-
-	refusal := &protocol.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
-		Text: fmt.Sprintf("a message of node %s cannot be read: %v; upgrade all nodes to one release", l.Node(), cause)}
-	if l.conn.accepted {
-		l.Reply(id, refusal)
-		return nil
-	}
-
-	// The message was an answer, so the other node may have carried out the request.
-	refusal.Outcome = protocol.OutcomeUnknown
-	request, waits := l.take(id)
-	if waits {
-		request.done(refusal, nil)
-	}
-	return nil
 }
 
 // onAnswer completes a request, unless its caller has given up.

@@ -25,7 +25,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		breaks: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_breaks_total",
 			Help: "Links to other nodes that ended by accident, by purpose."}, []string{"purpose"}),
 		refusedMessages: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_refused_messages_total",
-			Help: "Messages between nodes that exceeded a limit or could not be decoded."}, []string{"purpose"}),
+			Help: "Messages between nodes that exceeded a limit."}, []string{"purpose"}),
 	}
 
 	// Create the series at zero, so that their first increase is visible.

@@ -8,7 +8,6 @@ type document struct {
 	tests    []testCase
 	quotas   quotas
 	require  Requirements // applies to every identity
-	verbs    verbSet      // those that a rule or a test names
 
 	oidc      []*oidcRule
 	namesOIDC bool // the section is there, even if it is empty, or a test has a token

@@ -134,7 +134,6 @@ func (p *parser) verbs(n *yaml.Node, r *rule) {
 	p.list(n, "verbs", int(verbEnd), func(_ int, item *yaml.Node) {
 		if v, ok := parsed(p, item, "a verb", ParseVerb); ok {
 			r.verbs.add(v)
-			p.doc.verbs.add(v)
 		}
 	})
 }

@@ -16,7 +16,6 @@ type Policy struct {
 	auto     []autoRule
 	tests    []testCase
 	quotas   quotas
-	verbs    verbSet
 	literal  map[string][]*binding // bindings without wildcards, by the one identity that they match
 	wildcard []*binding            // bindings with wildcards or captures
 	nobody   *Subject              // for identities that no binding matches
@@ -45,7 +44,6 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		auto:    d.auto,
 		tests:   d.tests,
 		quotas:  d.quotas,
-		verbs:   d.verbs,
 		literal: map[string][]*binding{},
 		nobody:  noSubject(version, ReasonNoBinding),
 
@@ -78,9 +76,6 @@ func DenyAll(version uint64) *Policy {
 
 // Version returns the version that Compile got.
 func (p *Policy) Version() uint64 { return p.version }
-
-// Names reports whether a rule or a test of the document names a verb.
-func (p *Policy) Names(v Verb) bool { return p.verbs.has(v) }
 
 // Document returns a copy of the document that Compile got.
 func (p *Policy) Document() []byte { return bytes.Clone(p.doc) }

@@ -210,7 +210,6 @@ func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 			return
 		}
 
-		p.doc.verbs.add(v)
 		t.checks = append(t.checks, check{s, item.Line, want, q})
 	})
 }

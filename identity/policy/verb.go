@@ -3,8 +3,6 @@ package policy
 import (
 	"fmt"
 	"strings"
-
-	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Verb is what a principal wants to do.
@@ -26,10 +24,6 @@ const (
 
 	verbEnd
 )
-
-// ImportSince is the cluster version that added the verb Import. An older node cannot compile a document that names it,
-// and would deny everything.
-const ImportSince format.ClusterVersion = 2
 
 var verbNames = [verbEnd]string{"", "publish", "subscribe", "consume", "manage", "describe", "observe", "admin",
 	"backup", "issue", "transact", "import"}

@@ -9,10 +9,12 @@ import (
 // ClusterVersion stands for one version of each format.
 type ClusterVersion uint8
 
-// The cluster versions that this program can work in.
+// This program reads the data of all cluster versions from First to Latest. It serves clients only from FirstServed on,
+// and raises an older cluster to that version when it starts.
 const (
-	First  ClusterVersion = 1
-	Latest ClusterVersion = released + trial
+	First       ClusterVersion = 1
+	FirstServed ClusterVersion = 2
+	Latest      ClusterVersion = released + trial
 
 	released = 3 // the highest cluster version of an ordinary build
 )
@@ -69,6 +71,11 @@ func (v ClusterVersion) Check() error {
 		return fmt.Errorf("cluster version %d, this program knows %d: %w", v, Latest, ErrNewer)
 	}
 	return nil
+}
+
+// FinalizeCommand returns the CLI command that raises a cluster to v, for errors and warnings.
+func (v ClusterVersion) FinalizeCommand() string {
+	return fmt.Sprintf("waxwing cluster finalize-upgrade %d", v)
 }
 
 // At returns the version of the format that nodes write at the cluster version v.

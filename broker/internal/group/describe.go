@@ -10,8 +10,7 @@ import (
 // describersMax is how many requests of one node may wait at the leader; see answerLater.
 const describersMax = 64
 
-// KafkaStatus returns the result of Options.KafkaStatus on the leader, or nil if the leader does not answer. A leader
-// of release 0.1.0 has no such answer.
+// KafkaStatus returns the result of Options.KafkaStatus on the leader, or nil if the leader does not answer.
 func (c *Coordinators) KafkaStatus(ctx context.Context, name topic.Name) *protocol.KafkaGroupInfo {
 	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
 	defer cancel()

@@ -7,23 +7,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
-
-// leaseCountSince is the first cluster version in which every leader knows protocol.LeaseCount. An older one would end
-// the link, and with it the registrations of all members on this node.
-const leaseCountSince format.ClusterVersion = 2
 
 // attendedFor is how long a group counts as attended after its last member has left. A worker that takes records over
 // HTTPS is no member between two of its requests.
 const attendedFor = 5 * time.Second
 
-var (
-	errNoCounts       = apierror.New(protocol.CodeNotLeader, "the leader does not answer")
-	errCountsOnLeader = apierror.New(protocol.CodeNotLeader,
-		"until the upgrade is finalized, only the leader counts a group's workers and running jobs; connect to the leader")
-)
+var errNoCounts = apierror.New(protocol.CodeNotLeader, "the leader does not answer")
 
 // LeaseCounts is what only the leader knows of some native groups. A nil value knows nothing.
 type LeaseCounts struct {
@@ -48,12 +39,10 @@ func (c *Coordinators) CountLeases(ctx context.Context, ids []uint64) (*LeaseCou
 	for part := range slices.Chunk(ids, protocol.LeaseCountMax) {
 		var answer protocol.Message
 		var err error
-		switch link, _ := c.awaitLeader(ctx); {
-		case link == nil:
+		link, _ := c.awaitLeader(ctx)
+		if link == nil {
 			answer = c.localCounts(part)
-		case c.options.Replica.View().ClusterVersion() < leaseCountSince:
-			return nil, errCountsOnLeader
-		default:
+		} else {
 			answer, err = link.link.Call(ctx, &protocol.LeaseCount{Groups: part})
 		}
 

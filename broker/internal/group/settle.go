@@ -313,13 +313,10 @@ func (c *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []s
 	})
 }
 
-// encodeSettlements returns the command for settlements. Skipped records are not counted in cluster version 1.
+// encodeSettlements returns the command for settlements.
 func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []state.Settlement) []byte {
 	if countsSkipped(items) {
-		cmd := state.Encode(&state.SettleSkipped{Group: c.name, ID: c.id, Resets: c.resets, Items: items})
-		if !c.options.Replica.View().NeedsUpgrade(cmd) {
-			return cmd
-		}
+		return state.Encode(&state.SettleSkipped{Group: c.name, ID: c.id, Resets: c.resets, Items: items})
 	}
 
 	settle := state.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,

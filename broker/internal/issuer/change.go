@@ -188,10 +188,6 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 		return nil, fail
 	}
 
-	if err := i.CheckVersion(config.CA); err != nil {
-		return nil, apierror.Invalid("%v", err)
-	}
-
 	answer := i.answer(m, nil)
 
 	// A certificate from another CA should be renewed now. But a node is not urged to move to a new root, because its

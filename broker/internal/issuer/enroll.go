@@ -56,7 +56,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 		return nil, fail
 	}
 
-	signed, fail := i.sign(config, config.CA, r, m.CSR)
+	signed, fail := i.sign(config.CA, r, m.CSR)
 	if fail != nil {
 		return nil, fail
 	}

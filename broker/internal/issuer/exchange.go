@@ -104,7 +104,7 @@ func (i *Issuer) signFor(p *policy.Policy, e *exchange, conn policy.Connection, 
 
 	// Signing also checks the new certificate against the revocations.
 	config := i.options.Config()
-	return i.sign(config, config.CA, ca.Request{Name: path.Base(e.grant.Identity), ID: e.grant.Identity,
+	return i.sign(config.CA, ca.Request{Name: path.Base(e.grant.Identity), ID: e.grant.Identity,
 		TTL: lifetime, ExchangeMark: e.grant.Mark}, csr)
 }
 

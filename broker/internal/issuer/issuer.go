@@ -98,13 +98,10 @@ type issued struct {
 }
 
 // sign makes a certificate for the key in csr, and checks that this node would accept it.
-func (i *Issuer) sign(config *Config, issuingCA *ca.Authority, r ca.Request, csr []byte) (*issued, *apierror.Error) {
+func (i *Issuer) sign(issuingCA *ca.Authority, r ca.Request, csr []byte) (*issued, *apierror.Error) {
 	key, err := identity.RequestedKey(csr)
 	if err != nil {
 		return nil, apierror.Invalid("certificate signing request: %v", err)
-	}
-	if err := i.CheckVersion(config.CA); err != nil {
-		return nil, apierror.Invalid("%v", err)
 	}
 
 	chain, err := issuingCA.Sign(r, key)

@@ -137,5 +137,5 @@ func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []
 		return nil, apierror.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
 			"as docs/operations/enrolment.md describes", end.UTC().Format(time.RFC3339))
 	}
-	return i.sign(config, i.renewingCA(config, presented), r, csr)
+	return i.sign(i.renewingCA(config, presented), r, csr)
 }

@@ -11,7 +11,7 @@ import (
 func TestProtectionHoldsInEveryProtocol(t *testing.T) {
 	const path, advice = "/v1/topics/orders", "waxwing topic unprotect orders"
 
-	withTierSite(t, false, func(t *testing.T, s *tierSite) {
+	withTierSite(t, func(t *testing.T, s *tierSite) {
 		s.https.Do("PUT", path, `{"protected":true,"max_age":"1d"}`).Want(200)
 		valueOf(s.native.Publish(t.Context(), s.topic, client.Record{}))
 
@@ -44,16 +44,5 @@ func TestProtectionHoldsInEveryProtocol(t *testing.T) {
 
 		s.https.Do("POST", path+"/unprotect", "").Want(200, `"protected":false`)
 		s.https.Do("DELETE", path, "").Want(200)
-	})
-}
-
-func TestProtectionWaitsForTheUpgrade(t *testing.T) {
-	const path, advice = "/v1/topics/orders", "upgrade all nodes"
-
-	withTierSite(t, true, func(_ *testing.T, s *tierSite) {
-		s.https.Do("PUT", path, `{"protected":true}`).Want(400, advice)
-		s.https.Do("PUT", path, `{"protected":false}`).Want(200)
-		s.https.Do("PATCH", path, `{"protected":true}`).Want(400, advice)
-		s.https.Do("POST", path+"/unprotect", "").Want(400, advice)
 	})
 }

@@ -26,7 +26,7 @@ func (s *tierSite) propose(cmd []byte) state.Result {
 func TestNoProtocolCreatesATopicThatIsBeingRestored(t *testing.T) {
 	const why = "topic orders is being restored"
 
-	withTierSite(t, false, func(t *testing.T, s *tierSite) {
+	withTierSite(t, func(t *testing.T, s *tierSite) {
 		ctx := t.Context()
 		id := s.propose(state.Encode(&state.BeginImport{Name: "orders", By: "admin",
 			Ranges: []state.OffsetRange{{From: 1000, End: 1000}}})).Incarnation

@@ -3,7 +3,6 @@ package kafka_test
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,11 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
-	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
@@ -45,17 +42,13 @@ func valueOf[T any](v T, err error) T {
 	return v
 }
 
-// withTierSite runs a test in a bubble, on a node with an archive. With old, 0.1.0 has written its folder.
-func withTierSite(t *testing.T, old bool, test func(*testing.T, *tierSite)) {
+// withTierSite runs a test in a bubble, on a node with an archive.
+func withTierSite(t *testing.T, test func(*testing.T, *tierSite)) {
 	synctest.Test(t, func(t *testing.T) {
 		_, public, _ := archive.GenerateKey()
 		s := &tierSite{t: t, dir: t.TempDir(), archive: &cluster.ArchiveOptions{Keep: time.Hour,
 			Bucket:     valueOf(bucket.Open("file://" + t.TempDir())),
 			Recipients: valueOf(archive.ParseRecipients([]string{public}))}}
-		if old {
-			s.dir = golden.Unpack(t, filepath.Join(golden.Set(t, format.First), "alone.tar.gz"))
-			time.Sleep(10 * time.Minute)
-		}
 
 		s.cluster = brokertest.NewCluster(t, brokertest.Options{AllPorts: true, Memory: true, Dir: s.dir,
 			Change: func(o *node.Options) { o.Replica.Archive = s.archive }})
@@ -130,36 +123,16 @@ func (s *tierSite) refused(status int, why string) {
 	}
 }
 
-func TestTieringWaitsForTheUpgrade(t *testing.T) {
+// Release 0.1.0 accepted Kafka's tiering configs, and stored them as text without any effect.
+func TestTieringOverridesTheStoredConfigsOfTheFirstRelease(t *testing.T) {
 	suite.Need(t, suite.Check)
-	const why = "run: waxwing cluster finalize-upgrade 2"
-	withTierSite(t, true, func(t *testing.T, s *tierSite) {
-		// 0.1.0 accepts these, and keeps them as text.
+	withTierSite(t, func(t *testing.T, s *tierSite) {
 		const inert = "local.retention.bytes=7 local.retention.ms=5000 remote.storage.enable=false"
-		if code := s.create(1, -1, inert); code != 0 || s.info().TopicSpec != (client.TopicSpec{Partitions: 1,
-			KafkaConfigs: inert}) {
-			t.Fatalf("code %d, %+v", code, s.info().TopicSpec)
-		}
-		s.refused(400, why)
-		s.https.Do("PATCH", "/v1/topics/orders", s.https.Do("GET", "/v1/topics/orders", "").Body).Want(200)
-		s.says(s.applyRules("[{topics: a, tiered: true}]"), why)
-		s.says(s.applyRules("[{topics: a, tiered: false}]"), why) // 0.1.0 could not read the policy
-
-		s.stop()
-		d := valueOf(datadir.LockOnly(s.dir))
-		if err := errors.Join(d.SetPolicyReset(&datadir.PolicyReset{Document: withRules("[{topics: a, tiered: false}]")}),
-			d.Close()); err != nil {
+		create := &state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 1, KafkaConfigs: inert}}
+		if _, _, err := s.cluster.Leader().Replica.ProposeAndWait(t.Context(), state.Encode(create)); err != nil {
 			t.Fatal(err)
 		}
-		s.start()
-		if p := valueOf(admin.New(s.native).Policy().Get(t.Context())); strings.Contains(p.Document, "tiered") {
-			t.Errorf("a reset has brought the policy\n%s", p.Document)
-		}
 
-		if err := errors.Join(admin.New(s.native).Cluster().FinalizeUpgrade(t.Context(), 2),
-			s.applyRules("[{topics: a, tiered: true}]")); err != nil {
-			t.Fatal(err)
-		}
 		if code := s.alter("segment.ms=1"); code != 0 || s.info().Tiered {
 			t.Errorf("another config: code %d, %+v", code, s.info().TopicSpec)
 		}
@@ -173,7 +146,7 @@ func TestTieringWaitsForTheUpgrade(t *testing.T) {
 func TestTieringNeedsTheArchive(t *testing.T) {
 	suite.Need(t, suite.Check)
 	const why, rules = "set archive.url on every node", "[{topics: 'old.>', tiered: true, local_age: 1h}, {topics: '>'}]"
-	withTierSite(t, false, func(t *testing.T, s *tierSite) {
+	withTierSite(t, func(t *testing.T, s *tierSite) {
 		ctx := t.Context()
 		s.create(1, -1, "")
 		if err := s.applyRules(rules); err != nil {
@@ -219,7 +192,7 @@ func TestTieringNeedsTheArchive(t *testing.T) {
 }
 
 func TestWhatCannotBeTiered(t *testing.T) {
-	withTierSite(t, false, func(t *testing.T, s *tierSite) {
+	withTierSite(t, func(t *testing.T, s *tierSite) {
 		ctx := t.Context()
 		s.create(1, -1, "remote.storage.enable=true local.retention.ms=1000")
 		valueOf(s.native.Publish(ctx, s.topic, client.Record{Key: []byte("k")}))
@@ -255,7 +228,7 @@ func TestWhatCannotBeTiered(t *testing.T) {
 
 func TestConfigsOfTiering(t *testing.T) {
 	const on = " remote.storage.enable=true"
-	withTierSite(t, false, func(t *testing.T, s *tierSite) {
+	withTierSite(t, func(t *testing.T, s *tierSite) {
 		for settings, want := range map[string]client.TopicSpec{
 			on[1:]:                         {Tiered: true},
 			"remote.storage.enable=false":  {},

@@ -10,7 +10,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 )
 
 const apiVersionsMax = 4
@@ -41,17 +40,14 @@ func withAPIVersions(calls []api.Call) []api.Call {
 		resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{
 			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2},
 			{Name: release, MinVersionLevel: level, MaxVersionLevel: level}}
-		resp.FinalizedFeaturesEpoch = 0
 
 		// Level 1 of this feature tells tools that groups can have the consumer protocol.
 		const kip848 = "group.version"
 		resp.SupportedFeatures = append(resp.SupportedFeatures,
 			kmsg.ApiVersionsResponseSupportedFeature{Name: kip848, MinVersion: 1, MaxVersion: 1})
-		if kafkasession.HasConsumerProtocol(r.Caller()) {
-			resp.FinalizedFeatures = append(resp.FinalizedFeatures,
-				kmsg.ApiVersionsResponseFinalizedFeature{Name: kip848, MinVersionLevel: 1, MaxVersionLevel: 1})
-			resp.FinalizedFeaturesEpoch = 1
-		}
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures,
+			kmsg.ApiVersionsResponseFinalizedFeature{Name: kip848, MinVersionLevel: 1, MaxVersionLevel: 1})
+		resp.FinalizedFeaturesEpoch = 1
 	}
 
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: apierror.KeepsMemory, Max: apiVersionsMax,

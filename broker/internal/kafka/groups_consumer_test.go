@@ -15,7 +15,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -357,24 +356,18 @@ func TestSilentConsumerAndItsGroupExpire(t *testing.T) {
 	})
 }
 
-func TestConsumerProtocolNeedsClusterVersion2(t *testing.T) {
+func TestFollowerOffersTheConsumerProtocol(t *testing.T) {
 	suite.Need(t, suite.Check)
-	// A follower must refuse the version too, because franz-go falls back only if that is its first error.
-	for version, code := range map[format.ClusterVersion]int16{1: api.UnsupportedVersion, 2: api.NotCoordinator} {
-		synctest.Test(t, func(t *testing.T) {
-			c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, AllPorts: true, Memory: true,
-				Change: func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = version }})
-			c.AwaitLeader()
-			k := kafkatest.Dial(t, c.Followers()[0], "app")
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, AllPorts: true, Memory: true})
+		k := kafkatest.Dial(t, c.Followers()[0], "app")
 
-			a := kafkatest.Do[*kmsg.ConsumerGroupHeartbeatResponse](k, kafkatest.JoiningHeartbeat("g", "m", ".*"))
-			want(t, a.ErrorCode, code)
-			want(t, strings.Contains(*a.ErrorMessage, "finalize-upgrade 2"), version == 1)
+		a := kafkatest.Do[*kmsg.ConsumerGroupHeartbeatResponse](k, kafkatest.JoiningHeartbeat("g", "m", ".*"))
+		want(t, a.ErrorCode, api.NotCoordinator)
 
-			features := kafkatest.Do[*kmsg.ApiVersionsResponse](k, &kmsg.ApiVersionsRequest{Version: 3}).FinalizedFeatures
-			want(t, strings.Contains(fmt.Sprint(features), "group.version"), version == 2)
-		})
-	}
+		features := kafkatest.Do[*kmsg.ApiVersionsResponse](k, &kmsg.ApiVersionsRequest{Version: 3}).FinalizedFeatures
+		want(t, strings.Contains(fmt.Sprint(features), "group.version"), true)
+	})
 }
 
 func TestQueueKeepsItsRecordsForConsumers(t *testing.T) {

@@ -171,9 +171,6 @@ func (g *group) snapshot() state.KafkaGeneration {
 func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) error {
 	set := state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}
 	cmd := state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: g.checkedMs})
-	if g.coordinator.replica.View().NeedsUpgrade(cmd) {
-		cmd = state.Encode(&set)
-	}
 
 	began := time.Now()
 	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx, cmd)

@@ -11,26 +11,13 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/protocol/topicregex"
 )
 
-var (
-	// ErrClusterVersion refuses the consumer protocol in a cluster whose upgrade is not finalized.
-	ErrClusterVersion = errors.New("group.protocol=consumer needs cluster version 2; set group.protocol=classic, " +
-		"or upgrade all nodes and then run: waxwing cluster finalize-upgrade 2")
-
-	// ErrTopicDenied accompanies a denial that is about a subscribed topic, and not about the group.
-	ErrTopicDenied = errors.New(
-		"a topic of the subscription is denied by the policy; 'waxwing whoami' lists your permissions")
-)
-
-// HasConsumerProtocol reports whether the cluster version, as this node knows it, allows the consumer protocol.
-func HasConsumerProtocol(a *session.Access) bool {
-	c, _ := session.CallerOf(a)
-	return c.Node.Replica.View().HasKafkaConsumers()
-}
+// ErrTopicDenied accompanies a denial that is about a subscribed topic, and not about the group.
+var ErrTopicDenied = errors.New(
+	"a topic of the subscription is denied by the policy; 'waxwing whoami' lists your permissions")
 
 // requireRead is MayRead for a topic that the caller has named. It logs and explains a denial.
 func (g *Group) requireRead(name topic.Name) *apierror.Error {
@@ -42,8 +29,7 @@ func (g *Group) requireRead(name topic.Name) *apierror.Error {
 }
 
 // ConsumerHeartbeat lets a member of the consumer protocol join, stay or leave; see
-// kafkagroup.Coordinator.ConsumerHeartbeat. It also fails with ErrClusterVersion, ErrTopicDenied or
-// topicregex.ErrInvalid.
+// kafkagroup.Coordinator.ConsumerHeartbeat. It also fails with ErrTopicDenied or topicregex.ErrInvalid.
 func (g *Group) ConsumerHeartbeat(h kafkagroup.ConsumerHeartbeat) (kafkagroup.ConsumerAnswer, error) {
 	h.MemberRef = g.withIdentity(h.MemberRef)
 	h.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
@@ -58,7 +44,7 @@ func (g *Group) ConsumerHeartbeat(h kafkagroup.ConsumerHeartbeat) (kafkagroup.Co
 }
 
 func (g *Group) consumerHeartbeat(h kafkagroup.ConsumerHeartbeat) (none kafkagroup.ConsumerAnswer, _ error) {
-	if err := cmp.Or(g.checkClusterVersion(), h.Check()); err != nil {
+	if err := h.Check(); err != nil {
 		return none, err
 	}
 
@@ -90,23 +76,6 @@ func (g *Group) consumerHeartbeat(h kafkagroup.ConsumerHeartbeat) (none kafkagro
 	}
 
 	return answer, nil
-}
-
-// checkClusterVersion asks the leader before it refuses, because this node may be behind and clients never try again.
-func (g *Group) checkClusterVersion() error {
-	replica := g.caller.Node.Replica
-	if replica.View().HasKafkaConsumers() {
-		return nil
-	}
-
-	if fail := g.caller.After(protocol.AfterLinearizable); fail != nil {
-		return fail
-	}
-	if !replica.View().HasKafkaConsumers() {
-		return ErrClusterVersion
-	}
-
-	return nil
 }
 
 // prepareSubscription checks the names and the expression in a heartbeat, and attaches the group to their queues. A

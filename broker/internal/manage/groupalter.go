@@ -32,6 +32,9 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 	if !ok {
 		return nil, group.NotNative(c.Node.Replica.View(), name)
 	}
+	if fail := requireClusterVersion(c, &m.Spec); fail != nil {
+		return nil, fail
+	}
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
@@ -57,12 +60,7 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 	}
 
 	cmd := &state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal)}
-	encoded, fail := alterCommand(c, cmd, &next, &g.Spec)
-	if fail != nil {
-		return nil, fail
-	}
-
-	_, index, fail := c.Do(auth, encoded)
+	_, index, fail := c.Do(auth, alterCommand(c, cmd, &next))
 	if fail != nil {
 		return nil, fail
 	}

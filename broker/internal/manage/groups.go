@@ -31,6 +31,9 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 	if err := setting.Group.Complete(&complete, format.Latest); err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
+	if fail := requireClusterVersion(c, &m.Spec); fail != nil {
+		return nil, fail
+	}
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
@@ -46,16 +49,27 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	encoded, fail := createCommand(c, &cmd, &complete)
-	if fail != nil {
-		return nil, fail
-	}
-
-	r, index, fail := c.Do(auth, encoded)
+	r, index, fail := c.Do(auth, createCommand(c, &cmd, &complete))
 	if fail != nil {
 		return nil, fail
 	}
 	return groupAnswer(c, index, r.Created, name)
+}
+
+// requireClusterVersion refuses settings that must wait until an upgrade is finalized. The leader would refuse them
+// too, but only after the dead-letter topic was created, and a leader with an older release cannot name the remedy.
+func requireClusterVersion(c *session.Caller, spec *state.GroupSpec) *apierror.Error {
+	if c.Node.Replica.CheckGroupSettings(spec) == nil {
+		return nil
+	}
+	if fail := c.After(protocol.AfterLinearizable); fail != nil { // The upgrade may just have been finalized.
+		return fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	if err := c.Node.Replica.CheckGroupSettings(spec); err != nil {
+		return apierror.Rejected(protocol.CodeUnsupported, err.Error())
+	}
+	return nil
 }
 
 // requireTopics refuses to give a group a topic that is missing, which is usually a typing error. The group may keep
@@ -309,9 +323,9 @@ func DeleteGroup(c *session.Caller, auth cluster.AuthVersion,
 	}
 
 	removal := state.DeleteGroup{Name: name, By: string(c.Peer.Principal)}
-	cmd := state.Encode(&state.PruneGroup{DeleteGroup: removal})
-	if !m.Prune || c.Node.Replica.View().NeedsUpgrade(cmd) {
-		cmd = state.Encode(&removal)
+	cmd := state.Encode(&removal)
+	if m.Prune {
+		cmd = state.Encode(&state.PruneGroup{DeleteGroup: removal})
 	}
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
 		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})

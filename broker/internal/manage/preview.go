@@ -336,9 +336,6 @@ func (p *preview) archiveLine() string {
 		terms += ", under a new name"
 		command += " --before INDEX --as NEW_NAME"
 	}
-	if p.view.NeedsUpgrade(state.Encode(&state.BeginImport{})) {
-		terms += ", once the upgrade is finalized"
-	}
 
 	return "The archive can bring them back " + terms + ": " + command
 }

@@ -25,11 +25,6 @@ func DetachGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
-	if !c.Node.Replica.View().HasAttachments() {
-		return nil, apierror.Rejected(protocol.CodeUnsupported,
-			"a group cannot be detached from a queue until the upgrade is finalized; run 'waxwing cluster finalize-upgrade "+
-				"2', or remove the group")
-	}
 
 	cmd := &state.DetachGroup{Queue: topic.Name(m.Name), Group: topic.Name(m.Group), By: string(c.Peer.Principal)}
 	_, index, fail := c.Do(auth, state.Encode(cmd))
@@ -46,49 +41,17 @@ func reviewNow(c *session.Caller, name topic.Name) {
 	_ = c.After(index) // The topic exists in any case, and its description says if the review is still open.
 }
 
-// createCommand encodes the creation of a group for the cluster's version. spec has the defaults filled in.
-func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) ([]byte, *apierror.Error) {
-	view := c.Node.Replica.View()
-	if view.HasAttachments() {
-		rights := c.QueueRights(view, cmd.Name, spec, spec)
-		return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: rights}), nil
-	}
-
-	before := &state.GroupSpec{}
-	if g, exists := view.Group(cmd.Name); exists {
-		before = &g.Spec
-	}
-
-	return state.Encode(cmd), refuseHiddenQueues(c, spec, before)
+// createCommand encodes the creation of a group with the caller's rights on its queues. spec has the defaults filled
+// in.
+func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) []byte {
+	rights := c.QueueRights(c.Node.Replica.View(), cmd.Name, spec, spec)
+	return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: rights})
 }
 
 // alterCommand is createCommand for a change of settings.
-func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.GroupSpec) ([]byte, *apierror.Error) {
-	view := c.Node.Replica.View()
-	if view.HasAttachments() {
-		rights := c.QueueRights(view, cmd.Name, next, &cmd.Spec)
-		return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: rights}), nil
-	}
-
-	return state.Encode(cmd), refuseHiddenQueues(c, next, before)
-}
-
-// refuseHiddenQueues refuses a group that the state machine of cluster version 1 would refuse with the name of a queue
-// that the caller may not see. Its own error names no queue.
-func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apierror.Error {
-	if len(next.Filters) == 0 {
-		return nil
-	}
-	if fail := c.After(protocol.AfterLinearizable); fail != nil {
-		return fail.WithOutcome(protocol.OutcomeRejected)
-	}
-
-	isHidden := func(queue *state.Topic) bool { return !session.MayUse(c.Subject(), queue.Name) }
-	if c.Node.Replica.View().UnconsumedQueue(next, before, isHidden) != nil {
-		return apierror.Invalid("a group with filters cannot have these patterns; name only topics that you may use")
-	}
-
-	return nil
+func alterCommand(c *session.Caller, cmd *state.AlterGroup, next *state.GroupSpec) []byte {
+	rights := c.QueueRights(c.Node.Replica.View(), cmd.Name, next, &cmd.Spec)
+	return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: rights})
 }
 
 // hideDeadLetterTopics replaces the state machine's refusal to make a topic a queue, if that could name a dead-letter
@@ -141,14 +104,6 @@ func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue top
 func mayRemoveGroup(c *session.Caller, name topic.Name) *apierror.Error {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return fail.WithOutcome(protocol.OutcomeRejected)
-	}
-
-	// Before attachments, a queue keeps records even for a group whose creator has no right on the queue. That creator
-	// must be able to remove the group.
-	view := c.Node.Replica.View()
-	creator, _ := view.GroupCreator(name)
-	if !view.HasAttachments() && creator == string(c.Peer.Principal) {
-		return nil
 	}
 
 	return requireOnQueues(c, name, func(topic.Name) bool { return true })
@@ -218,10 +173,6 @@ func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *a
 
 // unattachedQueues names the queues that a group matches without being attached, as far as the subject may know them.
 func unattachedQueues(subject *policy.Subject, view *state.View, group topic.Name) (names []string) {
-	if !view.HasAttachments() {
-		return nil
-	}
-
 	for _, queue := range view.MatchingQueues(group) {
 		if view.Attachment(queue.Name, group) == nil && session.MayUse(subject, queue.Name) {
 			names = append(names, string(queue.Name))

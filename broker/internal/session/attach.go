@@ -86,7 +86,7 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 	right := EmptyingQueue
 	_, isNative := view.Group(groupName)
 	attachment := view.Attachment(name, groupName)
-	if view.HasAttachments() && !isNative && (attachment == nil || c.admitsSubscribers(view, attachment)) {
+	if !isNative && (attachment == nil || c.admitsSubscribers(view, attachment)) {
 		right = HoldingQueue
 	}
 
@@ -124,7 +124,7 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 	version := caller.Node.Authority.Version()
 	view := caller.Node.Replica.View()
 	g, fail := group.Current(view, c.group, c.groupID, c.resets)
-	if fail != nil || !view.HasAttachments() {
+	if fail != nil {
 		return nil // The coordinator ends the members of a group that was reset or removed.
 	}
 

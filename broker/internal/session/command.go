@@ -116,11 +116,8 @@ func (c *Caller) After(index uint64) *apierror.Error {
 
 // unconfirmed is the answer to a linearizable read when no leader has confirmed the read index.
 func (n *Node) unconfirmed(err error) *apierror.Error {
-	switch {
-	case errors.Is(err, cluster.ErrShutdown):
+	if errors.Is(err, cluster.ErrShutdown) {
 		return apierror.ErrShutdown
-	case errors.Is(err, cluster.ErrMixedVersions):
-		return apierror.From(n.Logger, err)
 	}
 
 	if !errors.Is(err, cluster.ErrUnconfirmed) { // The request's own context ended first.

@@ -72,24 +72,18 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *apie
 			"line", d.Line, "policy", d.Version, "reason", d.Reason, "suppressed", skipped,
 			"do", "if the client should have this permission, grant it in the policy")
 	}
-	return apierror.Rejected(protocol.CodeDenied, d.Reason+"; "+howToGet(c.Node, v, resource)).WithDecision(d)
+	return apierror.Rejected(protocol.CodeDenied, d.Reason+"; "+howToGet(v, resource)).WithDecision(d)
 }
 
 // howToGet advises a caller that lacks a verb. Even the admin of an upgraded cluster lacks import, so that advice is
 // exact.
-func howToGet(n *Node, v policy.Verb, resource string) string {
+func howToGet(v policy.Verb, resource string) string {
 	if v != policy.Import {
 		return "ask an admin for the permission " + v.String()
 	}
 
-	advice := fmt.Sprintf("an admin must allow you {verbs: [import, manage, publish], topics: [%q]}, with: "+
+	return fmt.Sprintf("an admin must allow you {verbs: [import, manage, publish], topics: [%q]}, with: "+
 		"waxwing policy apply", resource)
-	if n.Replica.View().ClusterVersion() < policy.ImportSince {
-		advice += fmt.Sprintf("; before that, upgrade all nodes and run: waxwing cluster finalize-upgrade %d",
-			policy.ImportSince)
-	}
-
-	return advice
 }
 
 // MayUse reports whether a subject has any right that lets it see a topic.

@@ -30,9 +30,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 		}
 
 		plain := &state.PlainPublish{Key: m.Key, Digest: m.Digest, Memo: m.Memo, Publish: cmd}
-		if c.Node.Replica.View().KeepsUntracedDigests() {
-			plain.UntracedDigest = idempotency.UntracedPublish(m, cmd.Batches[0].Records)
-		}
+		plain.UntracedDigest = idempotency.UntracedPublish(m, cmd.Batches[0].Records)
 		return state.AppendPlainPublish(make([]byte, 0, size+len(cmd.Principal)), plain), nil
 	}, p.answerPlain)
 }
@@ -41,7 +39,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message,
 	*apierror.Error) {
 	if fail != nil {
-		return nil, p.explainConflict(fail)
+		return nil, fail
 	}
 
 	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == state.StatusDuplicate, TimeMs: r.TimeMs,
@@ -54,20 +52,6 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.
 		n.countPublished(p.caller.Node.Metrics)
 	}
 	return m, nil
-}
-
-// explainConflict adds to the conflict of an idempotency key that trace headers may be its cause, while that is so.
-func (p *publication) explainConflict(fail *apierror.Error) *apierror.Error {
-	if fail.Code() != protocol.CodeConflict || p.caller.Node.Replica.View().KeepsUntracedDigests() {
-		return fail
-	}
-	return apierror.Rejected(protocol.CodeConflict,
-		fail.Text()+". Trace headers also count as a difference until you run: waxwing cluster finalize-upgrade 2")
-}
-
-// KeepsUntracedDigests reports whether the cluster uses the UntracedDigest of a PlainPublish.
-func (a *Access) KeepsUntracedDigests() bool {
-	return a.caller.Node.Replica.View().KeepsUntracedDigests()
 }
 
 // CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.

@@ -24,7 +24,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 		return pub.scheduleCommand(auth, p, publish, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 		if fail != nil {
-			return nil, pub.explainConflict(fail)
+			return nil, fail
 		}
 		n.countPublished(c.Node.Metrics)
 		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: r.DueMs,
@@ -53,8 +53,6 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 	}
 
 	schedule := &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key, Digest: m.Digest}
-	if p.caller.Node.Replica.View().KeepsUntracedDigests() {
-		schedule.UntracedDigest = idempotency.UntracedSchedule(m, cmd.Batches[0].Records)
-	}
+	schedule.UntracedDigest = idempotency.UntracedSchedule(m, cmd.Batches[0].Records)
 	return state.AppendSchedule(nil, schedule), nil
 }

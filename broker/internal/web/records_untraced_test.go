@@ -7,13 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/client/admin"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
-	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 const (
@@ -108,41 +104,4 @@ func repeatInGo(f *fixture) {
 			f.t.Errorf("%s: another delay got %v, want a conflict", name, err)
 		}
 	}
-}
-
-func TestRepeatsAcrossAnUpgrade(t *testing.T) {
-	suite.Need(t, suite.Check)
-	version := format.First
-	o := brokertest.Options{Nodes: 3}
-	o.Change = func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = version }
-
-	withFixture(t, o, func(f *fixture) {
-		lines := withBaggage(numbered(3), 1)
-		f.create("t", 1)
-		f.post("t", "x", keyHeader, "untraced").Want(200)
-		f.post("t", "x", keyHeader, "traced", traceHeader, "1").Want(200)
-		f.post("t", "x", keyHeader, "traced", traceHeader, "2").Want(409, "finalize-upgrade")
-		f.postLines("t", lines, keyHeader, "lines").Want(200)
-
-		// A tracer does not have to wait for the upgrade.
-		record := client.Record{Body: []byte("x")}
-		record.Headers.Set("traceparent", "2")
-		f.must(f.cluster.Native("app").Publish(f.t.Context(), "t", record, client.IdempotencyKey("untraced"),
-			client.HeadersBeforeTracing(nil)))
-
-		version = 2
-		for _, id := range f.cluster.IDs {
-			f.cluster.Stop(id)
-			f.cluster.Start(id)
-			f.cluster.AwaitLeader()
-		}
-		time.Sleep(10 * time.Second) // The nodes reconnect, and tell each other their versions.
-		f.must(nil, admin.New(f.native).Cluster().FinalizeUpgrade(f.t.Context(), 2))
-		time.Sleep(time.Second) // The followers apply it.
-
-		f.Client = webtest.Dial(f.t, f.cluster.Followers()[0], "app")
-		f.post("t", "x", keyHeader, "traced", traceHeader, "1").Want(200, duplicate)
-		f.post("t", "x", keyHeader, "untraced", traceHeader, "2").Want(200, duplicate)
-		f.postLines("t", lines, keyHeader, "lines").Want(200, duplicate)
-	})
 }

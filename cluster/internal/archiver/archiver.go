@@ -123,28 +123,11 @@ func (a *Archiver) Run(ctx context.Context) {
 	if a.Control != nil {
 		defer tick.Start(ctx, a.followLoop)()
 	}
-	a.Node.Leader().Lead(ctx, a.lead)
+	a.Node.Leader().Lead(ctx, a.archive)
 }
 
-// lead archives for one term. If an upgrade brings writer IDs meanwhile, it begins anew, so that it gets one.
-func (a *Archiver) lead(ctx context.Context) {
-	if !a.hasWriterIDs() {
-		stop := tick.Start(ctx, a.archive)
-		for range tick.Every(ctx, time.Second) {
-			if a.hasWriterIDs() {
-				break
-			}
-		}
-		stop()
-	}
-
-	if ctx.Err() == nil {
-		a.archive(ctx)
-	}
-}
-
-// archive works under one writer ID. It surveys the bucket to learn where to continue, and then uploads. Whenever the
-// bucket turns out not to be as expected, it surveys again.
+// archive works for one term, under one writer ID. It surveys the bucket to learn where to continue, and then uploads.
+// Whenever the bucket turns out not to be as expected, it surveys again.
 func (a *Archiver) archive(ctx context.Context) {
 	defer func() {
 		a.update(func(p *progress) { p.surveyed, p.idle = false, false })

@@ -22,12 +22,8 @@ import (
 // history. Signatures cannot show that: a copy of the cluster may have the same certificates, and the cluster may have
 // replaced its own.
 
-// beginWriter commits a random writer ID for the objects of this term, if the cluster version has such IDs.
+// beginWriter commits a random writer ID for the objects of this term.
 func (a *Archiver) beginWriter(ctx context.Context) error {
-	if !a.hasWriterIDs() {
-		return nil
-	}
-
 	cmd := state.Encode(&state.BeginWriter{ID: 1 + rand.N[state.WriterID](math.MaxUint32)})
 	_, index, err := a.Propose(ctx, cmd)
 	if err != nil {
@@ -35,10 +31,6 @@ func (a *Archiver) beginWriter(ctx context.Context) error {
 	}
 
 	return a.WaitApplied(ctx, index)
-}
-
-func (a *Archiver) hasWriterIDs() bool {
-	return !a.View().NeedsUpgrade(state.Encode(&state.BeginWriter{}))
 }
 
 // origin says where an object is from.

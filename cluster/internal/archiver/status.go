@@ -216,7 +216,7 @@ func (a *Archiver) compareLoop(ctx context.Context) {
 // copy of the bucket, or to a share that is not mounted.
 func (a *Archiver) compareBucket(ctx context.Context, voter raft.Server) error {
 	name := a.current().lastObject
-	if name == "" || a.View().NeedsUpgrade(state.Encode(&state.BeginWriter{})) { // 0.1.0 lacks the request.
+	if name == "" {
 		return nil
 	}
 

@@ -41,18 +41,30 @@ func notReadyFor(version format.ClusterVersion, members []protocol.MemberInfo) (
 	return reasons
 }
 
-// checkProgram refuses a node that could not read what the cluster writes.
+// checkProgram refuses a node that could not read what the cluster writes, or will write once this node has started.
 func (d *Directory) checkProgram(h *protocol.PeerHello) error {
 	version := d.options.View().ClusterVersion()
-	if max(format.ClusterVersion(h.VersionMax), format.First) >= version {
+	known := format.ClusterVersion(h.VersionMax)
+	if known >= max(version, format.FirstServed) {
 		return nil
 	}
-	return &peer.RefusedError{Code: protocol.CodeOldProgram,
-		Text: fmt.Sprintf("the cluster version is %d, the program of node %s knows %d", version, h.From, h.VersionMax)}
+
+	if version >= format.FirstServed {
+		return &peer.RefusedError{Code: protocol.CodeOldProgram, Text: fmt.Sprintf(
+			"the cluster version is %d, the program of node %s knows %d; upgrade that node", version, h.From, known)}
+	}
+
+	// CodeOldProgram would stop the other node. A single node that is upgraded by mistake would then stop the whole
+	// cluster, although the others can still serve without it.
+	return &peer.RefusedError{Code: protocol.CodeUnsupported, Text: fmt.Sprintf(
+		"node %s runs release 0.1.0, which cannot share a cluster with node %s; stop all nodes and upgrade them "+
+			"together, or first upgrade each to 0.3.0 and run: %s", h.From, d.self.Node,
+		format.FirstServed.FinalizeCommand())}
 }
 
 // FirstVersion returns the version that a new cluster begins with: the highest that this node and all nodes it has
-// heard from can work in. A nil Directory is that of a single node.
+// heard from can work in. Because of checkProgram, that is at least format.FirstServed. A nil Directory is that of a
+// single node.
 func (d *Directory) FirstVersion() format.ClusterVersion {
 	version := format.Latest
 	if d == nil {

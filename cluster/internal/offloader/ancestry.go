@@ -43,12 +43,12 @@ func (o *Offloader) ancestors() (ids []string) {
 	return ids
 }
 
-// WriteAncestry lists this cluster's ancestors in the bucket. It does nothing if there are none, if the cluster version
-// has no tiering yet, or if the tier is in another bucket.
+// WriteAncestry lists this cluster's ancestors in the bucket. It does nothing if there are none, or if the tier is in
+// another bucket.
 func (o *Offloader) WriteAncestry(ctx context.Context) error {
 	view := o.View()
 	ancestors := o.ancestors()
-	if len(ancestors) == 0 || view.NeedsUpgrade(state.Encode(&state.BeginTiering{})) {
+	if len(ancestors) == 0 {
 		return nil
 	}
 

@@ -3,6 +3,8 @@ package propose
 import (
 	"errors"
 	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Outcome says what became of a command that was not applied here.
@@ -36,7 +38,8 @@ var (
 	ErrRefused        = errors.New("the leader refused the command")
 
 	// ErrMixedVersions refuses a command that would stop a node with an older program.
-	ErrMixedVersions = errors.New("this needs a newer cluster version; upgrade all nodes, then finalize the upgrade")
+	ErrMixedVersions = errors.New("this needs a newer cluster version; upgrade all nodes, then run: " +
+		format.Latest.FinalizeCommand())
 )
 
 // OutcomeError is the answer to a command that has no result.

@@ -17,7 +17,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 const (
@@ -112,10 +111,6 @@ func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
 		point, err := f.ask(ctx, l)
 		if err == nil {
 			return point, nil
-		}
-		if refused, ok := errors.AsType[*peer.RefusedError](err); ok && refused.Code == protocol.CodeUnsupported {
-			return Point{}, propose.RejectedBy(fmt.Errorf(
-				"%w: the leader runs a program that does not serve linearizable reads", propose.ErrMixedVersions))
 		}
 
 		select {

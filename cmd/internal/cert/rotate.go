@@ -25,7 +25,7 @@ const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a ne
 
 const (
 	rootKeyUsage       = "file with the root's key (default: DIR/" + ca.RootKeyFile + ")"
-	uriConstraintUsage = "add a name constraint on URIs: cluster version 1 needs it, but rustls refuses it"
+	uriConstraintUsage = "add a name constraint on URIs, for other programs; rustls refuses it"
 )
 
 // newPKIRotate returns `waxwing pki rotate`. It only changes the CA's folder, and contacts no broker.
@@ -74,11 +74,6 @@ docs/runbooks/change-root.md has all steps.`,
 			if o.Root {
 				a.Infof("%s now also has the new root's key: replace its copies, and append %s to tls.ca of the "+
 					"issuing nodes", keyFile, filepath.Join(args[0], ca.RootsFile))
-			}
-
-			if slices.ContainsFunc(authority.OldRoots(), ca.HasURIConstraint) && !ca.HasURIConstraint(authority.Root()) {
-				a.Infof("the new root has no name constraint on URIs, so nodes take its CA only from cluster version 2 on; " +
-					"see: waxwing cluster finalize-upgrade --help")
 			}
 
 			a.Infof("the issuing CA is now %s, for %s; %s", authority.Issuer().Subject, authority.Hosts(), giveToNodes)

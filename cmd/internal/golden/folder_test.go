@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/storage/keyring"
@@ -40,16 +41,25 @@ type site struct {
 
 // start starts a cluster, or with 0 nodes a node that is alone. change may be nil.
 func start(t *testing.T, dir string, nodes int, change func(*node.Options)) *site {
+	c := brokertest.StartCluster(t, siteOptions(t, dir, nodes, change))
+	for id, n := range c.Nodes {
+		if v := n.Replica.View().ClusterVersion(); v < format.FirstServed {
+			t.Errorf("%s serves at cluster version %d", id, v)
+		}
+	}
+	return &site{Node: c.AwaitLeader(), t: t, c: c.Native("golden")}
+}
+
+func siteOptions(t *testing.T, dir string, nodes int, change func(*node.Options)) brokertest.Options {
 	const segment = storage.SegmentBytesMin
-	c := brokertest.StartCluster(t, brokertest.Options{Nodes: nodes, Dir: dir, Memory: true, AllPorts: true,
+	return brokertest.Options{Nodes: nodes, Dir: dir, Memory: true, AllPorts: true,
 		PKI: seededPKI(t), Audit: &audit.Options{Writer: io.Discard}, Change: func(o *node.Options) {
 			o.Storage = storage.Options{SegmentBytes: segment, GuardBytes: storage.GuardMin(segment)}
 			o.Replica = cluster.Options{SegmentBytes: segment, LogFileBytes: 1 << 20}
 			if change != nil {
 				change(o)
 			}
-		}})
-	return &site{Node: c.AwaitLeader(), t: t, c: c.Native("golden")}
+		}}
 }
 
 func encrypted(o *node.Options) { o.Storage.Keys = dataKeys() }

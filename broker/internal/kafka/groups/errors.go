@@ -27,7 +27,6 @@ var coordinatorCodes = map[error]int16{
 	kafkagroup.ErrUnreleasedInstance: api.UnreleasedInstanceID,
 	kafkagroup.ErrAssignor:           api.UnsupportedAssignor,
 	kafkagroup.ErrOtherProtocol:      api.CoordinatorLoadInProgress,
-	kafkasession.ErrClusterVersion:   api.UnsupportedVersion,
 	kafkasession.ErrIgnoredOffsets:   api.PolicyViolation,
 	topicregex.ErrInvalid:            api.InvalidRegularExpression,
 }

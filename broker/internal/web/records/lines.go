@@ -121,9 +121,7 @@ func (p *publication) readLines() ([]byte, error) {
 
 	if p.key != "" {
 		p.digest = idempotency.Hash(string(p.name), body)
-		if p.caller.KeepsUntracedDigests() {
-			p.untracedDigest = p.untracedDigestOf(body)
-		}
+		p.untracedDigest = p.untracedDigestOf(body)
 	}
 	return body, nil
 }

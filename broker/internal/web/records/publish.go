@@ -72,8 +72,8 @@ func (p *publication) resolve() error {
 func (p *publication) store(number, lineCount int, fill func(*chunk)) (c *chunk, err error) {
 	m := &protocol.PlainPublish{Topic: string(p.name), Incarnation: uint64(p.topic.Incarnation), Digest: p.digest,
 		UntracedDigest: p.untracedDigest}
-	if p.untracedDigest == [16]byte{} {
-		lineCount = 0 // Nodes of cluster version 1 cannot read a memo with lines.
+	if p.key == "" {
+		lineCount = 0 // Only a repeat needs the lines in the memo.
 	}
 
 	// Records without a key all go to one random partition. With an idempotency key the partition is derived from that
