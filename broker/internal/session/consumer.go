@@ -481,21 +481,6 @@ func dropSkipReason(s *protocol.Settlement) {
 	}
 }
 
-// checkCanPostpone refuses a postponement until the cluster version allows it. The node checks this itself, because the
-// leader may run an older release.
-func (c *Caller) checkCanPostpone(s *protocol.Settlement) *apierror.Error {
-	if s.Op != protocol.SettlePostpone || c.Node.Replica.View().CanPostpone() {
-		return nil
-	}
-
-	// The client may come from a node that has applied the end of the upgrade sooner than this one.
-	fail := c.After(protocol.AfterLinearizable)
-	if fail == nil && !c.Node.Replica.View().CanPostpone() {
-		return apierror.Rejected(protocol.CodeUnsupported, protocol.CannotPostpone)
-	}
-	return fail
-}
-
 // leasedRuns is how many runs share a frame.
 const leasedRuns = 128
 
@@ -514,7 +499,7 @@ func (c *consumer) push(m *protocol.Run) {
 func (c *consumer) flush() {
 	if len(c.runs) > 0 {
 		c.caller.Output.Push(&protocol.Leased{Sub: c.id, Resets: c.resets, AckWaitMs: uint64(c.ackWait().Milliseconds()),
-			Runs: c.runs, CanPostpone: c.caller.Node.Replica.View().CanPostpone()}, 0)
+			Runs: c.runs, CanPostpone: true}, 0)
 		c.runs = nil
 	}
 }
@@ -537,10 +522,6 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 		return nil
 	}
 	for i := range settle.Items {
-		if fail := c.checkCanPostpone(&settle.Items[i]); fail != nil {
-			c.Answer(id, nil, fail)
-			return nil
-		}
 		dropSkipReason(&settle.Items[i])
 		c.chargeSettlement(&settle.Items[i], settle.Items[i].Count)
 	}

@@ -51,9 +51,6 @@ func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *apierro
 		return nil, apierror.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
 	}
 	for i := range m.Items {
-		if fail := c.checkCanPostpone(&m.Items[i].Settlement); fail != nil {
-			return nil, fail
-		}
 		dropSkipReason(&m.Items[i].Settlement)
 		c.chargeSettlement(&m.Items[i].Settlement, 1) // The leader refuses any other count.
 	}
