@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Kinds of messages in this file.
@@ -249,6 +250,28 @@ type ArchiveStatus struct {
 
 // GapOpen reports whether a gap has begun and not ended.
 func (s *ArchiveStatus) GapOpen() bool { return !s.GapFrom.IsZero() && s.GapTo.IsZero() }
+
+// UpgradeWarning reports that an upgrade can be finalized, and how. It is empty unless every node that responds
+// supports a higher cluster version than the current one.
+func (c *Cluster) UpgradeWarning() string {
+	var current uint8
+	var supported []uint8
+	for _, m := range c.Members {
+		if m.Error == "" {
+			current = max(current, m.ClusterVersion)
+			supported = append(supported, m.ClusterVersionMax)
+		}
+	}
+
+	// A node that has not applied its log yet reports version 0.
+	if current == 0 || slices.Min(supported) <= current {
+		return ""
+	}
+
+	next := format.ClusterVersion(slices.Min(supported))
+	return fmt.Sprintf("the upgrade from cluster version %d to %d is not finalized, so its new features are "+
+		"unavailable; once you no longer need to roll back, run: %s", current, next, next.FinalizeCommand())
+}
 
 // Archive returns the state of the archive, preferably as the leader reports it. It is nil if no node reports one.
 func (c *Cluster) Archive() (s *ArchiveStatus) {

@@ -152,22 +152,24 @@ func TestKafkaConsumerThatOnlyCommitsIsAWorker(t *testing.T) {
 	})
 }
 
-// A leader of release 0.1.0 would end the link of a follower that asks for counts.
-func TestFollowerClaimsNoMissingWorkerBeforeAnUpgrade(t *testing.T) {
+func TestOverviewNamesAPendingUpgrade(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
+		supported := format.FirstServed
 		s := pagetest.New(t, brokertest.Options{Memory: true, Nodes: 3, Change: func(o *node.Options) {
-			*brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = format.First
+			*brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = supported
 		}})
-		s.Publish("orders.eu", pagetest.Orders(3)...)
-		s.Group("billing", "orders.eu", "orders.dead")
-		s.Reject("billing", "broken")
-		time.Sleep(10 * time.Second)
 
-		follower := webtest.Dial(t, s.Followers()[0], "ops")
-		see(t, get(follower, ""), 200, "until the upgrade is finalized", "dead jobs 1 group billing", "!without a worker")
-		see(t, get(follower, "groups"), 200, "billing dead jobs orders.eu ? 2 ? 0 1")
-		see(t, get(webtest.Dial(t, s.Leader(), "ops"), "groups"), 200, "without a worker dead jobs orders.eu 0 2 0 0 1")
+		see(t, get(s.Client("ops"), ""), 200, "!finalize-upgrade")
+
+		supported = format.Latest
+		for _, id := range s.IDs {
+			s.Stop(id)
+			s.Start(id)
+		}
+
+		time.Sleep(10 * time.Second) // The nodes reconnect.
+		see(t, get(webtest.Dial(t, s.AwaitLeader(), "ops"), ""), 200, "3 nodes, healthy", format.Latest.FinalizeCommand())
 	})
 }
 

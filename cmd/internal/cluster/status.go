@@ -31,8 +31,9 @@ the time on which a majority of the nodes agrees.
 
 ZONE is a node's setting node.zone. If the voters are in several zones, a warning names any zone
 without which they have no majority. Other warnings name groups that a limit holds back, limits of
-which 80 % are used, revocation lists that nodes cannot get, and voters that differ in their ports or
-their current encryption key. Warnings do not change the exit code.
+which 80 % are used, revocation lists that nodes cannot get, voters that differ in their ports or
+their current encryption key, and an upgrade that is not finalized. Warnings do not change the exit
+code.
 
 --wide has more columns, and sends the verdict and the problems to standard error.
 TO_FETCH is the size of the segments that a node must fetch to catch up.
@@ -118,6 +119,10 @@ func clusterWarnings(info *admin.ClusterInfo) (warnings []string) {
 
 	for _, limit := range info.NearLimits {
 		warnings = append(warnings, "a limit is nearly reached: "+limit+"; see docs/reference/limits.md")
+	}
+
+	if pending := info.UpgradeWarning(); pending != "" {
+		warnings = append(warnings, pending)
 	}
 
 	return slices.Concat(warnings, zoneWarnings(info.Members), differenceWarnings(info.Members))

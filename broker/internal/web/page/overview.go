@@ -19,6 +19,7 @@ type overviewPage struct {
 	Nodes          []nodeCard
 	Unhealthy      int
 	Advice         string // what to do about a cluster without a leader
+	Upgrade        string // that an upgrade is not finalized
 	NodesProblem   *problem
 	Archive        *protocol.ArchiveStatus // nil if the cluster has no archive
 	Tier           *protocol.TierSummary   // nil if the cluster has no tier
@@ -141,6 +142,7 @@ func newOverview(req *pageRequest) *overviewPage {
 	p.Archive = status.Archive()
 	p.Tier = status.Tier()
 	p.Advice = status.Advice
+	p.Upgrade = status.UpgradeWarning()
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
 		p.Nodes = append(p.Nodes, card)
