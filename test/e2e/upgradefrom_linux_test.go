@@ -25,9 +25,10 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestUpgradeFromReleaseLosesNothing moves three nodes and a standby from each release to this source, one of
-// them back and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time.
-// Then the records of the old program move to the bucket.
+// TestUpgradeFromReleaseLosesNothing moves three nodes and a standby from each commit in RELEASES to this source,
+// one of them back and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the
+// time. Then the records of the old program move to the bucket. Release 0.1.0 has no rolling upgrade; see
+// TestFirstReleaseUpgradesWithAllNodesStopped.
 //
 // Catalogue: U-01.
 func TestUpgradeFromReleaseLosesNothing(t *testing.T) {
@@ -40,7 +41,7 @@ func TestUpgradeFromReleaseLosesNothing(t *testing.T) {
 	}
 
 	for _, r := range releases {
-		if r.Commit != "" {
+		if r.Commit != "" && r.Version != firstRelease {
 			t.Run(r.Version, func(t *testing.T) { upgradeFrom(t, r.Commit) })
 		}
 	}
@@ -71,9 +72,10 @@ func upgradeFrom(t *testing.T, commit string) {
 	u.pruneGroup()
 
 	u.restart(u.next, "n1")
-	if oldVersion == 1 {
-		u.expect(cmdtest.ExitFailure, "tiered", u.next, "topic", "alter", oldTopic, "--tiered", "--server", u.client(1))
-		u.expect(cmdtest.ExitFailure, "finalize-upgrade 2", u.next, "topic", "alter", oldTopic, "--tiered")
+	ranked := []string{"group", "create", oldTopic, "ranked", "--rank", oldTopic}
+	if oldVersion == 2 { // The leader has the old program, which knows no ranks.
+		u.expect(cmdtest.ExitOK, "", u.next, "cluster", "transfer-leader", "n2")
+		u.expect(cmdtest.ExitFailure, "waxwing cluster finalize-upgrade 3", u.next, ranked...)
 	}
 	midway := time.Now()
 	standby(u.next) // it follows both programs
@@ -87,6 +89,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	standby(u.next)
 	u.expect(cmdtest.ExitOK, "", u.old, "archive", "verify", "file://"+bucket, decrypt) // both programs have written it
 	if oldVersion < int(format.Latest) {
+		u.expect(cmdtest.ExitOK, "is not finalized", u.next, "cluster", "status", "--check")
 		u.expect(cmdtest.ExitOK, "", u.next, "cluster", "finalize-upgrade", fmt.Sprint(format.Latest), "-y")
 		u.work("n2")
 		u.expect(cmdtest.ExitNewer, "a newer waxwing", u.old, "snapshot", "restore", "backup", decrypt,
@@ -95,6 +98,7 @@ func upgradeFrom(t *testing.T, commit string) {
 			t.Errorf("the old program has begun to restore a new backup: %v", left)
 		}
 	}
+	u.expect(cmdtest.ExitOK, "", u.next, ranked...)
 	u.sameSegments(4)
 
 	u.tier(recordedTopic, oldTopic)
