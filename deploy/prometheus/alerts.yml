@@ -46,7 +46,7 @@ groups:
           description: >-
             Publishes, consumer groups or requests that pass between two nodes are interrupted again and again. Run
             `waxwing cluster status`: its list of problems names the other node and the last cause. Check the network
-            between their peer ports. If one of them runs release 0.1.0, upgrade it.
+            between their peer ports.
 
       - alert: WaxwingPeerUnreachable
         expr: waxwing_raft_peer_contact_seconds > 10
