@@ -1,8 +1,11 @@
 package e2e
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
+	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -45,10 +49,9 @@ func TestKilledClusterOfVersion3ComesBackWhole(t *testing.T) {
 	killing.Wait()
 
 	s.startAll(s.next, threeNames...)
-	replayedTail := regexp.MustCompile(`log replayed.*entries"?[=:][1-9]\d`)
 	for _, name := range threeNames {
-		if log := s.Process(name).AwaitLog("log replayed"); !replayedTail.MatchString(log) {
-			t.Errorf("%s has not replayed a tail of the Raft log:\n%s", name, log)
+		if from := s.replayedFrom(name); from > s.beforeTail {
+			t.Errorf("%s has replayed the Raft log after entry %d, want at most %d", name, from, s.beforeTail)
 		}
 	}
 
@@ -115,8 +118,9 @@ func TestNodeWaitsForAnOldLeaderAtVersion1(t *testing.T) {
 // stoppedUpgrade is a cluster with an archive that an old program has filled, and to which a client keeps publishing.
 type stoppedUpgrade struct {
 	*upgrade
-	journal *journal
-	archive string // its URL
+	journal    *journal
+	archive    string // its URL
+	beforeTail uint64 // a Raft index after which no segment was sealed
 }
 
 func newStoppedUpgrade(t *testing.T, version string) *stoppedUpgrade {
@@ -126,16 +130,32 @@ func newStoppedUpgrade(t *testing.T, version string) *stoppedUpgrade {
 	}
 
 	s := &stoppedUpgrade{archive: "file://" + t.TempDir()}
-	nodes := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, OldPolicy: true,
-		Settings: map[string]string{"archive.url": s.archive, "archive.recipients": public}})}
+	const segmentBytes = 16 << 20 // more than the journal publishes
+	settings := map[string]string{"archive.url": s.archive, "archive.recipients": public,
+		"storage.segment_bytes": fmt.Sprint(segmentBytes), "storage.guard_bytes": fmt.Sprint(storage.GuardMin(segmentBytes))}
+	nodes := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, OldPolicy: true, Settings: settings})}
 	s.upgrade = &upgrade{threeNodes: nodes, old: buildListed(t, version), next: newCommandLine(t).program}
 	s.write("archive.key", key)
 	s.startAll(s.old, threeNames...)
 
-	// Saving a snapshot seals a segment, so only the Raft log has what follows.
+	// The archive's first base seals a segment, which must not happen later.
 	c := s.dialFrom("load0", 0)
+	s.eventually(func(ctx context.Context) error {
+		status, err := admin.New(c).Cluster().Status(ctx)
+		if a := status.Archive(); err == nil && (a == nil || a.Restorable == 0) {
+			return errors.New("the archive has no base yet")
+		}
+		return err
+	})
+
+	// Saving a snapshot seals a segment, so only the Raft log has what follows.
 	s.fill(c, "sealed")
 	s.expect(cmdtest.ExitOK, "", s.old, "snapshot", "save", "backup")
+	status, err := admin.New(c).Cluster().Status(t.Context())
+	s.check(nil, err)
+	for _, m := range status.Members {
+		s.beforeTail = max(s.beforeTail, m.Applied)
+	}
 	s.fill(c, "tail")
 
 	s.journal = beginJournal(t, s.dial("orders"), "")
@@ -168,6 +188,20 @@ func (s *stoppedUpgrade) wantLog(name, text string) {
 	if log := s.Process(name).AwaitLog(text); !strings.Contains(log, text) {
 		s.t.Fatalf("%s has ended without logging %q:\n%s", name, text, log)
 	}
+}
+
+// replayedFrom returns the last Raft index that a node found in its segments when it started.
+func (s *stoppedUpgrade) replayedFrom(name string) uint64 {
+	s.t.Helper()
+	log := s.Process(name).AwaitLog("log replayed")
+	match := regexp.MustCompile(`"log replayed".*"behind":(\d+)`).FindStringSubmatch(log)
+	if match == nil {
+		s.t.Fatalf("%s has logged no replay:\n%s", name, log)
+	}
+
+	index, err := strconv.ParseUint(match[1], 10, 64)
+	s.check(nil, err)
+	return index
 }
 
 func (s *stoppedUpgrade) check(_ any, err error) {
