@@ -265,7 +265,7 @@ func (s *stoppedUpgrade) describe(node int) (lines []string) {
 			s.check(nil, err)
 			add("record", m.Offset, m.Time.UnixMilli(), m.Publisher, string(m.Key), string(m.Body))
 		}
-		sub.Close()
+		s.check(nil, sub.Close())
 	}
 
 	for listed, err := range c.Groups().List(ctx) {
