@@ -2,6 +2,7 @@ package state
 
 import (
 	"iter"
+	"reflect"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
@@ -127,4 +128,17 @@ func PartitionsWithOriginals(v *View, g GroupID) (indexed, searched []topic.Part
 		}
 	}
 	return slices.Collect(partitionsOfGroup(&v.originals, g)), searched
+}
+
+// Command is what Encode accepts.
+type Command = command
+
+// CommandTypes returns the struct type of each command that Encode accepts, by kind.
+func CommandTypes() (types []reflect.Type) {
+	for _, h := range handlers {
+		if h.commandType != nil {
+			types = append(types, h.commandType.Elem())
+		}
+	}
+	return types
 }
