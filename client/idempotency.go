@@ -22,8 +22,8 @@ const keyedTimeout = 5 * time.Minute
 // another library or the HTTPS API.
 //
 // The key has 1 to 255 bytes, and belongs to the client's identity. With another topic, record, named partition or
-// When, the error matches ErrConflict. The headers traceparent, tracestate and baggage may
-// differ, and a repeat also gets ErrConflict if the topic was removed and created again.
+// When, the error matches ErrConflict. The headers traceparent, tracestate and baggage may differ, and a repeat also
+// gets ErrConflict if the topic was removed and created again.
 //
 // Publish gives up after five minutes at the latest. PublishAsync and PublishAtomic refuse this option, and it cannot
 // be combined with ExpectOffset.

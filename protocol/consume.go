@@ -181,10 +181,6 @@ const (
 // PostponeMsMax is the longest delay of SettlePostpone: a year.
 const PostponeMsMax = 365 * 24 * 3_600_000
 
-// CannotPostpone is the text of the error for a postponement without Leased.CanPostpone.
-const CannotPostpone = "this cluster cannot postpone records; upgrade all nodes, and then run: " +
-	"waxwing cluster finalize-upgrade 2"
-
 // RejoinTime is how long a member keeps its records without a connection, and after an election.
 const RejoinTime = 5 * time.Second
 

@@ -16,7 +16,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/principal"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -421,7 +420,7 @@ func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, 
 		return nil
 	}
 
-	domain, err := trustDomainOf(ctx, c)
+	own, err := c.WhoAmI(ctx)
 	if err != nil {
 		return err
 	}
@@ -429,7 +428,7 @@ func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, 
 		return err
 	}
 
-	entry := admin.Revocation{Identity: identity.BrokerID(domain, node), Reason: "removed from the cluster"}
+	entry := admin.Revocation{Identity: identity.BrokerID(own.TrustDomain, node), Reason: "removed from the cluster"}
 	if err := revokeRemoved(ctx, a, c, node, entry); err != nil {
 		return fmt.Errorf("node %s is removed, but not revoked; repeat the command at another node: %w", node, err)
 	}
@@ -456,22 +455,6 @@ func revokeRemoved(ctx context.Context, a *cli.App, c *client.Client, node strin
 			return err
 		}
 	}
-}
-
-// trustDomainOf returns the trust domain of the cluster. Nodes have their identity in it, whatever their certificate
-// is.
-func trustDomainOf(ctx context.Context, c *client.Client) (string, error) {
-	own, err := c.WhoAmI(ctx)
-	if err != nil || own.TrustDomain != "" {
-		return own.TrustDomain, err
-	}
-
-	// Release 0.1.0 does not tell, but accepts only SPIFFE IDs of its own domain.
-	if scheme, segments := principal.Split(own.Principal); scheme == principal.SPIFFE {
-		return segments[0], nil
-	}
-	return "", errors.New("this broker is too old to name its trust domain, so nothing was removed; leave out --revoke, " +
-		"and then run: waxwing revoke add --identity spiffe://TRUST-DOMAIN/broker/NODE")
 }
 
 // allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them

@@ -223,13 +223,6 @@ func checkCAFits(authority *ca.Authority, members []admin.MemberInfo) error {
 		}
 	}
 
-	isFinalized := func(m admin.MemberInfo) bool { return m.ClusterVersion > 1 }
-	if !ca.HasURIConstraint(authority.Issuer()) && !slices.ContainsFunc(members, isFinalized) {
-		return errors.New("release 0.1.0 cannot start with this CA, which has no name constraint on URIs, and the " +
-			"upgrade is not finalized; first run 'waxwing cluster finalize-upgrade', or rotate an earlier copy of the " +
-			"folder with --uri-constraint")
-	}
-
 	begins := authority.Issuer().NotBefore
 	if !slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return m.ClockMs >= begins.UnixMilli() }) {
 		return fmt.Errorf("the issuing CA begins at %s, which no node's clock has reached, so nothing would be renewed; "+
