@@ -152,6 +152,39 @@ func TestEveryReadPathHidesAuditsAndCharges(t *testing.T) {
 	}
 }
 
+// A worker's error message often quotes the record that it failed on.
+func TestRetriesHideTheReasonsOfHiddenDeadLetters(t *testing.T) {
+	withAllPorts(t, brokertest.Options{Policy: sharedLettersPolicy}, func(t *testing.T, n *brokertest.Node) {
+		admin := clientAt(t, n, "admin")
+		shareLetters(t, admin)
+
+		consumer, err := admin.OpenConsumer(t.Context(), "readers", client.ConsumeOptions{})
+		noError(t, err)
+		for range 3 {
+			job, err := consumer.Next(t.Context())
+			noError(t, err)
+			job.NackWith(client.NackOptions{Delay: new(time.Hour), Reason: string(job.Body)})
+		}
+		noError(t, consumer.Close())
+
+		for identity, want := range map[string][]string{
+			"admin":  {"body of foreign", "body of foreign", "body of own"},
+			"tenant": {"", "", "body of own"},
+		} {
+			info, err := clientAt(t, n, identity).Groups().Get(t.Context(), "readers")
+			noError(t, err)
+
+			var reasons []string
+			for _, retry := range info.Retries.List {
+				reasons = append(reasons, retry.Reason)
+			}
+			if slices.Sort(reasons); !slices.Equal(reasons, want) {
+				t.Errorf("%s sees the reasons %q, want %q", identity, reasons, want)
+			}
+		}
+	})
+}
+
 // auditedReads returns the topics in an identity's read lines.
 func auditedReads(t *testing.T, auditLog, identity string) (topics []string) {
 	for text := range strings.Lines(auditLog) {

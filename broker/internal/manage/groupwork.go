@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -64,10 +65,37 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 		}
 	}
 
+	hideUnreadableReasons(c, view, info.Retries.List)
+
 	for _, s := range view.FirstScheduled(consumed, protocol.GroupRecordsMax) {
 		target, _ := view.Partition(s.Target)
 		info.Scheduled.List = append(info.Scheduled.List, protocol.ScheduledRecord{ID: uint64(s.ID),
 			Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs)})
+	}
+}
+
+// hideUnreadableReasons removes the reason of each retry whose record the caller cannot read now. Only the record itself
+// shows whether it is a dead letter from a topic that the caller may not read.
+func hideUnreadableReasons(c *session.Caller, view *state.View, retries []protocol.GroupRetry) {
+	memory := c.ReadReservation(group.OneBatch)
+	defer memory.Release()
+
+	reader := c.NewReader(policy.Consume)
+	records := reader.Records()
+	isReadable := func(r *protocol.GroupRetry) bool {
+		if records.BytesRead() >= deadOriginalsBytes || !memory.Acquire(c.Context()) {
+			return false
+		}
+
+		t, _ := view.Topic(topic.Name(r.Topic))
+		_, _, err := records.At(t.Partitions[r.Partition], topic.Offset(r.Offset))
+		return err == nil
+	}
+
+	for i := range retries {
+		if r := &retries[i]; r.Reason != "" && !isReadable(r) {
+			r.Reason = ""
+		}
 	}
 }
 
