@@ -104,6 +104,8 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 	// There is room for only one problem. One that blocks the node now comes first.
 	if status.Stuck != nil {
 		f.Stuck = status.Stuck.Error()
+	} else if status.AwaitsVersion {
+		f.Stuck = ErrFirstVersion.Error()
 	} else if _, removed := r.oldKeys(); len(removed) > 0 {
 		f.Stuck = "it still needs the encryption key " + removed[0] + "; put it back before a restart"
 	} else if err := r.options.Log.Scrubber.CheckSegments(); err != nil {

@@ -110,6 +110,8 @@ func TestNodeWaitsForAnOldLeaderAtVersion1(t *testing.T) {
 		t.Errorf("a client of the waiting node got %v, want an error with %q:\n%s", err, advice, out)
 	}
 
+	s.expect(cmdtest.ExitFailure, advice, s.next, "cluster", "status", "--check", "--server", s.client(0))
+
 	s.expect(cmdtest.ExitOK, "", between, "cluster", "finalize-upgrade", "2", "-y")
 	s.Await("n3")
 	s.wantWhole(before, 2)
