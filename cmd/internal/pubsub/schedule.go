@@ -63,7 +63,7 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 
 		s, err := c.Schedule(ctx, o.topic, item.record, when, item.options()...)
 		if err != nil {
-			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)
+			return fmt.Errorf("%s %d: %w; any input after it was not sent", o.unit(), item.number, err)
 		}
 
 		s.Due = s.Due.UTC()
