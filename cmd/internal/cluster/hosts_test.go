@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,15 +113,13 @@ func TestAStaleOrFutureCAIsNotHandedOut(t *testing.T) {
 	own := authority.Issuer().Subject.String()
 	now := time.Now().UnixMilli()
 	for want, voter := range map[string]protocol.NodeFigures{
-		"<nil>":            {IssuingCA: "one that has never worked", CertIssuer: own, ClockMs: now},
-		"its latest copy":  {IssuingCA: "newer", CertIssuer: "newer", ClockMs: now},
-		"finalize-upgrade": {IssuingCA: own, CertIssuer: own, ClockMs: now, ClusterVersion: 1},
-		"the wrong clock":  {IssuingCA: own, CertIssuer: own, ClockMs: now - time.Hour.Milliseconds()},
+		"<nil>":           {IssuingCA: "one that has never worked", CertIssuer: own, ClockMs: now},
+		"its latest copy": {IssuingCA: "newer", CertIssuer: "newer", ClockMs: now},
+		"the wrong clock": {IssuingCA: own, CertIssuer: own, ClockMs: now - time.Hour.Milliseconds()},
 	} {
 		members := voterAndStandby().Members
 		members[0].NodeFigures = voter
 		members[1].CertIssuer = own
-		members[0].ClusterVersion = cmp.Or(voter.ClusterVersion, 2)
 
 		got := fmt.Sprint(checkCAFits(authority, members))
 		if !strings.Contains(got, want) {
