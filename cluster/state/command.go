@@ -168,6 +168,7 @@ var handlers = tableOf(map[format.ClusterVersion]map[kind]handler{
 	1: addedInVersion1,
 	2: addedInVersion2,
 	3: addedInVersion3,
+	4: addedInVersion4,
 })
 
 // tableOf indexes the rows by their kind, and notes the cluster version in each.
@@ -186,7 +187,10 @@ func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]ha
 	return table
 }
 
-// addedInVersion3 has the commands that a cluster refuses until its upgrade from 0.3.0 is finalized.
+// addedInVersion4 has the commands that 0.4.0 adds. Only this table may get new rows.
+var addedInVersion4 = map[kind]handler{}
+
+// addedInVersion3 has the commands that 5971154b has added.
 var addedInVersion3 = map[kind]handler{
 	kindIssueLimitedCertificate: change("issue a certificate", (*certificateMachine).onIssueLimitedCertificate, tried,
 		(*IssueLimitedCertificate).describe),

@@ -16,7 +16,7 @@ const (
 	FirstServed ClusterVersion = 2
 	Latest      ClusterVersion = released + trial
 
-	released = 3 // the highest cluster version of an ordinary build
+	released = 4 // the highest cluster version of an ordinary build
 )
 
 // Format is one encoding. Its versions count from 1.
@@ -29,13 +29,13 @@ type Format struct {
 var (
 	Wire          = define("client protocol")
 	PeerLink      = define("peer protocol")
-	Command       = define("command", 2, 3) // raft entries, their commands and the results
-	Checkpoint    = define("checkpoint", 2, 3)
+	Command       = define("command", 2, 3, 4) // raft entries, their commands and the results
+	Checkpoint    = define("checkpoint", 2, 3, 4)
 	Batch         = define("stored batch")
 	Segment       = define("segment") // SEALED, and the keys and values that it describes
 	Manifest      = define("manifest")
 	Backup        = define("backup")
-	DataFolder    = define("data folder", 2, 3) // node.json, the files of the raft log, and the other small files
+	DataFolder    = define("data folder", 2, 3, 4) // node.json, the files of the raft log, and the other small files
 	Configuration = define("configuration")
 	Archive       = define("archive")   // its objects and their names, and encrypted backups
 	AuditLog      = define("audit log") // the signed log of changes
