@@ -81,6 +81,71 @@ func TestAnUrgentJobOvertakesTheBacklog(t *testing.T) {
 	}
 }
 
+func TestUrgentJobsThatReturnGoBeforeLowerRanks(t *testing.T) {
+	const urgentJobs = 20
+	for name, c := range map[string]struct {
+		rounds int
+		settle func(*client.Delivery)
+	}{
+		"after one failure":    {1, func(job *client.Delivery) { job.Nack() }},
+		"after three failures": {3, func(job *client.Delivery) { job.Nack() }},
+		"handed back often":    {6, func(job *client.Delivery) { job.Postpone(0) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withQueue(t, 1, func(q queueTest) {
+				admin := q.as("admin")
+				spec := q.rankedSpec()
+				spec.Backoff = []time.Duration{0}
+				q.must(admin.Groups().Create(q.Context(), "g.workers", spec, client.Earliest()))
+				for range urgentJobs {
+					q.must(admin.Publish(q.Context(), "g.urgent", client.Record{}))
+				}
+
+				for range c.rounds {
+					q.settleTogether(urgentJobs, c.settle)
+				}
+
+				for range 5 {
+					q.must(admin.Publish(q.Context(), "g.bulk", client.Record{}))
+				}
+
+				consumer, err := admin.OpenConsumer(q.Context(), "g.workers", client.ConsumeOptions{})
+				q.must(nil, err)
+				defer consumer.Close()
+
+				for done := range urgentJobs {
+					job, err := consumer.Next(q.Context())
+					q.must(nil, err)
+					if job.Topic != "g.urgent" {
+						q.Fatalf("a job of %s overtook %d urgent jobs", job.Topic, urgentJobs-done)
+					}
+
+					time.Sleep(500 * time.Millisecond)
+					job.Ack()
+				}
+			})
+		})
+	}
+}
+
+// settleTogether lets a worker hold count jobs for a while, settle each of them, and leave.
+func (q queueTest) settleTogether(count int, settle func(*client.Delivery)) {
+	consumer, err := q.as("admin").OpenConsumer(q.Context(), "g.workers", client.ConsumeOptions{})
+	q.must(nil, err)
+
+	jobs := make([]*client.Delivery, count)
+	for i := range jobs {
+		jobs[i], err = consumer.Next(q.Context())
+		q.must(nil, err)
+	}
+
+	time.Sleep(time.Second)
+	for _, job := range jobs {
+		settle(job)
+	}
+	q.must(nil, consumer.Close())
+}
+
 func TestANewTopicGetsItsRank(t *testing.T) {
 	withQueue(t, 3, func(q queueTest) {
 		admin := q.as("admin")

@@ -24,6 +24,10 @@ const (
 	stepTime   = 100 * time.Millisecond // after each step, and for which a take waits
 	rankSteps  = 120
 
+	// Within both limits, a job that is ready goes before all lower ranks.
+	strictFailures   = 3
+	strictDeliveries = 20
+
 	// vaultTopic is the only topic that the identity "auditor" may not read.
 	vaultTopic = "vault"
 )
@@ -54,11 +58,17 @@ type rankedJob struct {
 	due      time.Time // of a retry; the broker adds or takes a tenth of the delay
 	dueSlack time.Duration
 
+	failures, postponements int
+
 	lease   string // empty unless a worker has it
 	takenAt time.Time
 }
 
 func (j *rankedJob) String() string { return fmt.Sprintf("#%d (%s, key %s)", j.id, j.topic, j.key) }
+
+func (j *rankedJob) hasStrictPriority() bool {
+	return j.failures <= strictFailures && j.failures+j.postponements <= strictDeliveries
+}
 
 // rankModel is what a group with ranks promises. It knows nothing of the broker.
 type rankModel struct {
@@ -113,7 +123,7 @@ func (m *rankModel) checkChoice(got *rankedJob, at time.Time, readsVault bool) e
 		case got == nil:
 			return fmt.Errorf("nothing waits: %v is ready, and a worker got nothing", j)
 		case m.rankOf(j.topic) >= m.rankOf(got.topic):
-		case !j.isRetry || !m.hadTheirShare(m.rankOf(j.topic)):
+		case j.hasStrictPriority() || !m.hadTheirShare(m.rankOf(j.topic)):
 			return fmt.Errorf("higher ranks go first: %v is ready, and a worker got %v", j, got)
 		}
 	}
@@ -272,8 +282,10 @@ func (g *rankedGroup) settle(j *rankedJob, outcome behaviour) {
 	case rejects:
 		j.status = dead
 	case fails:
+		j.failures++
 		j.retryAfter(g.backoff)
 	case postpones:
+		j.postponements++
 		j.retryAfter(postponeDelay)
 	}
 }
@@ -297,6 +309,8 @@ func (g *rankedGroup) replay() {
 		i := slices.IndexFunc(g.jobs, func(j *rankedJob) bool { return j.topic == entry.Topic && j.offset == entry.Offset })
 		g.jobs[i].status = open
 		g.jobs[i].isRetry = false
+		g.jobs[i].failures = 0
+		g.jobs[i].postponements = 0
 		g.t.Logf("replay %v", g.jobs[i])
 	}
 }
@@ -332,7 +346,7 @@ func (g *rankedGroup) drainBesideFailures() {
 	isOwed := func(j *rankedJob) bool { return j.status == open && g.rankOf(j.topic) > 0 }
 
 	for takes := 0; slices.ContainsFunc(g.jobs, isOwed); takes++ {
-		if takes > 3*len(g.jobs)+int(retryShare/stepTime) {
+		if takes > (3+strictFailures)*len(g.jobs)+int(retryShare/stepTime) {
 			g.t.Fatalf("failing jobs block nothing: %v still waits", g.jobs[slices.IndexFunc(g.jobs, isOwed)])
 		}
 

@@ -140,6 +140,11 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		a.WarnUnattached(&c.group)
 	}
 
+	// A topic may be created after the group that ranks it.
+	for _, c := range changes {
+		a.WarnUnmatchedRanks(ctx, p.client, &c.group)
+	}
+
 	a.Infof("%s made", count)
 	return nil
 }

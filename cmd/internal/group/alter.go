@@ -36,6 +36,9 @@ new to it. A queue that it leaves keeps no jobs for it; the command says so, and
 					return err
 				}
 				a.WarnUnattached(&info)
+				if len(s.Spec.Ranks) > 0 {
+					a.WarnUnmatchedRanks(ctx, c, &info)
+				}
 				return showGroup(a, &info)
 			})
 		}}

@@ -71,6 +71,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 					a.Infof("group %s exists already", info.Name)
 				}
 				a.WarnUnattached(&info)
+				a.WarnUnmatchedRanks(ctx, c, &info)
 
 				if a.PrintsForPeople() && a.Flags.Output != "json" {
 					return introduceGroup(a, &info)

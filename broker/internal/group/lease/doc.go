@@ -44,8 +44,8 @@
 //   - Take leases the records of one key one after the other. Later ones are queued until the first is settled.
 //   - Retries cannot starve new records: the two share the members' time, unless the group allows only one record in
 //     flight. Partitions with new records take turns.
-//   - No record goes before a ready record of a higher rank (SetRanks), except that the retries of a rank share the
-//     time with the lower ranks, too.
+//   - No record goes before a ready record of a higher rank (SetRanks), except that a record's fourth and later
+//     retries share the time with the lower ranks, too.
 //
 // The package does no I/O, reads no clock and is not safe for use by several goroutines.
 package lease

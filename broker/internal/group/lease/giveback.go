@@ -34,7 +34,7 @@ func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, dela
 	}
 
 	t.rememberGiveBack(r)
-	t.Done(r, now.Add(delay))
+	t.delayUncounted(r, now.Add(delay))
 }
 
 // HurryGivenBack ends the delay of one record that was given back, if there is any.
@@ -49,10 +49,10 @@ func (t *Table) HurryGivenBack(now time.Time) {
 	}
 
 	for _, r := range t.ranks {
-		if i := slices.IndexFunc(r.retries, isGivenBack); i >= 0 {
-			if r.retries[i].due.After(now) {
-				r.retries[i].due = now
-				heap.Fix(&r.retries, i)
+		if i := slices.IndexFunc(r.late.retries, isGivenBack); i >= 0 {
+			if r.late.retries[i].due.After(now) {
+				r.late.retries[i].due = now
+				heap.Fix(&r.late.retries, i)
 			}
 			return
 		}

@@ -26,7 +26,12 @@ func (t *Table) isFull(p *partition) bool { return t.hasUsedShare(p.queued, queu
 
 // HasFullQueues reports whether a partition is not read because records wait behind failed ones with their key.
 func (t *Table) HasFullQueues() bool {
-	return len(t.full) > 0 && len(t.full[0].rank.retries) > 0 && t.isFull(t.full[0])
+	if len(t.full) == 0 {
+		return false
+	}
+
+	retries, _ := t.full[0].rank.countRetries()
+	return retries > 0 && t.isFull(t.full[0])
 }
 
 // enqueue appends a record to the queue of its key, and reports whether it must wait behind other records.

@@ -16,16 +16,18 @@ type rank struct {
 
 	ready partitionList // partitions that may have new records
 
-	next     waitingHeap // records that have not failed: returned, replayed, or now first in the queue of their key
-	retries  waitingHeap // records whose delivery has failed or was postponed
-	suspects waitingHeap // records that must be delivered alone
+	next  waitingHeap // records that have not failed: returned, replayed, or now first in the queue of their key
+	early retryQueue  // retries that go before all lower ranks
+	late  retryQueue  // retries that share the time with the lower ranks
 
 	retryLead time.Duration // see retryLeadMax
 	refused   int           // how many records of Table.refused are of this rank
 }
 
 // heaps returns the rank's waiting records.
-func (r *rank) heaps() [3]*waitingHeap { return [3]*waitingHeap{&r.next, &r.retries, &r.suspects} }
+func (r *rank) heaps() [5]*waitingHeap {
+	return [5]*waitingHeap{&r.next, &r.early.retries, &r.early.suspects, &r.late.retries, &r.late.suspects}
+}
 
 // heaps yields the waiting records of all ranks.
 func (t *Table) heaps() iter.Seq[*waitingHeap] {
@@ -40,12 +42,13 @@ func (t *Table) heaps() iter.Seq[*waitingHeap] {
 	}
 }
 
-// countWaiting returns the sizes of the three heaps, over all ranks.
+// countWaiting returns how many records of each kind wait, over all ranks.
 func (t *Table) countWaiting() (next, retries, suspects int) {
 	for _, r := range t.ranks {
+		ownRetries, ownSuspects := r.countRetries()
 		next += len(r.next)
-		retries += len(r.retries)
-		suspects += len(r.suspects)
+		retries += ownRetries
+		suspects += ownSuspects
 	}
 	return next, retries, suspects
 }

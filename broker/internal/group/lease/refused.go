@@ -24,7 +24,7 @@ func (t *Table) Refuse(now time.Time, r Record) (due time.Time) {
 	delay := min(max(2*t.refused[r], refusedDelayMin), refusedDelayMax)
 	due = now.Add(delay)
 
-	t.Done(r, due)
+	t.delayUncounted(r, due)
 	if !t.isRefused(r) {
 		t.rankOf(r).refused++
 	}

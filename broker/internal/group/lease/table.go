@@ -435,7 +435,13 @@ func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 
 // Done reports that a settlement was applied. The record is settled or, if due is set, will be delivered again from
 // then on.
-func (t *Table) Done(r Record, due time.Time) {
+func (t *Table) Done(r Record, due time.Time) { t.endLease(r, due, false) }
+
+// delayUncounted is like Done, for a delivery that the replicated state has not counted. That can repeat without end,
+// so the record waits among the late retries.
+func (t *Table) delayUncounted(r Record, due time.Time) { t.endLease(r, due, true) }
+
+func (t *Table) endLease(r Record, due time.Time, isLate bool) {
 	h := t.heldAt(r)
 	if h == nil {
 		return
@@ -458,10 +464,10 @@ func (t *Table) Done(r Record, due time.Time) {
 		orderKey := h.orderKey
 		t.release(r, h)
 		t.unblockNextOfKey(r, orderKey)
-	case h.suspect:
-		t.requeue(&t.rankOf(r).suspects, r, h, due)
+	case isLate:
+		t.requeueRetry(&t.rankOf(r).late, r, h, due)
 	default:
-		t.requeue(&t.rankOf(r).retries, r, h, due)
+		t.requeueRetry(t.retryQueueOf(r, h.attempt), r, h, due)
 	}
 }
 
@@ -469,13 +475,20 @@ func (t *Table) Done(r Record, due time.Time) {
 // suspect stays a suspect, and a retry stays a retry: after a recall, a whole buffer of them would otherwise come
 // first.
 func (t *Table) Return(r Record) {
-	switch h := t.heldAt(r); {
-	case h == nil:
-	case h.suspect:
+	h := t.heldAt(r)
+	if h == nil {
+		return
+	}
+
+	if h.suspect {
 		t.lastDelivery[r] = delivery{h.holder.name, h.attempt, h.answered}
-		t.requeue(&t.rankOf(r).suspects, r, h, t.now)
-	case h.attempt > 1 || t.isRefused(r):
-		t.requeue(&t.rankOf(r).retries, r, h, t.now)
+	}
+
+	switch {
+	case t.isRefused(r):
+		t.requeueRetry(&t.rankOf(r).late, r, h, t.now)
+	case h.suspect || h.attempt > 1:
+		t.requeueRetry(t.retryQueueOf(r, h.attempt-1), r, h, t.now)
 	default:
 		t.requeue(&t.rankOf(r).next, r, h, time.Time{})
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// retryLeadMax limits how much more of the members' time the retries of a rank may get than its first deliveries and
-// all lower ranks, while both are waiting. If they took turns instead, a few slow retries would starve many fast
-// records.
+// retryLeadMax limits how much more of the members' time the retries of a rank may get than its first deliveries,
+// and its late retries than all lower ranks, while both are waiting. If they took turns instead, a few slow retries
+// would starve many fast records.
 const retryLeadMax = time.Second
 
 // RetriesHadTheirShare reports whether new records now come before the failed ones of some rank.
@@ -41,7 +41,8 @@ type takeCall struct {
 
 // Take leases up to taker.Room records to a member, and returns them. Higher ranks come first. Within a rank, failed
 // records come first, then those that were given back or have waited for an earlier record of their key, then new ones.
-// If the failed records of a rank have had more than their share of time, they come after all ranks.
+// If the failed records of a rank have had more than their share of time, early retries come last in their rank, and
+// late ones after all ranks.
 func (t *Table) Take(now time.Time, taker Taker, src Source) []Range {
 	t.now = now
 	if t.maxInFlight > 0 {
@@ -104,15 +105,20 @@ func (t *takeCall) takeFrom(r *rank) {
 		}
 	}
 
-	// Visiting the partitions may have found replays, which must not wait for a lower rank.
-	if r != t.lowestRank() {
-		t.takeWaiting(&r.next)
+	if r == t.lowestRank() {
+		return
 	}
+
+	// Visiting the partitions may have found replays. Neither they nor early retries may wait for a lower rank.
+	t.takeWaiting(&r.next)
+	t.takeDueSuspect(&r.early)
+	t.takeWaiting(&r.early.retries)
 }
 
 // wantsNew reports whether a new record may be leased. With maxInFlight 1, a rank is delivered strictly in order.
 func (t *takeCall) wantsNew(r *rank) bool {
-	return t.Room > 0 && (t.maxInFlight != 1 || len(r.next)+len(r.retries)+len(r.suspects) == 0)
+	retries, suspects := r.countRetries()
+	return t.Room > 0 && (t.maxInFlight != 1 || len(r.next)+retries+suspects == 0)
 }
 
 // give leases one record to the member, and adds it to the result.
@@ -131,26 +137,15 @@ func (r *Range) follows(record Record, attempt uint64) bool {
 	return r.Partition == record.Partition && r.Attempt == attempt && record.Offset == r.Offset+topic.Offset(r.Count)
 }
 
-// takeFailed leases one suspect, or else retries that are due.
-func (t *takeCall) takeFailed(r *rank) {
-	if t.Room > 0 && (t.holder.active == 0 || t.Drains) {
-		if w, attempt, ok := t.nextDue(&r.suspects); ok {
-			t.takeSuspect(w, attempt)
-		}
-	}
-	t.takeWaiting(&r.retries)
-}
-
 // takeSuspect leases a suspect to the member, or puts it back while the member finishes its other records. That wait is
 // limited; see isolation. Either way the member gets nothing more from this call, unless it works only on higher
 // ranks. It keeps getting such records and may never finish them all, so its free handlers would be idle in vain.
-func (t *takeCall) takeSuspect(w waitingRecord, attempt uint64) {
+func (t *takeCall) takeSuspect(from *retryQueue, w waitingRecord, attempt uint64) {
 	wait := t.isolation(max(t.Counted(w.Record, attempt), 1))
 	if overdue := w.due.Add(wait); t.holder.active > 0 && overdue.After(t.now) {
-		r := t.rankOf(w.Record)
-		heap.Push(&r.suspects, w)
+		heap.Push(&from.suspects, w)
 		t.recheckBy(overdue)
-		if t.worksOnlyAbove(r) {
+		if t.worksOnlyAbove(t.rankOf(w.Record)) {
 			return
 		}
 	} else {
@@ -336,7 +331,7 @@ func (t *takeCall) takeNext(u *unread) {
 	case h != nil:
 		h.orderKey = orderKey
 	case attempts.Count > 0 && t.dueOf(&attempts).After(t.now):
-		heap.Push(&u.rank.retries, waitingRecord{r, t.dueOf(&attempts), orderKey})
+		heap.Push(&t.retryQueueOf(r, attempts.Count).retries, waitingRecord{r, t.dueOf(&attempts), orderKey})
 	default:
 		t.give(r, attempts.Count+1, orderKey)
 	}

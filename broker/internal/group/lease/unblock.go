@@ -62,7 +62,7 @@ func (t *Table) Sweep(now time.Time, src Source) {
 	}
 
 	for _, r := range t.ranks {
-		for _, list := range []*waitingHeap{&r.retries, &r.suspects} {
+		for _, list := range []*waitingHeap{&r.early.retries, &r.early.suspects, &r.late.retries, &r.late.suspects} {
 			*list = slices.DeleteFunc(*list, forget)
 			heap.Init(list)
 		}

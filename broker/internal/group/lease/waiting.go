@@ -24,6 +24,11 @@ func (r *waitingRecord) isDue(now time.Time, src Source) bool {
 // waitingHeap orders records by due time, then by partition and offset.
 type waitingHeap []waitingRecord
 
+// isDueBefore reports whether both heaps have records, and the first of w is due before the first of other.
+func (w waitingHeap) isDueBefore(other waitingHeap) bool {
+	return len(w) > 0 && len(other) > 0 && w[0].due.Before(other[0].due)
+}
+
 func (w waitingHeap) Len() int { return len(w) }
 func (w waitingHeap) Less(i, j int) bool {
 	return cmp.Or(w[i].due.Compare(w[j].due), w[i].compare(w[j].Record)) < 0
