@@ -172,10 +172,9 @@ func (c *Consumer) attach() {
 	c.epoch++
 
 	// CONSUME lists the records that the member keeps, and the broker takes back all others. So this returns the buffered
-	// records, and makes queued releases unnecessary.
+	// records.
 	c.dropQueueLocked(0)
-	c.unsent = withoutReleases(c.unsent)
-	m := &protocol.Consume{Sub: c.id, Group: c.group, Member: c.member, Window: uint32(c.window), Held: c.heldLocked(),
+	m := &protocol.Consume{Sub: c.id, Group: c.group, Member: c.member, Window: uint32(c.window), Held: c.claimsLocked(),
 		Resets: c.resets, After: c.client.after(true), Epoch: c.epoch, Buffers: true}
 	s.watch(c.id, c)
 	c.mu.Unlock()
@@ -392,15 +391,9 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	}
 
 	// Only the records that UNSUBSCRIBE lists count as delivered. Leave out those that the program never received, and
-	// those whose handler is interrupted by this end. alive.records has the records whose leases are being
-	// extended, which includes those of all running handlers.
+	// those whose handler is interrupted by this end.
 	c.dropQueueLocked(0)
-	for d := range c.alive.records {
-		if d.viaConsume {
-			c.dropLocked(d)
-		}
-	}
-	c.dropExcusedLocked()
+	c.releaseInterruptedLocked()
 
 	unsubscribe := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
 	c.unsent = nil
@@ -464,9 +457,8 @@ func (c *Consumer) onRecall(s *session) {
 
 	// Keep the records that calls are waiting for: on a slow link, the recall arrives right behind them.
 	c.dropQueueLocked(c.wanted)
-	c.unsent = withoutReleases(c.unsent)
 	c.demand = c.working + c.wanted
-	s.sendOneWay(&protocol.Demand{Sub: c.id, Records: uint32(c.demand), HasHeld: true, Held: c.heldLocked()})
+	s.sendOneWay(&protocol.Demand{Sub: c.id, Records: uint32(c.demand), HasHeld: true, Held: c.claimsLocked()})
 }
 
 // wantLocked notes that a call waits for n more records, and raises the demand at the broker if that is too low.
@@ -641,19 +633,4 @@ func (c *Client) mainSession() *session {
 		return nil
 	}
 	return c.sess
-}
-
-// dropExcusedLocked forgets the records that are unsettled through no fault of theirs, so that they do not count.
-func (c *Consumer) dropExcusedLocked() {
-	var excused []*Delivery
-	for _, held := range c.held.All() {
-		d := *held
-		if d.interruptedLocked() {
-			excused = append(excused, d)
-		}
-	}
-
-	for _, d := range excused {
-		c.dropLocked(d)
-	}
 }

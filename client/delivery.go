@@ -79,8 +79,8 @@ func (d *Delivery) NackWith(o NackOptions) {
 	d.settle(item, nil)
 }
 
-// Release returns an unsettled record at once, as if the program had never got it: this delivery does not count. Use it
-// when the program stops before it is done.
+// Release returns an unsettled record at once, and this delivery does not count as an attempt. Use it when the program
+// stops before it is done. The record has started, so its TTL no longer applies.
 func (d *Delivery) Release() { d.settle(d.item(protocol.SettleRelease), nil) }
 
 // Term rejects the record: it becomes a dead record, with this reason. Term waits like AckSync.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client/internal/rpc"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // GroupSpec holds the settings of a consumer group. Topics is required.
@@ -74,15 +75,27 @@ func (g *Groups) create(ctx context.Context, name string, spec GroupSpec, from S
 	return g.call(ctx, "create group", name, m)
 }
 
-// CreateIfMissing creates a group unless it exists, whatever its settings, and says whether it did. A service can call
-// it at every start, also after an operator has altered the group. It needs the permissions of Create and of Get.
+// CreateIfMissing creates a group unless it exists, and says whether it did. A service can call it at every start, also
+// after an operator has altered the group. It needs the permissions of Create and of Get.
+//
+// It never changes an existing group. The error is ErrExists if that group does not consume all topics in spec, or if
+// spec sets an Order or Filters and the group's differ. All other settings may differ.
 func (g *Groups) CreateIfMissing(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool,
 	error) {
 	info, created, err := g.create(ctx, name, spec, from)
-	if errors.Is(err, ErrExists) {
-		info, err = g.Get(ctx, name)
+	if !errors.Is(err, ErrExists) {
+		return info, created, err
 	}
-	return info, created, err
+
+	info, err = g.Get(ctx, name)
+	if err != nil {
+		return GroupInfo{}, false, err
+	}
+	if err := setting.CheckDeclaredGroup(name, &info.GroupSpec, &spec); err != nil {
+		return GroupInfo{}, false, &RejectedError{Op: "create group", Resource: name, Code: protocol.CodeExists,
+			Text: err.Error()}
+	}
+	return info, false, nil
 }
 
 // call sends a request that is answered with a group, and reports whether the group is new.

@@ -113,9 +113,8 @@ func (c *Consumer) queueLocked(pending *settlement) {
 	}
 }
 
-// withoutReleases removes the releases from list. They must not follow a list of held records: that list has already
-// released their records by omitting them. A late release could hit the next delivery, which has the same attempt
-// number.
+// withoutReleases removes the releases from a frame that must be sent again. They may have taken effect, and a repeated
+// release could hit the next delivery, which has the same attempt number.
 func withoutReleases(list []settlement) []settlement {
 	return slices.DeleteFunc(list, func(w settlement) bool { return w.item.Op == protocol.SettleRelease })
 }

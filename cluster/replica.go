@@ -471,6 +471,9 @@ func (r *Replica) Uses(topics, partitions int) []state.Use {
 // ErasedJobs is retention.Eraser.ErasedJobs.
 func (r *Replica) ErasedJobs() map[state.GroupID]retention.ErasedJobs { return r.eraser.ErasedJobs() }
 
+// SetRunningJobs is retention.Eraser.SetRunningJobs.
+func (r *Replica) SetRunningJobs(running retention.RunningJobs) { r.eraser.SetRunningJobs(running) }
+
 // KafkaRoom is state.Machine.KafkaRoom.
 func (r *Replica) KafkaRoom() int { return r.fsm.machine.KafkaRoom() }
 

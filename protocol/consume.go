@@ -178,6 +178,10 @@ const (
 	SettlePostpone uint8 = 6 // returns the record after a delay, and this delivery is no attempt
 )
 
+// ReasonUnstarted is the reason of a SettleRelease for a record that the program never got. Such a record can still
+// expire. After any other release, the record has started, and its time to live no longer applies.
+const ReasonUnstarted = "unstarted"
+
 // PostponeMsMax is the longest delay of SettlePostpone: a year.
 const PostponeMsMax = 365 * 24 * 3_600_000
 
@@ -193,7 +197,7 @@ type Settlement struct {
 	Attempt  uint64
 	HasDelay bool   // with SettleNack: use DelayMs instead of the group's backoff; SettlePostpone needs it
 	DelayMs  uint64 // the time until the next delivery
-	Reason   string // for SettleTerm, SettleNack and SettlePostpone; between nodes, also why SettleAck skips records
+	Reason   string // for all but SettleExtend and SettleAck; between nodes, also why SettleAck skips records
 }
 
 func (s *Settlement) fields(f *codec.Fields) {

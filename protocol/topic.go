@@ -94,8 +94,9 @@ func (s TopicSpec) MarshalJSON() ([]byte, error) { return marshal(&s, nil) }
 // UnmarshalJSON reads what MarshalJSON writes.
 func (s *TopicSpec) UnmarshalJSON(b []byte) error { return unmarshal(b, s, true) }
 
-// TopicCreate creates a topic. With IfNotExists an existing topic is not an error, whatever its settings. With Auto the
-// broker uses the auto_create rule of the policy instead of Spec; the caller must be allowed to publish or subscribe.
+// TopicCreate creates a topic. With IfNotExists an existing topic is not an error, unless it lacks a Queue or Compact
+// that Spec sets. With Auto the broker uses the auto_create rule of the policy instead of Spec; the caller must be
+// allowed to publish or subscribe.
 type TopicCreate struct {
 	Name        string    `json:"name" max:"255"`
 	Spec        TopicSpec `json:"spec"`

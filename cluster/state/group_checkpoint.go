@@ -23,6 +23,8 @@ const (
 	holderTag     = 7 // offset and holder of a detached lease
 	deadLetterTag = 8 // the offset of a record, and the position of its dead letter
 	skipCountsTag = 9 // the SkipCounts, from cluster version 2 on
+
+	interruptedTag = 10 // a record that a worker has started and released, from cluster version 4 on
 )
 
 // settledItemBytes is the size at which an item of settled ranges ends, and the next one begins.
@@ -132,6 +134,10 @@ func (c *Cursor) writeItems(w *chunkWriter, key cursorKey) {
 
 	for at, a := range c.Attempts() {
 		w.add(recordItem(attemptTag, &at, a.fields))
+	}
+
+	for at := range sparseFrom(c.interrupted, 0) {
+		w.add(recordItem(interruptedTag, &at, interruption{}.fields))
 	}
 
 	for at, p := range c.Parked() {

@@ -25,6 +25,7 @@ type Cursor struct {
 	acked       *roaring.Bitmap        // the settled records above AckFloor; nil if there are none
 	ranges      int                    // the number of runs of consecutive bits in acked
 	attempts    *sparse[Attempt]       // the unsettled records whose delivery has failed or was postponed
+	interrupted *sparse[interruption]  // the other unsettled records that a worker has started
 	parked      *sparse[ParkedRecord]  // dead records that are not in a dead-letter topic
 	replays     *sparse[pendingReplay] // settled records to deliver again, listed because AckFloor cannot fall
 	holders     *sparse[Holder]        // the unsettled records that have a detached lease
@@ -49,7 +50,7 @@ func (pendingReplay) size() int  { return 8 }
 // sizes that are the same on every node.
 func (c *Cursor) recordBytes() int {
 	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size() + c.holders.size() +
-		c.deadLetters.size()
+		c.deadLetters.size() + c.interrupted.size()
 }
 
 // Attempt describes a record whose delivery failed or was postponed.
@@ -138,8 +139,10 @@ func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return sparseFrom
 // RetryCount is the number of records that Attempts yields.
 func (c *Cursor) RetryCount() int { return c.attempts.len() }
 
-// MayHaveRetries is false if no delivery has ever failed, and no record is postponed.
-func (c *Cursor) MayHaveRetries() bool { return c.Retries > 0 || c.attempts.len() > 0 }
+// MayHaveRetries is false if no delivery has ever failed, and no record is postponed or interrupted.
+func (c *Cursor) MayHaveRetries() bool {
+	return c.Retries > 0 || c.attempts.len()+c.interrupted.len() > 0
+}
 
 // Parked yields the parked records, in order.
 func (c *Cursor) Parked() iter.Seq2[topic.Offset, ParkedRecord] { return sparseFrom(c.parked, 0) }
@@ -170,9 +173,11 @@ func (c *Cursor) PendingReplays() iter.Seq[topic.Offset] {
 // PendingReplayCount is the number of records that PendingReplays yields.
 func (c *Cursor) PendingReplayCount() int { return c.replays.len() }
 
-// Redelivered reports whether a record was delivered before and will be delivered again. Its time to live ended with
-// the first delivery: a record that reached a member in time must not vanish while it is retried or replayed.
-func (c *Cursor) Redelivered(at topic.Offset) bool { return c.isReplay(at) || c.Attempt(at).Count > 0 }
+// Redelivered reports whether a record has started before and will be delivered again. Such a record does not expire: a
+// time to live limits only the wait for the first start.
+func (c *Cursor) Redelivered(at topic.Offset) bool {
+	return c.isReplay(at) || c.Attempt(at).Count > 0 || c.isInterrupted(at)
+}
 
 // RedeliversFrom reports whether Redelivered is true of any record from an offset on.
 func (c *Cursor) RedeliversFrom(at topic.Offset) bool {
@@ -180,6 +185,9 @@ func (c *Cursor) RedeliversFrom(at topic.Offset) bool {
 		return true
 	}
 	for range sparseFrom(c.replays, at) {
+		return true
+	}
+	for range sparseFrom(c.interrupted, at) {
 		return true
 	}
 	return false
@@ -207,7 +215,7 @@ func (c *Cursor) Unsettled(from, end topic.Offset) uint64 {
 // count as lost. Trimming a partition does not update its cursors; this function does so whenever one is read.
 func (c *Cursor) trimmed(low topic.Offset) *Cursor {
 	hasRecordsBelow := anyBelow(c.attempts, low) || anyBelow(c.parked, low) || anyBelow(c.replays, low) ||
-		anyBelow(c.holders, low) || anyBelow(c.deadLetters, low)
+		anyBelow(c.holders, low) || anyBelow(c.deadLetters, low) || anyBelow(c.interrupted, low)
 	if c.AckFloor >= low && !hasRecordsBelow {
 		return c
 	}
@@ -236,6 +244,7 @@ func (c *Cursor) trimmed(low topic.Offset) *Cursor {
 	trimmed.holders = sparseWithout(trimmed.holders, trimmed.edit, 0, low)
 	trimmed.deadLetters = sparseWithout(trimmed.deadLetters, trimmed.edit, 0, low)
 	trimmed.attempts = sparseWithout(trimmed.attempts, trimmed.edit, 0, low)
+	trimmed.interrupted = sparseWithout(trimmed.interrupted, trimmed.edit, 0, low)
 
 	// Parked records and pending replays were settled once, so the count above has not included them.
 	before := trimmed.parked.len() + trimmed.replays.len()
@@ -264,6 +273,7 @@ func (c *Cursor) copy() *Cursor {
 // settle marks the records [from, end) as settled and raises the ack floor if possible. c must be a copy.
 func (c *Cursor) settle(from, end topic.Offset) {
 	c.holders = sparseWithout(c.holders, c.edit, from, end)
+	c.interrupted = sparseWithout(c.interrupted, c.edit, from, end)
 
 	from = max(from, c.AckFloor)
 	switch {
@@ -370,6 +380,7 @@ func (c *Cursor) noteRetry(at topic.Offset, a Attempt) {
 	}
 
 	c.holders = sparseWithout(c.holders, c.edit, at, at+1)
+	c.interrupted = sparseWithout(c.interrupted, c.edit, at, at+1)
 	c.attempts = sparseWith(c.attempts, c.edit, at, a)
 }
 

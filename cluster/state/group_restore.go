@@ -151,6 +151,8 @@ func (gm *groupMachine) readRecordItem(r *restorer, c *codec.Cursor, tag uint64)
 		return readRecord(c, tag, (*pendingReplay).fields, cur.settledOnce, &cur.replays, cur.edit)
 	case attemptTag:
 		return readRecord(c, tag, (*Attempt).fields, unsettled, &cur.attempts, cur.edit)
+	case interruptedTag:
+		return readRecord(c, tag, (*interruption).fields, unsettled, &cur.interrupted, cur.edit)
 	case parkedTag: // A parked record may also wait for a replay that came from a dead letter.
 		return readRecord(c, tag, (*ParkedRecord).fields, cur.settledOnce, &cur.parked, cur.edit)
 	case holderTag:

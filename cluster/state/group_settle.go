@@ -23,7 +23,8 @@ const (
 	// SettleDead says that one record must not be delivered again.
 	SettleDead SettleOp = 3
 
-	// SettleRelease ends the detached lease of one record. Its delivery does not count as an attempt.
+	// SettleRelease ends the detached lease of one record. Its delivery does not count as an attempt. From cluster
+	// version 4 on, the record no longer expires, unless Attempt is 0, which says that no worker has started it.
 	SettleRelease SettleOp = 4
 
 	// SettlePostpone is like SettleRetry, but the delivery does not count as an attempt. Only the command

@@ -117,6 +117,7 @@ func (gm *groupMachine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects
 	}
 	if s.Op == SettleRelease {
 		gm.releaseLease(g, part, s.Offset)
+		gm.noteInterruption(g, part, s)
 		return Result{}, true
 	}
 	if r, ok := gm.reserveForSettlement(g, part, s); !ok {

@@ -74,8 +74,9 @@ type PartitionOffsets struct {
 	Offsets   []topic.Offset
 }
 
-// WaitingRecords yields, for each cursor that has any, the records that wait for a retry or a replay, or are parked.
-func (v *View) WaitingRecords() iter.Seq2[GroupID, PartitionOffsets] {
+// StartedRecords yields, for each cursor that has any, the records that are known to have started and are not finished:
+// those that wait for a retry or a replay, were interrupted, are parked, or have a detached lease.
+func (v *View) StartedRecords() iter.Seq2[GroupID, PartitionOffsets] {
 	return func(yield func(GroupID, PartitionOffsets) bool) {
 		for treeKey, c := range btree.Entries(&v.cursors, "") {
 			offsets := slices.Collect(c.PendingReplays())
@@ -83,6 +84,12 @@ func (v *View) WaitingRecords() iter.Seq2[GroupID, PartitionOffsets] {
 				offsets = append(offsets, at)
 			}
 			for at := range c.Parked() {
+				offsets = append(offsets, at)
+			}
+			for at := range sparseFrom(c.interrupted, 0) {
+				offsets = append(offsets, at)
+			}
+			for at := range c.DetachedLeases() {
 				offsets = append(offsets, at)
 			}
 

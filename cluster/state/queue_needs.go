@@ -134,9 +134,12 @@ func (r *cursorReader) appendChecked(list []OffsetRange, g *Group, id topic.Part
 	afterSettled := list[last].From
 	list = list[:last]
 
-	// Of the records after the last settled one, the state knows as jobs only those that failed or have a holder.
+	// Of the records after the last settled one, the state knows as jobs only those that started or have a holder.
 	c := r.cursor(g, id)
 	for at := range sparseFrom(c.attempts, afterSettled) {
+		list = append(list, OffsetRange{at, at + 1})
+	}
+	for at := range sparseFrom(c.interrupted, afterSettled) {
 		list = append(list, OffsetRange{at, at + 1})
 	}
 	for at := range sparseFrom(c.holders, afterSettled) {

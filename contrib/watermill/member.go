@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
 // member reads in a consumer group. The broker repeats failed messages.
@@ -30,11 +31,20 @@ func (s *Subscriber) ensureGroup(ctx context.Context, topic string) error {
 	if errors.Is(err, client.ErrNotFound) {
 		info, err = s.createGroup(ctx, topic)
 	}
-	if err == nil && !slices.Equal(info.Topics, []string{topic}) {
+	if err != nil {
+		return err
+	}
+
+	if !slices.Equal(info.Topics, []string{topic}) {
 		return fmt.Errorf("subscribe to %q: group %q %w for %q; choose another Group", topic, info.Name,
 			client.ErrExists, info.Topics)
 	}
-	return err
+
+	declared := client.GroupSpec{Order: s.opts.GroupSpec.Order, Filters: s.opts.GroupSpec.Filters}
+	if err := setting.CheckDeclaredGroup(info.Name, &info.GroupSpec, &declared); err != nil {
+		return fmt.Errorf("subscribe to %q: %w: %w", topic, client.ErrExists, err)
+	}
+	return nil
 }
 
 func (s *Subscriber) createGroup(ctx context.Context, topic string) (client.GroupInfo, error) {

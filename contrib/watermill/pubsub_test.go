@@ -113,6 +113,11 @@ func TestGroupErrors(t *testing.T) {
 	_, err := sameName.Subscribe(t.Context(), "c")
 	require.ErrorIs(t, err, client.ErrExists)
 
+	byKey := client.GroupSpec{Order: client.OrderKey}
+	_, ordered := open(t, c, waxwingwatermill.SubscriberOptions{Group: "a", GroupSpec: byKey})
+	_, err = ordered.Subscribe(t.Context(), "b.c")
+	require.ErrorIs(t, err, client.ErrExists)
+
 	require.NoError(t, c.Groups().Delete(t.Context(), "a.b.c"))
 	require.Nil(t, <-messages)
 	require.ErrorIs(t, log.Captured()[watermill.ErrorLogLevel][0].Err, client.ErrNotFound)

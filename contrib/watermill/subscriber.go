@@ -19,7 +19,8 @@ type SubscriberOptions struct {
 	// Group makes subscribers share the messages of a topic, and keeps their position in the broker. Each topic has its
 	// own consumer group, GROUP.TOPIC. Without a group, every subscription gets every message and may use a pattern.
 	Group string
-	// GroupSpec holds the settings of the groups that the subscriber creates. Its Topics are ignored.
+	// GroupSpec holds the settings of the groups that the subscriber creates. Its Topics are ignored. If it sets
+	// Order or Filters and those of an existing group differ, subscribing fails with client.ErrExists.
 	GroupSpec client.GroupSpec
 
 	// Window is passed to [client.ConsumeOptions].

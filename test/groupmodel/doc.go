@@ -18,6 +18,7 @@
 //	deletion_test.go  a queue deletes a job only after a worker got it, or because somebody chose that
 //	limits_test.go    finished jobs fill neither the limits of a queue nor its quota
 //	counts_test.go    zero means none, and no stranger hides or holds a job
+//	expiry_test.go    a TTL limits only the wait for the first start; it has a cluster of its own
 //	parking_test.go   a group that can park no more jobs; it has a cluster and a model of its own
 //	ranks_test.go     higher ranks go first; likewise
 //

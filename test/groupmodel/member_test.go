@@ -164,9 +164,21 @@ func (m *member) workThrough(ctx context.Context, leases []lease) (end error) {
 			stored, end = m.work(ctx, l)
 		}
 		l.abandon()
-		m.scenario.locked(func() { m.group.finish(l.run, stored) })
+		m.scenario.locked(func() {
+			m.group.finish(l.run, stored)
+			if stored && l.behaviour == releases {
+				m.group.noteRelease(l.run)
+			}
+		})
 	}
 	return end
+}
+
+// noteRelease notes that the broker has confirmed a release. The job has started, so it must outlast its TTL.
+func (m *model) noteRelease(r *run) {
+	if m.safeSince(r.started) && !r.job.culprit && !r.started.Before(r.job.opened) {
+		r.job.retried = true
+	}
 }
 
 // work runs one job. If ctx ends, the member's process has ended.

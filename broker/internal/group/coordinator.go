@@ -384,6 +384,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 	ahead.forgetEndedDownloads()
 
 	// End deliveries before leasing, so that the table knows which members are stalled.
+	interrupted := c.table.TakeInterrupted()
 	lost, nextRun := c.removeLostLocked(now)
 	expired := c.table.Expire(now)
 	for _, e := range expired {
@@ -441,6 +442,7 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 
 	// The rest proposes commands and reads records. Both can wait, and both take the lock themselves. settleSkipped
 	// acknowledges the records that no member will get, such as filtered and expired ones.
+	c.endDeliveries(interrupted, causeLeft)
 	c.endDeliveries(lost, causeLost)
 	c.endDeliveries(expired, causeLate)
 	if needsScan {

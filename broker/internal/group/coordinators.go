@@ -88,6 +88,8 @@ func New(o Options) *Coordinators {
 
 // Run follows the leadership until ctx ends.
 func (c *Coordinators) Run(ctx context.Context) {
+	c.options.Replica.SetRunningJobs(c.runningRecords)
+
 	var work sync.WaitGroup
 	defer work.Wait()
 	source := c.options.Replica.Leadership()

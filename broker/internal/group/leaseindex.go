@@ -37,7 +37,7 @@ func (l *leaseIndexes) choose(view *state.View, g *state.Group, ranges []lease.R
 	}
 
 	for _, leased := range ranges {
-		// The node must know that a record is retried or replayed. Otherwise it would drop it after its time to live.
+		// The node must know that a record has started before. Otherwise it would drop it after its time to live.
 		cursor, ok := view.Cursor(g.ID, leased.Partition)
 		if leased.Attempt > 1 || ok && cursor.RedeliversFrom(leased.Offset) {
 			return view.Applied()

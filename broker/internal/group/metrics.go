@@ -23,12 +23,13 @@ const (
 type groupMetrics struct {
 	coordinators *Coordinators
 
-	pending, age, inFlight, retries, dead, lost, trouble, times *prometheus.Desc
+	pending, age, inFlight, retries, dead, lost, expired, trouble, times *prometheus.Desc
 }
 
 // groupFigures are the values of one label.
 type groupFigures struct {
 	pending, inFlight, retries, dead, lost uint64
+	expired                                uint64
 	times                                  settleTimes
 	ageMs                                  int64 // the age of the oldest pending record
 	hasAge                                 bool  // whether the time of a pending record was read
@@ -49,6 +50,7 @@ func (c *Coordinators) Collector() prometheus.Collector {
 		retries:  desc("redeliveries_total", "Deliveries of a group that failed."),
 		dead:     desc("dead_records_total", "Records of a group that nobody could handle."),
 		lost:     desc("lost_records_total", "Records that were deleted before a group had finished them."),
+		expired:  desc("expired_records_total", "Records that a group skipped because their TTL ended before they started."),
 		trouble: prometheus.NewDesc("waxwing_group_trouble", "1 while a group has this trouble; on the leader.",
 			[]string{"group", "trouble"}, nil),
 		times: desc("settle_seconds", "Time from a settlement to its place in the log; on the leader.")}
@@ -56,7 +58,8 @@ func (c *Coordinators) Collector() prometheus.Collector {
 
 // Describe implements prometheus.Collector.
 func (m *groupMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.pending, m.age, m.inFlight, m.retries, m.dead, m.lost, m.trouble, m.times} {
+	all := []*prometheus.Desc{m.pending, m.age, m.inFlight, m.retries, m.dead, m.lost, m.expired, m.trouble, m.times}
+	for _, d := range all {
 		ch <- d
 	}
 }
@@ -77,6 +80,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(m.retries, prometheus.CounterValue, float64(f.retries), label)
 		ch <- prometheus.MustNewConstMetric(m.dead, prometheus.CounterValue, float64(f.dead), label)
 		ch <- prometheus.MustNewConstMetric(m.lost, prometheus.CounterValue, float64(f.lost), label)
+		ch <- prometheus.MustNewConstMetric(m.expired, prometheus.CounterValue, float64(f.expired), label)
 		if f.pending == 0 || f.hasAge {
 			ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(f.ageMs)/1000, label)
 		}

@@ -169,6 +169,7 @@ func (s *scrape) addNative(m *measuredGroup, id topic.PartitionID) {
 	cursor, _ := s.view.Cursor(m.Native.ID, id)
 	m.figures.retries += cursor.Retries
 	m.figures.dead += cursor.Dead
+	m.figures.expired += cursor.Skipped.Expired
 	m.lag.Add(s.Native(m.Native, id))
 }
 

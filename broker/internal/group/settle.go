@@ -204,6 +204,9 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record,
 		out.DeadLetter = &state.DeadLetter{Reason: s.Reason}
 	case protocol.SettleRelease:
 		out.Op = state.SettleRelease
+		if s.Reason == protocol.ReasonUnstarted {
+			out.Attempt = 0
+		}
 	}
 
 	return out

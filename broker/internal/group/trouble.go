@@ -82,7 +82,7 @@ func (j *judge) losingJobs() *protocol.GroupTrouble {
 				"'waxwing topic alter'.", j.argument())
 		}
 	case erased > 0:
-		trouble.Text = fmt.Sprintf("Erasure has deleted %s that the group would have run again, because the time to live "+
+		trouble.Text = fmt.Sprintf("Erasure has deleted %s that had started and not finished, because the time to live "+
 			"had ended.", jobs(erased))
 		trouble.Next = "Publish jobs that may be postponed or retried with a longer time to live, or with none."
 	default:

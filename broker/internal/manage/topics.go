@@ -30,6 +30,9 @@ func CreateTopic(c *session.Caller, auth cluster.AuthVersion,
 	if fail != nil {
 		return nil, fail
 	}
+	if err := setting.CheckDeclaredTopic(m.Name, &r.Topic.Spec, &m.Spec, nil); err != nil {
+		return nil, apierror.Rejected(protocol.CodeExists, err.Error())
+	}
 
 	reviewNow(c, name)
 	return topicAnswer(c, index, r.Created, r.Topic), nil

@@ -413,7 +413,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 		leased.Offset++
 		leased.Count--
 
-		// The time to live applies only to the first delivery. A record must not vanish while it is retried.
+		// The time to live limits only the wait for the first start. A job must not vanish half done.
 		expired := !gone && c.reader.Expired(b, &r) && !(groupCursor != nil && groupCursor.Redelivered(at))
 		if gone || expired || !group.Matches(filters, r.Headers) {
 			flush()

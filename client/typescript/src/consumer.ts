@@ -3,7 +3,7 @@ import type { RecordFields, Run } from "./decode.js";
 import { Delivery } from "./delivery.js";
 import { checkInteger, Postpone, Reject, Retry, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
-import { Member, timeLimitDefault, type Work, windowDefault, windowMax } from "./member.js";
+import { Member, type Work, windowDefault, windowMax } from "./member.js";
 import { Op } from "./settlements.js";
 import { checkHandler, stopped } from "./stream.js";
 import { checkOptions, checkTimeout } from "./wait.js";
@@ -15,7 +15,7 @@ export interface ConsumeOptions {
   signal?: AbortSignal | undefined;
   /** Milliseconds that handlers may go on after a stop. Default: 5,000. */
   grace?: number | undefined;
-  /** Milliseconds for which a lease is extended. Then the delivery fails. Default: 600,000. */
+  /** Milliseconds for which a lease is extended. Then the delivery fails. Default: no limit. */
   handlerTimeout?: number | undefined;
 }
 
@@ -39,7 +39,7 @@ export class Worker extends Member<Delivery> {
     checkHandler(handler);
     checkOptions(options, ["concurrency", "signal", "grace", "handlerTimeout"]);
     const concurrency = checkInteger("concurrency", options.concurrency ?? 1, 1, windowMax);
-    const timeLimit = checkTimeout("handlerTimeout", options.handlerTimeout ?? timeLimitDefault);
+    const timeLimit = checkTimeout("handlerTimeout", options.handlerTimeout ?? Infinity);
 
     super(link, group, Math.max(windowDefault, concurrency), timeLimit);
     this.#handler = handler;
@@ -127,7 +127,7 @@ export class Worker extends Member<Delivery> {
 
   protected async finishWork(): Promise<void> {
     await this.changed.within(this.#grace, () => this.running.size === 0);
-    this.giveUp(stopped());
+    this.interrupt(stopped());
   }
 }
 

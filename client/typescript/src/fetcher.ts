@@ -3,7 +3,7 @@ import type { RecordFields, Run } from "./decode.js";
 import { Delivery } from "./delivery.js";
 import { checkDelay, checkInteger, failure, textOf, WaxwingError } from "./errors.js";
 import type { Link } from "./link.js";
-import { isExcused, Member, timeLimitDefault, type Work, windowDefault, windowMax } from "./member.js";
+import { isExcused, Member, type Work, windowDefault, windowMax } from "./member.js";
 import { type Details, Op } from "./settlements.js";
 import { stopped } from "./stream.js";
 import { checkOptions, checkTimeout, Wait } from "./wait.js";
@@ -11,7 +11,7 @@ import { checkOptions, checkTimeout, Wait } from "./wait.js";
 export interface ConsumerOptions {
   /** The most unsettled records that the consumer holds. Default: 4,096; at most 10,000. */
   window?: number | undefined;
-  /** Milliseconds after which a job that was fetched and not settled has failed. Default: 600,000. */
+  /** Milliseconds after which a job that was fetched and not settled has failed. Default: no limit. */
   timeLimit?: number | undefined;
 }
 
@@ -34,7 +34,7 @@ export interface Consumer extends AsyncDisposable {
 }
 
 /**
- * A fetched record. Its lease is extended until `timeLimit`, so settle or release each job, also if its signal aborts.
+ * A fetched record. Its lease is extended until you settle or release it, so do that even if its signal aborts.
  *
  * The promises resolve when the outcome is durable on a majority. They fail with `lease_lost` if it came too late, and
  * with the outcome `unknown` after the client's timeout. Repeating an outcome returns the first promise, and a
@@ -73,7 +73,10 @@ export class Job extends Delivery {
     return this.#settle(Op.postpone, () => ({ delay: checkDelay(delay) }));
   }
 
-  /** Gives the record back at once, as if it had never been fetched. It does nothing after another outcome. */
+  /**
+   * Gives the record back at once, without using up an attempt. The job has started, so its TTL no longer applies. It
+   * does nothing after another outcome.
+   */
   release(): void {
     this.#outcome ??= { op: Op.release, confirmed: Promise.resolve() };
     this.#fetcher.release(this);
@@ -115,7 +118,7 @@ export class Fetcher extends Member<Job> implements Consumer {
   constructor(link: Link, group: string, options: ConsumerOptions) {
     checkOptions(options, ["window", "timeLimit"]);
     const window = checkInteger("window", options.window ?? windowDefault, 1, windowMax);
-    super(link, group, window, checkTimeout("timeLimit", options.timeLimit ?? timeLimitDefault));
+    super(link, group, window, checkTimeout("timeLimit", options.timeLimit ?? Infinity));
   }
 
   async fetch(count: number, options: FetchOptions = {}): Promise<Job[]> {

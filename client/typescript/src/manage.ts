@@ -1,4 +1,5 @@
 import { type DeadRecord, type DeadRecords, type ListDeadOptions, listDead, settleDead } from "./dead.js";
+import { checkDeclaredGroup, checkDeclaredTopic, type GroupKind } from "./declared.js";
 import type { WaxwingError } from "./errors.js";
 import { fill, type Keys, keysOf, manage, pages, snake } from "./keys.js";
 import type { Link } from "./link.js";
@@ -83,7 +84,10 @@ export interface GroupInfo extends GroupSettings {
 }
 
 export interface CreateOptions extends CallOptions {
-  /** If it exists with other settings, return it as it is. Default: fail with `exists`. */
+  /**
+   * If it exists with other tunable settings, return it as it is. The call still fails with `exists` if a given
+   * `queue`, `compact`, `order` or `filterHeaders` differs, or if a group does not consume all `topics`.
+   */
   ifMissing?: boolean | undefined;
 }
 
@@ -152,7 +156,11 @@ export class Topics {
     const { signal, timeout, ifMissing, ...settings } = options;
 
     const keys = { name, spec: keysOf(settings), if_not_exists: ifMissing };
-    return this.#info("create", { signal, timeout }, Kind.topicCreate, keys);
+    const info = await this.#info("create", { signal, timeout }, Kind.topicCreate, keys);
+
+    // The broker cannot tell a declared `false` from an omitted setting.
+    checkDeclaredTopic(name, info, keys.spec);
+    return info;
   }
 
   describe(name: string, { signal, timeout }: CallOptions = {}): Promise<TopicInfo> {
@@ -204,9 +212,9 @@ export class Groups {
   /** Repeating it with the same settings succeeds. */
   async create(name: string, options: CreateGroupOptions): Promise<GroupInfo> {
     checkSettings(options, groupSettings, "ifMissing", "from", "filterHeaders");
-    const { signal, timeout, ifMissing, from = "earliest", filterHeaders = {}, ...settings } = options;
+    const { signal, timeout, ifMissing, from = "earliest", filterHeaders, ...settings } = options;
 
-    const filters = Object.entries(filterHeaders).map(([name, value]) =>
+    const filters = Object.entries(filterHeaders ?? {}).map(([name, value]) =>
       value === null ? { name, nil: true } : { name, value: bytesOf(`header ${name}`, value) },
     );
     const [start, value] = startOf(from);
@@ -216,9 +224,13 @@ export class Groups {
       return await this.#info("create", { signal, timeout }, Kind.groupCreate, keys);
     } catch (error) {
       // Unlike TOPIC_CREATE, GROUP_CREATE has no key `if_not_exists`.
-      if (ifMissing && (error as WaxwingError).code === "exists") return this.describe(name, { signal, timeout });
-      throw error;
+      if (!ifMissing || (error as WaxwingError).code !== "exists") throw error;
     }
+
+    const { info } = await manage(this.#link(), `describe group ${name}`, { signal, timeout }, Kind.groupGet, { name });
+    const declared = { topics: settings.topics, order: settings.order, filter_headers: filterHeaders && filters };
+    checkDeclaredGroup(name, info as GroupKind, declared);
+    return fill(groupShape, info);
   }
 
   describe(name: string, { signal, timeout }: CallOptions = {}): Promise<GroupInfo> {

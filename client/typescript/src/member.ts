@@ -25,7 +25,6 @@ export interface Work {
 
 export const windowDefault = 4096;
 export const windowMax = 10_000;
-export const timeLimitDefault = 600_000;
 const rejoinMs = 5000; // how long the broker keeps the records of a member without a connection
 const leaveMs = 5000; // how long a stopping member waits for the broker's last answers
 
@@ -108,6 +107,7 @@ export abstract class Member<D extends Delivery> extends Stream {
   }
 
   #leave(done: () => void): void {
+    this.#settlements.dropReleases();
     this.connection?.ask([Kind.unsubscribe, this.id, true, this.#held()], done);
   }
 
@@ -119,8 +119,6 @@ export abstract class Member<D extends Delivery> extends Stream {
 
   /** The records that have been started, and are not known to be settled. The broker takes all others back. */
   #held(): number[][] {
-    this.#settlements.dropReleases();
-
     const held = this.#settlements.held();
     for (const { delivery, lease } of this.running.values()) {
       if (lease !== "lost") held.push([delivery.partitionId, delivery.offset, delivery.number]);
@@ -341,11 +339,18 @@ export abstract class Member<D extends Delivery> extends Stream {
     this.end(stopped());
   }
 
+  /** Aborts the running work, and releases its records. They use up no attempt, and no longer expire. */
+  protected interrupt(reason: WaxwingError): void {
+    const running = [...this.running.values()];
+    for (const work of running) this.finish(work, Op.release);
+    for (const work of running) abort(work, reason);
+  }
+
   /**
    * Aborts the running work. Its records are then not listed as held when the member leaves, so they return to
    * the group and their delivery does not count.
    */
-  protected giveUp(reason: WaxwingError): void {
+  #giveUp(reason: WaxwingError): void {
     const running = [...this.running.values()];
     this.running.clear();
     for (const work of running) abort(work, reason);
@@ -355,7 +360,7 @@ export abstract class Member<D extends Delivery> extends Stream {
     if (this.ended) return;
 
     clearInterval(this.#timer);
-    this.giveUp(error);
+    this.#giveUp(error);
     super.end(error);
 
     const unreported = this.#settlements.clear(error);

@@ -93,7 +93,10 @@ export class Settlements {
     this.#sent.delete(items);
   }
 
-  /** Queues the unanswered settlements again, without extensions and releases. Settling twice is harmless. */
+  /**
+   * Queues the unanswered settlements again, without extensions. Settling twice is harmless. But a release that was
+   * sent is not repeated: the record may come again with the same number, and the release would hit that delivery.
+   */
   sendAgain(): void {
     for (const item of [...this.#sent].flat()) item.repeated = true;
     this.#waiting = this.#final();
@@ -105,13 +108,10 @@ export class Settlements {
     this.sendAgain();
     const items = this.#waiting.splice(0);
     for (const item of items) refuse(item, error);
-    return items.some((item) => item.confirms.length === 0);
+    return items.some((item) => isOutcome(item) && item.confirms.length === 0);
   }
 
-  /**
-   * A list of held records releases all others. A release must not follow it, because the record may come again with
-   * the same number, and the release would hit that delivery.
-   */
+  /** A record that is still held when the member leaves uses up an attempt, which a released one must not. */
   dropReleases(): void {
     this.#waiting = this.#waiting.filter((item) => item.op !== Op.release);
   }
@@ -123,9 +123,10 @@ export class Settlements {
     );
   }
 
-  /** Returns the sent and waiting settlements that are the outcome of a delivery. */
+  /** Returns the sent and waiting settlements that are the outcome of a delivery, and the waiting releases. */
   #final(): Settlement[] {
-    return [...this.#sent, this.#waiting].flat().filter(isOutcome);
+    const sent = [...this.#sent].flat().filter(isOutcome);
+    return [...sent, ...this.#waiting.filter((item) => item.op !== Op.extend)];
   }
 }
 

@@ -48,6 +48,8 @@ type Eraser struct {
 	problem error  // Guarded by mu. Why the round of this leader does not end.
 
 	erasedJobs map[state.GroupID]ErasedJobs // Guarded by mu. It is replaced, and never changed.
+
+	runningJobs RunningJobs // Guarded by mu. It is nil until SetRunningJobs.
 }
 
 // Readable returns which records can be read in a state, at a log time.

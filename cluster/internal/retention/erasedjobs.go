@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ErasedJobs counts the records that a group would have delivered again, but that erasure has deleted because their
+// ErasedJobs counts the records that a group had started and not finished, but that erasure has deleted because their
 // time to live had ended.
 type ErasedJobs struct {
 	Total  uint64    // in all rounds that this process has led
@@ -25,7 +25,7 @@ func (e *Eraser) ErasedJobs() map[state.GroupID]ErasedJobs {
 	return e.erasedJobs
 }
 
-// reportJobs logs and counts the waiting jobs that a round is about to erase. The state does not record that loss, and
+// reportJobs logs and counts the started jobs that a round is about to erase. The state does not record that loss, and
 // a group would notice it only when the job is due, which can take a year.
 func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
 	firstExpiryMs := e.Retention.Log.FirstExpiryMs()
@@ -34,14 +34,15 @@ func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
 	}
 	e.reported = round.Index
 
+	started := e.startedJobs()
 	view := e.Retention.View()
 	counts := map[state.GroupID]uint64{}
 	examples := map[state.GroupID]state.Position{}
-	for id, waiting := range view.WaitingRecords() {
-		expired := e.expiredAmong(ctx, waiting.Partition, waiting.Offsets, round.AtMs)
+	for key, offsets := range started {
+		expired := e.expiredAmong(ctx, key.partition, offsets, round.AtMs)
 		if len(expired) > 0 {
-			counts[id] += uint64(len(expired))
-			examples[id] = state.Position{Partition: waiting.Partition, Offset: expired[0]}
+			counts[key.group] += uint64(len(expired))
+			examples[key.group] = state.Position{Partition: key.partition, Offset: expired[0]}
 		}
 	}
 
@@ -61,7 +62,7 @@ func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
 
 		example := examples[g.ID]
 		p, _ := view.Partition(example.Partition)
-		e.Retention.Logger.Warn("erasure deletes jobs that were postponed, parked or waiting for a retry, because their "+
+		e.Retention.Logger.Warn("erasure deletes jobs that have started and are not finished, because their "+
 			"time to live has ended; publish such jobs with a longer one", "consumer_group", g.Name, "jobs", count,
 			"topic", p.Topic, "partition", p.Index, "offset", example.Offset)
 	}
@@ -69,6 +70,55 @@ func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.erasedJobs = after
+}
+
+// RunningJobs returns, by group, the records that workers are running. The replicated state does not know them.
+type RunningJobs func() map[state.GroupID][]state.Position
+
+// SetRunningJobs tells the eraser where to find the running jobs. Any goroutine may call it.
+func (e *Eraser) SetRunningJobs(running RunningJobs) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.runningJobs = running
+}
+
+// groupPartition is one partition as one group consumes it.
+type groupPartition struct {
+	group     state.GroupID
+	partition topic.PartitionID
+}
+
+// startedJobs returns the sorted offsets of the jobs that have started and are not finished.
+func (e *Eraser) startedJobs() map[groupPartition][]topic.Offset {
+	e.mu.Lock()
+	runningJobs := e.runningJobs
+	e.mu.Unlock()
+
+	// The leases are read before the state, so that a job that fails in between is found in one of them.
+	var running map[state.GroupID][]state.Position
+	if runningJobs != nil {
+		running = runningJobs()
+	}
+	view := e.Retention.View()
+
+	started := map[groupPartition][]topic.Offset{}
+	for id, records := range view.StartedRecords() {
+		started[groupPartition{id, records.Partition}] = records.Offsets
+	}
+	for id, positions := range running {
+		for _, p := range positions {
+			if cursor, ok := view.Cursor(id, p.Partition); ok && !cursor.Settled(p.Offset) {
+				key := groupPartition{id, p.Partition}
+				started[key] = append(started[key], p.Offset)
+			}
+		}
+	}
+
+	for key, offsets := range started {
+		slices.Sort(offsets)
+		started[key] = slices.Compact(offsets)
+	}
+	return started
 }
 
 // expiredAmong returns those of some sorted offsets whose records are on this disk, and have expired at a log time.

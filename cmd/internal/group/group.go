@@ -53,7 +53,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 					return err
 				}
 
-				// CreateIfMissing tells whether the group is new, but accepts an existing one with any settings. Create then fails
+				// CreateIfMissing tells whether the group is new, but accepts one with other tunable settings. Create then fails
 				// if those settings differ.
 				info, created, err := c.Groups().CreateIfMissing(ctx, name, s.Spec, from)
 				if err == nil && !created {

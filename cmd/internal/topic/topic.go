@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
 
@@ -55,6 +56,12 @@ func newTopicCreate(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
+
+				// The broker cannot tell --queue=false from an omitted flag, so that case is checked here.
+				if err := setting.CheckDeclaredTopic(info.Name, &info.TopicSpec, &s.Spec, s.Given); err != nil {
+					return &client.RejectedError{Op: "create topic", Resource: info.Name, Code: protocol.CodeExists,
+						Text: err.Error()}
+				}
 				if !created {
 					a.Infof("topic %s exists already", info.Name)
 				}
@@ -69,7 +76,8 @@ func newTopicCreate(a *cli.App) *cobra.Command {
 		})}
 
 	s.AddFlags(c, setting.Topic, usage, false)
-	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists, even with other settings")
+	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false,
+		"succeed if the topic exists, unless a given --queue or --compact differs")
 	return c
 }
 

@@ -40,6 +40,7 @@ type heldRecord struct {
 	orderKey     OrderKey
 	settling     bool // The end of the delivery, or a transfer, is proposed to the log.
 	started      bool // The member's program is known to have received the record.
+	reported     bool // The member has said so itself. For a member without a buffer, started is only assumed.
 	alone        bool // The record was delivered without any others.
 	suspect      bool // The record must be delivered alone.
 	inDoubt      bool // Another lease of the member has expired, and this one was not extended since.
@@ -100,6 +101,7 @@ type Table struct {
 	held           offsetmap.Map[heldRecord]
 	earliestExpiry time.Time // No lease expires before this time. It is zero if none can expire.
 	holders        map[Member]*holder
+	interrupted    []Ended // see TakeInterrupted
 
 	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
 	recheckAt    time.Time           // a time for Due that the tops of the heaps do not show
@@ -333,6 +335,7 @@ func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) 
 
 // Reconcile compares a member's leases with the records that it really has. Leases for which holds is false end, and do
 // not count as deliveries. The others last at least until the given time, and are marked as started if started is true.
+// Call TakeInterrupted afterwards.
 func (t *Table) Reconcile(m Member, holds func(Record, uint64) bool, started bool, until time.Time) {
 	if t.holders[m] == nil {
 		return
@@ -342,9 +345,10 @@ func (t *Table) Reconcile(m Member, holds func(Record, uint64) bool, started boo
 		switch r := recordAt(p); {
 		case h.holder.name != m || h.settling:
 		case !holds(r, h.attempt):
-			t.Return(r)
+			t.drop(r, h)
 		default:
 			h.started = h.started || started
+			h.reported = h.reported || started
 			if h.until.Before(until) {
 				h.until = until
 			}
@@ -429,6 +433,7 @@ func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 	}
 	h.until = now.Add(t.ackWait)
 	h.started = true
+	h.reported = true
 	h.inDoubt = false
 	return true
 }

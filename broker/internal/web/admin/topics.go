@@ -21,7 +21,7 @@ func topicCalls() []api.Call {
 			Keeps: apierror.KeepsChange, Path: path,
 			Right: "manage", Summary: "Create a topic; repeating with the same settings succeeds",
 			Params: []api.Param{{Name: "if_not_exists", Type: api.Boolean,
-				Doc: "Succeed if it exists, even with other settings."}},
+				Doc: "Succeed if it exists, unless a given queue or compact differs."}},
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
 		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  path,
@@ -60,13 +60,24 @@ func getTopic(r *api.Request) (protocol.TopicInfo, error) {
 
 func createTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, err error) {
 	m := &protocol.TopicCreate{Name: r.PathValue("topic")}
-	if m.Spec, _, err = readSettings[protocol.TopicInfo](body, setting.Topic); err != nil {
+	var given []string
+	if m.Spec, given, err = readSettings[protocol.TopicInfo](body, setting.Topic); err != nil {
 		return none, err
 	}
 	if m.IfNotExists, err = r.Bool("if_not_exists"); err != nil {
 		return none, err
 	}
-	return askTopic(r, m)
+
+	info, err := askTopic(r, m)
+	if err != nil {
+		return none, err
+	}
+
+	// The request cannot tell a declared false from an omitted setting, so that case is checked here.
+	if err := setting.CheckDeclaredTopic(m.Name, &info.TopicSpec, &m.Spec, given); err != nil {
+		return none, apierror.Rejected(protocol.CodeExists, err.Error())
+	}
+	return info, nil
 }
 
 // topicChange describes the body of alterTopic.

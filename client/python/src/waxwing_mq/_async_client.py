@@ -227,7 +227,10 @@ class AsyncClient(BaseClient):
         await Responder(self._core().engine, pattern, options).run_async(handler)
 
     async def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Unpack[TopicSettings]) -> TopicInfo:
-        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError.
+
+        With `exist_ok`, only a given `queue` or `compact` must match. An existing topic is never changed.
+        """
         core = self._core()
         return await _run(core, _manage.create_topic(core.engine, name, exist_ok, settings))
 
@@ -263,7 +266,11 @@ class AsyncClient(BaseClient):
         exist_ok: bool = False,
         **settings: Unpack[GroupSettings],
     ) -> GroupInfo:
-        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError.
+
+        With `exist_ok`, an existing group must only consume all `topics`, and match a given `order` and
+        `filter_headers`. It is never changed.
+        """
         core = self._core()
         return await _run(core, _manage.create_group(core.engine, name, topics, start, exist_ok, settings))
 

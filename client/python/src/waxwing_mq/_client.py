@@ -223,7 +223,10 @@ class Client(BaseClient):
         Responder(self._core().engine, pattern, options).run(handler)
 
     def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Unpack[TopicSettings]) -> TopicInfo:
-        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError.
+
+        With `exist_ok`, only a given `queue` or `compact` must match. An existing topic is never changed.
+        """
         core = self._core()
         return _run(core, _manage.create_topic(core.engine, name, exist_ok, settings))
 
@@ -259,7 +262,11 @@ class Client(BaseClient):
         exist_ok: bool = False,
         **settings: Unpack[GroupSettings],
     ) -> GroupInfo:
-        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError.
+
+        With `exist_ok`, an existing group must only consume all `topics`, and match a given `order` and
+        `filter_headers`. It is never changed.
+        """
         core = self._core()
         return _run(core, _manage.create_group(core.engine, name, topics, start, exist_ok, settings))
 

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 from . import _wire as wire
 from ._config import checked
 from ._engine import Engine
-from ._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, ConsumeOptions, Member
+from ._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, _UNSTARTED, ConsumeOptions, Member
 from ._native import current_greenlet, monotonic
 from ._pending import Pending
 from ._signal import Signal
@@ -32,7 +32,7 @@ _VERBS = {_ACK: "ack", _NACK: "retry", _REJECT: "reject", _RELEASE: "release", _
 
 class ConsumerOptions(TypedDict, total=False):
     time_limit: Duration
-    """Seconds after which a job that was fetched and not settled has failed; 900 by default."""
+    """Seconds after which a job that was fetched and not settled has failed. No limit by default."""
     window: int
     """The most unsettled records that the consumer holds; 4,096 by default, and at most 10,000."""
 
@@ -133,9 +133,15 @@ class Job(Delivery):
         return self._settle(_POSTPONE, delay=Postpone(delay).delay)
 
     def release(self) -> None:
-        """Gives the record back at once, as if it had never been fetched. It does nothing after another outcome."""
+        """Gives the record back at once, without using up an attempt. It does nothing after another outcome.
+
+        The job has started, so its TTL no longer applies.
+        """
+        self._release("")
+
+    def _release(self, reason: str) -> None:
         if "_settlement" not in vars(self) and not self._consumer._fetcher.ended:
-            self._settle(_RELEASE)
+            self._settle(_RELEASE, reason)
 
     def _settle(self, op: int, reason: str = "", delay: float | None = None) -> Settlement:
         fetcher = self._consumer._fetcher
@@ -213,7 +219,7 @@ class Fetcher(Member):
         if fetch in self._fetches:
             self._fetches.remove(fetch)
         for job in fetch.jobs:
-            job.release()
+            job._release(_UNSTARTED)
 
     def _demand_locked(self) -> int:
         working = len(self.slots) - len(self._free)
@@ -234,7 +240,7 @@ class Fetcher(Member):
         with self.lock:
             count = len(self.queue)
             while self.queue:
-                self._settle_locked(_RELEASE, self.queue.popleft())
+                self._settle_locked(_RELEASE, self.queue.popleft(), _UNSTARTED)
 
         self._send()
         return count
@@ -359,6 +365,7 @@ class Fetcher(Member):
             for slot, job in self._running_locked():
                 if job.lease_lost or not cast(Job, job)._counts_at_close:
                     self._free_locked(slot)
+            self._drop_releases_locked()
             return [self.id, True, self._held_locked()]
 
     def _is_idle(self) -> bool:

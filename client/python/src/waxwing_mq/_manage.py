@@ -9,6 +9,7 @@ from typing import Any, Literal, TypedDict
 
 from . import _wire as wire
 from ._config import checked
+from ._declared import group_difference, topic_difference
 from ._engine import Engine
 from .errors import ConflictError, RejectedError, UnknownOutcomeError
 from .records import DeadRecord, Duration, Start, start_of
@@ -166,7 +167,12 @@ def group_of(info: dict[str, Any]) -> GroupInfo:
 
 async def create_topic(engine: Engine, name: str, exist_ok: bool, settings: TopicSettings) -> TopicInfo:
     spec = _spec(checked(settings, TopicSettings))
-    return topic_of(await _ask(engine, "create topic", wire.TOPIC_CREATE, name=name, spec=spec, if_not_exists=exist_ok))
+    info = await _ask(engine, "create topic", wire.TOPIC_CREATE, name=name, spec=spec, if_not_exists=exist_ok)
+
+    # The broker cannot tell a declared False from an omitted setting.
+    if difference := topic_difference(name, info, spec):
+        raise ConflictError(f"create topic {name}: {difference}", "exists")
+    return topic_of(info)
 
 
 async def describe_topic(engine: Engine, name: str) -> TopicInfo:
@@ -197,8 +203,14 @@ async def create_group(
     except ConflictError:
         if not exist_ok:
             raise
-        return await describe_group(engine, name)
-    return group_of(info)
+    else:
+        return group_of(info)
+
+    group = await describe_group(engine, name)
+    declared = _settings(spec, frozenset(spec))
+    if difference := group_difference(name, {**group.settings, "topics": group.topics}, declared):
+        raise ConflictError(f"create group {name}: {difference}", "exists")
+    return group
 
 
 async def describe_group(engine: Engine, name: str) -> GroupInfo:

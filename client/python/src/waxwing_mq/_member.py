@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 from functools import partial
 from typing import Any
@@ -20,6 +21,7 @@ from .records import Delivery, Duration
 
 _ACK, _NACK, _REJECT, _EXTEND, _RELEASE, _POSTPONE = range(1, 7)  # The operations of SETTLE.
 _OUTCOMES = _ACK, _NACK, _REJECT, _POSTPONE
+_UNSTARTED = "unstarted"  # The reason for releasing a record that the program never got. Only such a one can expire.
 _REJOIN_SECONDS = 5  # For this long the broker keeps the records of a member without a connection.
 _STUCK_SECONDS = 5  # How long a handler may take to return after its time limit.
 _SETTLE_FRAMES_MAX = 2  # The most SETTLE frames in flight. Further settlements are merged meanwhile.
@@ -29,7 +31,7 @@ _RECORDS_MAX = 10_000  # The protocol's limit for one SETTLE, and for a list of 
 
 class ConsumeOptions(WorkerOptions, total=False):
     time_limit: Duration
-    """Seconds after which a handler has failed, and its lease is no longer extended; 900 by default."""
+    """Seconds after which a handler has failed, and its lease is no longer extended. No limit by default."""
     window: int
     """The most records that the worker holds; 4,096 by default. The broker sends only records that will start soon."""
 
@@ -48,7 +50,7 @@ class Member(Worker[Delivery]):
         self._group = group
         self._member = os.urandom(16)
         self._window = max(self.options.get("window", 4096), len(self.slots))
-        self._time_limit: float = self.options.get("time_limit", 900)
+        self._time_limit: float = self.options.get("time_limit", math.inf)
 
         self._cluster = ""
         self._resets = 0
@@ -81,10 +83,6 @@ class Member(Worker[Delivery]):
 
     def _held_locked(self, leaving: bool = False) -> list[Fields]:
         """Lists the records that the member holds. The broker takes all others back."""
-        # A record that is taken back may come again with the same delivery number. A release that was sent later would
-        # then hit the new delivery.
-        self._outbox = [item for item in self._outbox if item[0] != _RELEASE]
-
         jobs = [] if leaving else [*(job for _, job in self._running_locked()), *self.queue]
         held = {(job._run[wire.RUN_PARTITION_ID], job.offset): job._run[wire.RUN_ATTEMPT] for job in jobs}
 
@@ -94,11 +92,21 @@ class Member(Worker[Delivery]):
                     for at in range(offset, offset + count):
                         held[partition, at] = max(attempt, held.get((partition, at), 0))
 
+        # An unsent release needs its lease, to tell the broker that the record has started.
+        for op, partition, offset, _, attempt, *_ in self._outbox:
+            if op == _RELEASE:
+                held.setdefault((partition, offset), attempt)
+
         return [[*place, attempt] for place, attempt in held.items()][:_RECORDS_MAX]
 
     def unsubscribe_fields(self) -> Fields:
         with self.lock:
+            self._drop_releases_locked()
             return [self.id, True, self._held_locked(leaving=True)]
+
+    def _drop_releases_locked(self) -> None:
+        """A record that is still held when the member leaves uses up an attempt, which a released one must not."""
+        self._outbox = [item for item in self._outbox if item[0] != _RELEASE]
 
     def on_accepted(self, answer: Fields) -> None:
         self._answer_by = None
@@ -390,7 +398,17 @@ class Member(Worker[Delivery]):
         with self.lock:
             self.queue.clear()
 
+    def _release_interrupted(self) -> None:
+        """Reports the jobs that are still running after their interruption, so that they do not expire."""
+        with self.lock:
+            for slot, job in self._running_locked():
+                if job.lease_lost:
+                    slot.abandoned = True
+                    self._settle_locked(_RELEASE, job)
+        self._send()
+
     async def leave(self) -> None:
+        self._release_interrupted()
         if not await self.signal.wait(lambda: self.ended or not (self._outbox or self._in_flight), LEAVE_SECONDS):
             log.warning("%s: the broker has not answered, so handled records may be delivered again", self.what)
 

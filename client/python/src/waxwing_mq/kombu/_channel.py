@@ -378,7 +378,7 @@ class Channel(base.StdChannel):
         waiting = _declared(queue, group).message_count
 
         if queue not in self._getters:
-            self._getters[queue] = self._namespace.client.open_consumer(group.name, time_limit=math.inf)
+            self._getters[queue] = self._namespace.client.open_consumer(group.name)
         getter = self._getters[queue]
 
         # The broker replaces each settled message at once. A more urgent one may have been sent since then.

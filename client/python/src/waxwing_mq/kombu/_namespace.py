@@ -12,15 +12,16 @@ from typing import NamedTuple, Unpack
 
 from .._client import Client
 from .._config import Options
+from .._declared import group_difference
 from .._engine import Engine
 from .._log import log
-from .._manage import GroupInfo, TopicSettings
+from .._manage import GroupInfo, TopicInfo, TopicSettings
 from .._process import Core
 from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError, UnknownOutcomeError, WaxwingError
 from ..records import Record
 from ._envelope import Envelope
 from ._patience import PatientSingles, fail_without_retry, in_event_loop, is_worker, repeat_in_worker, require_open_port
-from ._priorities import Priorities
+from ._priorities import Priorities, require_queue
 from ._settings import unsupported
 from ._table import Table
 
@@ -117,36 +118,41 @@ class Namespace:
             self._existing.pop(topic, None)
 
     def _exists(self, topic: str) -> bool:
-        if self._is_known(topic):
-            return True
+        return self._is_known(topic) or self._describe(topic) is not None
 
+    def _describe(self, topic: str) -> TopicInfo | None:
         require_open_port(self.engine)
         try:
-            self.client.describe_topic(topic)
+            info = self.client.describe_topic(topic)
         except NotFoundError:
             self._forget(topic)
-            return False
+            return None
 
         self._existing[topic] = self.connected_at
-        return True
+        return info
 
-    def _create_if_missing(self, topic: str, **settings: Unpack[TopicSettings]) -> None:
+    def _create_if_missing(self, topic: str, **settings: Unpack[TopicSettings]) -> TopicInfo:
         # Creating needs the right `manage` even if the topic exists. It may have been deleted since the last look.
         self._forget(topic)
-        if self._exists(topic):
-            return
+        if existing := self._describe(topic):
+            return existing
 
         try:
-            self.client.create_topic(topic, exist_ok=True, **settings)
+            info = self.client.create_topic(topic, exist_ok=True, **settings)
         except DeniedError as error:
             raise _missing(f"topic {topic}") from error
         self._existing[topic] = self.connected_at
+        return info
 
     def declare_queue(self, queue: str, max_priority: int | None) -> GroupInfo | None:
         """Creates what a shared queue lacks. Returns its group, unless this identity may only publish."""
         name = self.queue_topic(queue)
-        self._create_if_missing(name, queue=True)
+        require_queue(self._create_if_missing(name, queue=True))
+
         group = self._declare_group(name)
+        if group and (difference := group_difference(name, {"topics": group.topics}, {"topics": [name]})):
+            raise ConfigError(f"declare queue {queue!r}: {difference}", "exists")
+
         if max_priority is not None:
             self.priorities.declare(name, max_priority, group)
         return group

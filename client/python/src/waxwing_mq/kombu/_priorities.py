@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from .._client import Client
 from .._log import log
-from .._manage import GroupInfo
+from .._manage import GroupInfo, TopicInfo
 from .._native import monotonic
 from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError
 from ._settings import PRIORITY_ADVICE, unsupported
@@ -57,7 +57,11 @@ class Priorities:
 
     def _create(self, queue: str, maximum: int, group: GroupInfo) -> None:
         wanted = set(range(1, maximum + 1))
-        missing = wanted - self._existing(queue)
+        existing = {topic.name: topic for topic in self._client.list_topics(_pattern(queue))}
+        found = wanted & _priorities_among(queue, set(existing))
+        for priority in found:
+            require_queue(existing[_topic(queue, priority)])
+        missing = wanted - found
 
         # The group comes first. A sender that may not see the group uses every topic that exists.
         if not wanted <= _ranked(queue, group):
@@ -174,6 +178,13 @@ class Priorities:
         if text not in self._warned:
             self._warned.add(text)
             log.warning("%s", text)
+
+
+def require_queue(topic: TopicInfo) -> None:
+    """Refuses a plain topic, which would keep finished tasks, and whose limits would delete waiting ones."""
+    if not topic.settings.get("queue"):
+        remedy = f"run: waxwing topic alter {topic.name} --queue"
+        raise ConfigError(f"declare queue: topic {topic.name} exists with queue=False; {remedy}", "exists")
 
 
 def require_whole_number(what: str, value: object) -> None:

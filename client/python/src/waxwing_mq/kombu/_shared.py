@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -13,7 +12,7 @@ from typing import Literal, NamedTuple
 from .. import _wire as wire
 from .._consumer import Job
 from .._engine import Engine
-from .._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, ConsumeOptions, Member
+from .._member import _ACK, _NACK, _POSTPONE, _REJECT, _RELEASE, _UNSTARTED, ConsumeOptions, Member
 from .._wire import Fields
 from .._worker import LEAVE_SECONDS, Slot
 from ..errors import Failure
@@ -33,6 +32,7 @@ _REASONS = {
     "requeue": "the consumer has requeued it",
     "retry": "the task's time limit has ended while a send was waiting; see the worker's log",
     "reject": "the consumer has rejected it; see its log",
+    "release": _UNSTARTED,
     "redeliver": "the consumer has given it back",
     "postpone": "the task could not send another one; see the worker's log",
 }
@@ -130,7 +130,7 @@ class SharedQueue(Member):
     """
 
     def __init__(self, engine: Engine, group: str, prefetch: Prefetch) -> None:
-        super().__init__(engine, group, ConsumeOptions(time_limit=math.inf, window=_PREFETCH_MAX))
+        super().__init__(engine, group, ConsumeOptions(window=_PREFETCH_MAX))
         self.taken: set[Prefetched] = set()
         self.cancelled = False
         self.passed_over = False  # It had to give records back, so more are probably waiting in the broker.

@@ -1,0 +1,46 @@
+package state_test
+
+import (
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func TestAReleaseMarksAStartedRecordFromVersion4(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 1, Version: 3}))
+	id := l.create("a", 1)[0]
+	l.apply(publish(id, "p", 1, 0, 0, 10))
+	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("a"), By: "p"}))
+	g, _ := l.m.View().Group("g")
+
+	settle := func(op state.SettleOp, at topic.Offset, attempt uint64) {
+		item := state.Settlement{Op: op, Partition: id, Offset: at, Count: 1, Attempt: attempt}
+		l.want(state.StatusOK, state.Encode(&state.Settle{Group: "g", ID: g.ID, Items: []state.Settlement{item}}))
+	}
+
+	settle(state.SettleRelease, 0, 1) // before the upgrade
+	l.apply(state.Encode(&state.FinalizeUpgrade{Version: format.Latest}))
+	settle(state.SettleRelease, 1, 0) // never started
+	settle(state.SettleRelease, 2, 1)
+	settle(state.SettleRelease, 3, 1)
+	settle(state.SettleAck, 3, 0)
+	settle(state.SettleRelease, 3, 1) // too late
+
+	restored, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	cursor, _ := restored.View().Cursor(g.ID, id)
+	for at := range topic.Offset(4) {
+		if got, want := cursor.Redelivered(at), at == 2; got != want {
+			t.Errorf("record %d is exempt from its TTL: got %t, want %t", at, got, want)
+		}
+	}
+	if got := cursor.Attempt(2).Count; got != 0 {
+		t.Errorf("the release has used up %d attempts, want 0", got)
+	}
+}
