@@ -90,7 +90,7 @@ func (g *Groups) Replay(ctx context.Context, name string, records ...*DeadRecord
 }
 
 // Purge forgets dead records permanently and returns how many. A dead letter is deleted from its topic when the group
-// has settled everything before it.
+// has settled everything before it, and every group that consumes that topic has settled it.
 func (g *Groups) Purge(ctx context.Context, name string, records ...*DeadRecord) (uint64, error) {
 	return g.settleDead(ctx, "purge dead records of group", name, protocol.DeadPurge, records)
 }

@@ -63,7 +63,9 @@ func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
 // ErrExists. from says where the group starts in existing partitions; Start{} is Earliest. It consumes new partitions
 // from their first record.
 //
-// If a topic is missing, the error is ErrNotFound. A pattern may match nothing yet.
+// If a topic is missing, the error is ErrNotFound. A pattern may match nothing yet. A queue needs the
+// permission consume or manage, or the error is ErrDenied. The group does not get the jobs that all groups of a queue
+// have finished.
 func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, error) {
 	info, _, err := g.create(ctx, name, spec, from)
 	return info, err

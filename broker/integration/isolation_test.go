@@ -492,6 +492,7 @@ func TestTakersRevealNoHiddenTopic(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withQueue(t, 2, func(q queueTest) {
 		q.publish(1)
+		q.createOwnTopic()
 		q.createGroup("stranger", "g.probe")
 		webtest.Dial(q, q.cluster.Leader(), "worker").Do("POST", "/v1/groups/g.probe/take", "").Want(200, "secret")
 

@@ -90,6 +90,11 @@ func (q queueTest) createGroup(by, name string) {
 	q.must(q.as(by).Groups().Create(q.Context(), name, client.GroupSpec{Topics: []string{">"}}, client.Earliest()))
 }
 
+// createOwnTopic gives the stranger a topic, so that its wildcards pass over the queue.
+func (q queueTest) createOwnTopic() {
+	q.must(q.as("stranger").Topics().Create(q.Context(), "g.topic", client.TopicSpec{}))
+}
+
 // work joins a group as the worker, and acknowledges some records.
 func (q queueTest) work(group string, count int) {
 	ctx, cancel := context.WithTimeout(q.Context(), time.Minute)
@@ -168,6 +173,7 @@ func TestOnlyConsumersMakeAQueueDelete(t *testing.T) {
 	withQueue(t, 2, func(q queueTest) {
 		ctx, monitor := q.Context(), q.as("monitor").Groups()
 		filtered := client.GroupSpec{Filters: []protocol.HeaderFilter{{Name: "none"}}}
+		q.createGroup("monitor", "g.own")
 		q.publish(10)
 
 		_, err := q.as("stranger").Groups().Create(ctx, "g.spy",
@@ -176,7 +182,6 @@ func TestOnlyConsumersMakeAQueueDelete(t *testing.T) {
 			q.Errorf("a stranger has learnt the name of the queue: %v", err)
 		}
 
-		q.createGroup("monitor", "g.own")
 		q.denied(monitor.PlanReset(ctx, "g.own", client.GroupReset{To: client.Latest()}))
 		q.must(nil, monitor.Delete(ctx, "g.own"))
 
@@ -213,6 +218,7 @@ func TestStrangersGroupHoldsNothingBack(t *testing.T) {
 	withQueue(t, 2, func(q queueTest) {
 		q.createGroup("stranger", "g.before")
 		q.publish(3)
+		q.createOwnTopic()
 		q.createGroup("stranger", "g.after")
 		q.joinAndLeave("stranger", "g.kafka")
 
@@ -254,10 +260,12 @@ func TestQueueRemembersItsGroups(t *testing.T) {
 	for name, use := range map[string]func(q queueTest){
 		"a Kafka member": func(q queueTest) { q.joinAndLeave("worker", "g.absent") },
 		"a native member": func(q queueTest) {
+			q.createOwnTopic()
 			q.createGroup("stranger", "g.absent")
 			q.work("g.absent", 0)
 		},
 		"a take over HTTPS": func(q queueTest) {
+			q.createOwnTopic()
 			q.createGroup("stranger", "g.absent")
 			webtest.Dial(q, q.cluster.Followers()[0], "worker").Do("POST", "/v1/groups/g.absent/take", "").Want(200)
 		},
@@ -294,11 +302,12 @@ func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 		q.must(q.as("admin").Topics().Create(ctx, "secret", client.TopicSpec{Queue: true}))
 		q.publish(1)
 
-		// The group gets the queue only after its worker has joined, and is attached all the same.
+		// The group gets the queue only after its worker has joined.
 		q.must(stranger.Groups().Create(ctx, "g.workers", client.GroupSpec{Topics: []string{"none.>"}}, client.Earliest()))
 		consumer, err := worker.OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
 		q.must(nil, err)
-		q.must(stranger.Groups().Alter(ctx, "g.workers", client.GroupSpec{Topics: []string{"secret"}}))
+		q.denied(stranger.Groups().Alter(ctx, "g.workers", client.GroupSpec{Topics: []string{"secret"}}))
+		q.must(worker.Groups().Alter(ctx, "g.workers", client.GroupSpec{Topics: []string{"secret"}}))
 		job, err := consumer.Next(ctx)
 		q.must(nil, err)
 

@@ -55,6 +55,7 @@ import (
 //	61 queues *       name, the entry that made it a queue, and whether a review is due; by name
 //	62 attachments *  by queue and group
 //	63 histories *    the past users, topics and regular expressions of a group, by name
+//	80 finished *    partition id and a range of finished jobs, by partition and offset; from cluster version 4
 //	64 writers *      one item
 //	65 imports *      the unfinished imports by name, then the finished ones
 //	70 positions *    the staged positions of groups, by import and number
@@ -104,6 +105,7 @@ const (
 	chunkImports       chunkKind = 65
 	chunkPositions     chunkKind = 70
 	chunkLastDays      chunkKind = 71
+	chunkFinished      chunkKind = 80
 )
 
 // Checkpoint is the state as of one entry. It never changes; any goroutine may encode it while Apply continues.

@@ -96,7 +96,7 @@
 //	transaction*  transactionView  transactionMachine  Kafka transactions, and which records are committed
 //	group*        groupView        groupMachine        native groups: cursors, acks, leases, dead records
 //	kafkagroup*   kafkaGroupView   kafkaGroupMachine   Kafka groups: members and offsets
-//	queue*        queueView        queueMachine        which groups a queue waits for before it deletes
+//	queue*        queueView        queueMachine        which groups a queue waits for, and which jobs are finished
 //	schedule*     scheduleView     scheduleMachine     records that are published later
 //	certificate*  certificateView  certificateMachine  issued certificates, tokens, revocations
 //	member*       memberView       memberMachine       nodes, standbys, ticket keys

@@ -142,3 +142,6 @@ func CommandTypes() (types []reflect.Type) {
 	}
 	return types
 }
+
+// GroupBytesUsed returns the memory that is charged for the state of all groups.
+func GroupBytesUsed(m *Machine) int { return m.usage.groupBytes.all }

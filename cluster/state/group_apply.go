@@ -99,9 +99,10 @@ func (gm *groupMachine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects
 
 	starts := gm.startPositions(&c.CreateGroup)
 	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
+	finished := m.queues.finishedAtStart(nil, plan)
 
 	// A dry run (Machine.Try) only asks whether the command would be refused, so it ends after the last check.
-	if r, ok := m.checkGroupBytes(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.dryRun {
+	if r, ok := m.checkGroupBytes(c.By, len(starts)*positionBytes+plan.bytes+settledBytes(finished)); !ok || m.dryRun {
 		return r
 	}
 
@@ -110,6 +111,7 @@ func (gm *groupMachine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects
 	gm.nextGroup++
 	m.usage.addGroup(g)
 	gm.setPositions(g, starts, true)
+	gm.settleFinished(g, finished)
 
 	// The group is stored before it is attached, because attaching looks up its creator.
 	gm.setGroup(g, e)
@@ -175,7 +177,8 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
 	plan.onlyTunes = len(PatternsOf(&c.Spec)) == 0
 	history := m.next.historyAfter(old, &c.AlterGroup, &g.Spec)
-	growth := gm.newPositions(old, starts)*positionBytes + plan.bytes
+	finished := m.queues.finishedAtStart(old, plan)
+	growth := gm.newPositions(old, starts)*positionBytes + plan.bytes + settledBytes(finished)
 	growth += history.bytes() - m.next.attachments.history(c.Name).bytes()
 	if r, ok := m.checkGroupBytes(old.CreatedBy, growth); !ok || m.dryRun {
 		return r
@@ -206,6 +209,7 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 
 	if newTopics {
 		gm.changeTopics(old, &g, starts)
+		gm.settleFinished(&g, finished)
 	}
 
 	newChooser := g.DeadLetterBy != old.DeadLetterBy || len(g.RestoredBy) != len(old.RestoredBy)
@@ -283,13 +287,16 @@ func (gm *groupMachine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	if err := (protector{gm.m}).checkReset(old, c); err != nil {
 		return protectionRefusal(err)
 	}
-	if r, ok := gm.checkNewCursors(old.CreatedBy, gm.newPositions(old, c.Starts)); !ok || gm.m.dryRun {
+
+	finished := gm.m.queues.finishedAtReset(old, c)
+	if r, ok := gm.m.checkGroupBytes(old.CreatedBy, gm.resetBytes(old, c, finished)); !ok || gm.m.dryRun {
 		return r
 	}
 
 	g := *old
 	gm.endDeliveries(&g)
 	gm.setPositions(&g, c.Starts, false)
+	gm.settleFinished(&g, finished)
 	gm.setGroup(&g, e)
 	r.Resets = g.Resets
 	return r
@@ -307,6 +314,8 @@ func (gm *groupMachine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 	if !ok || m.dryRun {
 		return r
 	}
+
+	m.queues.rememberQueuesOf(g.Name)
 
 	// A removal is never refused, so its work must not depend on the patterns, or on the topics of others.
 	gm.flushCursors()

@@ -185,7 +185,9 @@ func (gm *groupMachine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		case part == nil: // The topic was deleted meanwhile.
 		case part.name == c.DeadLetter:
 			r.Count += settleDeadLetters(gm.editCursor(g, part), part, s.Offset, s.Count)
-			m.topics.trim(part, gm.editCursor(g, part).AckFloor, e)
+			if m.next.clusterVersion < keptLettersSince {
+				m.topics.trim(part, gm.editCursor(g, part).AckFloor, e)
+			}
 		default:
 			// This also works in a topic that the group has left. Peeking first avoids creating a cursor.
 			if cur, _ := gm.peekCursor(g, part); cur.ParkedCount() > 0 {
@@ -194,5 +196,8 @@ func (gm *groupMachine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		}
 	}
 
+	if m.next.clusterVersion >= keptLettersSince {
+		m.queues.deletePurgedLetters(g, c, e)
+	}
 	return r
 }

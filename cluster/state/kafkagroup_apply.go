@@ -127,6 +127,7 @@ func (km *kafkaGroupMachine) onCommitOffsets(c *CommitOffsets, _ *Effects) Resul
 		if m.parts[o.Partition] != nil {
 			o.timeMs = m.next.timeMs
 			o.consumed = m.queues.commitConsumes(g.Name, c.By, o.Partition)
+			m.queues.prepareCommit(g, &o)
 			g.setOffset(&o)
 		}
 	}
@@ -150,6 +151,7 @@ func (km *kafkaGroupMachine) onResetOffsets(c *ResetOffsets, e *Effects) Result 
 		return protectionRefusal(err)
 	}
 
+	km.m.queues.rememberOffsets(c.Offsets)
 	return km.onCommitOffsets(&c.CommitOffsets, e)
 }
 
@@ -195,6 +197,7 @@ func (km *kafkaGroupMachine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects)
 		return km.setKafkaGroup(g.without(expired))
 	}
 
+	m.queues.rememberQueuesOf(g.Name)
 	m.queues.forgetGroup(g.Name)
 	btree.Delete(&km.kafkaGroups, g.Name)
 	m.usage.countKafkaGroup(g, -1)
@@ -219,6 +222,8 @@ func (km *kafkaGroupMachine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Resul
 	if !ok {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
 	}
+
+	km.m.queues.rememberOffsets(c.Offsets)
 
 	g = g.clone()
 	for _, asked := range c.Offsets {

@@ -240,18 +240,25 @@ func (q *Queue) needed(id topic.PartitionID, cursors *cursorReader) []OffsetRang
 	// Nobody has consumed the records of open transactions, or future ones.
 	list := []OffsetRange{{q.view.Stable(id), math.MaxInt64}}
 
-	// A Kafka group needs everything from its committed offset on, or all records if it has committed none.
+	// A Kafka group needs the unfinished records from its committed offset on, or all of them if it has committed none.
+	p, _ := q.view.Partition(id)
+	finished := q.view.FinishedForKafka(id)
+	unread := OffsetRange{math.MaxInt64, math.MaxInt64}
 	for _, g := range q.kafka {
 		o, ok := g.Offset(id)
-		if !ok {
+		if !ok && len(finished) == 0 {
 			return []OffsetRange{{0, math.MaxInt64}}
 		}
-		list = append(list, OffsetRange{o.Offset, math.MaxInt64})
+		if !ok {
+			unread.From = p.Low
+			break
+		}
+		unread.From = min(unread.From, max(o.Offset, p.Low))
 	}
+	list = appendGaps(list, unread, finished)
 
 	// A group that needs all records decides the result. Every group without a cursor does, so the work is bounded by the
 	// limit on cursors, and not by groups times partitions.
-	p, _ := q.view.Partition(id)
 	for _, g := range q.groups {
 		list = cursors.appendNeeded(list, g, id)
 		if list[len(list)-1].From <= p.Low {
@@ -259,10 +266,7 @@ func (q *Queue) needed(id topic.PartitionID, cursors *cursorReader) []OffsetRang
 		}
 	}
 
-	if r := q.unconsumed(id); r.From < r.End {
-		list = append(list, r)
-	}
-	return merged(list)
+	return merged(appendGaps(list, q.unconsumed(id), finished))
 }
 
 // merged sorts ranges, and joins those that overlap or touch. It reuses the list, which must not be empty.
@@ -309,8 +313,8 @@ func (q *Queue) unconsumed(id topic.PartitionID) OffsetRange {
 func (q *Queue) Unconsumed() (count uint64) {
 	for _, id := range q.Partitions {
 		r := q.unconsumed(id)
-		end := min(r.End, q.view.NextOffset(id))
-		count += uint64(max(end-r.From, 0))
+		r.End = min(r.End, q.view.NextOffset(id))
+		count += uint64(max(r.End-r.From, 0) - q.view.FinishedForKafka(id).Count(r))
 	}
 
 	return count
@@ -363,7 +367,8 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 			if o, ok := g.Offset(id); ok {
 				from = max(from, o.Offset)
 			}
-			info.Pending += uint64(max(p.Next-from, 0))
+			finished := q.view.FinishedForKafka(id).Count(OffsetRange{from, p.Next})
+			info.Pending += uint64(max(p.Next-from, 0) - finished)
 		}
 		list = append(list, info)
 	}

@@ -103,6 +103,10 @@ func (qm *queueMachine) apply(plan *attachPlan) {
 	}
 
 	for _, attachment := range plan.changed {
+		if plan.spec == nil && qm.Attachment(attachment.Queue, plan.group) == nil {
+			qm.rememberQueue(attachment.Queue)
+		}
+
 		qm.put(attachment)
 		if len(attachment.consumers) > 0 {
 			qm.makeLasting(plan.group)
@@ -129,7 +133,7 @@ func (qm *queueMachine) apply(plan *attachPlan) {
 	uses := usesTopics(plan.spec)
 	for _, attachment := range qm.attachments.ofGroup(plan.group) {
 		if !uses(attachment.Queue) {
-			qm.remove(attachment)
+			qm.detach(attachment)
 		}
 	}
 }
@@ -187,6 +191,12 @@ func (qm *queueMachine) dropOffsetsBeyondTheEnd(attachment *Attachment) {
 	}
 
 	m.kafkaGroups.setKafkaGroup(g.without(beyond))
+}
+
+// detach removes an attachment from a topic that stays a queue.
+func (qm *queueMachine) detach(attachment *Attachment) {
+	qm.rememberQueue(attachment.Queue)
+	qm.remove(attachment)
 }
 
 func (qm *queueMachine) remove(attachment *Attachment) {
@@ -298,6 +308,11 @@ func (qm *queueMachine) followTopic(name topic.Name, isQueue bool) {
 	for _, attachment := range qm.attachments.ofQueue(name) {
 		qm.remove(attachment)
 	}
+
+	t, _ := view.Topic(name)
+	for _, id := range t.Partitions {
+		qm.forgetFinished(qm.m.parts[id], qm.m.parts[id].next)
+	}
 }
 
 // attachAllThatCount attaches every group to the queues that it matches. It is called once, when the cluster moves to
@@ -367,7 +382,7 @@ func (qm *queueMachine) onDetachGroup(c *DetachGroup, _ *Effects) Result {
 	}
 
 	if !qm.m.dryRun {
-		qm.remove(a)
+		qm.detach(a)
 	}
 
 	return Result{}

@@ -102,6 +102,8 @@ type attachments struct {
 	histories btree.Tree[topic.Name, *groupHistory]
 	byQueue   btree.Tree[string, *Attachment] // by namePair(queue, group)
 	byGroup   btree.Tree[string, *Attachment] // by namePair(group, queue)
+
+	finished btree.Tree[topic.PartitionID, *partitionJobs] // see queue_finished.go
 }
 
 func (a *attachments) freeze() {
@@ -109,6 +111,7 @@ func (a *attachments) freeze() {
 	btree.Freeze(&a.histories)
 	btree.Freeze(&a.byQueue)
 	btree.Freeze(&a.byGroup)
+	btree.Freeze(&a.finished)
 }
 
 // namePair is a key that keeps the pairs with the same first name together. A name has at most 255 bytes.

@@ -41,6 +41,55 @@ func (v *queueView) writeAttachments(w *chunkWriter) {
 	addAll(w, chunkQueues, btree.All(&s.reviews), func(r *queueReview) itemFields { return r.item })
 	addAll(w, chunkAttachments, btree.All(&s.byQueue), func(a *Attachment) itemFields { return a.item })
 	addAll(w, chunkHistories, btree.All(&s.histories), func(h *groupHistory) itemFields { return h.item })
+	addAll(w, chunkFinished, v.finishedRanges, func(r *finishedRange) itemFields { return r.item })
+}
+
+// finishedRange is one range of a partitionJobs.
+type finishedRange struct {
+	partition topic.PartitionID
+	OffsetRange
+}
+
+func (r *finishedRange) item(f *codec.Fields) {
+	codec.Uint(f, &r.partition)
+	r.fields(f)
+}
+
+func (v *queueView) finishedRanges(yield func(*finishedRange) bool) {
+	for stored := range btree.All(&v.attachments.finished) {
+		for _, r := range stored.jobs {
+			if !yield(&finishedRange{stored.partition, r}) {
+				return
+			}
+		}
+	}
+}
+
+func (qm *queueMachine) readFinished(r *restorer, c *codec.Cursor) error {
+	var next finishedRange
+	if !read(c, next.item) {
+		return nil
+	}
+
+	part := qm.m.parts[next.partition]
+	if part == nil || next.IsEmpty() || next.From < part.low || next.End > part.next {
+		return checkpointError("partition %d has no records from %d to %d", next.partition, next.From, next.End)
+	}
+
+	var inOrder bool
+	if last := r.lastFinished; last != nil && last.partition == part.id {
+		inOrder = last.jobs[len(last.jobs)-1].End < next.From
+	} else {
+		r.lastFinished = &partitionJobs{partition: part.id}
+		inOrder = btree.Append(&qm.attachments.finished, part.id, r.lastFinished)
+	}
+
+	if _, isQueue := btree.Get(&qm.attachments.reviews, part.name); !isQueue || !inOrder {
+		return checkpointError("the finished jobs of partition %d are in no queue, or are out of order", part.id)
+	}
+
+	r.lastFinished.jobs = append(r.lastFinished.jobs, next.OffsetRange)
+	return nil
 }
 
 func (qm *queueMachine) readQueueReview(_ *restorer, c *codec.Cursor) error {

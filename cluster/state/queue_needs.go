@@ -21,8 +21,9 @@ type Needs struct {
 	before []topic.Offset // for each range, the number of offsets in the earlier ones
 
 	// The ranges stay right while these and the groups of the queue stay the same.
-	stable  topic.Offset
-	cursors map[cursorKey]cursorVersion
+	stable   topic.Offset
+	finished *partitionJobs
+	cursors  map[cursorKey]cursorVersion
 }
 
 // Count returns how many offsets of [from, end) are needed. It does not visit the ranges.
@@ -68,6 +69,7 @@ func newNeeds(q *Queue, certain *certainGroups, id topic.PartitionID) *Needs {
 	}
 
 	n.stable = q.view.Stable(id)
+	n.finished = q.view.storedJobs(id)
 	n.cursors = cursors.versions
 	return n
 }
@@ -156,7 +158,7 @@ func (n *Needs) isCurrent(v *View, id topic.PartitionID) bool {
 			return false
 		}
 	}
-	return n.stable == v.Stable(id)
+	return n.stable == v.Stable(id) && n.finished == v.storedJobs(id)
 }
 
 // cursorVersion is all that a cursor is made from. A stored cursor never changes, so its address stands for it.

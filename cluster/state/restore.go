@@ -34,6 +34,7 @@ type restorer struct {
 	lastTopic       string
 	lastPartition   topic.PartitionID
 	lastTier        topic.PartitionID
+	lastFinished    *partitionJobs
 	lastKafka       *KafkaGroup
 	lastKeyNode     string
 	lastStandby     string
@@ -187,6 +188,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkQueues, read: readBy((*queueMachine).readQueueReview), optional: true},
 	{kind: chunkAttachments, read: readBy((*queueMachine).readAttachment), optional: true},
 	{kind: chunkHistories, read: readBy((*queueMachine).readGroupHistory), optional: true},
+	{kind: chunkFinished, read: readBy((*queueMachine).readFinished), optional: true},
 	{kind: chunkWriters, read: readBy((*tierMachine).readWriters), optional: true, once: true},
 	{kind: chunkImports, read: readBy((*importMachine).readImport), optional: true},
 	{kind: chunkPositions, read: readBy((*importMachine).readStagedPositions), optional: true},

@@ -138,6 +138,9 @@ func (tm *topicMachine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	if becomesQueue && !m.dryRun {
 		m.queues.keepFormerDeadJobs(old)
 	}
+	if old.Spec.Queue && !spec.Queue && !m.dryRun {
+		m.queues.forgetSettledLetters(old)
+	}
 
 	tm.setTopic(&t, e)
 	r.Topic = &t
@@ -164,6 +167,10 @@ func (tm *topicMachine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 // Storage learns from the effects that it may delete the records.
 func (tm *topicMachine) removeTopic(t *Topic, e *Effects) {
 	m := tm.m
+	for _, id := range t.Partitions {
+		m.queues.loseDeadLetters(m.parts[id], m.parts[id].next)
+	}
+
 	m.kafkaGroups.dropCommittedOffsets(t)
 	m.queues.followTopic(t.Name, false)
 	btree.Delete(&tm.topics, t.Name)

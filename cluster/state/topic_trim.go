@@ -72,6 +72,8 @@ func (tm *topicMachine) trim(part *partition, low topic.Offset, e *Effects) {
 
 	low = min(low, part.next)
 	if low > part.low {
+		tm.m.queues.loseDeadLetters(part, low)
+		tm.m.queues.forgetFinished(part, low)
 		part.low = low
 		part.tier = part.tier.Trimmed(low)
 		tm.m.segments.noteDeletion()

@@ -450,7 +450,9 @@ func (tm *transactionMachine) resolveStaged(old *KafkaGroup, producer int64, com
 		current, ok := g.Offset(s.Partition)
 		superseded := ok && current.timeMs > s.timeMs
 		if commit && tm.m.parts[s.Partition] != nil && !superseded {
-			g.setOffset(&s.CommittedOffset)
+			committed := s.CommittedOffset // Views share s.
+			tm.m.queues.prepareCommit(g, &committed)
+			g.setOffset(&committed)
 		}
 	}
 	return g

@@ -17,6 +17,7 @@ import (
 //	cursors                       members of groups: Limits.GroupBytes, PrincipalGroupBytes, OneGroupBytes, GroupParked
 //	kafkaGroups                   consumers: the limits of groups and of cursors
 //	attachments                   managers and members of groups: Limits.GroupBytes
+//	finished jobs                 managers and members of groups: Limits.GroupBytes, for the creator of the queue
 //	imports                       importers: ImportsMax unfinished ones, and one finished one for each topic
 //	positions                     importers: Limits.GroupBytes, PrincipalGroupBytes
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
@@ -121,6 +122,11 @@ func (u *usage) rebuild(v *View) {
 	for history := range btree.All(&v.attachments.histories) {
 		creator, _ := v.GroupCreator(history.group)
 		u.groupBytes.add(creator, history.bytes())
+	}
+
+	for finished := range btree.All(&v.attachments.finished) {
+		p, _ := v.Partition(finished.partition)
+		u.groupBytes.add(v.TopicByIncarnation(p.Incarnation).CreatedBy, finished.bytes())
 	}
 
 	for chunk := range btree.All(&v.positions) {

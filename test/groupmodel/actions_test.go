@@ -2,6 +2,7 @@ package groupmodel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,6 +42,7 @@ var actions = []action{
 	{weight: 2, do: inGroup((*scenario).togglePause)},
 	{weight: 1, do: inGroup((*scenario).alterGroup)},
 	{weight: 1, do: inGroup((*scenario).resetGroup), calm: true},
+	{weight: 3, do: (*scenario).tryNewGroup, calm: true},
 	{weight: 1, do: (*scenario).addPartition},
 	{weight: 1, do: (*scenario).purgeTopic, calm: true},
 	{weight: 3, do: (*scenario).removeAndRestore, calm: true, needsArchive: true},
@@ -157,6 +159,7 @@ func (s *scenario) resetGroup(g *group) {
 
 	s.logf("reset %s to the earliest record", g.name)
 	s.showTopic()
+	finished := s.finishedRecords()
 	s.must("reset a group", func(ctx context.Context) error { return reset(ctx, s.admin, g.name, client.Earliest()) })
 
 	// Dead letters outlast a reset. They are purged, so that a job has at most one.
@@ -172,34 +175,8 @@ func (s *scenario) resetGroup(g *group) {
 		return nil
 	})
 	s.startAtEarliest(g)
-	s.noteCleaned(g)
+	s.keepFinished(g, finished)
 	s.startMember(g)
-}
-
-// noteCleaned finds the settled records that a queue has removed behind a dead one, when it rewrote a sealed segment. A
-// reset cannot bring those back. The group still owes every record that is there, or that some group had not settled.
-func (s *scenario) noteCleaned(g *group) {
-	if !s.spec.Queue || s.erases {
-		return
-	}
-
-	all := client.SubscribeOptions{Topics: []string{s.topic}, From: client.Earliest(), StopAtEnd: true}
-	bodies := clienttest.ReadAll(s.t, clienttest.Subscribe(s.t, s.admin, all))
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	present := map[*record]bool{}
-	for _, body := range bodies {
-		present[s.recordOf([]byte(body))] = true
-	}
-
-	for _, j := range g.jobs {
-		if j.consumed && g.owes(j) && !present[j.record] {
-			s.t.Logf("seed %d, %s: the queue has cleaned %v", s.seed, s.name, j)
-			j.cleaned = true
-		}
-	}
 }
 
 func reset(ctx context.Context, c *client.Client, group string, to client.Start) error {
@@ -265,8 +242,9 @@ func (s *scenario) claimUndelivered(g *group) {
 	}
 }
 
-// meddle lets a tenant that may not consume the queue create and move a group over it. The broker may refuse each
-// step. The model is not told, since the group must neither delete records nor hold them back.
+// meddle lets a tenant that may not consume the queue create and move a group over it. The broker must refuse
+// that, unless the queue is hidden and the wildcard also matches a topic of the tenant. The model is not told, since
+// such a group must neither delete records nor hold them back.
 func (s *scenario) meddle() {
 	if !s.spec.Queue {
 		return
@@ -277,12 +255,24 @@ func (s *scenario) meddle() {
 	conn := s.cluster.Native(tenant)
 	defer conn.Close(ctx)
 
+	if s.dice.oneIn(2) {
+		s.must("create a tenant's topic", func(ctx context.Context) error {
+			return clienttest.ErrOf(conn.Topics().Create(ctx, tenant+"."+s.name+".own", client.TopicSpec{}))
+		})
+	}
+	_, err := conn.Topics().Get(ctx, tenant+"."+s.name+".own")
+	mayCreate := err == nil && tenant == "stranger"
+
 	spec := client.GroupSpec{Topics: []string{"*." + s.name + ".>"}}
 	if s.dice.oneIn(3) {
 		spec.Filters = []client.HeaderFilter{{Name: "marked", Value: []byte("never")}}
 	}
 	start := pick(s.dice, client.Earliest(), client.Earliest(), client.Latest())
 	info, err := conn.Groups().Create(ctx, name, spec, start)
+	if errors.Is(err, client.ErrDenied) == mayCreate {
+		s.report(fmt.Errorf("a group needs a permission on its queues: creating %s gives %v", name, err))
+	}
+
 	answers := fmt.Sprintf("create: %v %v", info.Positions, err)
 	if !s.dice.oneIn(3) {
 		answers += fmt.Sprint("; reset: ", reset(ctx, conn, name, client.Latest()))

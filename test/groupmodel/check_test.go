@@ -178,7 +178,7 @@ func isDeleted(r *record, topic client.TopicInfo) bool {
 
 // mayErase reports whether erasure or compaction may take a record from the middle of its partition.
 func (s *scenario) mayErase(r *record) bool {
-	return r.replaced || r.cleaned || s.erases && (r.mayHaveExpired() || r.consumed)
+	return r.replaced || s.erases && (r.mayHaveExpired() || r.consumed)
 }
 
 // mayRemove reports whether a record may leave the topic, whatever its groups do.

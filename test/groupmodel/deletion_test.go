@@ -62,10 +62,15 @@ func (s *scenario) revokeMember(g *group) {
 	s.locked(func() { g.allowExpiry(0) })
 }
 
-// probeProtection protects the queue, and tries each way to take the dead letter of one of its jobs.
+// probeProtection protects the queue, and tries each way to take the dead letter of one of its jobs. Even
+// without protection, the queue cannot become a plain topic.
 func (s *scenario) probeProtection(g *group, letter *client.DeadRecord) {
 	ctx := s.t.Context()
 	topics := s.admin.Topics()
+
+	if _, err := topics.Alter(ctx, s.topic, client.TopicSpec{}, "queue"); !errors.Is(err, client.ErrConflict) {
+		s.reportIn(g, fmt.Errorf("a queue with dead letters stays a queue: got %v, want a conflict", err))
+	}
 
 	s.must("protect the queue", func(ctx context.Context) error {
 		return clienttest.ErrOf(topics.Alter(ctx, s.topic, client.TopicSpec{Protected: true}))

@@ -16,6 +16,7 @@
 //	restore_test.go   the removal and the restore of a topic, which brings back all that it had
 //	order_test.go     scheduled and restored records wait for plain ones with their key, and the reverse
 //	deletion_test.go  a queue deletes a job only after a worker got it, or because somebody chose that
+//	finished_test.go  a new or reset group gets no job that all groups of its queue have finished
 //	limits_test.go    finished jobs fill neither the limits of a queue nor its quota
 //	counts_test.go    zero means none, and no stranger hides or holds a job
 //	expiry_test.go    a TTL limits only the wait for the first start; it has a cluster of its own

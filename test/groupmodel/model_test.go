@@ -50,7 +50,6 @@ type record struct {
 	consumed  bool      // all groups of its queue had settled it before one of them began anew
 	purged    bool      // an operator has purged the topic since
 	replaced  bool      // its compacted topic may have a later record with the same key
-	cleaned   bool      // it was consumed, and was seen to be missing behind a record that its queue keeps
 	place
 }
 
@@ -179,13 +178,13 @@ func (m *model) mayDie(j *job) bool {
 	return j.culprit || m.maxDeliver > 0 && !m.safeSince(j.opened)
 }
 
-// owes reports whether a job must still be delivered, unless it turns out to be dead or removed. An expired,
-// replaced or cleaned job need not be, but the group must then count it; see unhandled.
+// owes reports whether a job must still be delivered, unless it turns out to be dead or removed. An expired or
+// replaced job need not be, but the group must then count it; see unhandled.
 func (m *model) owes(j *job) bool {
 	if j.offset < 0 && m.mayDie(j) { // The model could not find it among the dead records.
 		return false
 	}
-	return j.status == open && j.confirmed && !j.ackSent && !j.replaced && !j.cleaned && (j.retried || !j.mayHaveExpired())
+	return j.status == open && j.confirmed && !j.ackSent && !j.replaced && (j.retried || !j.mayHaveExpired())
 }
 
 // start notes a delivery.

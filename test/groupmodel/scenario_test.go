@@ -176,12 +176,14 @@ func (s *scenario) startAtEarliest(g *group) {
 	defer s.mu.Unlock()
 
 	// Erasure also takes the settled records of a queue that lie behind a dead one.
+	mayBeFinished := map[*record]bool{}
 	for _, r := range s.records {
 		needs := func(other *group) bool {
 			return r.id < len(other.jobs) && (other.owes(other.jobs[r.id]) || other.jobs[r.id].status == dead)
 		}
 		if s.spec.Queue && r.id < len(g.jobs) && !slices.ContainsFunc(s.groups, needs) {
 			r.consumed = true
+			mayBeFinished[r] = !s.kafka.needs(r)
 		}
 	}
 
@@ -189,7 +191,7 @@ func (s *scenario) startAtEarliest(g *group) {
 	g.lost, g.erased = 0, 0
 	for _, r := range s.records {
 		j := g.newJob(r)
-		j.ackSent = r.consumed && s.erases // The group gets it again, unless it is erased.
+		j.ackSent = mayBeFinished[r] || r.consumed && s.erases // The group need not get it again.
 		if isDeleted(r, topic) {
 			j.status = dismissed
 		}

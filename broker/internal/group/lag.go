@@ -100,9 +100,11 @@ type Viewer struct {
 	MayRead  func(topic.Name) bool
 }
 
+func (v *Viewer) mayRead(name topic.Name) bool { return v.MayRead == nil || v.MayRead(name) }
+
 // filtersFor returns those filters of a group that apply to the records of a topic. g may be nil.
 func (v *Viewer) filtersFor(g *state.Group, name topic.Name) []protocol.HeaderFilter {
-	if g == nil || len(g.Spec.Filters) == 0 || v.MayRead != nil && !v.MayRead(name) {
+	if g == nil || len(g.Spec.Filters) == 0 || !v.mayRead(name) {
 		return nil
 	}
 	return g.Spec.Filters
@@ -124,7 +126,9 @@ type lagPosition struct {
 	settled   uint64       // the number of settled records above floor
 	isAhead   bool         // whether the scan takes the time to be LagReader.Foresight later
 
-	// These are those of the Viewer if the group has filters, because the result then depends on its rights.
+	skipsLetters bool // whether the scan applies SkipsDeadLetter
+
+	// These are those of the Viewer if the scan leaves records out, because the result then depends on its rights.
 	identity string
 	policy   uint64
 }
@@ -191,6 +195,16 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 	}
 
 	lag := r.measure(at, cursor)
+
+	// Only a partition with dead letters needs a scan that knows the group's patterns, and the viewer's permissions.
+	if lag.Origin != "" && lag.Origin != p.Topic {
+		at.group = g
+		at.skipsLetters = true
+		at.identity = r.Viewer.Identity
+		at.policy = r.Viewer.Policy
+		lag = r.measure(at, cursor)
+	}
+
 	if lag.Expires && r.Foresight > 0 {
 		lag.Skippable = max(lag.Skippable, r.skippableSoon(at, cursor))
 	}
@@ -223,7 +237,8 @@ func (r *LagReader) skippableSoon(position lagPosition, cursor *state.Cursor) ui
 
 // Kafka returns the lag of a Kafka group behind one of its offsets.
 func (r *LagReader) Kafka(o *state.CommittedOffset) Lag {
-	lag := r.measure(lagPosition{partition: o.Partition}, &state.Cursor{AckFloor: o.Offset})
+	cursor := r.view.KafkaCursor(o)
+	lag := r.measure(lagPosition{partition: o.Partition, settled: cursor.SettledCount()}, cursor)
 	lag.CommittedMs = o.TimeMs()
 	if lag.CommittedMs == 0 { // The group has not committed in this partition.
 		return lag
@@ -271,10 +286,10 @@ func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
 	}
 
 	for more := true; more && scan.next < end && scan.bytes < lagCountBytes && r.mayRead(); {
-		more = r.read(&p, &scan, position.group, cursor, lagCountBytes)
+		more = r.read(&p, &scan, &position, cursor, lagCountBytes)
 	}
 	if r.ManyGroups && scan.Records == 0 && scan.next < end && !r.Exhausted() {
-		r.read(&p, &scan, position.group, cursor, 1) // A read returns at least one batch.
+		r.read(&p, &scan, &position, cursor, 1) // A read returns at least one batch.
 	}
 
 	// A read fails if its records were deleted after the view was taken. The last scan still knows which ones expire.
@@ -320,7 +335,7 @@ func (r *LagReader) reserve() bool {
 
 // read continues a scan by one read, and reports whether it got further. It drops errors, because the code that
 // delivers the records reports them.
-func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, cursor *state.Cursor, bytes int) bool {
+func (r *LagReader) read(p *state.Partition, scan *lagScan, at *lagPosition, cursor *state.Cursor, bytes int) bool {
 	if !r.reserve() {
 		return false
 	}
@@ -336,8 +351,13 @@ func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, curs
 
 	// The first batch is counted even beyond the limit of bytes, so that every read makes progress.
 	for b := new(batch.Batch); len(rest) > 0 && err == nil && (scan.next == from || r.bytes < lagBytesMax); {
-		if rest, err = batch.Parse(rest, b); err == nil {
-			err = r.count(b, scan, r.filtersOfBatch(g, p.Topic, b), cursor)
+		rest, err = batch.Parse(rest, b)
+		switch {
+		case err != nil:
+		case at.skipsLetters && SkipsDeadLetter(&at.group.Spec, p.Topic, b) && r.Viewer.mayRead(topic.Name(b.Origin.Topic)):
+			scan.next = b.End()
+		default:
+			err = r.count(b, scan, r.filtersOfBatch(at.group, p.Topic, b), cursor)
 		}
 	}
 	return err == nil && scan.next > from

@@ -93,6 +93,9 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 		return errOutOfRange
 	}
 
+	f.finished = f.finishedJobs(t, p)
+	f.passFinished(p)
+
 	f.Encoder.BeginPart(t.Spec.KafkaCompression)
 	p.From = f.Encoder.Len()
 
@@ -100,6 +103,7 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	maxBytes := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
 	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(p, maxBytes); {
 		fits, fail = f.read(p, buf, maxBytes)
+		f.passFinished(p)
 		f.countUnsent()
 	}
 
@@ -253,7 +257,7 @@ func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *api
 	offsets := b.Offsets()
 	for records.Next(r) {
 		at, limit := offsets.Next(), maxBytes
-		if at < p.next || f.reader.Expired(b, r) {
+		if at < p.next || f.finished.Pass(at) > at || f.reader.Expired(b, r) {
 			continue
 		}
 

@@ -51,6 +51,9 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := mayAlterGroup(c, g, &next); fail != nil {
 		return nil, fail
 	}
+	if fail := mayAddTopics(c, name, m.Spec.Topics, false); fail != nil {
+		return nil, fail
+	}
 
 	// New topics send other records to the dead-letter topic, so they too need the right to publish there.
 	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) {

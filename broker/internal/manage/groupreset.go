@@ -97,6 +97,10 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 
 		starts = append(starts, state.Position{Partition: id, Offset: to})
 		distance := int64(to - from(part))
+		if distance < 0 && view.Attachment(t.Name, topic.Name(m.Name)) != nil {
+			distance += int64(view.Queue(t).FinishedJobs(id).Count(state.OffsetRange{From: to, End: from(part)}))
+		}
+
 		plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
 			From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-distance, 0), Skipped: max(distance, 0)})
 	}

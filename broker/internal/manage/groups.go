@@ -40,6 +40,9 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := refuseDeepPatterns(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
+	if fail := mayAddTopics(c, name, m.Spec.Topics, true); fail != nil {
+		return nil, fail
+	}
 
 	cmd := state.CreateGroup{Name: name, Spec: m.Spec, By: string(c.Peer.Principal)}
 	if fail := startPositions(c, &cmd, m); fail != nil {

@@ -130,6 +130,9 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Er
 			if fail := checkRetention(c, t, &next); fail != nil {
 				return nil, fail
 			}
+			if fail := checkEndOfQueue(c, t, &next); fail != nil {
+				return nil, fail
+			}
 		}
 	}
 

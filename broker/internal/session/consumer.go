@@ -395,7 +395,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 	begin := 0 // Where the run starts in b.Records. The run points there, so only the outbox copies it.
 	groupCursor, _ := c.caller.Node.Replica.View().Cursor(c.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
-	filters := c.filtersOf(b)
+	filters, skipsAll := c.filtersOf(part, b)
 
 	for at := b.BaseOffset; at < b.End() && leased.Count > 0; at++ {
 		// Records have no index, so those before the lease are decoded and skipped. Removed offsets have no record. They are
@@ -415,7 +415,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 
 		// The time to live limits only the wait for the first start. A job must not vanish half done.
 		expired := !gone && c.reader.Expired(b, &r) && !(groupCursor != nil && groupCursor.Redelivered(at))
-		if gone || expired || !group.Matches(filters, r.Headers) {
+		if gone || expired || skipsAll || !group.Matches(filters, r.Headers) {
 			flush()
 			skipped = append(skipped, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
 				Offset: int64(at), Count: 1, Attempt: leased.Attempt, Reason: skipReason(b, gone, expired)})
@@ -447,17 +447,17 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 }
 
 // filtersOf returns the filters that this node must apply to a batch. The leader has applied them already, except to
-// dead letters that no member could read at the time.
-func (c *consumer) filtersOf(b *batch.Batch) []protocol.HeaderFilter {
+// dead letters that no member could read at the time. skipsAll is the result of group.SkipsDeadLetter.
+func (c *consumer) filtersOf(part *state.Partition, b *batch.Batch) (_ []protocol.HeaderFilter, skipsAll bool) {
 	if b.Origin == nil {
-		return nil
+		return nil, false
 	}
 
 	g, ok := c.caller.Node.Replica.View().Group(c.group)
 	if !ok || g.ID != c.groupID {
-		return nil
+		return nil, false
 	}
-	return g.Spec.Filters
+	return g.Spec.Filters, group.SkipsDeadLetter(&g.Spec, part.Topic, b)
 }
 
 // skipReason tells the coordinator how to count a record that was not sent. gone says that the record was removed from

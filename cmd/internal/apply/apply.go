@@ -67,9 +67,6 @@ A script needs -y if the topic that would lose records was restored with 'topic 
 				if err := p.previewDeletions(ctx); err != nil {
 					return err
 				}
-				if err := p.previewRepeats(ctx); err != nil {
-					return err
-				}
 
 				return run(ctx, a, p, dryRun)
 			})

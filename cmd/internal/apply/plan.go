@@ -36,7 +36,7 @@ type change struct {
 
 	stakes func(context.Context) ([]string, error) // nil unless an existing group changes
 
-	repeats func(context.Context) ([]string, error) // nil unless a group is created or altered
+	addedTopics []string // the topics and patterns that a group gains
 
 	costsJobs bool // stakes has found jobs that a queue may then delete
 	restored  bool // the preview has found that the topic comes from a restore
@@ -225,12 +225,10 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 		c.stakes = p.jobsAtStake(name, func(next *client.GroupSpec) { *next = want.spec })
 	}
 
-	c.repeats = func(ctx context.Context) ([]string, error) {
-		from := want.from
-		if exists { // A group starts at the first record of a topic that is new to it.
-			from = client.Earliest()
+	for _, pattern := range diff.spec.Topics {
+		if !slices.Contains(old.Topics, pattern) {
+			c.addedTopics = append(c.addedTopics, pattern)
 		}
-		return cli.RepeatedJobs(ctx, p.client, name, &old.GroupSpec, &want.spec, from)
 	}
 
 	// A new dead-letter topic, or a new list of topics, sends other records there than before. Only then is the
@@ -453,23 +451,6 @@ func (p *plan) previewDeletions(ctx context.Context) error {
 	return nil
 }
 
-// previewRepeats adds a warning to each change that makes a group run finished jobs again.
-func (p *plan) previewRepeats(ctx context.Context) error {
-	for _, c := range p.changes {
-		if c.repeats == nil {
-			continue
-		}
-
-		lines, err := c.repeats(ctx)
-		if err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
-		c.Details = append(c.Details, lines...)
-	}
-
-	return nil
-}
-
 // checkRights reports the rights that the caller lacks for the changes.
 //
 // A dry run changes nothing, but the caller must be allowed to see the declared topics and groups. The broker omits all
@@ -519,6 +500,12 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 		}
 		if spec, _ := p.topicSpec(c.deadLetter); !dryRun && spec.Queue {
 			need(c, c.deadLetter, policy.Consume, policy.Manage)
+		}
+
+		for _, name := range c.addedTopics {
+			if spec, _ := p.topicSpec(name); !dryRun && spec.Queue {
+				need(c, name, policy.Consume, policy.Manage)
+			}
 		}
 	}
 

@@ -20,56 +20,6 @@ func (a *App) WarnUnattached(g *client.GroupInfo) {
 	}
 }
 
-// RepeatedJobs returns a warning for each queue in which a group would run finished jobs again. The group changes its
-// settings from old, which are empty for a new one, to next, and starts at from. Call it before that change. It passes
-// over what the caller may not see.
-func RepeatedJobs(ctx context.Context, c *client.Client, group string, old, next *client.GroupSpec,
-	from client.Start) (lines []string, err error) {
-	if from == client.Latest() {
-		return nil, nil
-	}
-
-	gained := map[string]bool{}
-	for _, pattern := range next.Topics {
-		if _, err := topic.ParsePattern(pattern); err != nil {
-			continue // The change itself reports that.
-		}
-
-		for t, err := range c.Topics().List(ctx, pattern) {
-			if UnlessInvisible(err) != nil {
-				return nil, err
-			}
-			if t.Queue && t.Records > 0 && !old.Matches(topic.Name(t.Name)) {
-				gained[t.Name] = true
-			}
-		}
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(gained)) {
-		t, err := c.Topics().Get(ctx, name)
-		if UnlessInvisible(err) != nil {
-			return nil, err
-		}
-		if t.Finished > 0 {
-			lines = append(lines, repeatWarning(group, &t))
-		}
-	}
-
-	return lines, nil
-}
-
-func repeatWarning(group string, queue *client.TopicInfo) string {
-	text := fmt.Sprintf("warning: group %s will run up to %s again, which the queue %s still stores.", group,
-		Plural(int(queue.Finished), "finished job"), queue.Name)
-	if queue.MaxRecords > 0 || queue.MaxBytes > 0 {
-		text += " They count towards its limits again, which may then delete the oldest unfinished jobs."
-	}
-
-	return text + " To avoid that, keep the existing group, or add this one when the queue is empty " +
-		"('waxwing topic show " + queue.Name + "' says what it keeps). " +
-		"A new group that starts from 'latest' gets only new jobs."
-}
-
 // JobsAtStake returns a sentence for each loss that a change of a group's topics or dead-letter topic may cause. A nil
 // change stands for its removal. It passes over what the caller may not see, because the change may still be allowed.
 func JobsAtStake(ctx context.Context, c *client.Client, group string,

@@ -24,9 +24,6 @@ new to it. A queue that it leaves keeps no jobs for it; the command says so, and
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if err := warnOfRepeats(ctx, a, c, args[0], &s.Spec); err != nil {
-					return err
-				}
 				if err := confirmTopics(ctx, a, c, args[0], &s); err != nil {
 					return err
 				}
@@ -44,24 +41,6 @@ new to it. A queue that it leaves keeps no jobs for it; the command says so, and
 		}}
 	s.AddFlags(c, setting.Group, usage, true)
 	return c
-}
-
-// warnOfRepeats warns if new topics make a group run finished jobs again.
-func warnOfRepeats(ctx context.Context, a *cli.App, c *client.Client, group string, next *client.GroupSpec) error {
-	if len(next.Topics) == 0 {
-		return nil
-	}
-
-	old, err := c.Groups().Get(ctx, group)
-	if err != nil {
-		return cli.UnlessInvisible(err)
-	}
-
-	lines, err := cli.RepeatedJobs(ctx, c, group, &old.GroupSpec, next, client.Earliest())
-	for _, line := range lines {
-		a.Warnf("%s", line)
-	}
-	return err
 }
 
 // confirmTopics asks at a terminal before other topics, or another dead-letter topic, cost jobs.

@@ -62,7 +62,8 @@ func newDeadPurge(a *cli.App) *cobra.Command {
 		Long: `Remove records from the list of dead records. They cannot be replayed afterwards.
 
 Their dead letters are deleted only from the front of the dead-letter topic. Those behind any other
-record, such as a dead letter of another group, stay readable there, and the command says so.`,
+record, such as a dead letter of another group, stay readable there, and the command says so.
+So do those that another group has still to consume.`,
 		RunE: s.runWith(s.purge)}
 
 	s.filter.addFlags(c)
@@ -205,8 +206,9 @@ func (s *deadSelection) warnOfReadable(ctx context.Context) {
 
 	for _, p := range info.Offsets {
 		if p.Low < s.ends[p.ID] {
-			s.a.Warnf("purged dead letters stay readable in %s, because other records come before them; when no group "+
-				"needs any of its records, delete them all with: waxwing topic purge %[1]s", s.deadLetterTopic)
+			s.a.Warnf("purged dead letters stay readable in %s, because other records come before them, or another "+
+				"group has not consumed them; when no group needs any of its records, delete them all with: "+
+				"waxwing topic purge %[1]s", s.deadLetterTopic)
 			return
 		}
 	}

@@ -48,11 +48,6 @@ there is only one partition), -1h for records of the last hour, or a time such a
 			}
 
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				repeats, err := cli.RepeatedJobs(ctx, c, name, &client.GroupSpec{}, &s.Spec, from)
-				if err != nil {
-					return err
-				}
-
 				// CreateIfMissing tells whether the group is new, but accepts one with other tunable settings. Create then fails
 				// if those settings differ.
 				info, created, err := c.Groups().CreateIfMissing(ctx, name, s.Spec, from)
@@ -63,11 +58,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 					return err
 				}
 
-				if created {
-					for _, line := range repeats {
-						a.Warnf("%s", line)
-					}
-				} else {
+				if !created {
 					a.Infof("group %s exists already", info.Name)
 				}
 				a.WarnUnattached(&info)

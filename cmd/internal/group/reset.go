@@ -22,6 +22,7 @@ func newGroupReset(a *cli.App) *cobra.Command {
 		Args:  cli.Args(cobra.ExactArgs(1)),
 		Long: `Move a group back or forward to another position. The command prints how many records will be
 delivered again or skipped, and asks for confirmation. Members need not be restarted.
+In a queue, jobs that all groups have finished are not delivered again.
 A Kafka group must have no members: stop its consumers first.
 
 --to is earliest, latest, an OFFSET (with --topic and --partition), -1h for records of the last
@@ -70,9 +71,6 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	if plan.Kafka {
 		a.Infof("%s is a Kafka group: a reset sets its committed offsets, and its consumers must be stopped", name)
 	}
-	if err := warnOfLimits(ctx, a, c, plan); err != nil {
-		return err
-	}
 	if dry {
 		return showMoves(a, plan.Moves)
 	}
@@ -94,28 +92,6 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 		return err
 	}
 	return showMoves(a, moves)
-}
-
-// warnOfLimits says where the jobs that a reset brings back may push others out of a queue.
-func warnOfLimits(ctx context.Context, a *cli.App, c *client.Client, plan *client.ResetPlan) error {
-	asked := map[string]bool{}
-	for _, m := range plan.Moves {
-		if m.Again == 0 || asked[m.Topic] {
-			continue
-		}
-		asked[m.Topic] = true
-
-		t, err := c.Topics().Get(ctx, m.Topic)
-		if cli.UnlessInvisible(err) != nil {
-			return err
-		}
-		if t.Queue && (t.MaxRecords > 0 || t.MaxBytes > 0) {
-			a.Warnf("warning: the jobs that run again count towards the limits of the queue %s. These may then delete its "+
-				"oldest unfinished or dead jobs, also those of other groups.", t.Name)
-		}
-	}
-
-	return nil
 }
 
 func showMoves(a *cli.App, moves []client.ResetMove) error {

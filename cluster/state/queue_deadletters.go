@@ -1,0 +1,167 @@
+package state
+
+import (
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// keptLettersSince is the first cluster version in which deleting a dead letter never goes unnoticed.
+const keptLettersSince format.ClusterVersion = 4
+
+// GroupWithDeadLetters returns an attached group that can replay a dead letter from the queue, or nil.
+func (q *Queue) GroupWithDeadLetters() *Group {
+	for _, g := range q.groups {
+		for _, id := range q.Partitions {
+			if c, _ := q.view.Cursor(g.ID, id); q.view.replayableCount(g, c) > 0 {
+				return g
+			}
+		}
+	}
+	return nil
+}
+
+// forgetSettledLetters is called when a queue becomes a plain topic. It drops the references to dead letters that were
+// replayed or purged. Otherwise keepFormerDeadJobs could not tell them from deleted ones, and would park their jobs.
+func (qm *queueMachine) forgetSettledLetters(t *Topic) {
+	m := qm.m
+	if m.next.clusterVersion < keptLettersSince {
+		return
+	}
+	m.groups.flushCursors()
+
+	cursors := m.groups.cursorsIn(t)
+	for g := range m.next.Groups("") {
+		for _, part := range cursors[g.ID] {
+			before, _ := m.groups.peekCursor(g, part)
+			for at, ref := range sparseFrom(before.deadLetters, 0) {
+				if !m.next.canReplay(g, ref) {
+					c := m.groups.editCursor(g, part)
+					c.deadLetters = sparseWithout(c.deadLetters, c.edit, at, at+1)
+				}
+			}
+		}
+	}
+}
+
+// loseDeadLetters is called before the records of a partition below an offset are deleted. If they are the dead
+// letters of a queue's jobs, the queue would delete those jobs next.
+func (qm *queueMachine) loseDeadLetters(letters *partition, below topic.Offset) {
+	m := qm.m
+	if m.next.clusterVersion < keptLettersSince || isInternal(letters.name) {
+		return
+	}
+
+	m.groups.flushCursors() // Jobs may have died in this entry.
+	if btree.Len(&m.groups.originals) == 0 {
+		return
+	}
+
+	// Writing a dead letter counts a death in the group's cursor in the dead-letter topic.
+	for treeKey, stored := range btree.Entries(&m.groups.cursors, cursorKey{partition: letters.id}.treeKey()) {
+		key := readCursorKey(treeKey)
+		if key.partition != letters.id {
+			break
+		}
+		if stored.Dead == 0 || stored.AckFloor >= below {
+			continue
+		}
+
+		listed := stored.trimmed(letters.low)
+		qm.loseOriginals(key.group, func(ref deadLetterRef) bool {
+			return ref.Partition == letters.id && ref.Offset < below && !listed.Settled(ref.Offset)
+		})
+	}
+}
+
+// loseOriginals counts the jobs of a group as lost if their dead letters are being deleted. A protected queue parks
+// them instead, even beyond the limit of parked records.
+func (qm *queueMachine) loseOriginals(id GroupID, isDeleted func(deadLetterRef) bool) {
+	m := qm.m
+	g := &Group{ID: id} // Finding a cursor needs only the id.
+	parked := ParkedRecord{AtMs: m.next.timeMs, Reason: "its dead letter was deleted"}
+
+	for sourceID := range partitionsOfGroup(&m.groups.originals, id) {
+		source := m.parts[sourceID]
+		queue := m.next.TopicByIncarnation(source.incarnation)
+		before, _ := m.groups.peekCursor(g, source)
+
+		for at, ref := range sparseFrom(before.deadLetters, 0) {
+			if !queue.Spec.Queue || !isDeleted(ref) {
+				continue
+			}
+			if _, isParked := sparseGet(before.parked, at); isParked || !before.Settled(at) {
+				continue // The queue keeps the job anyway.
+			}
+
+			c := m.groups.editCursor(g, source)
+			if queue.Spec.Protected {
+				c.parked = sparseWith(c.parked, c.edit, at, parked)
+			} else {
+				c.Lost++
+			}
+		}
+	}
+}
+
+// deletePurgedLetters deletes the dead letters that a group has settled from the front of their topic, up to the first
+// one that another group has still to consume. It deletes only in the partitions of a purge, because protection has
+// checked no others.
+func (qm *queueMachine) deletePurgedLetters(g *Group, c *PurgeDead, e *Effects) {
+	m := qm.m
+	t, exists := m.next.Topic(c.DeadLetter)
+	if !exists {
+		return
+	}
+	m.groups.flushCursors()
+
+	purged := map[topic.PartitionID]bool{}
+	for _, span := range c.Items {
+		purged[span.Partition] = true
+	}
+
+	native, kafka := m.next.readersOf(t)
+	for _, id := range t.Partitions {
+		if !purged[id] {
+			continue
+		}
+
+		part := m.parts[id]
+		own, _ := m.groups.peekCursor(g, part)
+		low := own.AckFloor
+
+		cursors := &cursorReader{view: &m.next}
+		for i := 0; i < len(native) && low > part.low; i++ {
+			low = min(low, merged(cursors.appendNeeded(nil, native[i], id))[0].From)
+		}
+		for i := 0; i < len(kafka) && low > part.low; i++ {
+			o, committed := kafka[i].Offset(id)
+			if !committed {
+				o = &CommittedOffset{}
+			}
+			low = min(low, o.Offset)
+		}
+
+		m.topics.trim(part, low, e)
+	}
+}
+
+// readersOf returns the groups that consume a topic. In a reviewed queue, only the attached ones count.
+func (v *View) readersOf(t *Topic) (native []*Group, kafka []*KafkaGroup) {
+	var names []topic.Name
+	if !t.Spec.Queue || v.AwaitsReview(t.Name) {
+		names = v.MatchingGroups(t.Name)
+	}
+	for _, a := range v.attachments.ofQueue(t.Name) {
+		names = append(names, a.Group)
+	}
+
+	for _, name := range names {
+		if g, ok := v.KafkaGroup(name); ok {
+			kafka = append(kafka, g)
+		} else if g, ok := v.Group(name); ok && g.Spec.Matches(t.Name) {
+			native = append(native, g)
+		}
+	}
+	return native, kafka
+}
