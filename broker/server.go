@@ -28,6 +28,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/schedule"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
@@ -94,6 +95,7 @@ func New(o Options) (*Server, error) {
 		Compressors: session.NewCompressors(),
 		Usage:       quota.NewUsage(),
 		Storage:     &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
+		Backlog:     backlog.NewMeter(o.Replica.View, o.Replica.LogTimeMs, o.Replica.Records().Local),
 		Logger:      o.Logger,
 		LogLimiter:  &loglimit.Limiter{},
 		Audit:       o.Audit,

@@ -194,6 +194,10 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 
 	q, kind := b.queue, refusalOf(m)
 	b.lastErr = b.refusal(p.client.identity(), m)
+	if m.Code == protocol.CodeOverloaded {
+		p.noteOverloadedLocked(q)
+	}
+
 	switch q.classify(b, m) {
 	case sendAgain:
 		// The state lost makes the queue repeat the batch unchanged, so that the broker can recognise a duplicate.

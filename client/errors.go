@@ -38,7 +38,7 @@ var (
 	ErrTooLarge = errors.New("too large")
 	// ErrLimit means that a limit on the number of things, or a quota, was reached.
 	ErrLimit = errors.New("limit reached")
-	// ErrOverloaded means that the broker's queues are full. Try again later.
+	// ErrOverloaded means that the broker is busy, or that a queue is full. Try again later.
 	ErrOverloaded = errors.New("broker is overloaded")
 	// ErrFull means that the broker refuses publishes until it has disk space again.
 	ErrFull = errors.New("broker's disk is full")

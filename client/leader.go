@@ -96,6 +96,7 @@ func (c *Client) awaitHint(ctx context.Context, d time.Duration) {
 func (c *Client) target() (target, current string) {
 	leader := c.servers.listedLeader()
 	using := c.producer.inUse()
+	isWorker := c.publishesAsWorker()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,7 +113,7 @@ func (c *Client) target() (target, current string) {
 	}
 
 	switch {
-	case c.opts.StayOnServer:
+	case c.opts.StayOnServer, isWorker:
 		return "", current
 	case leader == "" || c.sess == nil || !using:
 		return current, current

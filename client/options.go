@@ -113,7 +113,8 @@ type Options struct {
 	KeepAlive time.Duration
 
 	// WindowBytes bounds the encoded records that are buffered or unacknowledged;
-	// beyond it PublishAsync waits. Default 8 MiB.
+	// beyond it PublishAsync waits. Default 8 MiB. Records that wait for a full queue do not count
+	// against other topics, so the client can hold up to four times as much.
 	WindowBytes int
 	// BatchBytes bounds one batch while there is a backlog. Default 256 KiB. One
 	// larger record is still sent, in its own batch.

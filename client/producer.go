@@ -40,6 +40,10 @@ type producer struct {
 	waiters      []chan struct{} // one for each call that waits for room
 	unrouted     int             // how many batches wait for their topic to be resolved
 
+	// Full queues; see fullqueue.go.
+	overloaded    map[*batchQueue]struct{} // queues whose batches may be waiting for room at the broker
+	wasOverloaded bool                     // overloaded has ever had an element
+
 	// The topics.
 	topics      map[string]*topicState
 	active      map[*topicState]struct{} // topics that may have pending batches
@@ -66,7 +70,8 @@ type producer struct {
 
 func newProducer(c *Client) *producer {
 	p := &producer{client: c, topics: make(map[string]*topicState), window: c.opts.WindowBytes, refreshedAt: time.Now(),
-		atomicSlots: make(chan struct{}, atomicMax), active: make(map[*topicState]struct{})}
+		atomicSlots: make(chan struct{}, atomicMax), active: make(map[*topicState]struct{}),
+		overloaded: make(map[*batchQueue]struct{})}
 	rand.Read(p.id[:]) // never fails
 	for range atomicMax {
 		p.atomicQueues = append(p.atomicQueues, p.newAtomicQueue())
@@ -156,10 +161,9 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	return f, nil
 }
 
-// awaitRoomLocked waits until n more bytes fit in the window. An empty window takes a record of any size, which could
-// otherwise never be sent. mu is released while waiting.
+// awaitRoomLocked waits until n more bytes fit in the window. mu is released while waiting.
 func (p *producer) awaitRoomLocked(ctx context.Context, name string, n int) error {
-	for p.refused == nil && p.pendingBytes > 0 && p.pendingBytes+p.unrouted*unroutedOverheadBytes+n > p.window {
+	for p.refused == nil && !p.hasRoomLocked(name, n) {
 		room := make(chan struct{})
 		p.waiters = append(p.waiters, room)
 		p.mu.Unlock()

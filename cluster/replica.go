@@ -482,6 +482,9 @@ func (r *Replica) KafkaShareOf(c *state.Publish) state.KafkaShare {
 	return r.fsm.machine.KafkaShareOf(c, r.LogTimeMs())
 }
 
+// IsRepeat is state.Machine.IsRepeat.
+func (r *Replica) IsRepeat(a *state.PublishAttempt) bool { return r.fsm.machine.IsRepeat(a) }
+
 // KafkaProducers is state.Machine.KafkaProducers.
 func (r *Replica) KafkaProducers(id topic.PartitionID) []state.ProducerState {
 	return r.fsm.machine.KafkaProducers(id)

@@ -38,6 +38,10 @@ const FeatureZstd = "zstd"
 // FeatureShortBatches in HELLO says that the client reads short batches in DELIVER.
 const FeatureShortBatches = "short_batches"
 
+// FeatureWorker in HELLO says that the client runs jobs which it gets on another connection. It then publishes as a
+// worker of each queue that its identity may consume.
+const FeatureWorker = "worker"
+
 // Hello is the client's first frame.
 type Hello struct {
 	Versions []uint64 // protocol versions the client speaks, best first, at most 16

@@ -106,6 +106,8 @@ type ImportPlanned struct {
 	// These describe the storage quota of the name that has the least room. QuotaBytes is 0 if there is none.
 	QuotaBytes uint64 `json:"quota_bytes"`
 	QuotaUsed  uint64 `json:"quota_used"` // includes what the import has stored
+
+	QueuesRefuse bool `json:"queues_refuse,omitzero"` // the limits of a queue refuse publishes, and delete no job
 }
 
 func (*ImportPlanned) Kind() Kind { return KindImportPlanned }

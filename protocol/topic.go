@@ -236,7 +236,16 @@ type TopicInfo struct {
 	Kept     []string        `json:"kept,omitempty" doc:"Why a queue keeps records, for people. Not in lists."`
 
 	Finished uint64 `json:"finished,omitzero" doc:"At most so many stored jobs of a queue are finished. Not in lists."`
+
+	FullPercent     uint32 `json:"full_percent,omitzero" doc:"Use of a queue's limits, in its fullest partition."`
+	RefusesWhenFull bool   `json:"refuses_when_full,omitzero" doc:"A queue's limits refuse publishes, and delete no job."`
 }
+
+// NearlyFullPercent is the TopicInfo.FullPercent above which operators are warned.
+const NearlyFullPercent = 80
+
+// IsNearlyFull reports whether the topic is a queue that uses more than 80 % of max_records or max_bytes.
+func (t TopicInfo) IsNearlyFull() bool { return t.FullPercent > NearlyFullPercent }
 
 // MarshalJSON writes durations as text.
 func (t TopicInfo) MarshalJSON() ([]byte, error) { return marshal(&t, nil) }

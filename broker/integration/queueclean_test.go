@@ -61,7 +61,7 @@ func TestIdleNodeDoesNoWorkForEachDeadLetter(t *testing.T) {
 	for name, spec := range map[string]client.TopicSpec{"no limit": {}, "max_bytes": {MaxBytes: 100_000}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				q := startLimitedQueue(t, spec, "dead")
+				q := startLimitedQueue(t, client.TopicSpec{}, "dead")
 				without := idleBytes()
 
 				for range deadLetters / 50 {
@@ -69,6 +69,9 @@ func TestIdleNodeDoesNoWorkForEachDeadLetter(t *testing.T) {
 					q.publish("succeeds", 1, 10_000)
 				}
 				q.work(deadLetters + deadLetters/50)
+				if spec.MaxBytes > 0 { // Until now, the limit would have refused the jobs.
+					q.must(q.Topics().Alter(t.Context(), "jobs", spec))
+				}
 
 				with := idleBytes()
 				t.Logf("bytes in an idle minute: %d without dead letters, %d with %d", without, with, deadLetters)

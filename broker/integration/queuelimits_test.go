@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -24,6 +26,20 @@ type limitedQueue struct {
 func startLimitedQueue(t *testing.T, spec client.TopicSpec, deadLetter string) *limitedQueue {
 	q := &limitedQueue{t: t, dir: t.TempDir()}
 	q.node = brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true, Dir: q.dir})
+	return q.create(spec, deadLetter)
+}
+
+// startDeletingQueue is startLimitedQueue in cluster version 3, where the limits of a queue delete jobs. The nodes
+// announce that they know no later version, as old ones would.
+func startDeletingQueue(t *testing.T, spec client.TopicSpec, deadLetter string) *limitedQueue {
+	cluster := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true,
+		Change: func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Replica.Peers, "versionMax") = 3 }})
+	q := &limitedQueue{t: t, node: cluster.AwaitLeader()}
+	return q.create(spec, deadLetter)
+}
+
+func (q *limitedQueue) create(spec client.TopicSpec, deadLetter string) *limitedQueue {
+	t := q.t
 	q.Client = q.node.Cluster.Native("admin")
 
 	spec.Queue = true
@@ -94,7 +110,7 @@ func TestLimitsOfAQueueSkipFinishedJobs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				q := startLimitedQueue(t, c.spec, c.deadLetter)
+				q := startDeletingQueue(t, c.spec, c.deadLetter)
 
 				// Most jobs are small and unfinished, so an estimate from the average size would be far too high.
 				for range 10 {
@@ -119,7 +135,7 @@ func TestLimitsOfAQueueCountScatteredJobs(t *testing.T) {
 	for name, spec := range map[string]client.TopicSpec{"records": {MaxRecords: 10}, "bytes": {MaxBytes: 100_000}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				q := startLimitedQueue(t, spec, "")
+				q := startDeletingQueue(t, spec, "")
 				for range 30 {
 					q.publish("dies", 1, 10_000)
 					q.publish("succeeds", 1, 10_000)
@@ -144,7 +160,7 @@ func TestLimitsOfAQueueSkipRemovedJobs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				q := startLimitedQueue(t, client.TopicSpec{MaxRecords: 100}, "")
+				q := startDeletingQueue(t, client.TopicSpec{MaxRecords: 100}, "")
 
 				// The dead jobs are large, so the first reads find no removed one.
 				for range 30 {
@@ -175,7 +191,7 @@ func TestLimitOfAQueueHoldsForManyBytesBeforeRemovedJobs(t *testing.T) {
 	suite.Need(t, suite.Check)
 
 	synctest.Test(t, func(t *testing.T) {
-		q := startLimitedQueue(t, client.TopicSpec{}, "")
+		q := startDeletingQueue(t, client.TopicSpec{}, "")
 		q.publish("dies", 50, 500<<10)
 		q.publish("succeeds", 1, 10)
 		q.work(51)
@@ -206,7 +222,7 @@ func TestLimitsOfAQueueIgnoreOnlookers(t *testing.T) {
 		for limit, spec := range map[string]client.TopicSpec{"records": {MaxRecords: 10}, "bytes": {MaxBytes: 1_000_000}} {
 			t.Run(name+", "+limit, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					q := startLimitedQueue(t, spec, "")
+					q := startDeletingQueue(t, spec, "")
 					addOnlooker(q)
 
 					// Without an unfinished job, the limit still bounds what the onlooker holds back.
@@ -241,7 +257,7 @@ func TestLimitsOfAQueueIgnoreOnlookers(t *testing.T) {
 // A group with filters checks no records while it has no worker. These must not push out its own job that has failed.
 func TestLimitOfAQueueKeepsTheRetryOfAGroupWithFilters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := startLimitedQueue(t, client.TopicSpec{MaxRecords: 5}, "")
+		q := startDeletingQueue(t, client.TopicSpec{MaxRecords: 5}, "")
 		spec := client.GroupSpec{Topics: []string{"jobs"}, Backoff: []time.Duration{time.Hour},
 			Filters: []client.HeaderFilter{{Name: "a", Value: []byte("b")}}}
 		q.must(q.Groups().Create(t.Context(), "picky", spec, client.Earliest()))
@@ -270,8 +286,11 @@ func TestEndingALimitedQueueCountsAsShortening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := startLimitedQueue(t, client.TopicSpec{MaxRecords: 5, Protected: true}, "")
 		q.publish("dies", 1, 10)
-		q.publish("succeeds", 20, 10)
-		q.work(21)
+		q.work(1)
+		for range 5 {
+			q.publish("succeeds", 4, 10)
+			q.work(4)
+		}
 
 		_, err := q.Topics().Alter(t.Context(), "jobs", client.TopicSpec{}, "queue")
 		wantError(t, err, client.ErrConflict)

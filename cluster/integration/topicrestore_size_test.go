@@ -33,7 +33,7 @@ func TestAllThatFittedReturns(t *testing.T) {
 		// A limit that the operator sets is not raised.
 		lowered := topicrestore.Options{Settings: client.TopicSpec{MaxBytes: limit}, Changed: []string{"max_bytes"}}
 		lowered.Confirm = func(plan *topicrestore.Result) error {
-			wantWarnings(t, plan, "max_bytes immediately deletes")
+			wantWarnings(t, plan, "the queue refuses publishes")
 			return errNo
 		}
 		s.wantRefused(lowered, errNo.Error(), dropped)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -98,7 +99,8 @@ func newCertainGroups(q *Queue) *certainGroups {
 		}
 	}
 	for _, g := range q.groups {
-		if len(g.Spec.Filters) > 0 && g.Spec.Matches(q.Name) {
+		// A queue that refuses publishes keeps all that a group with filters has not checked.
+		if len(g.Spec.Filters) > 0 && g.Spec.Matches(q.Name) && !q.view.QueuesRefuse() {
 			c.filtered[g.ID] = g
 		} else {
 			c.others.groups = append(c.others.groups, g)
@@ -204,9 +206,9 @@ type NeedsCache struct {
 }
 
 type cachedNeeds struct {
-	hasAttachments bool
-	groups         map[topic.Incarnation]queueGroups
-	needs          map[topic.PartitionID]*Needs
+	version format.ClusterVersion
+	groups  map[topic.Incarnation]queueGroups
+	needs   map[topic.PartitionID]*Needs
 }
 
 type queueGroups struct {
@@ -217,11 +219,11 @@ type queueGroups struct {
 // Get returns the needs in each partition of View.Queues. Those that cannot have changed since the last call have the
 // same address as then. The caller must not change the map.
 func (c *NeedsCache) Get(v *View) map[topic.PartitionID]*Needs {
-	now := &cachedNeeds{hasAttachments: v.HasAttachments(), groups: map[topic.Incarnation]queueGroups{},
+	now := &cachedNeeds{version: v.clusterVersion, groups: map[topic.Incarnation]queueGroups{},
 		needs: map[topic.PartitionID]*Needs{}}
 
 	last := c.last.Load()
-	if last == nil || last.hasAttachments != now.hasAttachments {
+	if last == nil || last.version != now.version {
 		last = &cachedNeeds{}
 	}
 

@@ -63,7 +63,7 @@ func (r *restore) confirm(ctx context.Context, plan *protocol.ImportPlanned) err
 	r.result.Warnings = nil
 	r.result.Groups = r.resumingGroups(plan.Placed)
 	r.warnOfRecords()
-	r.warnOfRetention()
+	r.warnOfRetention(plan)
 	r.warnOfGroups(plan)
 
 	for _, name := range plan.Placed {
@@ -116,8 +116,11 @@ func (r *restore) warnOfRecords() {
 	}
 }
 
+// keepsJobs reports whether the topic returns as a queue whose limits refuse publishes, and so delete nothing.
+func keepsJobs(plan *protocol.ImportPlanned) bool { return plan.Queue && plan.QueuesRefuse }
+
 // warnOfRetention names the records that the topic will delete as soon as it is back.
-func (r *restore) warnOfRetention() {
+func (r *restore) warnOfRetention(plan *protocol.ImportPlanned) {
 	oldest := time.Now().Add(-r.spec.MaxAge).UTC()
 	switch age := units.Duration(r.spec.MaxAge); {
 	case r.spec.MaxAge == 0:
@@ -133,7 +136,7 @@ func (r *restore) warnOfRetention() {
 		offsets := uint64(p.Next - p.Low)
 		excess += offsets - min(offsets, r.spec.MaxRecords)
 	}
-	if r.spec.MaxRecords > 0 && excess > 0 {
+	if r.spec.MaxRecords > 0 && excess > 0 && !keepsJobs(plan) {
 		r.warnf("max_records deletes %d of the records at once; change it with --max-records", excess)
 	}
 

@@ -37,7 +37,7 @@ func (r *restore) fitLimits(ctx context.Context, plan *protocol.ImportPlanned) e
 			units.Bytes(plan.QuotaUsed), units.Bytes(plan.QuotaBytes), asSetting(roundUp(needed)))
 	}
 
-	r.fitMaxBytes(sizes)
+	r.fitMaxBytes(sizes, plan)
 	return nil
 }
 
@@ -68,7 +68,7 @@ func (r *restore) measure(ctx context.Context) (sizes []partitionSize, unwritten
 // fitMaxBytes raises max_bytes so that each partition keeps the room that it had, unless the operator has set it.
 // Otherwise the next publishes would delete restored records. Programs and files may declare the setting, so it stays
 // if no partition loses more than a tenth of its room.
-func (r *restore) fitMaxBytes(sizes []partitionSize) {
+func (r *restore) fitMaxBytes(sizes []partitionSize, plan *protocol.ImportPlanned) {
 	limit := r.spec.MaxBytes
 
 	isGiven := slices.Contains(r.Changed, "max_bytes")
@@ -87,6 +87,9 @@ func (r *restore) fitMaxBytes(sizes []partitionSize) {
 	case largest <= limit && (keepsRoom || isGiven):
 		r.sizeWarning = fmt.Sprintf("restored records take more space than the originals: a partition uses up to %v of its "+
 			"max_bytes of %v; change that with --max-bytes", units.Bytes(largest), units.Bytes(limit))
+	case isGiven && keepsJobs(plan):
+		r.sizeWarning = fmt.Sprintf("the queue refuses publishes while a partition has %v of unfinished jobs; for more "+
+			"room, use --max-bytes %v", units.Bytes(limit), asSetting(roundUp(largest)))
 	case isGiven:
 		r.sizeWarning = fmt.Sprintf("max_bytes immediately deletes the oldest records beyond %v in a partition; "+
 			"to keep all, use --max-bytes %v", units.Bytes(limit), asSetting(roundUp(largest)))

@@ -395,6 +395,17 @@ groups:
             A Kafka group also holds back a queue if it has never committed. If it only ever had `subscribe`, it expires
             after a day without members. Any other stays until `waxwing group rm GROUP`.
 
+      - alert: WaxwingQueueNearlyFull
+        expr: max by (namespace, job, topic) (waxwing_queue_full_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.topic }} is {{ $value | humanizePercentage }} full"
+          description: >-
+            A full queue refuses publishes. `waxwing topic show QUEUE` names the group with the most unfinished jobs.
+            Start more workers for that group, or remove it with `waxwing group rm GROUP` if nobody uses it. Or raise
+            `--max-records` or `--max-bytes` with `waxwing topic alter`.
+
       # Only the leader exports the troubles. With last_over_time, an election or a failed scrape restarts no alert.
       - alert: WaxwingGroupLosingJobs
         expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="losing jobs"}[2m])) > 0

@@ -435,6 +435,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingGroupLagging", job="waxwing", group="stuck"}', value: 1}
 
+  - name: a queue stays nearly full; a burst does not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_queue_full_ratio{job="waxwing", instance="a", topic="full"}', values: 0.9x7}
+      - {series: 'waxwing_queue_full_ratio{job="waxwing", instance="b", topic="full"}', values: 0.9x7}
+      - {series: 'waxwing_queue_full_ratio{job="waxwing", instance="a", topic="burst"}', values: 0x3 1x3}
+      - {series: 'waxwing_queue_full_ratio{job="waxwing", instance="a", topic="busy"}', values: 0.8x7}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="WaxwingQueueNearlyFull", job="waxwing", topic="full"}', value: 1}
+
   - name: groups are in trouble; a short one does not count, and a missed scrape does no harm
     interval: 1m
     input_series:

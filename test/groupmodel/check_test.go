@@ -184,7 +184,7 @@ func (s *scenario) mayErase(r *record) bool {
 // mayRemove reports whether a record may leave the topic, whatever its groups do.
 func (s *scenario) mayRemove(r *record) bool {
 	if s.limits != nil {
-		return s.limits.excess[r]
+		return false
 	}
 
 	tooOld := s.spec.MaxAge > 0 && time.Since(r.sent) > s.spec.MaxAge-time.Second

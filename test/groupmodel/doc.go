@@ -17,7 +17,7 @@
 //	order_test.go     scheduled and restored records wait for plain ones with their key, and the reverse
 //	deletion_test.go  a queue deletes a job only after a worker got it, or because somebody chose that
 //	finished_test.go  a new or reset group gets no job that all groups of its queue have finished
-//	limits_test.go    finished jobs fill neither the limits of a queue nor its quota
+//	limits_test.go    a full queue refuses and deletes nothing; finished jobs fill neither its limits nor its quota
 //	counts_test.go    zero means none, and no stranger hides or holds a job
 //	expiry_test.go    a TTL limits only the wait for the first start; it has a cluster of its own
 //	parking_test.go   a group that can park no more jobs; it has a cluster and a model of its own

@@ -1,15 +1,15 @@
 package groupmodel
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 const (
@@ -19,14 +19,14 @@ const (
 	floodJobBytes    = 2000        // too small to be compressed
 	jobOverheadBytes = 400         // at most, for its batch and for the removed jobs next to it
 	quotaFreeingTime = time.Minute // for a full quota to get back the space of finished jobs
+	resumeTime       = time.Second // for a full queue to accept publishes after workers have made room
 )
 
 // limitedQueue is the model of a queue with max_records, max_bytes or a storage quota. Its groups exist from the start
-// and are never reset, so only a publish adds to the jobs that it needs.
+// and are never reset, so only a publish adds to the jobs that it needs. It deletes no job to make room.
 type limitedQueue struct {
 	hasQuota bool
 	refused  map[*record]bool
-	excess   map[*record]bool // At some time, the needed jobs after these may have filled a limit.
 }
 
 var limitActions = []action{
@@ -42,7 +42,7 @@ var limitActions = []action{
 func startLimitedQueue(w *world) *scenario {
 	d := dice{rand.New(rand.NewPCG(w.seed, scenariosPerSeed+1))}
 	s := &scenario{world: w, dice: d, name: "limited", ackWait: 2 * time.Second}
-	s.limits = &limitedQueue{refused: map[*record]bool{}, excess: map[*record]bool{}}
+	s.limits = &limitedQueue{refused: map[*record]bool{}}
 	s.spec = client.TopicSpec{Queue: true, Partitions: pick[uint32](d, 1, 1, 2)}
 
 	switch w.seed % 3 {
@@ -69,6 +69,10 @@ func startLimitedQueue(w *world) *scenario {
 
 // flood publishes a job that gives trouble, and then others, slowly enough for idle members to finish each.
 func (s *scenario) flood() {
+	// Over HTTPS a refusal is visible, while the libraries would wait.
+	web := webtest.DialHTTP1(s.t, s.anyNode(), "admin")
+	defer web.Transport.CloseIdleConnections()
+
 	for i := range pick(s.dice, 3, 24) {
 		r := &record{marked: true, size: pick(s.dice, 10, floodJobBytes, floodJobBytes), behaviour: succeeds,
 			sent: time.Now(), place: place{offset: -1}}
@@ -78,34 +82,41 @@ func (s *scenario) flood() {
 		}
 
 		s.announce(r)
-		s.locked(s.noteExcess)
-		if !s.sendWithinQuota(r) {
+		if !s.sendWithinLimits(web, r) {
 			return
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// sendWithinQuota publishes a record, and reports whether it is stored. Finished jobs may fill the quota only briefly.
-func (s *scenario) sendWithinQuota(r *record) bool {
-	for began := time.Now(); ; time.Sleep(2 * time.Second) {
-		ack, err := s.admin.Publish(s.t.Context(), s.topic, nativeRecord(r))
-		if err == nil {
-			s.confirm(r, place{ack.Partition, ack.Offset}, "natively")
+// sendWithinLimits publishes a record, and reports whether it is stored. A refusal must be retryable, and may last only
+// while unfinished jobs fill a limit.
+func (s *scenario) sendWithinLimits(web *webtest.Client, r *record) bool {
+	patience := resumeTime
+	if s.limits.hasQuota {
+		patience = quotaFreeingTime
+	}
+
+	for began := time.Now(); ; time.Sleep(resumeTime) {
+		response := web.Do("POST", "/v1/topics/"+s.topic+"/records", string(bodyOf(r)), "Waxwing-Header-Marked", "true")
+		if response.Status == http.StatusOK {
+			var ack client.Ack
+			response.Decode(&ack)
+			s.locked(func() { s.report(s.checkRoom(ack.Partition)) })
+			s.confirm(r, place{ack.Partition, ack.Offset}, "over HTTPS")
 			return true
 		}
 
-		var neededBytes uint64
-		s.locked(func() { neededBytes = s.neededBytes() })
+		var mayBeFull bool
+		s.locked(func() { mayBeFull = s.mayBeFull() })
 
-		rejected, ok := errors.AsType[*client.RejectedError](err)
 		switch {
-		case !ok || rejected.Code != protocol.CodeLimit || !s.limits.hasQuota:
-			s.report(fmt.Errorf("publish: %w", err))
-		case neededBytes >= limitBytes/2: // The stored bytes are only an estimate, so the quota may be full.
-			s.logf("the quota refuses #%d", r.id)
-		case time.Since(began) > quotaFreeingTime:
-			s.report(fmt.Errorf("finished jobs free their quota: at most %d bytes are needed, but: %w", neededBytes, err))
+		case response.Status != http.StatusTooManyRequests || response.Header.Get("Retry-After") == "":
+			s.report(fmt.Errorf("a refusal is retryable: got %d %s", response.Status, response.Body))
+		case mayBeFull:
+			s.logf("the queue refuses #%d", r.id)
+		case time.Since(began) >= patience:
+			s.report(fmt.Errorf("finished and dead jobs fill no limit: there is room, but: %s", response.Body))
 		default:
 			continue
 		}
@@ -113,6 +124,48 @@ func (s *scenario) sendWithinQuota(r *record) bool {
 		s.locked(func() { s.limits.refused[r] = true })
 		return false
 	}
+}
+
+// checkRoom fails if a partition was certainly full when it accepted a record. The caller holds the lock.
+func (s *scenario) checkRoom(partition uint32) error {
+	var records, bytes uint64
+	for _, r := range s.records {
+		isWaiting := func(g *group) bool {
+			j := g.jobs[r.id]
+			return j.status == open && j.runs == 0 && g.maxDeliver == 0 // A lost delivery could make it dead.
+		}
+		if r.confirmed && r.partition == partition && slices.ContainsFunc(s.groups, isWaiting) {
+			records++
+			bytes += uint64(r.size)
+		}
+	}
+
+	if s.reachesLimit(records, bytes) {
+		return fmt.Errorf("a full queue refuses: partition %d has accepted a job behind %d with %d bytes", partition,
+			records, bytes)
+	}
+	return nil
+}
+
+// mayBeFull reports whether unfinished jobs may fill a limit. The caller holds the lock.
+func (s *scenario) mayBeFull() bool {
+	if s.limits.hasQuota {
+		return s.neededBytes() >= limitBytes/2 // The stored bytes are only an estimate.
+	}
+
+	var records, bytes uint64
+	for _, r := range s.records {
+		isOpen := func(g *group) bool { return g.jobs[r.id].status == open }
+		if r.confirmed && slices.ContainsFunc(s.groups, isOpen) {
+			records++
+			bytes += uint64(r.size + jobOverheadBytes)
+		}
+	}
+	return s.reachesLimit(records, bytes)
+}
+
+func (s *scenario) reachesLimit(records, bytes uint64) bool {
+	return s.spec.MaxRecords > 0 && records >= s.spec.MaxRecords || s.spec.MaxBytes > 0 && bytes >= s.spec.MaxBytes
 }
 
 // mayNeed reports whether the queue may still have to keep a record. The caller holds the lock.
@@ -131,18 +184,4 @@ func (s *scenario) neededBytes() (bytes uint64) {
 		}
 	}
 	return bytes
-}
-
-// noteExcess marks the records that a limit may delete from now on. The caller holds the lock.
-func (s *scenario) noteExcess() {
-	var records, bytes uint64
-	for _, r := range slices.Backward(s.records) {
-		if s.spec.MaxRecords > 0 && records >= s.spec.MaxRecords || s.spec.MaxBytes > 0 && bytes >= s.spec.MaxBytes {
-			s.limits.excess[r] = true
-		}
-		if s.mayNeed(r) {
-			records++
-			bytes += uint64(r.size + jobOverheadBytes)
-		}
-	}
 }

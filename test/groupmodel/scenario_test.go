@@ -71,6 +71,9 @@ func startScenario(w *world, number int) *scenario {
 	switch d.IntN(12) {
 	case 0:
 		s.spec.MaxRecords = pick[uint64](d, 1, 5, 100)
+		if s.spec.Queue { // It would refuse publishes, which startLimitedQueue covers.
+			s.spec.MaxRecords = 0
+		}
 	case 1:
 		s.spec.MaxAge = 5 * time.Second
 	}

@@ -36,8 +36,10 @@ type ProduceBatch struct {
 	unpacked int // The bytes that Convert last returned, or BytesMax if it failed on a compressed batch.
 }
 
-// ProduceRequest is what the batches of one request share. The zero value is ready.
+// ProduceRequest is what the batches of one request share.
 type ProduceRequest struct {
+	Order *RetryOrder // that of the connection
+
 	unpacked excess
 	caughtUp bool // This node has applied everything that was acknowledged before the request.
 }
@@ -139,6 +141,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 	}
 
 	if fail != nil {
+		p.End(0)
 		p.Release(overhead + b.BytesMax)
 		return fail
 	}
@@ -147,7 +150,8 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	p.Release(b.BytesMax - count.bytes)
 
-	n.Replica.SubmitRechecked(auth, p.Recheck, encoded, func(r state.Result, _ uint64, err error) {
+	n.Replica.SubmitRechecked(auth, p.Recheck, encoded, func(r state.Result, index uint64, err error) {
+		p.End(index)
 		p.Release(overhead + count.bytes)
 		c.Account.NewWindows.Release(newWindows)
 
@@ -203,7 +207,10 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right s
 	}
 
 	header := protocol.PublishBatch{Topic: b.Topic, Partition: b.Partition, Epoch: b.Epoch, Sequence: b.Sequence}
-	cmd.Batches, fail = p.CheckBlobs(header, blobs)
+	fail = b.Request.Order.admit(b, blobs, func() (fail *apierror.Error) {
+		cmd.Batches, fail = p.CheckBlobs(b.Producer, header, blobs)
+		return fail
+	})
 	return cmd, fail
 }
 

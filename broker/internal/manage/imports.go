@@ -86,6 +86,7 @@ func PlanImport(c *session.Caller, m *protocol.ImportPlan) (protocol.Message, *a
 
 	// The caller has sent the names in Placed and Losses, but need not know the others.
 	answer := &protocol.ImportPlanned{Queue: plan.Queue, Digest: plan.Terms.Digest[:]}
+	answer.QueuesRefuse = c.Node.Replica.View().QueuesRefuse()
 	for _, name := range plan.Placed {
 		answer.Placed = append(answer.Placed, string(name))
 	}

@@ -2,10 +2,12 @@ package manage
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -22,6 +24,13 @@ const (
 func (p *preview) retentionLines(next *state.Spec) (lines []string) {
 	old := &p.topic.Spec
 	lowersAge := setting.IsTighter(next.MaxAge, old.MaxAge)
+
+	if next.Queue && p.view.QueuesRefuse() && !p.hasOnlooker() {
+		withoutLimits := *next // They delete nothing.
+		withoutLimits.MaxBytes = 0
+		withoutLimits.MaxRecords = 0
+		next = &withoutLimits
+	}
 
 	var all, deleted topic.Offset
 	for _, id := range p.topic.Partitions {
@@ -60,6 +69,14 @@ func (p *preview) retentionLines(next *state.Spec) (lines []string) {
 	}
 
 	return lines
+}
+
+// hasOnlooker reports whether the topic keeps records for a Kafka group that cannot empty it. The limits of a queue
+// delete those.
+func (p *preview) hasOnlooker() bool {
+	return slices.ContainsFunc(p.view.Queue(p.topic).Groups(), func(g protocol.AttachedGroup) bool {
+		return g.Kind == protocol.GroupKafka && !g.Empties
+	})
 }
 
 // spellAge writes out minutes, because people take "6m" for months.

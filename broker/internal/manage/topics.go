@@ -232,6 +232,8 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 	view := c.Node.Replica.View()
 	recent := c.Node.Activity.Report()
 	info.Bytes, info.TieredBytes = c.Node.Storage.TopicBytes(t)
+	info.FullPercent = c.Node.Backlog.FullPercent(t)
+	info.RefusesWhenFull = t.Spec.Queue && view.QueuesRefuse()
 	info.BytesPerSecond = recent.Bytes[t.Name]
 	info.RecordsPerSecond = recent.Rates[t.Name]
 

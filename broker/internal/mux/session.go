@@ -69,6 +69,11 @@ func (s *Session) Caller() *session.Access { return s.access }
 // Activity returns the recent rates that the caller may see; see manage.Activity.
 func (s *Session) Activity() activity.Report { return manage.Activity(s.inner.Caller()) }
 
+// NearlyFullQueues is manage.NearlyFullQueues.
+func (s *Session) NearlyFullQueues() []protocol.TopicInfo {
+	return manage.NearlyFullQueues(s.inner.Caller())
+}
+
 // TopicGroups is manage.TopicGroups for the caller, who must have a right on the topic.
 func (s *Session) TopicGroups(t topic.Name, yield func(manage.GroupLag) bool) {
 	manage.TopicGroups(s.inner.Caller(), t, yield)

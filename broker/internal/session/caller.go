@@ -27,6 +27,7 @@ type Caller struct {
 	ReadsZstd    bool                   // The client can decompress batches. Otherwise its subscriptions unpack them.
 	ReadsShort   bool                   // The client understands batches that share their publishers; see shorten.
 	ReadsPlain   bool                   // The client wants protocol.Records instead of stored batches.
+	IsWorker     bool                   // The client runs jobs that it gets on another connection.
 	BatchVersion uint8                  // The newest batch format that the client understands, or 0 for any.
 	Welcomed     protocol.ResolvedTopic // The topic that WELCOME has described to the client.
 

@@ -97,7 +97,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 
 	m.startAtZero()
 	if r != nil {
-		stateRegistry.MustRegister(n.Groups.Collector(), usesCollector{n})
+		stateRegistry.MustRegister(n.Groups.Collector(), usesCollector{n}, fullQueueCollector{n})
 		r.MustRegister(expiryCollector{n}, whileServing{stateRegistry, n})
 	}
 	return m
@@ -126,7 +126,7 @@ var countedLimits = []string{
 	"kafka_producers", "kafka_assignments", "queued_records", "given_back_records",
 	"tokens", "certificates", "renewals", "revocations", "snapshots", "publish_quota", "read_quota", "storage_quota",
 	"transactions", "transaction_bytes", "compaction_backlog", "tier_backlog", "group_memory", "changes_per_day",
-	"imports",
+	"imports", limitQueueFull,
 }
 
 // startAtZero creates every series with the value 0. Prometheus would not see the first increase of a series that

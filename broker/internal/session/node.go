@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -41,6 +42,7 @@ type Node struct {
 	Reads       *readbudget.Budget
 	Usage       *quota.Usage
 	Storage     *quota.Storage
+	Backlog     *backlog.Meter
 	Compressors Compressors
 	Unpacked    batch.UnpackCache
 	Activity    activity.Sampler

@@ -22,7 +22,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 
 	size, saved, recordBytes := publishSize(publish)
 	size += state.PlainPublishOverheadBytes
-	p := &publication{caller: c}
+	p := &publication{caller: c, key: m.Key, isWhole: true}
 	return p.propose(id, publish, size+saved, recordBytes, func(auth cluster.AuthVersion) ([]byte, *apierror.Error) {
 		cmd, fail := p.check(auth, publish)
 		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {

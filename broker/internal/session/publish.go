@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -63,6 +64,13 @@ type publication struct {
 
 	transactionID topic.Name // Empty unless the records belong to a Kafka transaction.
 	imported      topic.Name // The name that an import has reserved. Its publication has no targets.
+
+	// These are for the limits of queues; see admit.
+	producer, key [16]byte            // what identifies a repeat; each may be zero
+	isWhole       bool                // Several batches may be for one partition, and all or none are stored.
+	isScheduled   bool                // The record is appended to the schedule first.
+	tickets       []backlog.Ticket    // one for each admitted batch of a queue with limits
+	admitted      []topic.PartitionID // the partition of each ticket
 }
 
 // recordCount is the size of a batch, for the metrics.
@@ -82,6 +90,7 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 		return cmd, fail
 	}
 
+	p.producer = m.Producer
 	p.targets = targetsOf(c.Node.Replica.View(), m.Batches)
 	p.counts = make([]recordCount, 0, len(m.Batches))
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
@@ -114,6 +123,12 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 		}
 		if t.fail != nil {
 			t.fail = nameRefusedRecords(c.Node, t.topic, &m.Batches[i], t.fail)
+			continue
+		}
+
+		// This check comes last, because it counts the batch against the limits.
+		t.fail = p.admit(t.topic, &b, len(b.Records))
+		if t.fail != nil {
 			continue
 		}
 
@@ -177,11 +192,6 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	}
 	if info.Count != m.Count {
 		return b, apierror.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
-	}
-
-	// This check comes last, because it counts the bytes against the storage quota.
-	if fail := n.checkStorage(t.Name, len(records)); fail != nil {
-		return b, fail
 	}
 
 	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
@@ -284,12 +294,14 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 	}
 
 	if fail != nil {
+		p.endTickets(0)
 		c.window.release(size)
 		c.Answer(id, nil, fail.WithOutcome(protocol.OutcomeRejected))
 		return nil
 	}
 
 	done := func(r state.Result, index uint64, err error) {
+		p.endTickets(index)
 		c.window.release(size)
 		fail := apierror.FromResult(&r)
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	n := recordCount{1, len(p.Records)}
 	size := state.ScheduleOverheadBytes + n.bytes
-	pub := &publication{caller: c}
+	pub := &publication{caller: c, key: p.Key, isScheduled: true}
 	publish := &protocol.Publish{Producer: p.Producer,
 		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
 			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}

@@ -62,8 +62,8 @@ func (p *TopicPublish) Limits() (_ batch.Limits, compacted bool) {
 }
 
 // CheckBlobs checks records for the resolved topic, and returns one batch of the command for each blob. header has the
-// fields that all batches share. If all blobs pass, the write is audited.
-func (p *TopicPublish) CheckBlobs(header protocol.PublishBatch, blobs []protocol.PlainBatch) (
+// fields that all batches share. If all blobs pass, the write is audited, and the caller must call End.
+func (p *TopicPublish) CheckBlobs(producer [16]byte, header protocol.PublishBatch, blobs []protocol.PlainBatch) (
 	batches []state.PublishBatch, fail *apierror.Error) {
 	c := p.publication.caller
 	t := p.publication.targets[0].topic
@@ -77,9 +77,25 @@ func (p *TopicPublish) CheckBlobs(header protocol.PublishBatch, blobs []protocol
 		}
 	}
 
+	// The client has sent one batch, so the limits take or refuse the blobs together.
+	whole := batches[0]
+	bytes := len(whole.Records)
+	for i := 1; i < len(batches); i++ {
+		whole.Info.Count += batches[i].Info.Count
+		bytes += len(batches[i].Records)
+	}
+
+	p.publication.producer = producer
+	if fail := p.publication.admit(t, &whole, bytes); fail != nil {
+		return nil, fail
+	}
+
 	c.auditWrite(t)
 	return batches, nil
 }
+
+// End says that the publish has its outcome. index is that of its Raft entry, or 0 if it has none.
+func (p *TopicPublish) End(index uint64) { p.publication.endTickets(index) }
 
 // Recheck is the cluster.Recheck of the publish.
 func (p *TopicPublish) Recheck() (cluster.AuthVersion, bool) { return p.publication.recheck() }

@@ -755,3 +755,15 @@ def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyP
             site.app.control.purge()
         with pytest.raises(DeniedError, match=r"topic celery\.queue\.typo does not exist"):
             site.send("add", 1, 1, queue="typo")
+
+
+@pytest.mark.parametrize("pool", POOLS)
+def test_a_chain_goes_on_in_a_full_queue(site: Site, waxwing: Client, pool: str) -> None:
+    """The running task fills the queue, and is acknowledged only after it has sent the next one."""
+    tasks = site.app.tasks
+    (site.folder / "go").touch()
+    last = (tasks["hold_late"].si("first") | tasks["note"].si("last")).delay()
+    waxwing.alter_topic(site.queue, max_records=1)
+
+    site.worker(pool, "--queues", "celery")
+    assert result_of(last) == "last"

@@ -9,7 +9,7 @@ import { type ClientOptions, resolveTarget, type Server, type Target } from "./o
 import { Outage } from "./outage.js";
 import { Round } from "./round.js";
 import { Servers } from "./servers.js";
-import { backoff, type CallOptions, Condition, checkTimeout, Wait } from "./wait.js";
+import { backoff, type CallOptions, Condition, checkTimeout, overloadedPauseMs, Wait } from "./wait.js";
 import { EventType, Kind, type Request } from "./wire.js";
 
 const reloadTicks = 2000 / tickMs;
@@ -156,7 +156,7 @@ export class Link {
       if (final) throw answer;
 
       wait.reason = answer;
-      await wait.sleep(backoff(failures));
+      await wait.sleep(backoff(failures, answer.code === "overloaded" ? overloadedPauseMs : undefined));
     }
   }
 

@@ -3,6 +3,7 @@ import { WaxwingError } from "./errors.js";
 import { Condition } from "./wait.js";
 
 const recordOverhead = 400; // the approximate bytes of a record's objects and promise
+const refusedBuffersMax = 3; // how many times bufferBytes may wait for full queues, besides other records
 
 /** The number of publishes without an outcome, in all clients of this thread. */
 let unsent = 0;
@@ -20,6 +21,8 @@ function reportUnsent(): void {
 export class Outbox {
   readonly changed = new Condition();
   count = 0;
+  /** Lists the topics whose records the broker refuses for now, with the number and the size of those records. */
+  refusedTopics: () => { name: string; count: number; bytes: number }[] = () => [];
   #bytes = 0;
   readonly #bytesMax: number;
 
@@ -31,9 +34,9 @@ export class Outbox {
     return this.#bytes > this.#bytesMax / 2;
   }
 
-  add(bytes: number): void {
-    // An empty outbox takes any record, so that a record above the limit can still be published.
-    if (this.count > 0 && this.#bytes + bytes + recordOverhead > this.#bytesMax) {
+  /** Counts a publish, or throws if there is no room. `topic` is missing if there may be several. */
+  add(bytes: number, topic?: string): void {
+    if (!this.#fits(this.#bytes, bytes) && !this.#fits(this.#bytes - this.#refusedBytes(topic), bytes)) {
       const text = `${this.count} publishes wait for the broker; await client.drain() in between, or raise bufferBytes`;
       throw new WaxwingError("buffer_full", text);
     }
@@ -44,6 +47,20 @@ export class Outbox {
     this.#bytes += bytes + recordOverhead;
     this.count++;
     unsent++;
+  }
+
+  /** An empty outbox takes any record, so that a record above the limit can still be published. */
+  #fits(used: number, bytes: number): boolean {
+    return used === 0 || used + bytes + recordOverhead <= this.#bytesMax;
+  }
+
+  /** The memory of the records that wait for full queues other than `topic`. They must not block that topic. */
+  #refusedBytes(topic: string | undefined): number {
+    let refused = 0;
+    for (const { name, count, bytes } of this.refusedTopics()) {
+      if (name !== topic) refused += bytes + count * recordOverhead;
+    }
+    return Math.min(refused, refusedBuffersMax * this.#bytesMax);
   }
 
   remove(bytes: number): void {

@@ -7,7 +7,7 @@ import type { Link, User } from "./link.js";
 import type { Outbox } from "./outbox.js";
 import { Queue } from "./queue.js";
 import { type Ack, tooLarge } from "./record.js";
-import { aborted, backoff, type CallOptions, checkTimeout, onAbort, timedOut } from "./wait.js";
+import { aborted, backoff, type CallOptions, checkTimeout, onAbort, overloadedPauseMs, timedOut } from "./wait.js";
 import { Kind, linearizable } from "./wire.js";
 
 /** An encoded record, and what decides its partition. */
@@ -54,6 +54,9 @@ class Topic {
   knownUntil = 0;
   resolving = false;
   keylessCounter = Math.floor(Math.random() * 2 ** 30); // picks the partition for records without a key
+  /** The number and the size of the records without an outcome. */
+  count = 0;
+  bytes = 0;
   failures = 0;
   pausedUntil = 0;
   reason: WaxwingError | undefined;
@@ -96,6 +99,7 @@ export class Producer implements User {
   constructor(link: Link, outbox: Outbox) {
     this.#link = link;
     this.#outbox = outbox;
+    outbox.refusedTopics = () => [...this.#busy].filter((topic) => topic.reason?.code === "overloaded");
   }
 
   /** Queues a record. If the record cannot be queued, it throws at once instead of returning a promise. */
@@ -105,7 +109,9 @@ export class Producer implements User {
 
     const deadline = performance.now() + checkTimeout("timeout", timeout);
     const topic = this.#topics.get(name) ?? this.#addTopic(name);
-    this.#outbox.add(record.bytes.length);
+    this.#outbox.add(record.bytes.length, name);
+    topic.count++;
+    topic.bytes += record.bytes.length;
 
     if (this.#busy.size === 0) this.#link.hold(this);
     this.#busy.add(topic);
@@ -355,7 +361,8 @@ export class Producer implements User {
 
     let offset = first;
     for (const pending of records) {
-      if (this.#finish(pending)) pending.resolve({ topic: topic.name, partition, offset, timestamp, duplicate: false });
+      const ack = { topic: topic.name, partition, offset, timestamp, duplicate: false };
+      if (this.#finish(topic, pending)) pending.resolve(ack);
       offset++;
     }
   }
@@ -420,14 +427,17 @@ export class Producer implements User {
   #pause(topic: Topic, reason: WaxwingError): void {
     const now = performance.now();
     topic.reason = reason;
-    if (topic.pausedUntil <= now) topic.pausedUntil = now + backoff(topic.failures++, 1000);
+    const most = reason.code === "overloaded" ? overloadedPauseMs : 1000;
+    if (topic.pausedUntil <= now) topic.pausedUntil = now + backoff(topic.failures++, most);
   }
 
   /** Marks a record as done and frees its room in the outbox. Returns false if it was already done. */
-  #finish(pending: Pending): boolean {
+  #finish(topic: Topic, pending: Pending): boolean {
     if (pending.done) return false;
     pending.done = true;
     pending.unwatch?.();
+    topic.count--;
+    topic.bytes -= pending.record.bytes.length;
     this.#outbox.remove(pending.record.bytes.length);
     return true;
   }
@@ -438,6 +448,6 @@ export class Producer implements User {
     error: WaxwingError,
     outcome: Outcome = pending.sent ? "unknown" : "rejected",
   ): void {
-    if (this.#finish(pending)) pending.reject(failure(`publish to ${topic.name}`, error, outcome));
+    if (this.#finish(topic, pending)) pending.reject(failure(`publish to ${topic.name}`, error, outcome));
   }
 }

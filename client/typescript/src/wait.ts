@@ -52,6 +52,9 @@ export function checkTimeout(name: string, ms: number): number {
   return ms === Infinity ? ms : checkInteger(name, Math.ceil(ms), 0, 2 ** 31 - 1);
 }
 
+/** The longest pause after the code `overloaded`. A full queue may have room at any moment. */
+export const overloadedPauseMs = 500;
+
 /** Returns the pause before a retry: from 50 ms, doubled for each failure up to `most`, with jitter. */
 export function backoff(failures: number, most = 2000): number {
   return Math.min(50 * 2 ** failures, most) * (0.5 + Math.random() / 2);

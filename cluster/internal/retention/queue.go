@@ -2,19 +2,16 @@ package retention
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
-	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const (
-	jobReadBytes = 64 << 10 // of one read
-
 	// jobExactBytes is how many bytes of a range are read for max_bytes. The rest is counted by whole stored values.
 	jobExactBytes = 256 << 10
 
@@ -62,7 +59,7 @@ type jobPiece struct {
 }
 
 // lowOffset returns the first offset that the limits keep. It reads only jobs that the last round has not counted.
-func (c *jobCounts) lowOffset(key jobKey, reader *jobReader, question jobQuestion) (topic.Offset, error) {
+func (c *jobCounts) lowOffset(key jobKey, reader *backlog.Reader, question jobQuestion) (topic.Offset, error) {
 	last := c.last[key]
 	if last == nil {
 		last = &jobCount{jobQuestion: jobQuestion{stored: question.stored}}
@@ -90,7 +87,7 @@ func (c *jobCounts) lowOffset(key jobKey, reader *jobReader, question jobQuestio
 }
 
 // measure divides the needed ranges into pieces of known size.
-func (c *jobCount) measure(reader *jobReader, last *jobCount) (err error) {
+func (c *jobCount) measure(reader *backlog.Reader, last *jobCount) (err error) {
 	known := slices.DeleteFunc(slices.Clone(last.pieces), func(p jobPiece) bool {
 		return !p.wasRead || p.From < c.stored.From || c.needs.Count(p.From, p.End) < p.End-p.From
 	})
@@ -113,8 +110,8 @@ func (c *jobCount) measure(reader *jobReader, last *jobCount) (err error) {
 				known = known[1:]
 			case unknown.From >= c.removedBelow && (c.maxBytes == 0 || bytes >= jobExactBytes):
 				piece, err = c.estimate(reader, unknown)
-			case reader.readBytes < jobRoundBytes || unknown.From >= newFrom:
-				piece, err = reader.measure(unknown)
+			case reader.BytesRead < jobRoundBytes || unknown.From >= newFrom:
+				piece, err = readJobs(reader, unknown)
 			default:
 				c.isComplete = false
 				unknown.End = min(unknown.End, newFrom)
@@ -138,18 +135,24 @@ func (c *jobCount) measure(reader *jobReader, last *jobCount) (err error) {
 	return nil
 }
 
+// readJobs returns the size of the first jobs in a range, as far as one read reaches.
+func readJobs(reader *backlog.Reader, r state.OffsetRange) (jobPiece, error) {
+	piece, err := reader.Measure(r)
+	return jobPiece{OffsetRange: piece.OffsetRange, records: piece.Records, bytes: piece.Bytes, wasRead: true}, err
+}
+
 // estimate returns a lower bound for the size of the jobs in a range, without reading them.
-func (c *jobCount) estimate(reader *jobReader, r state.OffsetRange) (piece jobPiece, err error) {
+func (c *jobCount) estimate(reader *backlog.Reader, r state.OffsetRange) (piece jobPiece, err error) {
 	piece.OffsetRange = r
 	piece.records = uint64(max(r.End-max(r.From, c.removedBelow), 0))
 	if c.maxBytes > 0 {
-		piece.bytes, _, err = reader.log.CountBack(reader.id, r.From, r.End, math.MaxUint64)
+		piece.bytes, _, err = reader.Log.CountBack(reader.Partition, r.From, r.End, math.MaxUint64)
 	}
 	return piece, err
 }
 
 // lowOffset counts from the newest jobs backwards until they fill a limit.
-func (c *jobCount) lowOffset(reader *jobReader) (low topic.Offset, err error) {
+func (c *jobCount) lowOffset(reader *backlog.Reader) (low topic.Offset, err error) {
 	recordsLeft, bytesLeft := c.maxRecords, c.maxBytes
 	for _, p := range slices.Backward(c.pieces) {
 		fillsRecords := c.maxRecords > 0 && p.records >= recordsLeft
@@ -160,7 +163,7 @@ func (c *jobCount) lowOffset(reader *jobReader) (low topic.Offset, err error) {
 			low = p.From + topic.Offset(p.records-recordsLeft)
 		}
 		if fillsBytes {
-			_, at, err := reader.log.CountBack(reader.id, p.From, p.End, bytesLeft)
+			_, at, err := reader.Log.CountBack(reader.Partition, p.From, p.End, bytesLeft)
 			return max(low, at), err
 		}
 		if fillsRecords {
@@ -172,83 +175,4 @@ func (c *jobCount) lowOffset(reader *jobReader) (low topic.Offset, err error) {
 	}
 
 	return 0, nil
-}
-
-// jobReader measures ranges of one partition, in ascending order. It reads a batch only once, however many ranges lie
-// in it.
-type jobReader struct {
-	log       *storage.Log
-	view      *state.View
-	id        topic.PartitionID
-	readBytes int
-
-	buf  []byte
-	jobs []storedJob  // those of the last read that are not counted yet
-	next topic.Offset // the offset after the last read
-}
-
-type storedJob struct {
-	at    topic.Offset
-	bytes uint64
-}
-
-// measure returns the size of the first jobs in a range, as far as one read reaches.
-func (j *jobReader) measure(r state.OffsetRange) (jobPiece, error) {
-	if r.From >= j.next {
-		if err := j.read(r.From); err != nil {
-			return jobPiece{}, err
-		}
-	}
-
-	piece := jobPiece{OffsetRange: state.OffsetRange{From: r.From, End: min(j.next, r.End)}, wasRead: true}
-	for ; len(j.jobs) > 0 && j.jobs[0].at < piece.End; j.jobs = j.jobs[1:] {
-		if job := j.jobs[0]; job.at >= piece.From {
-			piece.records++
-			piece.bytes += job.bytes
-		}
-	}
-
-	return piece, nil
-}
-
-// read lists the jobs of some batches. Each gets its share of the stored bytes, which may be compressed.
-func (j *jobReader) read(from topic.Offset) (err error) {
-	j.buf, j.next, _, err = j.log.Read(j.id, from, jobReadBytes, j.buf[:0])
-	if err != nil {
-		return err
-	}
-	if j.next <= from { // The state has these records, but the log gets them a moment later.
-		return storage.ErrTrimmed
-	}
-
-	j.jobs = j.jobs[:0]
-	j.readBytes += len(j.buf)
-
-	var b batch.Batch
-	for rest := j.buf; len(rest) > 0; {
-		if rest, err = batch.Parse(rest, &b); err != nil {
-			return fmt.Errorf("offset %d: %w: %w", from, storage.ErrCorrupt, err)
-		}
-		if b.Len() == 0 || j.view.Aborted(&b.Meta) {
-			continue
-		}
-
-		stored := uint64(len(b.Raw))
-		if batch.IsCompressed(b.Records) {
-			if err := b.Unpack(); err != nil {
-				return fmt.Errorf("offset %d: %w", b.BaseOffset, err)
-			}
-			j.readBytes += len(b.Records)
-		}
-
-		err = b.Each(func(at topic.Offset, _ *batch.Record, raw []byte) bool {
-			j.jobs = append(j.jobs, storedJob{at, stored * uint64(len(raw)) / uint64(len(b.Records))})
-			return true
-		})
-		if err != nil {
-			return fmt.Errorf("offset %d: %w", b.BaseOffset, err)
-		}
-	}
-
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
@@ -153,6 +154,12 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 		}
 	}
 
+	// The limits of a queue that refuses publishes delete only what nobody but subscribers holds back.
+	keepsJobs := spec.Queue && view.QueuesRefuse()
+	if keepsJobs && (needs == nil || needs.Certain == nil) {
+		return byAge, nil
+	}
+
 	if spec.MaxRecords > 0 && uint64(p.Next-p.Low) > spec.MaxRecords {
 		byRecords = p.Next - topic.Offset(spec.MaxRecords)
 	}
@@ -182,11 +189,15 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 			return low, nil
 		}
 
-		measured, err := jobs.lowOffset(jobKey{p.ID, isCertain}, &jobReader{log: r.Log, view: view, id: p.ID}, question)
+		reader := &backlog.Reader{Log: r.Log, View: view, Partition: p.ID}
+		measured, err := jobs.lowOffset(jobKey{p.ID, isCertain}, reader, question)
 		return max(low, measured), err
 	}
 
 	low, err := byJobs(needs, false)
+	if keepsJobs {
+		return max(byAge, min(low, needs.Certain.Ranges[0].From)), err
+	}
 	if needs == nil || needs.Certain == nil || low <= needs.Certain.Ranges[0].From {
 		return max(byAge, low), err
 	}

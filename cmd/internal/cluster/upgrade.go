@@ -12,6 +12,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
+// refusingQueuesVersion is the first cluster version in which a full queue refuses publishes.
+const refusingQueuesVersion = 4
+
 // newClusterFinalize returns `waxwing cluster finalize-upgrade`. It asks for confirmation, because nodes cannot go back
 // to the old program afterwards.
 func newClusterFinalize(a *cli.App) *cobra.Command {
@@ -34,7 +37,14 @@ unreachable. It can be repeated.`,
 			}
 
 			question := fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)
-			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				if version >= refusingQueuesVersion {
+					warnOfFullQueues(ctx, a, c)
+				}
+				if err := a.Confirm(question); err != nil {
+					return err
+				}
+
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
@@ -45,6 +55,23 @@ unreachable. It can be repeated.`,
 				return nil
 			})
 		},
+	}
+}
+
+// warnOfFullQueues names the queues whose publishers may have to wait after the upgrade. A failure is only a warning,
+// because the caller needs no permission on topics.
+func warnOfFullQueues(ctx context.Context, a *cli.App, c *client.Client) {
+	for t, err := range c.Topics().List(ctx, ">") {
+		if err != nil {
+			a.Warnf("warning: check for full queues: %v", err)
+			return
+		}
+
+		if t.IsNearlyFull() {
+			a.Warnf("warning: queue %s is %d%% full. From cluster version %d, a full queue refuses publishes. Start "+
+				"workers, remove unused groups, or raise the limit; see 'waxwing topic show %s'.", t.Name, t.FullPercent,
+				refusingQueuesVersion, t.Name)
+		}
 	}
 }
 

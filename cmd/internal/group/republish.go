@@ -169,6 +169,8 @@ func (t *republishTarget) reserve(r *client.DeadRecord) error {
 
 	var limit string
 	switch {
+	case t.RefusesWhenFull: // The publish waits for room.
+		return nil
 	case t.MaxRecords > 0 && t.records[partition] > t.MaxRecords:
 		limit = "max_records"
 	case t.MaxBytes > 0 && t.bytes[partition] > t.MaxBytes:

@@ -20,8 +20,8 @@ import (
 var usage = map[string]string{
 	"partitions":    "`number` of partitions (default 1, also for 0); it can be increased, never reduced",
 	"max_age":       "delete records older than this `age`, such as 90m, 168h or 7d",
-	"max_bytes":     "delete the oldest records beyond this `size` per partition, such as 512MiB or 10GiB",
-	"max_records":   "delete the oldest records beyond this `number` per partition",
+	"max_bytes":     "keep this `size` per partition, such as 10GiB; a full queue refuses publishes",
+	"max_records":   "keep this `number` of records per partition; a full queue refuses publishes",
 	"compact":       "keep only the latest record of each key",
 	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
 	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
@@ -306,6 +306,10 @@ func showTopic(a *cli.App, info *client.TopicInfo) error {
 		default:
 			t.Add(v.Name, v)
 		}
+	}
+
+	if info.Queue && (info.MaxRecords > 0 || info.MaxBytes > 0) {
+		t.Add("full_percent", info.FullPercent)
 	}
 
 	t.Add("records", info.Records)

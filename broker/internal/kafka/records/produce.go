@@ -68,6 +68,7 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 		request:         r,
 		transactionalID: q.TransactionID,
 		version:         q.Version,
+		shared:          kafkasession.ProduceRequest{Order: api.ConnState[kafkasession.RetryOrder](r)},
 	}
 	for _, t := range q.Topics {
 		answers := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))

@@ -28,6 +28,8 @@ type overviewPage struct {
 	HasTopics      bool
 	Topics, Groups ranking
 
+	FullQueues []protocol.TopicInfo // those that are nearly full, the fullest first
+
 	Survey   *manage.GroupSurvey
 	Troubles []troubleCard // only those with groups
 	Troubled int           // how many groups have any trouble
@@ -84,6 +86,7 @@ func loadOverview(req *pageRequest) (any, error) {
 		p.Topics.add(name, rate)
 	}
 
+	p.FullQueues = req.Session.NearlyFullQueues()
 	p.Survey, err = req.Session.SurveyGroups(req.ctx, matcher(""))
 	if err != nil {
 		return nil, err

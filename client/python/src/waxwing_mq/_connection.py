@@ -61,7 +61,7 @@ class Connection(asyncio.Protocol):
         self.ended: Exception | None = None
         self.members: list[str] = []  # From the last MEMBERS, which may come before the engine uses the connection.
 
-        self._features = ["plain", "progress", "members"] if discovery else ["plain", "progress"]
+        self.features = ["plain", "progress", "members"] if discovery else ["plain", "progress"]
         self._on_push = on_push
         self._on_end = on_end
         self._incoming = ssl.MemoryBIO()
@@ -96,7 +96,7 @@ class Connection(asyncio.Protocol):
                 self._tls.do_handshake()
                 self.credentials.check_broker(self._tls)
                 self._secure = True
-                self.send(wire.HELLO, [[1], "waxwing-mq-python", self._features, ""], 1)
+                self.send(wire.HELLO, [[1], "waxwing-mq-python", self.features, ""], 1)
             while self._incoming.pending and (text := self._tls.read(1 << 14)):
                 self._buffer += text
         except ssl.SSLWantReadError:

@@ -45,6 +45,11 @@ def backoff(failures: int, most: float = 1) -> float:
     return min(0.05 * 2.0 ** min(failures, 10), most) * random.uniform(0.5, 1)
 
 
+def retry_pause(failures: int, last: Failure | None) -> float:
+    """Returns the backoff after a refusal. It is shorter for a full queue, which may have room at any moment."""
+    return backoff(failures, 0.5 if last and last.code == "overloaded" else 1)
+
+
 class OpenStream(Protocol):
     """What the engine needs of a subscription, a group member or a responder. `Stream` implements it."""
 
@@ -81,6 +86,7 @@ class Engine:
 
         self.frame_bytes = self.record_bytes = self.batch_bytes = 0  # The broker's limits, from WELCOME.
         self.throttled_until = 0.0  # Until this time the broker throttles publishes, so they do not time out.
+        self.is_worker: Callable[[], bool] = lambda: False  # The process runs jobs that another one receives.
         self.on_tick: Callable[[], None] = lambda: None
         self.on_change: Callable[[], None] = lambda: None
         self.closed = False
@@ -262,6 +268,8 @@ class Engine:
     async def _open(self, server: Server, address: str, credentials: Credentials) -> Connection:
         """Connects to one address, waits for WELCOME, and checks that the client can use this broker."""
         connection = Connection(server, credentials, self.config.discovery, self._on_push, self._on_end)
+        if self.is_worker():
+            connection.features.append("worker")
         self.connections.add(connection)
         try:
             async with asyncio.timeout(_DIAL_SECONDS):
@@ -473,7 +481,7 @@ class Engine:
                 raise unknown(what, connection.ended or "no answer in time")
 
             # Closing the client cuts the pause short.
-            await self.changed.wait(lambda: self.closed, min(backoff(failures), deadline - monotonic()))
+            await self.changed.wait(lambda: self.closed, min(retry_pause(failures, last), deadline - monotonic()))
         raise self.give_up(what, uncertain, last)
 
     async def shut_down(self) -> None:

@@ -20,7 +20,7 @@ import msgpack
 
 from . import _wire as wire
 from ._connection import Answer
-from ._engine import Engine, backoff
+from ._engine import Engine, retry_pause
 from ._internals import is_held
 from ._log import Sender, log
 from ._native import Lock, monotonic
@@ -35,6 +35,7 @@ T = TypeVar("T")
 
 _BATCH_BYTES = 1 << 20
 _RECORD_OVERHEAD = 64  # The memory of a record beyond its bytes. It also keeps a batch below 65,535 records.
+_REFUSED_BUFFERS = 3  # How many buffers of records may wait for full queues, besides those of other topics.
 _TOPIC_SECONDS = 30  # After this time an idle topic is forgotten, and a busy one is asked for new partitions.
 _FAILED = "records are not acknowledged"
 
@@ -236,7 +237,7 @@ class Producer:
     ) -> Receipt | None:
         """`nested` says that a signal handler or a destructor has interrupted code that holds the lock."""
         topic = self._topics.get(name)
-        if topic is None or topic.stale or self._size >= self._limit or self.closing:
+        if topic is None or topic.stale or not self._has_room(name) or self.closing:
             return None
 
         blob = msgpack.packb(record) if nested else self._pack(record)
@@ -247,6 +248,21 @@ class Producer:
             blob = ExplicitlyPartitioned(blob)
         append = self._append_later if nested else self._append_locked
         return append(topic, topic.choose(record[0], number), blob, sender)
+
+    def _has_room(self, name: str) -> bool:
+        """Whether the buffer takes a record for a topic. Records that wait for another, full queue do not count.
+
+        It needs no lock, because it iterates over copies.
+        """
+        if self._size < self._limit:
+            return True
+
+        refused = 0
+        for partition in list(self._busy):
+            batches = list(partition.batches)
+            if partition.topic.name != name and batches and batches[0].last and batches[0].last.code == "overloaded":
+                refused += sum(batch.size for batch in batches)
+        return self._size - min(refused, _REFUSED_BUFFERS * self._limit) < self._limit
 
     def _append_later(self, topic: Topic, number: int, blob: bytes, sender: Sender | None) -> Receipt:
         """Lets the engine's thread append a record, because the batches are in the middle of a change."""
@@ -301,7 +317,7 @@ class Producer:
     async def prepare(self, name: str, deadline: float) -> None:
         """Waits until the topic is resolved and the buffer has room."""
         await self.topic(name, deadline)
-        while not await self.room.wait(lambda: self._size < self._limit or self.closing, deadline - monotonic()):
+        while not await self.room.wait(lambda: self._has_room(name) or self.closing, deadline - monotonic()):
             # A publish does not time out while the broker throttles this client.
             deadline = self.engine.throttled_until
             if deadline < monotonic():
@@ -505,7 +521,7 @@ class Producer:
             self._finish_locked(batch, result.error(batch.what, batch.uncertain))
 
     def _retry_locked(self, batch: Batch, failure: Failure) -> None:
-        wait = backoff(batch.failures)
+        wait = retry_pause(batch.failures, failure)
         batch.last = failure
         batch.failures = batch.failures + 1
         batch.not_before = monotonic() + wait

@@ -20,7 +20,15 @@ from .._process import Core
 from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError, UnknownOutcomeError, WaxwingError
 from ..records import Record
 from ._envelope import Envelope
-from ._patience import PatientSingles, fail_without_retry, in_event_loop, is_worker, repeat_in_worker, require_open_port
+from ._patience import (
+    PatientSingles,
+    fail_without_retry,
+    in_event_loop,
+    is_worker,
+    repeat_in_worker,
+    require_open_port,
+    runs_tasks,
+)
 from ._priorities import Priorities, require_queue
 from ._settings import unsupported
 from ._table import Table
@@ -62,6 +70,7 @@ class _Client(Client):
     def _core(self) -> Core:
         core = super()._core()
         core.producer.auto_create = False
+        core.engine.is_worker = runs_tasks
         return core
 
 

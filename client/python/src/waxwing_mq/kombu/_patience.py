@@ -56,6 +56,11 @@ def is_worker() -> bool:
     return _is_worker
 
 
+def runs_tasks() -> bool:
+    """Whether this is a worker or a process of its pool. Full queues take more from those, or chains could not end."""
+    return _is_worker and "celery.apps.beat" not in sys.modules
+
+
 def note_event_loop() -> None:
     """Says that the calling thread runs no tasks, but starts them and enforces their time limits."""
     global _event_loop
