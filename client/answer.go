@@ -56,6 +56,9 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 	case kind == refusedPermanently, kind == refusedStale && q.atomic:
 		// An atomic batch was built for the old incarnation of its topics, so publishAtomic has to build a new one.
 		return failKnown
+	case m.Code == protocol.CodeOverloaded && q.atomic && !b.expects:
+		// publishAtomic waits without a slot, so that a full queue does not block the calls for other topics.
+		return failKnown
 	}
 
 	return renumber
@@ -219,6 +222,7 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		p.splitLocked(b, m.Refused)
 	case failKnown:
 		b.outdated = kind == refusedStale // publishAtomic may then build a new batch
+		b.overloaded = m.Code == protocol.CodeOverloaded
 		q.leaveGap(b)
 		p.finishLocked(b, b.lastErr)
 	case failUnknown:

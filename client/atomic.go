@@ -65,29 +65,47 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 	ctx, cancel := p.client.bounded(ctx)
 	defer cancel()
 
+	var refusal error
+	for wait := (backoff{}); ; {
+		b, futures, err := p.tryAtomic(ctx, records, schedule)
+		if b == nil && ctx.Err() != nil && refusal != nil {
+			return nil, withContextError(ctx, refusal)
+		}
+		if b == nil {
+			return nil, err
+		}
+
+		// If the client's data about a topic was out of date, build the batch again with fresh data. That would be
+		// wrong if the program expects an offset or incarnation, because these belong to the old topic.
+		rebuild := (b.outdated || b.overloaded) && !b.expects
+		if b.overloaded {
+			wait.attempt = min(wait.attempt, overloadedAttemptMax)
+		}
+		if !rebuild || sleep(ctx, wait.next()) != nil {
+			return futures, withContextError(ctx, err)
+		}
+		refusal = err
+	}
+}
+
+// tryAtomic builds a batch and waits for its outcome. It returns no batch if it has failed before sending.
+func (p *producer) tryAtomic(ctx context.Context, records []AtomicRecord,
+	schedule *protocol.Schedule) (*pubBatch, []Future, error) {
 	// Holding a slot guarantees that one of the atomic queues is idle.
 	select {
 	case p.atomicSlots <- struct{}{}:
 		defer func() { <-p.atomicSlots }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("publish: not sent: %w", contextError(ctx))
+		return nil, nil, fmt.Errorf("publish: not sent: %w", contextError(ctx))
 	}
 
-	for wait := (backoff{}); ; {
-		b, err := p.buildAtomic(ctx, records, schedule)
-		if err != nil {
-			return nil, err
-		}
-		futures := b.futures // finishLocked clears the field
-		err = p.sendAtomic(ctx, b)
-
-		// If the client's data about a topic was out of date, build the batch again with fresh data. That would be
-		// wrong if the program expects an offset or incarnation, because these belong to the old topic.
-		rebuild := b.outdated && !b.expects
-		if !rebuild || sleep(ctx, wait.next()) != nil {
-			return futures, withContextError(ctx, err)
-		}
+	b, err := p.buildAtomic(ctx, records, schedule)
+	if err != nil {
+		return nil, nil, err
 	}
+
+	futures := b.futures // finishLocked clears the field
+	return b, futures, p.sendAtomic(ctx, b)
 }
 
 // buildAtomic encodes records into one batch, with a part for each partition. It fails if a record is invalid or the

@@ -194,6 +194,9 @@ func (c *Client) greet(conn *tls.Conn, a *attempt, first *firstRecord) (*session
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
 	}
+	if c.opts.Worker {
+		hello.Features = append(hello.Features, protocol.FeatureWorker)
+	}
 	if !c.opts.DisableDiscovery {
 		hello.Features = append(hello.Features, protocol.FeatureMembers)
 	}

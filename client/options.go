@@ -131,6 +131,10 @@ type Options struct {
 	// to the leader. Default: while another one of Servers leads, records travel over a second connection, to the
 	// leader.
 	StayOnServer bool
+	// Worker says that this client publishes for a worker that gets its jobs on another connection. It may then fill a
+	// queue that its identity may consume to twice the limit, and gets ErrLimit beyond that instead of waiting.
+	// Default: only a client with an open consumer of the queue does so.
+	Worker bool
 
 	// Logger gets a line for each connect and disconnect, and warnings of what no call reports: an outage of more than
 	// 5 s and its end, failed handlers, and failures that nobody has looked at. Default: slog.Default, for warnings and

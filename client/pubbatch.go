@@ -33,23 +33,24 @@ type pubBatch struct {
 	split  *split       // replaces stored and err if the batch was split
 
 	// Guarded by producer.mu.
-	whole     *pubBatch // if this is a piece of a split: the original batch, which has the futures
-	positions []uint32  // the index of each of its records there
-	parts     []protocol.PublishBatch
-	schedule  *protocol.Schedule // set if the batch is one scheduled record
-	keyed     *keyedRecord       // set if the batch is one record with an idempotency key
-	producer  *producer          // never changes
-	queue     *batchQueue        // nil while its topic is not resolved
-	merged    []*pubBatch        // batches whose records were moved into this one
-	futures   []Future
-	created   time.Time
-	tick      uint32 // producer.tick at that time
-	lastErr   error  // why the latest attempt failed
-	state     batchState
-	pins      uint8 // how many writers are reading the records without the lock
-	unknown   bool  // an earlier attempt may be in the log
-	expects   bool  // the program expects an offset or incarnation
-	outdated  bool  // rejected because the client's data about a topic is out of date
+	whole      *pubBatch // if this is a piece of a split: the original batch, which has the futures
+	positions  []uint32  // the index of each of its records there
+	parts      []protocol.PublishBatch
+	schedule   *protocol.Schedule // set if the batch is one scheduled record
+	keyed      *keyedRecord       // set if the batch is one record with an idempotency key
+	producer   *producer          // never changes
+	queue      *batchQueue        // nil while its topic is not resolved
+	merged     []*pubBatch        // batches whose records were moved into this one
+	futures    []Future
+	created    time.Time
+	tick       uint32 // producer.tick at that time
+	lastErr    error  // why the latest attempt failed
+	state      batchState
+	pins       uint8 // how many writers are reading the records without the lock
+	unknown    bool  // an earlier attempt may be in the log
+	expects    bool  // the program expects an offset or incarnation
+	outdated   bool  // rejected because the client's data about a topic is out of date
+	overloaded bool  // rejected for now, as by a full queue
 
 	// Memory for the slices above, so that a small batch is one allocation.
 	onePart    [1]protocol.PublishBatch

@@ -47,8 +47,8 @@ func (t *Topics) Create(ctx context.Context, name string, spec TopicSpec) (Topic
 	return info, err
 }
 
-// CreateIfMissing creates a topic unless it exists, and says whether it did. It never changes an existing topic. If spec
-// sets Queue or Compact and the existing topic does not, the error is ErrExists. All other settings may differ.
+// CreateIfMissing creates a topic unless it exists, and says whether it did. It never changes an existing topic. If
+// spec sets Queue or Compact and the existing topic does not, the error is ErrExists. All other settings may differ.
 func (t *Topics) CreateIfMissing(ctx context.Context, name string, spec TopicSpec) (TopicInfo, bool, error) {
 	return t.call(ctx, "create topic", name, rpc.Again, &protocol.TopicCreate{Name: name, Spec: spec, IfNotExists: true})
 }

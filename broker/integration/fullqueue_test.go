@@ -132,6 +132,63 @@ func TestFullQueueMakesPublishersWait(t *testing.T) {
 	}
 }
 
+// A client runs only 16 such publishes at once.
+func TestIdempotentPublishesToAFullQueueBlockNoOtherTopic(t *testing.T) {
+	withLimitedQueue(t, client.TopicSpec{MaxRecords: 1}, func(t *testing.T, q *limitedQueue) {
+		const publishers = 40
+		ctx := t.Context()
+		q.publish("waits", 1, 10)
+
+		results := make(chan error)
+		for i := range publishers {
+			go func() {
+				results <- clienttest.ErrOf(q.Publish(ctx, "jobs", client.Record{}, client.IdempotencyKey(strconv.Itoa(i))))
+			}()
+		}
+
+		time.Sleep(5 * time.Second)
+		began := time.Now()
+		q.must(q.Publish(ctx, "other", client.Record{}, client.IdempotencyKey("other")))
+		if waited := time.Since(began); waited > time.Second {
+			t.Errorf("another topic has waited for %v", waited)
+		}
+
+		for range publishers {
+			if err := <-results; !errors.Is(err, client.ErrOverloaded) {
+				t.Errorf("got %v, want ErrOverloaded at the deadline", err)
+			}
+		}
+	})
+}
+
+// The queue still stores the finished jobs behind the dead one.
+func TestFinishedJobsOfARemovedGroupFillNoQueue(t *testing.T) {
+	withLimitedQueue(t, client.TopicSpec{MaxRecords: 10}, func(t *testing.T, q *limitedQueue) {
+		ctx := t.Context()
+		consumer, err := q.OpenConsumer(ctx, "workers", client.ConsumeOptions{})
+		clienttest.Check(t, err)
+
+		for i := range 30 {
+			q.publish("runs", 1, 10)
+			job, err := consumer.Next(ctx)
+			clienttest.Check(t, err)
+
+			if i == 0 {
+				clienttest.Check(t, job.Term(ctx, "dies"))
+			} else {
+				clienttest.Check(t, job.AckSync(ctx))
+			}
+		}
+		clienttest.Check(t, consumer.Close())
+		clienttest.Check(t, q.Groups().Delete(ctx, "workers"))
+
+		for range 9 {
+			q.post("admin").Want(http.StatusOK)
+		}
+		q.wantFull("no group consumes it")
+	})
+}
+
 func TestFollowerAdmitsExactlyUpToTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, _ := startQueueOnThreeNodes(t, client.TopicSpec{MaxRecords: 5})
@@ -364,12 +421,13 @@ func TestWebUINamesNearlyFullQueues(t *testing.T) {
 	withLimitedQueue(t, client.TopicSpec{MaxRecords: 10}, func(t *testing.T, q *limitedQueue) {
 		web := webtest.Dial(t, q.node, "admin")
 		q.publish("waits", 8, 10)
-		if strings.Contains(web.Do("GET", "/ui/", "").Want(http.StatusOK).Body, "Nearly full") {
+		if strings.Contains(web.Do("GET", "/", "").Want(http.StatusOK).Body, "Nearly full") {
 			t.Error("the overview names a queue at 80 %")
 		}
 
 		q.publish("waits", 1, 10)
-		web.Do("GET", "/ui/", "").Want(http.StatusOK, "Nearly full queues", "90%", "refuses publishes")
-		web.Do("GET", "/ui/topics", "").Want(http.StatusOK, "90% full")
+		web.Do("GET", "/", "").Want(http.StatusOK, "Nearly full queues", "90%", "refuses publishes")
+		web.Do("GET", "/topics", "").Want(http.StatusOK, "90% full")
+		web.Do("GET", "/metrics", "").Want(http.StatusOK, `waxwing_queue_full_ratio{topic="jobs"} 0.9`)
 	})
 }

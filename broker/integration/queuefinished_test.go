@@ -77,6 +77,10 @@ func TestFinishedJobsDoNotRunAgain(t *testing.T) {
 			q.must(q.Groups().Alter(q.t.Context(), "second", client.GroupSpec{Topics: []string{"*"}}))
 			return "second"
 		},
+		"attached later": func(q *limitedQueue) string {
+			q.must(q.Groups().Alter(q.t.Context(), "idle", client.GroupSpec{Topics: []string{"jobs"}}))
+			return "idle"
+		},
 		"reset": func(q *limitedQueue) string {
 			if again := q.rewind("workers"); again != 1 {
 				q.t.Errorf("the plan delivers %d records again, want only the dead one", again)
@@ -102,6 +106,8 @@ func TestFinishedJobsDoNotRunAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				q := startLimitedQueue(t, client.TopicSpec{}, "")
+				q.createGroup("idle", "jobs")
+				clienttest.Check(t, q.Topics().Detach(t.Context(), "jobs", "idle"))
 				q.finishBehindDeadJob()
 
 				group := startOver(q)

@@ -90,6 +90,14 @@ func TestDeletedDeadLettersCountAsLostJobs(t *testing.T) {
 		"max_age": func(q *limitedQueue) {
 			q.must(q.Topics().Alter(q.t.Context(), "dead", client.TopicSpec{MaxAge: time.Second}))
 		},
+		"max_age of both topics": func(q *limitedQueue) {
+			q.must(q.Topics().Alter(q.t.Context(), "jobs", client.TopicSpec{MaxAge: time.Second}))
+			q.must(q.Topics().Alter(q.t.Context(), "dead", client.TopicSpec{MaxAge: time.Second}))
+		},
+		"purge of the queue first": func(q *limitedQueue) {
+			q.must(q.Topics().Purge(q.t.Context(), "jobs"))
+			q.must(q.Topics().Purge(q.t.Context(), "dead"))
+		},
 		"purge":   func(q *limitedQueue) { q.must(q.Topics().Purge(q.t.Context(), "dead")) },
 		"removal": func(q *limitedQueue) { clienttest.Check(q.t, q.Topics().Delete(q.t.Context(), "dead")) },
 	} {
@@ -135,6 +143,11 @@ func TestQueueWithDeadLettersStaysAQueue(t *testing.T) {
 		err := q.setQueue("jobs", false)
 		if !errors.Is(err, client.ErrConflict) || !strings.Contains(err.Error(), "dlq purge workers") {
 			t.Errorf("turning the queue into a plain topic: got %v, want a conflict with the remedy", err)
+		}
+
+		clienttest.Check(t, q.Topics().Detach(t.Context(), "jobs", "workers"))
+		if err := q.setQueue("jobs", false); !errors.Is(err, client.ErrConflict) {
+			t.Errorf("after detaching the group: got %v, want a conflict", err)
 		}
 
 		q.purgeDead("workers", 0)

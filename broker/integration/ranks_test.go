@@ -89,10 +89,10 @@ func TestUrgentJobsThatReturnGoBeforeLowerRanks(t *testing.T) {
 	}{
 		"after one failure":    {1, func(job *client.Delivery) { job.Nack() }},
 		"after three failures": {3, func(job *client.Delivery) { job.Nack() }},
-		"handed back often":    {6, func(job *client.Delivery) { job.Postpone(0) }},
+		"handed back often":    {6, func(job *client.Delivery) { _ = job.Postpone(0) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withQueue(t, 1, func(q queueTest) {
+			withQueue(t, 3, func(q queueTest) {
 				admin := q.as("admin")
 				spec := q.rankedSpec()
 				spec.Backoff = []time.Duration{0}
@@ -133,10 +133,14 @@ func (q queueTest) settleTogether(count int, settle func(*client.Delivery)) {
 	consumer, err := q.as("admin").OpenConsumer(q.Context(), "g.workers", client.ConsumeOptions{})
 	q.must(nil, err)
 
+	ctx, cancel := context.WithTimeout(q.Context(), time.Minute)
+	defer cancel()
+
 	jobs := make([]*client.Delivery, count)
 	for i := range jobs {
-		jobs[i], err = consumer.Next(q.Context())
-		q.must(nil, err)
+		if jobs[i], err = consumer.Next(ctx); err != nil {
+			q.Fatalf("after %d jobs: %v", i, err)
+		}
 	}
 
 	time.Sleep(time.Second)

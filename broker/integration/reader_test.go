@@ -178,7 +178,8 @@ func TestRetriesHideTheReasonsOfHiddenDeadLetters(t *testing.T) {
 			for _, retry := range info.Retries.List {
 				reasons = append(reasons, retry.Reason)
 			}
-			if slices.Sort(reasons); !slices.Equal(reasons, want) {
+			slices.Sort(reasons)
+			if !slices.Equal(reasons, want) {
 				t.Errorf("%s sees the reasons %q, want %q", identity, reasons, want)
 			}
 		}

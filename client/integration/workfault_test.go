@@ -134,7 +134,7 @@ func TestWorkerFollowsAShorterAckWait(t *testing.T) {
 	})
 }
 
-// The release waits behind slow acknowledgements, and a recall brings the record back meanwhile.
+// The release waits behind slow acknowledgements, and a recall comes meanwhile.
 func TestLateReleaseSparesTheNextDelivery(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withWorkQueue(t, 3, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
@@ -149,8 +149,8 @@ func TestLateReleaseSparesTheNextDelivery(t *testing.T) {
 		}
 
 		list[4].Release()
+		time.AfterFunc(300*time.Millisecond, func() { q.isolate(leader.ID, q.Peers.Release) })
 		again := next(t, k)
-		q.isolate(leader.ID, q.Peers.Release)
 		defer again.KeepAlive()()
 
 		q.start("b")

@@ -7,4 +7,6 @@
 // Nothing here is replicated. Each node admits by its own copy of the state, so batches that arrive at several nodes at
 // the same moment can take a queue beyond its limit. The package does not know who publishes; package session decides
 // which limit applies to a client.
+//
+// This package is not part of the promised API, and may change in any release.
 package backlog

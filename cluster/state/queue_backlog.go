@@ -30,7 +30,7 @@ func (q *Queue) Backlog(id topic.PartitionID) []OffsetRange {
 		}
 	}
 
-	list := []OffsetRange{{from, math.MaxInt64}}
+	list := appendGaps(nil, OffsetRange{from, math.MaxInt64}, q.view.FinishedForKafka(id))
 	for _, c := range q.consumingCursors(id) {
 		unsettled := c.AckFloor
 		for from, end := range c.SettledAbove() {

@@ -9,9 +9,14 @@ import (
 // keptLettersSince is the first cluster version in which deleting a dead letter never goes unnoticed.
 const keptLettersSince format.ClusterVersion = 4
 
-// GroupWithDeadLetters returns an attached group that can replay a dead letter from the queue, or nil.
+// GroupWithDeadLetters returns a group that can replay a dead letter from the queue, or nil. It may be detached.
 func (q *Queue) GroupWithDeadLetters() *Group {
-	for _, g := range q.groups {
+	for _, name := range q.view.MatchingGroups(q.Name) {
+		g, isNative := q.view.Group(name)
+		if !isNative {
+			continue
+		}
+
 		for _, id := range q.Partitions {
 			if c, _ := q.view.Cursor(g.ID, id); q.view.replayableCount(g, c) > 0 {
 				return g
@@ -44,11 +49,11 @@ func (qm *queueMachine) forgetSettledLetters(t *Topic) {
 	}
 }
 
-// loseDeadLetters is called before the records of a partition below an offset are deleted. If they are the dead
-// letters of a queue's jobs, the queue would delete those jobs next.
-func (qm *queueMachine) loseDeadLetters(letters *partition, below topic.Offset) {
+// loseDeadJobs is called before the records of a partition below an offset are deleted. A queue's dead job is lost with
+// its dead letter or with its original, whichever is deleted first.
+func (qm *queueMachine) loseDeadJobs(part *partition, below topic.Offset) {
 	m := qm.m
-	if m.next.clusterVersion < keptLettersSince || isInternal(letters.name) {
+	if m.next.clusterVersion < keptLettersSince || isInternal(part.name) {
 		return
 	}
 
@@ -57,21 +62,51 @@ func (qm *queueMachine) loseDeadLetters(letters *partition, below topic.Offset) 
 		return
 	}
 
-	// Writing a dead letter counts a death in the group's cursor in the dead-letter topic.
-	for treeKey, stored := range btree.Entries(&m.groups.cursors, cursorKey{partition: letters.id}.treeKey()) {
+	for treeKey, stored := range btree.Entries(&m.groups.cursors, cursorKey{partition: part.id}.treeKey()) {
 		key := readCursorKey(treeKey)
-		if key.partition != letters.id {
+		if key.partition != part.id {
 			break
 		}
-		if stored.Dead == 0 || stored.AckFloor >= below {
-			continue
+
+		if anyBelow(stored.deadLetters, below) && m.next.inQueue(part.id) {
+			qm.loseReplays(key.group, part, below)
 		}
 
-		listed := stored.trimmed(letters.low)
-		qm.loseOriginals(key.group, func(ref deadLetterRef) bool {
-			return ref.Partition == letters.id && ref.Offset < below && !listed.Settled(ref.Offset)
-		})
+		// Writing a dead letter counts a death in the group's cursor in the dead-letter topic.
+		if stored.Dead > 0 && stored.AckFloor < below {
+			listed := stored.trimmed(part.low)
+			qm.loseOriginals(key.group, func(ref deadLetterRef) bool {
+				return ref.Partition == part.id && ref.Offset < below && !listed.Settled(ref.Offset)
+			})
+		}
 	}
+}
+
+// loseReplays counts the originals below an offset as lost if the group still lists their dead letters.
+func (qm *queueMachine) loseReplays(id GroupID, source *partition, below topic.Offset) {
+	groups := &qm.m.groups
+	g := &Group{ID: id} // Finding a cursor needs only the id.
+	before, _ := groups.peekCursor(g, source)
+
+	for at, ref := range sparseFrom(before.deadLetters, 0) {
+		if at >= below {
+			break
+		}
+
+		letters := qm.m.parts[ref.Partition]
+		if letters == nil || before.needsAnyway(at) {
+			continue
+		}
+		if listed, _ := groups.peekCursor(g, letters); listed.Dead > 0 && !listed.Settled(ref.Offset) {
+			groups.editCursor(g, source).Lost++
+		}
+	}
+}
+
+// needsAnyway reports whether a record is needed without its dead letter. Deleting it then counts by itself.
+func (c *Cursor) needsAnyway(at topic.Offset) bool {
+	_, isParked := sparseGet(c.parked, at)
+	return isParked || !c.Settled(at)
 }
 
 // loseOriginals counts the jobs of a group as lost if their dead letters are being deleted. A protected queue parks
@@ -87,11 +122,8 @@ func (qm *queueMachine) loseOriginals(id GroupID, isDeleted func(deadLetterRef) 
 		before, _ := m.groups.peekCursor(g, source)
 
 		for at, ref := range sparseFrom(before.deadLetters, 0) {
-			if !queue.Spec.Queue || !isDeleted(ref) {
+			if !queue.Spec.Queue || !isDeleted(ref) || before.needsAnyway(at) {
 				continue
-			}
-			if _, isParked := sparseGet(before.parked, at); isParked || !before.Settled(at) {
-				continue // The queue keeps the job anyway.
 			}
 
 			c := m.groups.editCursor(g, source)

@@ -58,7 +58,7 @@ func (qm *queueMachine) finishedAtStart(old *Group, plan *attachPlan) []*partiti
 
 	var ids []topic.PartitionID
 	for _, a := range plan.changed {
-		if a.Queue == plan.spec.DeadLetterTopic() || old != nil && old.Spec.Matches(a.Queue) {
+		if a.Queue == plan.spec.DeadLetterTopic() || qm.Attachment(a.Queue, plan.group) != nil {
 			continue
 		}
 

@@ -168,7 +168,7 @@ func (tm *topicMachine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 func (tm *topicMachine) removeTopic(t *Topic, e *Effects) {
 	m := tm.m
 	for _, id := range t.Partitions {
-		m.queues.loseDeadLetters(m.parts[id], m.parts[id].next)
+		m.queues.loseDeadJobs(m.parts[id], m.parts[id].next)
 	}
 
 	m.kafkaGroups.dropCommittedOffsets(t)

@@ -72,7 +72,7 @@ func (tm *topicMachine) trim(part *partition, low topic.Offset, e *Effects) {
 
 	low = min(low, part.next)
 	if low > part.low {
-		tm.m.queues.loseDeadLetters(part, low)
+		tm.m.queues.loseDeadJobs(part, low)
 		tm.m.queues.forgetFinished(part, low)
 		part.low = low
 		part.tier = part.tier.Trimmed(low)

@@ -1,6 +1,10 @@
 package topicrestore
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
 
 func TestPartitionKeepsItsRoom(t *testing.T) {
 	const limit = 1 << 20
@@ -16,7 +20,7 @@ func TestPartitionKeepsItsRoom(t *testing.T) {
 		var r restore
 		r.spec.MaxBytes = limit
 
-		r.fitMaxBytes([]partitionSize{{}, c.size})
+		r.fitMaxBytes([]partitionSize{{}, c.size}, &protocol.ImportPlanned{})
 		if r.spec.MaxBytes != c.want {
 			t.Errorf("%+v: got max_bytes %d, want %d", c.size, r.spec.MaxBytes, c.want)
 		}

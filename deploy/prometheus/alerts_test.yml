@@ -446,7 +446,7 @@ tests:
       - expr: *firing
         eval_time: 7m
         exp_samples:
-          - {labels: '{alertname="WaxwingQueueNearlyFull", job="waxwing", topic="full"}', value: 1}
+          - {labels: '{alertname="WaxwingQueueNearlyFull", job="waxwing"}', value: 1}
 
   - name: groups are in trouble; a short one does not count, and a missed scrape does no harm
     interval: 1m

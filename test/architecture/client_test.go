@@ -16,7 +16,8 @@ func TestClientDependencies(t *testing.T) {
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
 		"client/internal/rpc", "protocol/topic", "internal/units", "protocol/recordjson", "internal/principal",
 		"internal/guard", "internal/toolchain", "protocol/idempotency", "identity/dname",
-		"internal/safefile", "internal/secret", "internal/btree", "client/clientconfig", "internal/filelock"}
+		"internal/safefile", "internal/secret", "internal/btree", "client/clientconfig", "internal/filelock",
+		"protocol/setting"}
 
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
 		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}

@@ -50,7 +50,7 @@ var layers = [][]string{
 
 	// The state and its storage.
 	{"cluster/state", "storage", "identity/policy", "broker/audit", "cluster/peer"},
-	{"cluster/archive", "cluster/leader"},
+	{"cluster/archive", "cluster/backlog", "cluster/leader"},
 	{"cluster/tier"},
 
 	// Replication, and the client. identity/workload is not below client, which must not depend on grpc-go.

@@ -194,6 +194,9 @@ func TestPrometheus(t *testing.T) {
 	if _, err := c.Publish(ctx, "orders", client.Record{Body: []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := c.Topics().Create(ctx, "orders.jobs", client.TopicSpec{Queue: true, MaxRecords: 10}); err != nil {
+		t.Fatal(err)
+	}
 	for name, from := range map[string]client.Start{"behind": client.Earliest(), "current": client.Latest()} {
 		if _, err := c.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{"orders"}}, from); err != nil {
 			t.Fatal(err)

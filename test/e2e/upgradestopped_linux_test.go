@@ -281,7 +281,7 @@ func (s *stoppedUpgrade) describe(node int) (lines []string) {
 
 		for d, err := range c.Groups().PeekDeadRecords(ctx, info.Name) {
 			s.check(nil, err)
-			add("dead", d.Offset, d.Reason, string(d.Record.Body))
+			add("dead", d.Offset, d.Reason, string(d.Body))
 		}
 	}
 

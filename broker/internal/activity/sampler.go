@@ -150,5 +150,6 @@ func sampleGroups(view *state.View, coordinators *group.Coordinators) (total gro
 	}
 
 	coordinators.Observe(samples)
+	coordinators.SkipExpiredJobs(view, samples)
 	return total
 }

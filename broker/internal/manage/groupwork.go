@@ -74,7 +74,7 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 	}
 }
 
-// hideUnreadableReasons removes the reason of each retry whose record the caller cannot read now. Only the record itself
+// hideUnreadableReasons removes the reason of each retry whose record the caller cannot read now. Only the record
 // shows whether it is a dead letter from a topic that the caller may not read.
 func hideUnreadableReasons(c *session.Caller, view *state.View, retries []protocol.GroupRetry) {
 	memory := c.ReadReservation(group.OneBatch)

@@ -71,7 +71,11 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	p := preview{caller: c, view: view, lag: lagReader(c, view), topic: t, purge: m.Purge}
 	if m.Alter {
 		p.becomesQueue = next.Queue && !t.Spec.Queue
-		loss.Lines = slices.Concat(p.retentionLines(&next), p.groupLines(), p.originalLines())
+
+		// Lower limits delete nothing from a queue.
+		if retention := p.retentionLines(&next); len(retention) > 0 || !next.Queue {
+			loss.Lines = slices.Concat(retention, p.groupLines(), p.originalLines())
+		}
 		return loss, nil
 	}
 

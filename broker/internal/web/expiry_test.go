@@ -29,13 +29,32 @@ func TestEveryNodeCountsTheExpiredJobsOfAGroup(t *testing.T) {
 	})
 }
 
+func TestExpiredJobsAreCountedAndDeletedWithoutAWorker(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{Nodes: 3}, client.TopicSpec{Queue: true}, func(s *troubleSite) {
+		brief := client.Record{TTL: time.Second}
+		s.Publish("orders.eu", brief, brief, client.Record{TTL: time.Hour})
+		time.Sleep(25 * time.Second)
+
+		get(s.Client("ops"), "metrics").Want(200, "waxwing_group_expired_records_total{group=\"billing\"} 2\n")
+		s.wantLost(0)
+
+		info, err := s.Ops.Topics().Get(s.t.Context(), "orders.eu")
+		if err != nil || info.Records != 1 {
+			s.t.Errorf("the queue has %d records, want only the one that has not expired; %v", info.Records, err)
+		}
+	})
+}
+
 func TestErasureCountsAStartedJobAsLost(t *testing.T) {
 	starts := map[string]func(*troubleSite){
 		"running": func(s *troubleSite) {
+			started := make(chan struct{})
 			s.work(func(ctx context.Context, _ *client.Delivery) error {
+				close(started)
 				<-ctx.Done()
 				return ctx.Err()
 			})
+			<-started
 		},
 		"taken over HTTPS": func(s *troubleSite) {
 			s.Client("ops").Do("POST", "/v1/groups/billing/take?wait=1s", "").Want(200, `"lease"`)

@@ -56,7 +56,7 @@ def test_celery_refuses_a_queue_that_would_lose_tasks(waxwing: Client, name: str
         priority = next(info.name for info in waxwing.list_topics(f"{name}.>") if info.name.endswith("1"))
 
         if fault == "group":
-            waxwing.alter_group(topic, priority)
+            waxwing.alter_group(topic, priority, ranks=[priority])
         else:
             waxwing.alter_topic(topic if fault == "topic" else priority, queue=False)
 

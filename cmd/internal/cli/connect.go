@@ -158,6 +158,9 @@ func (a *App) ClientOptions() (client.Options, error) {
 		MemberCache:    &client.MemberCache{File: target.MembersFile},
 	}
 
+	// A command that `sub --exec` has started must not wait for its own queue to drain.
+	o.Worker = os.Getenv("WAXWING_ATTEMPT") != ""
+
 	// A user who names a node, and asks about its own state, must not get the answer of another.
 	namesNode := a.AsksOneNode && !target.Servers.FromContext()
 	o.DisableDiscovery = namesNode || target.Discovery.Value == clientconfig.DiscoveryOff

@@ -194,7 +194,7 @@ func confirmRetention(ctx context.Context, a *cli.App, c *client.Client, name st
 	if err != nil {
 		return err
 	}
-	if a.IsScript() {
+	if a.IsScript() || len(loss.Lines) == 0 {
 		showLoss(a, loss)
 		return nil
 	}
