@@ -17,6 +17,7 @@ from typing import Any, Literal, Protocol, TypeVar
 from . import _wire as wire
 from ._config import Config, Server
 from ._connection import TICK, Connection
+from ._exiting import note_exiting_thread
 from ._internals import is_held
 from ._log import LogThread, log
 from ._loop import Loop
@@ -504,6 +505,8 @@ class Engine:
 
         # The wait is short, because the caller may be closing the very logging handler that must write these lines.
         await self.log_thread.signal.wait(self.log_thread.is_idle, 1)
+
+        note_exiting_thread()
 
         # Stop two turns later, so that the callbacks of the last tasks still run.
         self.loop.call_soon(self.loop.call_soon, self.loop.stop)
