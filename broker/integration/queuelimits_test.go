@@ -33,7 +33,7 @@ func startLimitedQueue(t *testing.T, spec client.TopicSpec, deadLetter string) *
 // announce that they know no later version, as old ones would.
 func startDeletingQueue(t *testing.T, spec client.TopicSpec, deadLetter string) *limitedQueue {
 	cluster := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true,
-		Change: func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Replica.Peers, "versionMax") = 3 }})
+		Change: func(o *node.Options) { *brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = 3 }})
 	q := &limitedQueue{t: t, node: cluster.AwaitLeader()}
 	return q.create(spec, deadLetter)
 }

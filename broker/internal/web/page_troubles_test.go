@@ -103,6 +103,7 @@ func (s *troubleSite) wantLost(count int) {
 func TestLostJobsStayInTheOverview(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{Nodes: 3}, client.TopicSpec{MaxAge: 20 * time.Second}, func(s *troubleSite) {
 		s.Publish("orders.eu", pagetest.Orders(537)...)
+		time.Sleep(time.Second) // The followers apply the last records after their acknowledgement.
 		s.want(protocol.TroubleNoWorker)
 
 		time.Sleep(90 * time.Second)
