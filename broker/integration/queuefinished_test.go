@@ -66,6 +66,18 @@ func (q *limitedQueue) wantLag(group string, want uint64) {
 	}
 }
 
+func TestGroupThatIsAttachedAgainSkipsNoJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := startLimitedQueue(t, client.TopicSpec{}, "")
+		q.createGroup("audit", "jobs")
+		clienttest.Check(t, q.Topics().Detach(t.Context(), "jobs", "audit"))
+		q.finishBehindDeadJob()
+
+		q.must(q.Groups().Alter(t.Context(), "audit", client.GroupSpec{Topics: []string{"jobs"}}))
+		q.wantLag("audit", 51)
+	})
+}
+
 func TestFinishedJobsDoNotRunAgain(t *testing.T) {
 	for name, startOver := range map[string]func(*limitedQueue) (group string){
 		"second group": func(q *limitedQueue) string {
@@ -76,10 +88,6 @@ func TestFinishedJobsDoNotRunAgain(t *testing.T) {
 			q.createGroup("second", "other.>")
 			q.must(q.Groups().Alter(q.t.Context(), "second", client.GroupSpec{Topics: []string{"*"}}))
 			return "second"
-		},
-		"attached later": func(q *limitedQueue) string {
-			q.must(q.Groups().Alter(q.t.Context(), "idle", client.GroupSpec{Topics: []string{"jobs"}}))
-			return "idle"
 		},
 		"reset": func(q *limitedQueue) string {
 			if again := q.rewind("workers"); again != 1 {
@@ -106,8 +114,6 @@ func TestFinishedJobsDoNotRunAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				q := startLimitedQueue(t, client.TopicSpec{}, "")
-				q.createGroup("idle", "jobs")
-				clienttest.Check(t, q.Topics().Detach(t.Context(), "jobs", "idle"))
 				q.finishBehindDeadJob()
 
 				group := startOver(q)

@@ -209,8 +209,8 @@ func (gm *groupMachine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) 
 
 	if newTopics {
 		gm.changeTopics(old, &g, starts)
+		gm.settleFinished(&g, finished)
 	}
-	gm.settleFinished(&g, finished)
 
 	newChooser := g.DeadLetterBy != old.DeadLetterBy || len(g.RestoredBy) != len(old.RestoredBy)
 	if newChooser || !setting.Group.Same(&g.Spec, &old.Spec) {

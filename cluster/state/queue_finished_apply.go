@@ -49,7 +49,8 @@ func (f FinishedJobs) above(low topic.Offset) FinishedJobs {
 }
 
 // finishedAtStart returns the finished jobs in the partitions that a plan adds to a native group. old is nil if the
-// group is new. A group that returns to a partition continues where it has stopped.
+// group is new. A group that had the queue among its topics, or returns to a partition, continues where it has stopped:
+// skipping jobs that other groups finished while it was detached would lose them unnoticed.
 func (qm *queueMachine) finishedAtStart(old *Group, plan *attachPlan) []*partitionJobs {
 	m := qm.m
 	if m.next.clusterVersion < finishedJobsSince {
@@ -58,7 +59,7 @@ func (qm *queueMachine) finishedAtStart(old *Group, plan *attachPlan) []*partiti
 
 	var ids []topic.PartitionID
 	for _, a := range plan.changed {
-		if a.Queue == plan.spec.DeadLetterTopic() || qm.Attachment(a.Queue, plan.group) != nil {
+		if a.Queue == plan.spec.DeadLetterTopic() || old != nil && old.Spec.Matches(a.Queue) {
 			continue
 		}
 
