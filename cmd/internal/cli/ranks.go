@@ -19,9 +19,6 @@ func (a *App) WarnUnmatchedRanks(ctx context.Context, c *client.Client, g *clien
 
 // matchesNoTopic is false if the topics cannot be listed: a failed check must not fail a change that has been made.
 func matchesNoTopic(ctx context.Context, c *client.Client, pattern string) bool {
-	topics := c.Topics().List(ctx, pattern)
-	for range topics {
-		return false
-	}
-	return true
+	topics, err := client.Collect(c.Topics().List(ctx, pattern))
+	return err == nil && len(topics) == 0
 }
