@@ -128,6 +128,38 @@ func TestUrgentJobsThatReturnGoBeforeLowerRanks(t *testing.T) {
 	}
 }
 
+// A Celery worker hands back its prefetched tasks in this way.
+func TestHandedBackJobsGoBeforeNewerOnes(t *testing.T) {
+	const handedBack = 24
+	withQueue(t, 4, func(q queueTest) {
+		admin := q.as("admin")
+		q.must(admin.Groups().Create(q.Context(), "g.workers", q.rankedSpec(), client.Earliest()))
+		for range handedBack {
+			q.must(admin.Publish(q.Context(), "g.urgent", client.Record{Body: []byte("old")}))
+		}
+
+		q.settleTogether(handedBack, func(job *client.Delivery) { job.Postpone(0) })
+		for range 5 {
+			q.must(admin.Publish(q.Context(), "g.urgent", client.Record{Body: []byte("new")}))
+		}
+
+		consumer, err := admin.OpenConsumer(q.Context(), "g.workers", client.ConsumeOptions{})
+		q.must(nil, err)
+		defer consumer.Close()
+
+		for done := range handedBack {
+			job, err := consumer.Next(q.Context())
+			q.must(nil, err)
+			if string(job.Body) != "old" {
+				q.Fatalf("a newer job overtook %d that were handed back", handedBack-done)
+			}
+
+			time.Sleep(500 * time.Millisecond)
+			job.Ack()
+		}
+	})
+}
+
 // settleTogether lets a worker hold count jobs for a while, settle each of them, and leave.
 func (q queueTest) settleTogether(count int, settle func(*client.Delivery)) {
 	consumer, err := q.as("admin").OpenConsumer(q.Context(), "g.workers", client.ConsumeOptions{})

@@ -371,6 +371,8 @@ func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error,
 				c.refuseLocked(now, r)
 			case s.Op == state.SettleRelease:
 				c.table.Return(r)
+			case s.Op == state.SettlePostpone && s.DelayMs == 0:
+				c.table.HandBack(now, r)
 			default:
 				c.table.Done(r, due)
 			}

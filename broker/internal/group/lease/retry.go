@@ -27,6 +27,11 @@ func (t *Table) retryQueueOf(r Record, deliveries uint64) *retryQueue {
 	return &own.late
 }
 
+// keepsItsPlace reports whether a record that is handed back after the given number of deliveries goes before new ones.
+func (t *Table) keepsItsPlace(r Record, deliveries uint64) bool {
+	return deliveries == 0 || deliveries <= earlyDeliveriesMax && t.Counted(r, deliveries) == 0
+}
+
 // requeueRetry ends a lease, and lets its record wait in q until due.
 func (t *Table) requeueRetry(q *retryQueue, r Record, h *heldRecord, due time.Time) {
 	if h.suspect {

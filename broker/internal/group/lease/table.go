@@ -440,13 +440,26 @@ func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 
 // Done reports that a settlement was applied. The record is settled or, if due is set, will be delivered again from
 // then on.
-func (t *Table) Done(r Record, due time.Time) { t.endLease(r, due, false) }
+func (t *Table) Done(r Record, due time.Time) { t.endLease(r, due, asRetry) }
+
+// HandBack is like Done, for a postponement without a delay. Unless the record has failed before, it is leased again
+// before new ones of its rank.
+func (t *Table) HandBack(now time.Time, r Record) { t.endLease(r, now, asHandedBack) }
 
 // delayUncounted is like Done, for a delivery that the replicated state has not counted. That can repeat without end,
 // so the record waits among the late retries.
-func (t *Table) delayUncounted(r Record, due time.Time) { t.endLease(r, due, true) }
+func (t *Table) delayUncounted(r Record, due time.Time) { t.endLease(r, due, asLateRetry) }
 
-func (t *Table) endLease(r Record, due time.Time, isLate bool) {
+// comeback says how a record waits for its next delivery.
+type comeback uint8
+
+const (
+	asRetry comeback = iota
+	asLateRetry
+	asHandedBack
+)
+
+func (t *Table) endLease(r Record, due time.Time, how comeback) {
 	h := t.heldAt(r)
 	if h == nil {
 		return
@@ -469,8 +482,10 @@ func (t *Table) endLease(r Record, due time.Time, isLate bool) {
 		orderKey := h.orderKey
 		t.release(r, h)
 		t.unblockNextOfKey(r, orderKey)
-	case isLate:
+	case how == asLateRetry:
 		t.requeueRetry(&t.rankOf(r).late, r, h, due)
+	case how == asHandedBack && t.keepsItsPlace(r, h.attempt):
+		t.requeue(&t.rankOf(r).next, r, h, time.Time{})
 	default:
 		t.requeueRetry(t.retryQueueOf(r, h.attempt), r, h, due)
 	}
@@ -492,7 +507,7 @@ func (t *Table) Return(r Record) {
 	switch {
 	case t.isRefused(r):
 		t.requeueRetry(&t.rankOf(r).late, r, h, t.now)
-	case h.suspect || h.attempt > 1:
+	case h.suspect || !t.keepsItsPlace(r, h.attempt-1):
 		t.requeueRetry(t.retryQueueOf(r, h.attempt-1), r, h, t.now)
 	default:
 		t.requeue(&t.rankOf(r).next, r, h, time.Time{})
