@@ -302,6 +302,42 @@ func TestWorkerMayFillItsQueueTwice(t *testing.T) {
 	})
 }
 
+func TestFullQueuesWhoseWorkersFeedEachOtherDrain(t *testing.T) {
+	withLimitedQueue(t, client.TopicSpec{MaxRecords: 2}, func(t *testing.T, q *limitedQueue) {
+		ctx := t.Context()
+		q.must(q.Topics().Create(ctx, "replies", client.TopicSpec{Queue: true, MaxRecords: 2}))
+		q.must(q.Groups().Create(ctx, "repliers", client.GroupSpec{Topics: []string{"replies"}}, client.Earliest()))
+		q.publish("waits", 2, 10)
+
+		replier := q.node.Cluster.Native("admin")
+		consumer, err := replier.OpenConsumer(ctx, "repliers", client.ConsumeOptions{})
+		clienttest.Check(t, err)
+		defer consumer.Close()
+
+		// While its own queue has room, the worker is an ordinary publisher.
+		waiting := replier.PublishAsync(ctx, "jobs", client.Record{})
+		time.Sleep(5 * time.Second)
+		if info, err := q.Topics().Get(ctx, "jobs"); err != nil || info.FullPercent != 100 {
+			t.Fatalf("got %+v and %v, want a queue at its limit", info, err)
+		}
+
+		for range 2 {
+			q.must(q.Publish(ctx, "replies", client.Record{}))
+		}
+		q.must(waiting.Wait(ctx))
+		q.must(replier.Publish(ctx, "jobs", client.Record{}))
+
+		// The queue may only be the slow stage of a pipeline, so at twice its limit the worker waits again.
+		waiting = replier.PublishAsync(ctx, "jobs", client.Record{})
+		time.Sleep(5 * time.Second)
+		if info, err := q.Topics().Get(ctx, "jobs"); err != nil || info.FullPercent != 200 {
+			t.Fatalf("got %+v and %v, want a queue at twice its limit", info, err)
+		}
+		q.work(1)
+		q.must(waiting.Wait(ctx))
+	})
+}
+
 func TestHTTPSWorkerMayFillItsQueueTwice(t *testing.T) {
 	withLimitedQueue(t, client.TopicSpec{MaxRecords: 1}, func(t *testing.T, q *limitedQueue) {
 		q.publish("waits", 1, 10)

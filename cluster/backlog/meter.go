@@ -37,6 +37,7 @@ type Meter struct {
 	nowMs   func() int64 // log time
 	log     *storage.Log
 	readers chan struct{}
+	survey  survey
 
 	mu         sync.Mutex
 	partitions map[topic.PartitionID]*partition // Guarded by mu.

@@ -73,6 +73,15 @@ func (p *publication) dependenceOn(view *state.View, t *state.Topic) dependence 
 	return independent
 }
 
+// worksForFullQueue reports whether some full queue depends on the publisher. That queue's publishers are waiting, and
+// they may be the workers that the publisher is waiting for.
+func (p *publication) worksForFullQueue(view *state.View) bool {
+	return slices.ContainsFunc(p.caller.Node.Backlog.FullQueues(), func(full *state.Topic) bool {
+		t, exists := view.Topic(full.Name)
+		return exists && t.Spec.Queue && p.dependenceOn(view, t) != independent
+	})
+}
+
 // worksFor returns a function that reports whether the connection belongs to a worker of a queue's group.
 func (c *Caller) worksFor(queue *state.Topic) func(group topic.Name) bool {
 	subject := c.Subject()
@@ -143,7 +152,7 @@ func (p *publication) takeRoom(view *state.View, t *state.Topic, id topic.Partit
 	if refusal != nil {
 		role = p.dependenceOn(view, t)
 	}
-	if role != independent {
+	if role != independent || refusal != nil && p.worksForFullQueue(view) {
 		ticket, refusal = meter.Admit(t, id, size, workerFactor)
 	}
 
