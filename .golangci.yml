@@ -91,6 +91,7 @@ linters:
             - "!${config-path}/cmd/waxwing/**"
             - "!${config-path}/cmd/internal/**"
             - "!${config-path}/identity/policy/**"
+            - "!${config-path}/internal/yamlfile/**"
         histogram:
           deny:
             - pkg: github.com/HdrHistogram/hdrhistogram-go

@@ -52,6 +52,9 @@ func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
 	if next.NamesOIDC() && r.View().ClusterVersion() < policy.OIDCSince {
 		return r.needsVersion("the section oidc", policy.OIDCSince)
 	}
+	if text := next.NewSpelling(); text != "" && r.View().ClusterVersion() < policy.SpellingsSince {
+		return r.needsVersion(fmt.Sprintf("the spelling %q in a policy", text), policy.SpellingsSince)
+	}
 	if next.Tiers() && r.options.Archive == nil && (current == nil || !current.Tiers()) {
 		return fmt.Errorf("auto_create: %w", ErrNoArchive)
 	}

@@ -48,6 +48,8 @@ func (f *jsonField) pointer() any {
 		return (*units.Duration)(p)
 	case *[]time.Duration:
 		return (*durations)(p)
+	case *time.Time:
+		return (*units.Timestamp)(p)
 	default:
 		return p
 	}

@@ -59,6 +59,14 @@ func (p *parser) setting(n *yaml.Node, v setting.Value) {
 	if !ok {
 		return
 	}
+
+	switch v.Pointer().(type) {
+	case *time.Duration:
+		p.noteSpelling(text, strictDuration)
+	case *uint64:
+		p.noteSpelling(text, strictSize)
+	}
+
 	err := v.Set(text)
 	if count, ok := v.Pointer().(*uint32); ok && v.Name == "partitions" && (*count == 0 || *count > partitionsMax) {
 		p.problem(n, "partitions must be a whole number from 1 to %d, not %.32q", partitionsMax, text)
@@ -88,6 +96,7 @@ func (p *parser) age(n *yaml.Node, what string) uint64 {
 	if !ok {
 		return 0
 	}
+	p.noteSpelling(s, strictDuration)
 	d, err := units.ParseDuration(s)
 	if err != nil || d < time.Millisecond {
 		p.problem(n, "%s must be a duration like 90m, 168h or 7d, not %.32q", what, s)

@@ -11,6 +11,8 @@ type document struct {
 
 	oidc      []*oidcRule
 	namesOIDC bool // the section is there, even if it is empty, or a test has a token
+
+	newSpelling string // see SpellingsSince
 }
 
 // role is a named list of rules.

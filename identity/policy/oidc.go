@@ -61,7 +61,7 @@ func (p *parser) oidcRules(n *yaml.Node) {
 			field{"audience", func(n *yaml.Node) { r.audience, _ = parsed(p, n, "audience", parseExactValue) }},
 			field{"claims", func(n *yaml.Node) { p.conditions(n, r) }},
 			field{"identity", func(n *yaml.Node) { r.identity, _ = parsed(p, n, "identity", parseIdentityTemplate) }},
-			field{"lifetime", func(n *yaml.Node) { r.lifetime, _ = parsed(p, n, "lifetime", parseLifetime) }},
+			field{"lifetime", func(n *yaml.Node) { r.lifetime, _ = parsed(p, n, "lifetime", p.parseLifetime) }},
 			field{"keys", func(n *yaml.Node) { r.keys, _ = parsed(p, n, "keys", parseKeys) }},
 		)
 		if len(p.problems) > before {
@@ -118,7 +118,8 @@ func parseExactValue(s string) (string, error) {
 	return s, nil
 }
 
-func parseLifetime(s string) (time.Duration, error) {
+func (p *parser) parseLifetime(s string) (time.Duration, error) {
+	p.noteSpelling(s, strictDuration)
 	d, err := units.ParseDuration(s)
 	if err != nil || d < lifetimeMin || d > lifetimeMax {
 		return 0, fmt.Errorf("lifetime must be a duration from %v to %v, not %.32q", units.Duration(lifetimeMin),

@@ -24,6 +24,8 @@ type Policy struct {
 
 	oidc      []*oidcRule
 	namesOIDC bool
+
+	newSpelling string
 }
 
 // Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
@@ -49,6 +51,8 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 
 		oidc:      d.oidc,
 		namesOIDC: d.namesOIDC,
+
+		newSpelling: d.newSpelling,
 	}
 
 	// The document's requirements apply even without a binding. resolve copies them from here to every subject.

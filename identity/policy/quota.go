@@ -144,6 +144,7 @@ func limitsFitTarget(limits []Quota, identity, topics bool) bool {
 func (p *parser) limits(into *[]Quota) (fields []field) {
 	for _, name := range []string{protocol.QuotaPublish, protocol.QuotaRead, protocol.QuotaStorage} {
 		fields = append(fields, field{name, func(n *yaml.Node) {
+			p.noteSpelling(n.Value, strictSize)
 			bytes, _ := parsed(p, n, name, func(text string) (uint64, error) { return parseLimit(name, text) })
 			*into = append(*into, Quota{Name: name, Bytes: bytes, Line: uint64(n.Line)})
 		}})

@@ -1,12 +1,13 @@
 package policy
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/internal/yamlfile"
 )
 
 // reader walks over YAML nodes and collects all errors with their lines.
@@ -149,11 +150,10 @@ func (r *reader) root(doc []byte) *yaml.Node {
 		return nil
 	}
 
-	var docs []yaml.Node
-	err := yaml.Load(doc, &docs, yaml.WithAllDocuments())
+	docs, problem := yamlfile.Parse(doc)
 	switch {
-	case err != nil:
-		r.syntax(err)
+	case problem != nil:
+		r.problemAt(problem.Line, "%s", problem.Text)
 	case len(docs) == 0:
 		r.problemAt(0, "the document is empty; to deny everything, write: roles: {}")
 	case len(docs) > 1:
@@ -165,19 +165,6 @@ func (r *reader) root(doc []byte) *yaml.Node {
 	}
 
 	return nil
-}
-
-// syntax adds an error of the YAML parser, with its line if that is known.
-func (r *reader) syntax(err error) {
-	load, ok := errors.AsType[*yaml.LoadError](err)
-	switch {
-	case !ok:
-		r.problemAt(0, "not valid YAML: %s", err)
-	case load.Stage == yaml.ScannerStage:
-		r.problemAt(load.Mark.Line, "not valid YAML: %s (patterns that begin with '*' or '>' need quotes)", load.Message)
-	default:
-		r.problemAt(load.Mark.Line, "not valid YAML: %s", load.Message)
-	}
 }
 
 // parsed reads a scalar and parses it. If either fails, it adds a problem and returns false.

@@ -1,31 +1,25 @@
 package units
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/xhit/go-str2duration/v2"
 )
 
 const day = 24 * time.Hour
 
-// ParseDuration reads a duration that is not negative: 500ms, 90m, 7d, or 1d12h. A day has 24 hours.
+// ParseDuration reads a duration that is not negative: 500ms, 90m, 1d12h or 2w. A day has 24 hours.
 func ParseDuration(s string) (time.Duration, error) {
-	var days uint64
-	var err error
-	rest := s
-	if before, after, ok := strings.Cut(s, "d"); ok {
-		days, err = strconv.ParseUint(before, 10, 16) // 16 bits, so that days*day cannot overflow
-		rest = cmp.Or(after, "0")
-	}
-
-	d, restErr := time.ParseDuration(rest)
-	if err != nil || restErr != nil || d < 0 || d > math.MaxInt64-time.Duration(days)*day {
+	d, err := str2duration.ParseDuration(s)
+	if err != nil || d < 0 {
 		return 0, fmt.Errorf("%.64q is not a duration; write 90m, 168h or 7d", s)
 	}
-	return time.Duration(days)*day + d, nil
+	return d, nil
 }
 
 // Duration is a time.Duration as text in JSON and in flags. It reads what ParseDuration does.
@@ -35,8 +29,7 @@ type Duration time.Duration
 func (d Duration) String() string {
 	rest, text := time.Duration(d), ""
 
-	// ParseDuration could not read a larger number of days.
-	if days := rest / day; days > 0 && days <= math.MaxUint16 {
+	if days := rest / day; days > 0 {
 		text = fmt.Sprintf("%dd", days)
 		rest %= day
 		if rest == 0 {
@@ -83,27 +76,29 @@ func (s *Size) Set(text string) error {
 // Type names the value of a flag in help texts.
 func (Size) Type() string { return "size" }
 
-// sizeUnits are the units that may follow a number of bytes. The first match counts, so "B" and "" come last.
-var sizeUnits = []struct {
-	suffix string
-	factor uint64
-}{
-	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40},
-	{"kB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1}, {"", 1},
-}
+// sizeTextMax bounds the work of reading a number of any length.
+const sizeTextMax = 64
 
-// ParseSize reads a number of bytes like 1048576, 512MiB or 10GB.
+// ParseSize reads a number of bytes like 1048576, 1.5GiB, 512Mi or 10gb. Units with an i are powers of 1,024, and the
+// others powers of 1,000.
 func ParseSize(s string) (uint64, error) {
-	for _, u := range sizeUnits {
-		digits, ok := strings.CutSuffix(s, u.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 64)
-		if err != nil || n > math.MaxInt64/u.factor {
-			break
-		}
-		return n * u.factor, nil
+	text := strings.ToLower(strings.TrimSpace(s))
+	invalid := fmt.Errorf("%.64q is not a number of bytes; write 1048576, 1.5GiB or 10GB", s)
+
+	// A comma, or a point without a unit, can be a decimal mark as well as a separator of thousands.
+	isAmbiguous := strings.Contains(text, ",") || strings.Contains(text, ".") && !strings.ContainsAny(text, "kmgtpe")
+	if isAmbiguous || len(text) > sizeTextMax {
+		return 0, invalid
 	}
-	return 0, fmt.Errorf("%.64q is not a number of bytes; write 1048576, 512MiB or 10GB", s)
+
+	n, err := humanize.ParseBigBytes(text)
+	if err != nil || !n.IsInt64() {
+		return 0, invalid
+	}
+
+	// Zero often means no limit, so a fraction must not round to it.
+	if n.Sign() == 0 && strings.ContainsAny(text, "123456789") {
+		return 0, invalid
+	}
+	return n.Uint64(), nil
 }

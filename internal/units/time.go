@@ -2,6 +2,7 @@ package units
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 )
@@ -15,31 +16,79 @@ const (
 	Future Direction = 1
 )
 
+const absoluteHelp = "a time such as 2027-03-31T18:00:00Z, a day in UTC such as 2027-03-31"
+
 // Help describes what ParseTime reads.
 func (d Direction) Help() string {
-	const absolute = "a time such as 2027-03-31T18:00:00Z, a day in UTC such as 2027-03-31, or "
 	if d == Past {
-		return absolute + "how long ago, such as 2h"
+		return absoluteHelp + ", or how long ago, such as 2h"
 	}
-	return absolute + "how long from now, such as 2h"
+	return absoluteHelp + ", or how long from now, such as 2h"
 }
 
-// ParseTime reads a point in time, as every flag for one does:
-//
-//   - a time in RFC 3339, whose seconds may be missing; its zone is required, so that it means the same everywhere;
-//   - a day, which stands for its beginning in UTC;
-//   - a distance from now, as ParseDistance reads it.
+// ErrNoZone is the error for a time of day without a zone, which would mean different things in different places.
+var ErrNoZone = errors.New("the time zone is missing; add UTC, or an offset such as +01:00")
+
+// ParseTime reads a point in time, as every flag for one does: what ParseTimestamp or ParseDistance reads.
 func ParseTime(text string, now time.Time, direction Direction) (time.Time, error) {
 	if distance, err := ParseDistance(text, direction); err == nil {
 		return now.Add(distance), nil
 	}
 
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04Z07:00", time.DateOnly} {
-		if t, err := time.Parse(layout, text); err == nil {
+	t, err := ParseTimestamp(text)
+	if err != nil && !errors.Is(err, ErrNoZone) {
+		return t, errors.New("give " + direction.Help())
+	}
+	return t, err
+}
+
+// zoneLayouts are the ways in which RFC 3339, ISO 8601, PostgreSQL, Git, Go and the web UI write a zone.
+var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " UTC", " -0700 MST"}
+
+// webUILayout is how the tables of the web UI print a time, which is in UTC.
+const webUILayout = "2006-01-02 15:04:05.000"
+
+// ParseTimestamp reads a date and a time of day with a zone. A T or a space separates them, and the seconds may be
+// missing. A date alone stands for its beginning in UTC.
+func ParseTimestamp(text string) (time.Time, error) {
+	text = strings.ToUpper(strings.TrimSpace(text))
+
+	date, clock := text, "00:00Z"
+	if i := strings.IndexAny(text, "T "); i >= 0 {
+		date, clock = text[:i], text[i+1:]
+	}
+	iso := date + "T" + clock
+
+	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
+		for _, zone := range zoneLayouts {
+			if t, err := time.Parse(layout+zone, iso); err == nil {
+				return t, nil
+			}
+		}
+
+		if t, err := time.Parse(layout, iso); err == nil && t.Format(webUILayout) == text {
 			return t, nil
+		} else if err == nil {
+			return time.Time{}, ErrNoZone
 		}
 	}
-	return time.Time{}, errors.New("give " + direction.Help())
+	return time.Time{}, errors.New("give " + absoluteHelp)
+}
+
+// Timestamp is a time.Time as text in JSON. It reads what ParseTimestamp does.
+type Timestamp time.Time
+
+// MarshalText writes RFC 3339.
+func (t Timestamp) MarshalText() ([]byte, error) { return time.Time(t).MarshalText() }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (t *Timestamp) UnmarshalText(text []byte) error {
+	parsed, err := ParseTimestamp(string(text))
+	if err != nil {
+		return fmt.Errorf("time %.64q: %w", text, err)
+	}
+	*t = Timestamp(parsed)
+	return nil
 }
 
 // ParseDistance reads a duration from now: -2h leads into the past, +2h into the future, and 2h in the given direction.

@@ -39,6 +39,9 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 	}
 
 	at, err := units.ParseTime(s, time.Now(), units.Past)
+	if errors.Is(err, units.ErrNoZone) {
+		return 0, 0, err
+	}
 	if err != nil {
 		return 0, 0, errors.New("use latest, earliest, an offset, tail:N, " + units.Past.Help())
 	}

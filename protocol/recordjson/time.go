@@ -1,6 +1,7 @@
 package recordjson
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -22,12 +23,15 @@ func FormatEventTime(t time.Time) any {
 	return t.Format(timeLayout)
 }
 
-// ParseEventTime reads RFC 3339 or unix ms.
+// ParseEventTime reads unix ms, or what units.ParseTimestamp does.
 func ParseEventTime(text string) (time.Time, error) {
 	if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return batch.EventTime(ms), nil
 	}
-	t, err := time.Parse(time.RFC3339Nano, text)
+	t, err := units.ParseTimestamp(text)
+	if errors.Is(err, units.ErrNoZone) {
+		return t, fmt.Errorf("event time %.64q: %w", text, err)
+	}
 	if err != nil {
 		return t, fmt.Errorf("event time %.64q: give a time such as 2026-12-24T18:00:00Z, or Unix milliseconds", text)
 	}

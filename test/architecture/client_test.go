@@ -20,7 +20,8 @@ func TestClientDependencies(t *testing.T) {
 		"protocol/setting"}
 
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
-		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}
+		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys",
+		"github.com/dustin/go-humanize", "github.com/xhit/go-str2duration"}
 	for _, p := range listFor(t, runtime.GOOS, runtime.GOARCH, "client") {
 		host, _, _ := strings.Cut(p.ImportPath, "/")
 		if strings.Contains(host, ".") && !slices.Contains(ours, strings.TrimPrefix(p.ImportPath, architecture.Module+"/")) &&

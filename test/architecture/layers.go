@@ -35,7 +35,8 @@ var layers = [][]string{
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap", "internal/coalesce",
 		"internal/filelock", "internal/publicroots", "internal/tick", "internal/toolchain", "internal/units",
-		"storage/keyring", "cluster/internal/logrepeat", "cluster/internal/stdlog", "cmd/internal/owner"},
+		"storage/keyring", "cluster/internal/logrepeat", "cluster/internal/stdlog", "cmd/internal/owner",
+		"internal/yamlfile"},
 	{"internal/background", "client/clientconfig"},
 
 	// Formats and identity.

@@ -41,7 +41,7 @@ func sendBack(t *testing.T, h *webtest.Client) {
 	h.Do("PATCH", "/v1/topics/compacted", plain).Want(200, `"compact":false,"min_age":"0s","tombstone_age":"0s"`)
 	h.Do("PATCH", "/v1/topics/limited", `{"max_age":""}`).Want(200, `"max_age":"0s"`)
 	for line, text := range map[string]string{
-		`topics/plain {"max_bytes":"much"}`:  "write 1048576, 512MiB or 10GB",
+		`topics/plain {"max_bytes":"much"}`:  "write 1048576, 1.5GiB or 10GB",
 		`topics/plain {"max_age":"long"}`:    "write 90m, 168h or 7d",
 		`topics/plain {"max_bytes_total":5}`: "per partition",
 		`groups/plain {"topics":[null]}`:     "empty value",

@@ -18,13 +18,14 @@ import (
 	policycmd "github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/yamlfile"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // fileBytesMax leaves room for the export of a cluster at its limits.
-const fileBytesMax = 64 << 20
+const fileBytesMax = 32 << 20
 
 // manifest is what all files together declare.
 type manifest struct {
@@ -76,7 +77,10 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 			if err != nil {
 				return nil, cli.UsageError("apply: %w", err)
 			}
+
+			progress := a.StartProgress("reading " + m.file)
 			m.readFile(text)
+			progress.Stop()
 		}
 	}
 
@@ -137,11 +141,11 @@ func failure(code int, problems []cli.ValueError) error {
 		return nil
 	}
 	var text strings.Builder
-	for _, p := range problems {
+	for _, p := range problems[:min(len(problems), cli.ProblemsMax)] {
 		text.WriteString("\n" + p.Error())
 	}
 	return &cli.ExitError{Code: code,
-		Err: fmt.Errorf("%s; nothing was changed:%s", cli.Plural(len(problems), "problem"), &text)}
+		Err: fmt.Errorf("%s; nothing was changed:%s", cli.CountProblems(len(problems), "problem"), &text)}
 }
 
 func (m *manifest) origin(n *yaml.Node) cli.Origin { return cli.Origin{Text: m.file, Line: n.Line} }
@@ -151,13 +155,9 @@ func (m *manifest) problem(at cli.Origin, format string, values ...any) {
 }
 
 func (m *manifest) readFile(text []byte) {
-	var documents []yaml.Node
-	if err := yaml.Load(text, &documents, yaml.WithAllDocuments()); err != nil {
-		at := cli.Origin{Text: m.file}
-		if load, ok := errors.AsType[*yaml.LoadError](err); ok {
-			at.Line, err = load.Mark.Line, errors.New(load.Message)
-		}
-		m.problem(at, "not valid YAML: %v", err)
+	documents, problem := yamlfile.Parse(text)
+	if problem != nil {
+		m.problem(cli.Origin{Text: m.file, Line: problem.Line}, "%s", problem.Text)
 		return
 	}
 
@@ -179,6 +179,10 @@ func (m *manifest) entries(n *yaml.Node, what string, visit func(key, value *yam
 
 	seen := map[string]bool{}
 	for pair := range slices.Chunk(n.Content, 2) {
+		if len(m.problems) >= cli.ProblemsMax {
+			return
+		}
+
 		key := followAlias(pair[0])
 		if seen[key.Value] {
 			m.problem(m.origin(key), "%.64q is given twice", key.Value)
@@ -237,7 +241,7 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 				err = set(v, value)
 			}
 			if err != nil {
-				m.problem(m.origin(key), "%s: %s: %v", what, cli.Printable(key.Value), err)
+				m.problem(m.origin(key), "%s: %.64s: %v", what, cli.Printable(key.Value), err)
 			}
 		})
 

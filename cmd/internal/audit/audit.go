@@ -85,8 +85,10 @@ func verify(a *cli.App, conf *config.Config, knownHashes []string) error {
 		dir = conf.DataDir
 	}
 
+	progress := a.StartProgress("verifying")
 	report, err := audit.Verify(dir, conf.NodeID,
 		identity.SignerTrust{Roots: roots, TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}, knownHashes)
+	progress.Stop()
 	if err != nil {
 		return fmt.Errorf("read the log of changes: %w", err)
 	}

@@ -23,6 +23,7 @@ type App struct {
 
 	cluster        string // the result of NameCluster while WithClient runs
 	warnedOfTarget bool
+	waiting        *waitingLine
 }
 
 // GlobalFlags are the flags that every command accepts. App.AddFlags describes them.

@@ -69,7 +69,9 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 		a.warnExpiry(o.CertFile)
 	}
 
+	a.beginWaiting("connecting")
 	c, err := dial(ctx, o)
+	a.endWaiting()
 
 	// Dialling renews a certificate that is due, so this warns only if that renewal has failed.
 	if o.Renew && err == nil {
@@ -250,7 +252,9 @@ func (a *App) WithDial(ctx context.Context, dial Dial, f func(context.Context, *
 	}
 
 	a.cluster = a.NameCluster(c)
+	a.beginWaiting(waitingForCluster)
 	err = f(ctx, c)
+	a.endWaiting()
 	if err == nil && a.Destroys {
 		a.Infof("done on %s", a.cluster)
 	}

@@ -162,7 +162,7 @@ func (a *App) contextAdd(name string, renews bool) error {
 		if err := workload.CheckAddress(f.workloadAPI); err != nil {
 			return UsageError("context add: --workload-api: %w", err)
 		}
-		return a.SaveContext(name, e)
+		return a.saveAndReport(name, e)
 	}
 
 	if err := secret.CheckFile(f.Key); err != nil {
@@ -184,7 +184,48 @@ func (a *App) contextAdd(name string, renews bool) error {
 		*file.to = path
 	}
 
-	return a.SaveContext(name, e)
+	return a.saveAndReport(name, e)
+}
+
+// saveAndReport is SaveContext, and says what that has changed.
+func (a *App) saveAndReport(name string, e ContextEntry) error {
+	before, err := a.LoadContexts()
+	if err != nil {
+		return err
+	}
+	if err := a.SaveContext(name, e); err != nil {
+		return err
+	}
+
+	selected := "selected it"
+	if before.Current != "" && before.Current != name {
+		selected += " instead of " + before.Current
+	}
+
+	old, existed := before.Named[name]
+	if !existed {
+		a.Infof("added context %s, and %s", name, selected)
+		return nil
+	}
+
+	a.Infof("replaced context %s, and %s", name, selected)
+	for _, field := range []struct{ name, old, new string }{
+		{"servers", strings.Join(old.Servers, ","), strings.Join(e.Servers, ",")},
+		{"cert", old.Cert, e.Cert},
+		{"key", old.Key, e.Key},
+		{"ca", old.CA, e.CA},
+		{"server_name", old.ServerName, e.ServerName},
+		{"server_trust_domain", old.TrustDomain, e.TrustDomain},
+		{"key_mode", old.KeyMode, e.KeyMode},
+		{"workload_api", old.WorkloadAPI, e.WorkloadAPI},
+		{"discovery", old.Discovery, e.Discovery},
+		{"renew", YesNo(old.Renew), YesNo(e.Renew)},
+	} {
+		if field.old != field.new {
+			a.Infof("  %s: %v (was %v)", field.name, OrDash(field.new), OrDash(field.old))
+		}
+	}
+	return nil
 }
 
 func (a *App) contextList() error {
@@ -226,14 +267,21 @@ func (a *App) contextUse(name string) error {
 }
 
 func (a *App) contextRemove(name string) error {
-	return a.changeContexts(func(c *Contexts) error {
+	wasSelected := false
+	err := a.changeContexts(func(c *Contexts) error {
 		_, err := c.Get(name)
 		delete(c.Named, name)
-		if c.Current == name {
+		wasSelected = c.Current == name
+		if wasSelected {
 			c.Current = ""
 		}
 		return err
 	})
+
+	if err == nil && wasSelected {
+		a.Infof("removed context %s; no context is selected", name)
+	}
+	return err
 }
 
 // ResolveTarget chooses each value; see clientconfig.Contexts.Resolve.

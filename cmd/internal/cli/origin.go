@@ -34,6 +34,17 @@ func (e *ValueError) Error() string {
 	return e.At.String() + ": " + e.Text
 }
 
+// ProblemsMax is how many problems of its input a command reports.
+const ProblemsMax = 50
+
+// CountProblems is Plural for a list of problems that ends at ProblemsMax.
+func CountProblems(n int, noun string) string {
+	if n >= ProblemsMax {
+		return "at least " + Plural(ProblemsMax, noun)
+	}
+	return Plural(n, noun)
+}
+
 // ReadBounded reads a file, and fails if it is larger than limit.
 func ReadBounded(file string, limit int64) ([]byte, error) {
 	f, err := safefile.Open(file)

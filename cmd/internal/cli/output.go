@@ -278,6 +278,7 @@ func (a *App) Warnf(format string, values ...any) {
 		}
 	}
 
+	a.eraseWaiting()
 	fmt.Fprintln(a.Stderr, text.String())
 }
 
@@ -306,7 +307,9 @@ func (a *App) Confirm(question string) error {
 	if a.cluster != "" {
 		question = "On " + a.cluster + ": " + question
 		a.Destroys = true
+		defer a.beginWaiting(waitingForCluster)
 	}
+	a.endWaiting()
 
 	switch {
 	case a.Flags.yes:

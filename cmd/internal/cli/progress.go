@@ -29,17 +29,27 @@ type Progress struct {
 
 // StartProgress shows progress on standard error, if that is a terminal and -q is not set. Call Stop before printing.
 func (a *App) StartProgress(text string) *Progress {
-	if a.Flags.Quiet || !IsTerminal(a.Stderr) {
+	a.endWaiting()
+	if !a.showsProgress() {
 		return &Progress{a: a, stopDrawing: func() {}}
 	}
-	return a.startProgress(text, cmp.Or(width(a.Stderr), 80))
+	return a.startProgress(text, a.progressColumns(), 0)
 }
 
-func (a *App) startProgress(text string, columns int) *Progress {
+func (a *App) showsProgress() bool { return !a.Flags.Quiet && IsTerminal(a.Stderr) }
+
+func (a *App) progressColumns() int { return cmp.Or(width(a.Stderr), 80) }
+
+// startProgress draws a line from the time on that delay has passed.
+func (a *App) startProgress(text string, columns int, delay time.Duration) *Progress {
 	p := &Progress{a: a, text: text}
 	began := time.Now()
 	p.stopDrawing = tick.Start(context.Background(), func(ctx context.Context) {
 		for now := range tick.Every(ctx, progressInterval) {
+			if now.Sub(began) < delay {
+				continue
+			}
+
 			p.mu.Lock()
 			line := fmt.Sprintf("[%v] %s", now.Sub(began).Truncate(time.Second), Printable(p.text))
 			p.showLocked(fmt.Sprintf("%.*s", columns-1, line))
@@ -84,6 +94,10 @@ func (p *Progress) Infof(format string, values ...any) {
 // Stop removes the line. It may be called more than once.
 func (p *Progress) Stop() {
 	p.stopDrawing()
+	p.erase()
+}
+
+func (p *Progress) erase() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.showLocked("")

@@ -13,7 +13,7 @@ func TestProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var terminal, pipe strings.Builder
 		for _, start := range []func() *Progress{
-			func() *Progress { return (&App{Stderr: &terminal}).startProgress("", 30) },
+			func() *Progress { return (&App{Stderr: &terminal}).startProgress("", 30, 0) },
 			func() *Progress { return (&App{Stderr: &pipe}).StartProgress("") },
 		} {
 			p := start()

@@ -46,6 +46,8 @@ func (a *App) WatchOutput() {
 }
 
 func (w *watchedOutput) Write(p []byte) (int, error) {
+	w.app.endWaiting()
+
 	n, err := w.next.Write(p)
 	switch {
 	case err == nil:

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/secret"
+	"github.com/waxwing-mq/waxwing/internal/yamlfile"
 )
 
 // bytesMax bounds a configuration file.
@@ -56,7 +57,8 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 	}
 
 	sortByLine(errs)
-	return nil, cli.UsageError("the configuration has %s:\n%w", cli.Plural(len(errs), "error"), errors.Join(errs...))
+	shown := errors.Join(errs[:min(len(errs), cli.ProblemsMax)]...)
+	return nil, cli.UsageError("the configuration has %s:\n%w", cli.CountProblems(len(errs), "error"), shown)
 }
 
 // readYAML reads the YAML documents of a file. An empty file is an error.
@@ -66,14 +68,9 @@ func readYAML(file string) ([]yaml.Node, error) {
 		return nil, err
 	}
 
-	var docs []yaml.Node
-	if err := yaml.Load(text, &docs, yaml.WithAllDocuments()); err != nil {
-		at := cli.Origin{Text: file}
-		if load, ok := errors.AsType[*yaml.LoadError](err); ok {
-			at.Line = load.Mark.Line
-			err = errors.New(load.Message)
-		}
-		return nil, &cli.ValueError{At: at, Text: fmt.Sprintf("not valid YAML: %v", err)}
+	docs, problem := yamlfile.Parse(text)
+	if problem != nil {
+		return nil, &cli.ValueError{At: cli.Origin{Text: file, Line: problem.Line}, Text: problem.Text}
 	}
 
 	if len(docs) == 0 || len(docs[0].Content) == 0 {
@@ -96,7 +93,9 @@ type configReader struct {
 func (r *configReader) origin(n *yaml.Node) cli.Origin { return cli.Origin{Text: r.file, Line: n.Line} }
 
 func (r *configReader) problem(n *yaml.Node, format string, values ...any) {
-	r.errs = append(r.errs, &cli.ValueError{At: r.origin(n), Text: fmt.Sprintf(format, values...)})
+	if len(r.errs) < cli.ProblemsMax {
+		r.errs = append(r.errs, &cli.ValueError{At: r.origin(n), Text: fmt.Sprintf(format, values...)})
+	}
 }
 
 // section reads a mapping. prefix is its key followed by a dot, or "".

@@ -62,6 +62,9 @@ Exit codes:
 			a.AsksOneNode = asksOneNode(c)
 			a.Destroys = destroys(c)
 			warnOfFormat(a, c)
+			if !listens(c) {
+				a.ShowWaiting()
+			}
 
 			if err := identity.CheckGODEBUG(a.Env("GODEBUG")); err != nil {
 				return cli.UsageError("%w", err)

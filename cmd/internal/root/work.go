@@ -33,6 +33,13 @@ func workOf(c *cobra.Command) cli.Work {
 	return cli.Acts
 }
 
+// listeningCommands run for as long as they are left to, or read from the terminal. Their silence is no sign of a delay.
+var listeningCommands = []string{"sub", "pub", "reply", "top", "ui", "cert agent"}
+
+func listens(c *cobra.Command) bool {
+	return slices.Contains(listeningCommands, strings.TrimPrefix(c.CommandPath(), "waxwing "))
+}
+
 // nodeCommands are about the very node that answers.
 var nodeCommands = []string{"waxwing storage status", "waxwing storage scrub", "waxwing storage verify",
 	"waxwing cluster unfence"}

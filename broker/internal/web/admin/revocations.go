@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,15 +27,15 @@ func revocationCalls() []api.Call {
 
 type newRevocation struct {
 	protocol.Revocation
-	Force       bool      `json:"force,omitempty" doc:"Even if it cuts off you or a majority of the nodes."`
-	Descendants bool      `json:"descendants,omitempty" doc:"Also revoke all that it has authorised, and so on."`
-	Since       time.Time `json:"since,omitzero" doc:"Only what it has authorised at this time or later."`
-	DryRun      bool      `json:"dry_run,omitempty" doc:"Only show what would happen."`
+	Force       bool            `json:"force,omitempty" doc:"Even if it cuts off you or a majority of the nodes."`
+	Descendants bool            `json:"descendants,omitempty" doc:"Also revoke all that it has authorised, and so on."`
+	Since       units.Timestamp `json:"since,omitzero" doc:"Only what it has authorised at this time or later."`
+	DryRun      bool            `json:"dry_run,omitempty" doc:"Only show what would happen."`
 }
 
 func addRevocation(r *api.Request, body *newRevocation) (*protocol.Revoked, error) {
 	return askUnconverted[*protocol.Revoked](r, &protocol.Revoke{Entry: body.Revocation, Force: body.Force,
-		Descendants: body.Descendants, Since: body.Since, DryRun: body.DryRun})
+		Descendants: body.Descendants, Since: time.Time(body.Since), DryRun: body.DryRun})
 }
 
 func removeRevocation(r *api.Request, body *protocol.Revocation) (done, error) {

@@ -1,10 +1,10 @@
 package admin
 
 import (
+	"errors"
 	"math"
 	"math/rand/v2"
 	"strconv"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
@@ -43,8 +43,10 @@ func scheduleCalls() []api.Call {
 // schedule has the record in the body published later. The parameter due is a time or a delay.
 func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, error) {
 	m := &protocol.Schedule{Topic: r.PathValue("topic")}
-	if at, err := time.Parse(time.RFC3339Nano, r.Query("due")); err == nil {
+	if at, err := units.ParseTimestamp(r.Query("due")); err == nil {
 		m.DueMs = max(at.UnixMilli(), 1) // 0 would mean that DelayMs applies
+	} else if errors.Is(err, units.ErrNoZone) {
+		return nil, apierror.Invalid("due: %v", err)
 	} else if delay, err := units.ParseDuration(r.Query("due")); err == nil {
 		m.DelayMs = uint64(delay.Milliseconds())
 	} else {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
@@ -90,7 +91,7 @@ func (s *schemas) of(v any) *schema {
 // special describes the types whose JSON form does not follow from their kind. For the others it returns nil.
 func (s *schemas) special(t reflect.Type) *schema {
 	switch reflect.New(t).Interface().(type) {
-	case *time.Time:
+	case *time.Time, *units.Timestamp:
 		return &schema{Type: "string", Format: "date-time"}
 	case *time.Duration:
 		return s.ref("Duration", &schema{Type: "string", Description: "Such as 500ms, 1m30s or 7d."})

@@ -212,13 +212,10 @@ func (p *topicPage) start(req *pageRequest, reader *topicReader, partitions []pr
 	return slices.Repeat([]int64{int64(offset)}, len(partitions)), nil
 }
 
-// parseTime reads what the flags of the command line take, and times as the page shows them: in UTC, without a zone.
+// parseTime reads what the flags of the CLI take. A time without a zone is in UTC, like all times on the page.
 func parseTime(text string) (time.Time, error) {
-	if at, err := units.ParseTime(text, time.Now(), units.Past); err == nil {
-		return at, nil
-	}
-	for _, layout := range []string{time.DateTime, "2006-01-02 15:04"} {
-		if at, err := time.Parse(layout, text); err == nil {
+	for _, zone := range []string{"", " UTC"} {
+		if at, err := units.ParseTime(text+zone, time.Now(), units.Past); err == nil {
 			return at, nil
 		}
 	}
