@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -30,6 +32,13 @@ func TestATerminalShowsThatACommandWaits(t *testing.T) {
 		}
 	}
 
+	freeze := func() {
+		signal(syscall.SIGSTOP)
+		if err := unix.Waitid(unix.P_PID, s.process().PID(), &unix.Siginfo{}, unix.WSTOPPED, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+
 	screen := bufio.NewReader(keyboard)
 	await := func(text string) {
 		shown := ""
@@ -42,7 +51,7 @@ func TestATerminalShowsThatACommandWaits(t *testing.T) {
 		}
 	}
 
-	signal(syscall.SIGSTOP)
+	freeze()
 	code := make(chan int, 1)
 	go func() {
 		defer terminal.Close() // This ends a wait for text that never comes.
@@ -53,7 +62,7 @@ func TestATerminalShowsThatACommandWaits(t *testing.T) {
 	signal(syscall.SIGCONT)
 	await("[y/N] ")
 
-	signal(syscall.SIGSTOP)
+	freeze()
 	if _, err := fmt.Fprintln(keyboard, "y"); err != nil {
 		t.Fatal(err)
 	}
