@@ -14,7 +14,7 @@ type verdict uint8
 const (
 	sendAgain   verdict = iota // the batch may be in the log: send it again with the same sequences
 	renumber                   // the batch is not in the log: send it again under a higher epoch
-	isolate                    // the batch is not in the log, because of some records: send the others again
+	isolate                    // the batch is refused because of some records: send the others again
 	failKnown                  // the batch is not in the log and never will be: fail it
 	failUnknown                // the client cannot find out whether the batch is in the log: report that
 )
@@ -49,10 +49,10 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 		return sendAgain
 	case isOffsetPassed(b.lastErr):
 		return failKnown
-	case b.unknown:
-		return q.classifyUnknown(b, kind)
 	case !q.atomic && b.parts[0].Count > 1 && blamesRecord(m, b.parts[0].Count):
 		return isolate
+	case b.unknown:
+		return q.classifyUnknown(b, kind)
 	case kind == refusedPermanently, kind == refusedStale && q.atomic:
 		// An atomic batch was built for the old incarnation of its topics, so publishAtomic has to build a new one.
 		return failKnown
@@ -177,6 +177,11 @@ func (p *producer) acceptLocked(b *pubBatch, stored []protocol.PublishedBatch) {
 	}
 
 	q := b.queue
+	if b.shortened {
+		// The sequences of the records that were taken out stay unused, so no later batch of this epoch is in the log.
+		q.gap = min(q.gap, b.parts[0].Sequence+uint64(b.parts[0].Count))
+	}
+
 	b.stored = append(b.stored, stored...)
 	p.finishLocked(b, nil)
 
@@ -210,6 +215,7 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 	case renumber:
 		q.setState(b, rejected)
 		b.unknown = false
+		b.shortened = false
 		q.leaveGap(b)
 
 		// Back off, unless the batch was rejected only because an earlier one left a gap in the sequences. No gap can precede
@@ -218,7 +224,6 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 			p.pauseLocked(q)
 		}
 	case isolate:
-		q.leaveGap(b)
 		p.splitLocked(b, m.Refused)
 	case failKnown:
 		b.outdated = kind == refusedStale // publishAtomic may then build a new batch

@@ -48,6 +48,7 @@ type pubBatch struct {
 	state      batchState
 	pins       uint8 // how many writers are reading the records without the lock
 	unknown    bool  // an earlier attempt may be in the log
+	shortened  bool  // it has the first sequence of such an attempt, but not all of its records
 	expects    bool  // the program expects an offset or incarnation
 	outdated   bool  // rejected because the client's data about a topic is out of date
 	overloaded bool  // rejected for now, as by a full queue

@@ -11,6 +11,9 @@ import (
 // into pieces: the records that the broker has named fail, and the others are sent again. That piece takes the batch's
 // place in its queue, so the order holds. The futures stay with the original batch, which completes after its last
 // piece.
+//
+// If an earlier attempt of the batch has had no response, it may be in the log, because the topic's limits may have
+// changed since. The other records then keep the batch's first sequence, which the broker accepts only if it is unused.
 
 // split has the outcomes of a batch that was split.
 type split struct {
@@ -39,8 +42,8 @@ func namesAny(refused []protocol.RefusedRecords, count uint32) bool {
 	return false
 }
 
-// splitLocked replaces a batch that the broker has just refused by pieces. Piece 0 has the records that are sent again
-// with new sequences. Each reason for the refusal has a further piece, which fails.
+// splitLocked replaces a batch that the broker has just refused by pieces. Piece 0 has the records that are sent
+// again. Each reason for the refusal has a further piece, which fails.
 func (p *producer) splitLocked(b *pubBatch, refused []protocol.RefusedRecords) {
 	q, part := b.queue, &b.parts[0]
 	whole := b.whole
@@ -53,7 +56,8 @@ func (p *producer) splitLocked(b *pubBatch, refused []protocol.RefusedRecords) {
 	pieces := make([]*pubBatch, 1+len(refused))
 	for i := range pieces {
 		pieces[i] = &pubBatch{producer: p, created: b.created, whole: whole,
-			parts: []protocol.PublishBatch{{Topic: part.Topic, Partition: part.Partition, Sequence: part.Sequence}}}
+			parts: []protocol.PublishBatch{{Topic: part.Topic, Partition: part.Partition, Incarnation: part.Incarnation,
+				Epoch: part.Epoch, Sequence: part.Sequence, Acked: part.Acked}}}
 	}
 
 	records := batch.Records(part.Records)
@@ -78,14 +82,27 @@ func (p *producer) splitLocked(b *pubBatch, refused []protocol.RefusedRecords) {
 
 	for i, reason := range refused {
 		if piece := pieces[1+i]; len(piece.positions) > 0 {
-			p.finishLocked(piece, &RejectedError{Op: "publish", Resource: part.Topic, Code: reason.Code, Text: reason.Text})
+			var err error = &RejectedError{Op: "publish", Resource: part.Topic, Code: reason.Code, Text: reason.Text}
+			if b.unknown {
+				err = b.unknownOutcome(err)
+			}
+			p.finishLocked(piece, err)
 		}
+	}
+
+	state := lost
+	q.renumber = true
+	if !b.unknown {
+		state = rejected
+		q.leaveGap(b)
 	}
 
 	var again []*pubBatch
 	if others := pieces[0]; len(others.positions) > 0 {
 		others.queue = q
-		q.setState(others, rejected)
+		others.unknown = b.unknown
+		others.shortened = b.unknown
+		q.setState(others, state)
 		again = append(again, others)
 	}
 

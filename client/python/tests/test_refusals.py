@@ -2,11 +2,15 @@
 
 from typing import Any
 
+import msgpack
 import pytest
+from support import Proxy, bodies, numbers, until
 
 import waxwing_mq as mq
 from waxwing_mq import Client
 from waxwing_mq.errors import Failure
+from waxwing_mq.records import fields_of
+from waxwing_mq.testing import Broker
 
 
 def watch_refusals(monkeypatch: pytest.MonkeyPatch) -> list[Failure]:
@@ -70,3 +74,50 @@ def test_a_refusal_that_names_no_record_fails_the_batch(
     for receipt in [waxwing.send(name, "") for _ in range(20)]:
         with pytest.raises(mq.RejectedError, match="needs a key"):
             receipt.result()
+
+
+@pytest.mark.parametrize("was_stored", [False, True])
+def test_a_bad_record_in_an_interrupted_batch_fails_no_other(
+    waxwing: Client, waxwing_broker: Broker, proxy: Proxy, name: str, was_stored: bool
+) -> None:
+    """The response to the first attempt is lost. That attempt was stored if the limit has been lowered since."""
+    waxwing.create_topic(name, max_message_bytes=3000 if was_stored else 1000)
+    texts = numbers(50)
+    texts[20] = "x" * 2000
+    blobs = [msgpack.packb(fields_of(text, None, None, None, None)) for text in texts]
+
+    with waxwing_broker.client(servers=proxy.address, discovery=False) as client:
+        client.publish(name, "first")
+        producer = client._core().producer
+
+        proxy.mute = True
+        with producer._lock:  # All records join one batch.
+            topic = producer._topics[name]
+            receipts = [producer._append_locked(topic, 0, blob, None) for blob in blobs]
+        until(lambda: receipts[0]._batch.in_flight)
+        if was_stored:
+            until(lambda: waxwing.describe_topic(name).records == 51)
+            waxwing.alter_topic(name, max_message_bytes=1000)
+        proxy.cut()
+
+        with pytest.raises(mq.UnknownOutcomeError, match="max_message_bytes"):
+            receipts.pop(20).result()
+
+        if was_stored:
+            for receipt in receipts:
+                with pytest.raises(mq.UnknownOutcomeError, match="sequence"):
+                    receipt.result()
+        else:
+            assert [receipt.result().offset for receipt in receipts] == list(range(1, 50))
+            del texts[20]
+
+        client.publish(name, "last")
+    assert bodies(waxwing, name) == ["first", *texts, "last"]
+
+
+@pytest.mark.parametrize("size", [2000, 9 << 20])
+def test_too_large_gives_its_advice_once(waxwing: Client, name: str, size: int) -> None:
+    waxwing.create_topic(name, max_message_bytes=1000)
+    with pytest.raises(mq.RejectedError, match="too_large") as refusal:
+        waxwing.publish(name, bytes(size))
+    assert str(refusal.value).count("send less") == 1

@@ -37,7 +37,7 @@ interface Batch {
   records: Pending[];
   blob: Buffer;
   inFlight: boolean;
-  /** An earlier attempt may be in the log, so the batch must keep its bytes and numbers. */
+  /** An earlier attempt may be in the log, so the batch must keep its numbers. */
   uncertain: boolean;
 }
 
@@ -378,21 +378,28 @@ export class Producer implements User {
       if (batch.uncertain) return;
     }
 
-    topic.batches.delete(batch);
     topic.numbers.delete(batch.partition);
+
+    const blamesRecord = records.length > 1 && (error.code === "invalid" || error.code === "too_large");
+    const others = blamesRecord ? this.#isolate(batch, error) : records;
+    if (batch.uncertain && blamesRecord && others.length > 0) {
+      // The rest keeps the batch's numbers, so the broker takes it only if no earlier attempt was stored.
+      batch.records = others;
+      batch.blob = Buffer.concat(others.map((pending) => pending.record.bytes));
+      return;
+    }
+
+    topic.batches.delete(batch);
 
     // `not_found` may mean a missing partition, so the topic is resolved again in that case too.
     if (error.code === "recreated" || error.code === "not_found") topic.knownUntil = 0;
     if (error.code === "fenced" || error.code === "sequence") this.#changeId(batch);
     const renumber = error.code === "recreated" || error.code === "fenced" || error.code === "sequence";
 
-    const blamesRecord = records.length > 1 && (error.code === "invalid" || error.code === "too_large");
     if (batch.uncertain || !(error.transient || renumber || blamesRecord)) {
       for (const pending of records) this.#fail(topic, pending, error, batch.uncertain ? "unknown" : "rejected");
       return;
     }
-
-    if (blamesRecord) this.#isolate(batch, error);
 
     // The records are certainly not stored. They return to the front of the queue, in their order.
     for (const pending of records.reverse()) {
@@ -401,20 +408,20 @@ export class Producer implements User {
     }
   }
 
-  /** Keeps the bad records of a refused batch from failing the others, which may belong to other callers. */
-  #isolate({ topic, records }: Batch, error: WaxwingError): void {
-    let isNamed = false;
+  /** Fails only the bad records of a refused batch, and returns the others, which may belong to other callers. */
+  #isolate({ topic, records, uncertain }: Batch, error: WaxwingError): Pending[] {
+    const outcome = uncertain ? "unknown" : "rejected";
+    const others: Pending[] = [];
     for (const [position, pending] of records.entries()) {
       const reason = error.reasonFor(position);
-      if (!reason) continue;
-
-      isNamed = true;
-      this.#fail(topic, pending, reason, "rejected");
+      if (reason) this.#fail(topic, pending, reason, outcome);
+      else others.push(pending);
     }
-    if (isNamed) return;
+    if (others.length < records.length) return others;
 
     // Without a named record, another attempt would be refused in the same way.
-    for (const pending of records) this.#fail(topic, pending, error, "rejected");
+    for (const pending of records) this.#fail(topic, pending, error, outcome);
+    return [];
   }
 
   /** Gives up the producer ID of a batch, unless that has already happened. The next batch makes a new ID. */

@@ -90,6 +90,37 @@ test("a refusal that names no record fails the batch with the broker's error", a
   }
 });
 
+for (const wasStored of [false, true]) {
+  const name = wasStored ? "lowered" : "interrupted";
+
+  // The response to the first attempt is lost. That attempt was stored if the limit has been lowered since.
+  test(`a bad record in a repeated batch fails no other: ${name}`, async (t) => {
+    const admin = clientOf(t, broker);
+    await admin.topics.create(name, { maxMessageBytes: wasStored ? 3000 : 1000 });
+    const proxy = await proxyOf(t, broker.nodes[0].client);
+    const client = clientOf(t, broker, proxy.options);
+    await client.publish(name, "first");
+
+    proxy.deaf = true;
+    const bodies = range(50).with(20, "x".repeat(2000));
+    const settled = Promise.allSettled(bodies.map((body) => client.publish(name, body)));
+    await new Promise(setImmediate); // the batch is sent
+    if (wasStored) {
+      await until("the batch is stored", async () => (await texts(admin, name)).length === 51);
+      await admin.topics.alter(name, { maxMessageBytes: 1000 });
+    }
+    proxy.cut();
+    proxy.deaf = false;
+
+    const outcomes = (await settled).map(({ value, reason }) => value?.offset ?? `${reason.code} ${reason.outcome}`);
+    const others = range(49).map((i) => (wasStored ? "sequence unknown" : Number(i) + 1));
+    assert.deepEqual(outcomes, others.toSpliced(20, 0, "too_large unknown"));
+
+    await client.publish(name, "last");
+    assert.deepEqual(await texts(admin, name), ["first", ...(wasStored ? bodies : bodies.toSpliced(20, 1)), "last"]);
+  });
+}
+
 test("a batch has at most as many records as the broker allows", async (t) => {
   const client = clientOf(t, broker);
   await client.topics.create("counted");

@@ -482,7 +482,7 @@ class Producer:
     def _on_result_locked(self, batch: Batch, result: Answer) -> None:
         """Finishes a batch, or prepares its next attempt. See "Producers" in PROTOCOL.md.
 
-        A batch that may already be in the log is never renumbered, split or moved, because that could store it twice.
+        A batch that may already be in the log is never renumbered or moved, because that could store it twice.
         """
         partition = batch.partition
         if isinstance(result, list):
@@ -509,7 +509,7 @@ class Producer:
                 self.id = os.urandom(16)
             batch.numbered = False
             self._retry_locked(batch, result)
-        elif result.code in ("invalid", "too_large") and len(batch.records) > 1 and not batch.uncertain:
+        elif result.code in ("invalid", "too_large") and len(batch.records) > 1:
             self._isolate_locked(batch, result)
         elif result.code in ("recreated", "not_found") and not batch.uncertain:
             # The batch waits for the lookup, which either moves its records to a new topic or fails them.
@@ -543,11 +543,12 @@ class Producer:
                 pieces.append((others, None))
             self._split_locked(batch, pieces)
         else:
-            self._finish_locked(batch, failure.error(batch.what))
+            self._finish_locked(batch, failure.error(batch.what, batch.uncertain))
 
     def _split_locked(self, batch: Batch, pieces: Sequence[tuple[Sequence[int], Failure | None]]) -> None:
         """Replaces a batch by pieces, each with the positions of its records. Those with a failure must come first."""
         partition = batch.partition
+        producer = partition.producer
         moved: dict[int, Receipt] = {}
 
         partition.batches.popleft()
@@ -563,7 +564,13 @@ class Producer:
 
         for _, failure in pieces:
             if failure:
-                self._finish_locked(partition.batches[0], failure.error(batch.what))
+                self._finish_locked(partition.batches[0], failure.error(batch.what, batch.uncertain))
+            elif batch.uncertain:
+                # The rest keeps the batch's numbers, so the broker takes it only if no earlier attempt was stored.
+                rest = partition.batches[0]
+                rest.numbered = True
+                rest.uncertain = True
+                partition.producer = producer
 
         batch.moved = [moved[position] for position in range(len(batch.records))]
         batch.records = []

@@ -187,6 +187,8 @@ class Failure:
 
     def __init__(self, number: int, text: str, retry: bool = False, unknown: bool = False) -> None:
         self.code, self._type, advice = _CODES.get(number, (f"code_{number}", RejectedError, ""))
+        if self.code == "too_large" and "; " in text:  # The broker has given more exact advice.
+            advice = ""
         self.text = f"{text} ({self.code})" + (f"; {advice}" if advice else "")
         self.retry = retry or number in _TEMPORARY
         self.unknown = unknown
