@@ -3,6 +3,7 @@ import gc
 import sys
 from contextlib import suppress
 from datetime import timedelta
+from typing import Any
 
 import pytest
 from support import PATIENCE, Proxy, cli, fill, numbers, until
@@ -57,6 +58,20 @@ def test_a_slow_reader_holds_little_and_misses_nothing(waxwing: Client, proxy: P
                 assert subscription._feed._held[0] < 3_000_000
                 proxy.cut()
     assert proxy.accepted >= 4
+
+
+def test_partitions_without_a_cursor_skip_nothing(waxwing: Client, name: str) -> None:
+    waxwing.create_topic(name, partitions=3)
+    for i in range(6):
+        waxwing.publish(name, str(i), partition=i % 3)
+    cursor = waxwing.subscribe(name, start="earliest", partition=0).next(PATIENCE).cursor
+
+    def read(cursors: list[mq.Cursor], **options: Any) -> list[str]:
+        return sorted(m.text() for m in waxwing.subscribe(name, cursors=cursors, stop_at_end=True, **options))
+
+    assert read([cursor]) == numbers(6)[1:]
+    assert read([]) == numbers(6)
+    assert read([cursor], start="latest") == ["3"]
 
 
 def test_missing_records_are_reported(waxwing: Client, waxwing_broker: Broker, name: str) -> None:

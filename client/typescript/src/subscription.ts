@@ -25,7 +25,7 @@ export function startOf(from: Start): [start: number, value: number] {
 }
 
 export interface SubscribeOptions {
-  /** Default: `latest`. */
+  /** Where partitions without a cursor begin. Default: `latest`, but `earliest` with `cursors`. */
   from?: Start | undefined;
   /** Where these partitions continue, in place of `from`. The last cursor of a partition counts. */
   cursors?: Iterable<Cursor> | undefined;
@@ -80,8 +80,9 @@ export class Subscriber extends Stream implements Subscription {
     super(link, `subscribe to ${patterns.join(", ")}`);
     checkOptions(options, ["from", "cursors", "partition", "stopAtEnd", "signal", "onGap"]);
     this.#patterns = patterns;
-    this.#options = options;
-    this.#start = startOf(options.from ?? "latest");
+    const from = options.from ?? (options.cursors ? "earliest" : "latest");
+    this.#options = { ...options, from };
+    this.#start = startOf(from);
     checkInteger("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
     for (const { topic, partition, incarnation, offset } of options.cursors ?? []) {
       this.#advance([{ topic, partition, incarnation, next: checkInteger("the offset of a cursor", offset) }]);

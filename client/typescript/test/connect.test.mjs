@@ -378,9 +378,9 @@ test("a partition whose cursor does not fit into SUBSCRIBE repeats no record", a
   const server = await serveTwoRecords(t);
   const client = clientOf(t, broker, { servers: server.servers });
   const cursors = range(10_001).map((i) => ({ topic: "t", partition: 10_000 - i, incarnation: 1, offset: 1 }));
-  await assert.rejects(client.subscribe("t", { cursors }), { code: "invalid" });
+  await assert.rejects(client.subscribe("t", { cursors, from: "latest" }), { code: "invalid" });
 
-  const subscription = await client.subscribe("t", { cursors, from: "earliest" });
+  const subscription = await client.subscribe("t", { cursors });
   const message = await subscription.read();
   assert.deepEqual([server.cursors.length, message.offset, message.text()], [10_000, 1, "old1"]);
 });

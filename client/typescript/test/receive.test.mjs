@@ -333,6 +333,13 @@ test("a subscription continues at the cursors of an earlier one", async (t) => {
   const after = (...bodies) => JSON.parse(JSON.stringify(bodies.map((b) => all.find((m) => m.text() === b).cursor)));
   assert.deepEqual((await texts(client, "resume", { cursors: after("0", "3", "7") })).sort(), ["2", "5", "6", "8"]);
   assert.deepEqual(await texts(client, "resume", { cursors: after("6", "7", "8") }), []);
+
+  // Without a start, the partitions that have no cursor skip nothing.
+  const resumed = async (cursors, from) => (await texts(client, "resume", { cursors, from })).sort();
+  assert.deepEqual(await resumed(after("6")), ["1", "2", "4", "5", "7", "8"]);
+  assert.deepEqual(await resumed([]), range(9));
+  assert.deepEqual(await resumed(after("3"), "latest"), ["6"]);
+
   await cli(broker, "topic", "purge", "resume", "--yes");
   await assert.rejects(texts(client, "resume", { cursors: after("0") }), { code: "trimmed" });
   await cli(broker, "topic", "rm", "resume", "--yes");

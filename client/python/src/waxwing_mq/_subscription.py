@@ -26,7 +26,7 @@ _WINDOW_RECORDS = 32_768
 
 class SubscribeOptions(TypedDict, total=False):
     start: Start
-    """"latest" by default."""
+    """Where partitions without a cursor begin. The default is "latest", but with `cursors` it is "earliest"."""
     cursors: Iterable[Cursor]
     """Where these partitions continue, in place of `start`. The last cursor of a partition counts."""
     partition: int
@@ -45,7 +45,7 @@ class Feed(Stream):
         self._patterns = [topics] if isinstance(topics, str) else list(topics)
         super().__init__(engine, "subscribe to " + ", ".join(self._patterns))
         self._options = options = cast(SubscribeOptions, checked(options, SubscribeOptions))
-        self._start = start_of(options.get("start", "latest"))
+        self._start = start_of(options.get("start", "earliest" if "cursors" in options else "latest"))
 
         self._window = options.get("buffer_bytes", 4 << 20), _WINDOW_RECORDS
         self._held = [0, 0]  # Bytes and records in the queue.
