@@ -41,3 +41,14 @@ def test_a_worker_fills_its_own_queue_to_twice_the_limit(waxwing: Client, name: 
             waxwing.publish(name, "next")
         with pytest.raises(RejectedError, match="twice its limit"):
             waxwing.publish(name, "next")
+
+
+def test_the_second_client_of_a_worker_has_the_same_room(waxwing: Client, waxwing_broker: Broker, name: str) -> None:
+    waxwing.create_topic(name, queue=True, max_records=2)
+    waxwing.create_group(name, name)
+
+    with waxwing_broker.client(worker=True) as publisher:
+        for _ in range(4):
+            publisher.publish(name, "next")
+        with pytest.raises(RejectedError, match="twice its limit"):
+            publisher.publish(name, "next")

@@ -63,6 +63,7 @@ export class Connection {
 
     const name = target.serverName || server.host;
     const features = target.discovery ? ["plain", "progress", "members"] : ["plain", "progress"];
+    if (target.worker) features.push("worker");
     const offered = findTicket(credentials, name);
 
     // A resumed session shows no certificate, so it inherits the expiry.

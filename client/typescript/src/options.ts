@@ -34,6 +34,11 @@ export interface ClientOptions {
   /** The most memory for records that are not yet acknowledged. Default: 64 MiB. */
   bufferBytes?: number | undefined;
   /**
+   * The client publishes for a worker that gets its jobs from another client. It may then fill a queue that its
+   * identity may consume to twice the limit, and gets `limit` beyond that. Default: false.
+   */
+  worker?: boolean | undefined;
+  /**
    * Gets problems that no call reports: failed handlers, lost leases, lost connections. The `cause` of a failed handler
    * is what it has thrown. Default: console.warn, with the stack of that.
    */
@@ -81,6 +86,9 @@ export function resolveTarget(options: ClientOptions, warn: (warning: WaxwingErr
     throw optionsError("no servers; set WAXWING_SERVER, or select a context with 'waxwing context use NAME'");
   }
   if (keyMode !== "private" && keyMode !== "any") throw optionsError(`key mode "${keyMode}": use private or any`);
+
+  const { worker = false } = options;
+  if (typeof worker !== "boolean") throw optionsError(`worker "${worker}": use true or false`);
 
   if (env.WAXWING_CONTEXT && env.WAXWING_SERVER && !options.servers && !hasServers(context, servers)) {
     warn(

@@ -30,3 +30,11 @@ test("a publish to a full queue ends at its deadline, and names the cause", asyn
   await client.publish("stuck", "first");
   await assert.rejects(client.publish("stuck", "second", { timeout: 3000 }), /queue stuck is full/);
 });
+
+test("the second client of a worker fills a queue to twice its limit", async (t) => {
+  const client = clientOf(t, broker, { worker: true });
+  await client.topics.create("own", { queue: true, maxRecords: 2 });
+  await client.groups.create("own", { topics: ["own"] });
+  for (const body of ["a", "b", "c", "d"]) await client.publish("own", body);
+  await assert.rejects(client.publish("own", "e"), /twice its limit/);
+});

@@ -39,6 +39,11 @@ class Options(TypedDict, total=False):
     """Seconds for which a call waits and tries again; 30 by default."""
     buffer_bytes: int
     """Publishing waits while this many bytes of records are unacknowledged; 8 MiB by default."""
+    worker: bool
+    """The client publishes for a worker that gets its jobs from another client; False by default.
+
+    It may then fill a queue that its identity may consume to twice the limit, and gets `limit` beyond that.
+    """
     tracer: Tracing
     """A `waxwing_mq.otel.Tracer`, which creates spans for sent records and for handlers; none by default."""
 
@@ -55,6 +60,7 @@ class Config:
     discovery: bool
     timeout: float
     buffer_bytes: int
+    worker: bool
     tracer: Tracing | None
 
 
@@ -77,8 +83,8 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
             given[name] = seconds(name, value, zero=name == "grace")
         elif name in ("buffer_bytes", "concurrency", "window") and (not isinstance(value, int) or value < 1):
             raise ValueError(f"{name} is {value!r}; it must be a whole number from 1")
-        elif name == "discovery" and not isinstance(value, bool):
-            raise ValueError(f"discovery is {value!r}; it must be True or False")
+        elif name in ("discovery", "worker") and not isinstance(value, bool):
+            raise ValueError(f"{name} is {value!r}; it must be True or False")
         elif name == "tracer" and not isinstance(value, Tracing):
             raise TypeError(f"tracer is {value!r}; it must be a waxwing_mq.otel.Tracer")
     return given
@@ -155,6 +161,7 @@ def resolve(options: Options) -> Config:
         discovery=discovery,
         timeout=seconds("timeout", options.get("timeout", 30)),
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
+        worker=options.get("worker", False),
         tracer=options.get("tracer"),
     )
 

@@ -15,6 +15,7 @@ import msgpack
 
 from . import _wire as wire
 from ._config import Server
+from ._forking import using_openssl
 from ._log import log
 from ._tls import Credentials
 from ._wire import Fields
@@ -93,12 +94,14 @@ class Connection(asyncio.Protocol):
         failure: Exception | None = None
         try:
             if not self._secure:
-                self._tls.do_handshake()
+                with using_openssl:
+                    self._tls.do_handshake()
                 self.credentials.check_broker(self._tls)
                 self._secure = True
                 self.send(wire.HELLO, [[1], "waxwing-mq-python", self.features, ""], 1)
-            while self._incoming.pending and (text := self._tls.read(1 << 14)):
-                self._buffer += text
+            with using_openssl:
+                while self._incoming.pending and (text := self._tls.read(1 << 14)):
+                    self._buffer += text
         except ssl.SSLWantReadError:
             pass  # TLS needs more data.
         except ssl.SSLError as error:
@@ -163,7 +166,7 @@ class Connection(asyncio.Protocol):
             return
 
         rest = memoryview(len(body).to_bytes(4) + body)
-        with suppress(ssl.SSLError):  # TLS has failed, and data_received ends the connection.
+        with using_openssl, suppress(ssl.SSLError):  # TLS has failed, and data_received ends the connection.
             while rest:
                 rest = rest[self._tls.write(rest) :]
         self._flush()

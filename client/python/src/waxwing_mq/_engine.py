@@ -17,7 +17,6 @@ from typing import Any, Literal, Protocol, TypeVar
 from . import _wire as wire
 from ._config import Config, Server
 from ._connection import TICK, Connection
-from ._exiting import note_exiting_thread
 from ._internals import is_held
 from ._log import LogThread, log
 from ._loop import Loop
@@ -269,7 +268,7 @@ class Engine:
     async def _open(self, server: Server, address: str, credentials: Credentials) -> Connection:
         """Connects to one address, waits for WELCOME, and checks that the client can use this broker."""
         connection = Connection(server, credentials, self.config.discovery, self._on_push, self._on_end)
-        if self.is_worker():
+        if self.config.worker or self.is_worker():
             connection.features.append("worker")
         self.connections.add(connection)
         try:
@@ -505,8 +504,6 @@ class Engine:
 
         # The wait is short, because the caller may be closing the very logging handler that must write these lines.
         await self.log_thread.signal.wait(self.log_thread.is_idle, 1)
-
-        note_exiting_thread()
 
         # Stop two turns later, so that the callbacks of the last tasks still run.
         self.loop.call_soon(self.loop.call_soon, self.loop.stop)

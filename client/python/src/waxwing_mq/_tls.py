@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ._config import Config, Pem, Server
+from ._forking import using_openssl
 from ._internals import verified_chain
 from .errors import ConfigError, RefusedError
 
@@ -77,7 +78,8 @@ def _shared(cert: bytes, key: bytes, ca: bytes, trust_domain: str, check_hostnam
     A session stands in for the private key, and for the checks of the broker. A forked child begins anew, because
     another thread may have held a lock of the parent's context.
     """
-    context = _context(cert, key, ca)
+    with using_openssl:
+        context = _context(cert, key, ca)
     context.check_hostname = check_hostname
     return _Shared(context, {})
 
@@ -147,7 +149,8 @@ class Credentials:
         self, server: Server, offered: Ticket | None, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO
     ) -> ssl.SSLObject:
         name = self._name(server) if self._context.check_hostname else None
-        return self._context.wrap_bio(incoming, outgoing, False, name, offered.session if offered else None)
+        with using_openssl:
+            return self._context.wrap_bio(incoming, outgoing, False, name, offered.session if offered else None)
 
     def keep_ticket(self, server: Server, offered: Ticket | None, tls: ssl.SSLObject) -> None:
         """Keeps the ticket of a connection that has passed `check_broker`."""
