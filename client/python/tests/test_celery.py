@@ -178,6 +178,12 @@ def test_retries_chains_and_chords_keep_their_priority(site: Site, waxwing: Clie
     assert sent[3] >= 3
 
 
+def test_a_chord_with_a_priority_ends_in_a_queue_without_a_maximum(site: Site) -> None:
+    site.worker("threads")
+    header = [site.app.tasks["add"].s(1, 1)]
+    assert result_of(chord(header, site.app.tasks["note"].si("mail")).apply_async(priority=3)) == "mail"
+
+
 def test_an_eta_waits_in_the_broker(site: Site, waxwing: Client) -> None:
     eta = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30)
     site.configure(timezone="Asia/Tokyo")
@@ -697,11 +703,28 @@ def test_purge_counts_and_deletes(site: Site, waxwing: Client) -> None:
     settled(waxwing, site.queue)
 
 
+def test_purge_deletes_the_scheduled_tasks_of_its_queue(site: Site, waxwing: Client) -> None:
+    site.configure(task_queue_max_priority=1)
+    site.send("add", 1, 1)
+    site.send("add", 1, 1, countdown=3600, queue="other")
+    for priority in 0, 1:
+        site.send("add", 1, 1, countdown=3600, priority=priority)
+
+    def scheduled() -> list[str]:
+        return [record.topic for record in waxwing.list_scheduled() if record.topic.startswith(site.name)]
+
+    assert site.start("purge", "--force", "--queues", "celery").wait(PATIENCE) == 0
+    assert scheduled() == [f"{site.name}.queue.other"]
+    settled(waxwing, site.queue)
+
+    with site.app.connection_for_write() as connection:
+        assert connection.default_channel.queue_purge("other") == 1
+    assert scheduled() == []
+
+
 def test_a_task_that_cannot_be_sent_as_asked_is_refused(site: Site, waxwing: Client) -> None:
     with pytest.raises(NotFoundError, match="no queue takes routing key 'audio'"):
         site.send("add", 1, 1, exchange="media", routing_key="audio")
-    with pytest.raises(ConfigError, match="priorities"):
-        site.send("add", 1, 1, priority=5)
 
     app = Celery(broker=site.app.conf.broker_url, backend="rpc://", set_as_current=False)
     with pytest.raises(ConfigError, match="rpc://"):
@@ -717,6 +740,8 @@ def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyP
     Path("tasks.py").write_text(tasks)
     Path("celery.yaml").write_text(topics)
     Path("priorities.yaml").write_text(priorities)
+    policy += "  - identity: spiffe://example.org/client/cleaner\n"
+    policy += "    allow: [{verbs: [manage, describe], topics: ['celery.>'], groups: ['celery.>']}]\n"
     Path("policy.yaml").write_text(policy.replace("example.org", "dev.waxwing.local").replace("ops/*", "client/me"))
 
     with Broker() as broker:
@@ -755,6 +780,19 @@ def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyP
             site.app.control.purge()
         with pytest.raises(DeniedError, match=r"topic celery\.queue\.typo does not exist"):
             site.send("add", 1, 1, queue="typo")
+
+        # Only an admin can purge a task that another identity has scheduled.
+        site.send("add", 1, 1, countdown=3600)
+        issue(broker, "cleaner", site.folder)
+        purge = *command[:-2], "purge", "--force"
+        refused = subprocess.run(purge, env=env_of("cleaner"), capture_output=True, text=True)
+        assert refused.returncode != 0 and "needs the permission admin" in refused.stderr
+
+        with broker.client() as operator:
+            assert operator.describe_group("celery.queue.celery").pending
+
+            subprocess.run(purge, env=os.environ | broker.env, check=True)
+            assert not list(operator.list_scheduled(all=True))
 
 
 @pytest.mark.parametrize("pool", POOLS)

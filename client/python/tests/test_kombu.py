@@ -18,6 +18,7 @@ from kombu.connection import Connection
 from kombu.entity import Exchange, Queue
 from kombu.exceptions import OperationalError
 from support import PATIENCE, Proxy, background, cli, line, running, settled, until
+from test_refusals import watch_refusals
 
 from waxwing_mq import Client, ConfigError, NotFoundError, UnavailableError, UnknownOutcomeError
 from waxwing_mq.errors import _CODES, Failure
@@ -647,3 +648,24 @@ def test_after_a_rejoin_even_an_extended_lease_is_in_doubt(proxy: Proxy, name: s
         until(lambda: not (member._outbox or member._in_flight))
 
         assert message.channel.release_if_lost(message.delivery_tag)
+
+
+def test_missing_tables_cause_no_failed_request_for_each_task(
+    connection: Connection, waxwing: Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The broker slows down an identity whose requests fail. Nothing is revoked or bound here."""
+    inbox = Inbox(connection, Queue("q"))
+    headers = {"task": "t", "id": "1", "eta": "2020-01-01T00:00:00+00:00"}
+    refusals = watch_refusals(monkeypatch)
+
+    for _ in range(50):
+        put(connection, "q", [], headers=headers)
+        inbox.next().ack()
+        connection.Producer().publish("", exchange="unbound")
+    assert len(refusals) < 10
+
+    # The first revocation still counts at once.
+    waxwing.publish(f"{name}.revoked", "", key="id 1")
+    put(connection, "q", [], headers=headers)
+    inbox.next()
+    assert list(connection.connection.namespace.revocations.entries) == ["id 1"]

@@ -135,22 +135,13 @@ def test_no_queue_has_the_topic_of_a_priority(connection: Connection) -> None:
     assert [queue(connection).queue_declare(passive=True).message_count for queue in queues] == [2] * len(queues)
 
 
-def test_a_priority_needs_a_maximum(connection: Connection, waxwing: Client, name: str) -> None:
-    with pytest.raises(ConfigError, match=r"task_queue_max_priority.*Redis"):
-        send(connection, Queue("plain"), 1)
-
-    send(connection, Queue("plain"), 0, None)
-    send(connection, Queue("flat", max_priority=0), 5)
-    assert stored(waxwing, name) == {"plain": 2, "flat": 1}
-
-
-def test_a_retry_is_not_lost_for_want_of_a_maximum(
+def test_a_priority_without_a_maximum_is_ignored_with_one_warning(
     connection: Connection, waxwing: Client, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Celery retries a task through its exchange, without declaring its queue. If that fails, it drops the task."""
-    send(connection, Queue("plain"), 2, headers={"task": "t", "id": "1", "retries": 1})
-    assert stored(waxwing, name) == {"plain": 1}
-    assert ["get priority 0" in text for text in priority_warnings(caplog)] == [True]
+    send(connection, Queue("plain"), 1, 3, 0, None)
+    send(connection, Queue("flat", max_priority=0), 5)
+    assert stored(waxwing, name) == {"plain": 4, "flat": 1}
+    assert ["task_queue_max_priority" in text for text in priority_warnings(caplog)] == [True]
 
 
 @pytest.mark.parametrize("value", [-1, 1.5, "1"])

@@ -81,6 +81,8 @@ class GroupInfo:
     settings: GroupSettings
     incomplete: bool = False
     """`pending` and `dead` may be too low: you may not see all topics of the group, or there are too many."""
+    scheduled: int = 0
+    """Scheduled records that will be published to its topics. Only `describe_group` sets it."""
 
 
 def _spec(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -162,6 +164,7 @@ def group_of(info: dict[str, Any]) -> GroupInfo:
         in_flight=members.get("in_flight", 0),
         settings=_settings(info, GroupSettings.__optional_keys__),
         incomplete=info.get("lag", {}).get("incomplete", False),
+        scheduled=info.get("scheduled", {}).get("count", 0),
     )
 
 

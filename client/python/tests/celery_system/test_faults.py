@@ -171,8 +171,11 @@ def test_a_worker_and_its_job_outlast_a_lost_majority(site: Deployment) -> None:
     result = site.start_task("hold_late", "job")
 
     # The outage lasts until the sender has given up. That is as long as a lease, and as any call of the worker.
-    with site.cluster.killed(*(node["id"] for node in site.cluster.nodes[:2])), pytest.raises(OperationalError):
-        site.send("mail", "unsent", retry=False)
+    patient = site.web.connection_for_write(transport_options={"timeout": 30})
+    patient.connect()
+    majority = [node["id"] for node in site.cluster.nodes[:2]]
+    with patient, site.cluster.killed(*majority), pytest.raises(OperationalError):
+        site.send("mail", "unsent", retry=False, connection=patient)
 
     assert site.send("note", "afterwards").get(PATIENCE) == "afterwards"
     until(lambda: site.answers("only"))
@@ -322,11 +325,14 @@ def test_a_long_job_runs_once(site: Deployment) -> None:
     assert site.started() == sorted(results)
 
 
-@pytest.mark.parametrize("module", ["celery.apps.beat", "celery.bin.celery"])
-def test_a_new_process_waits_for_a_restart_and_warns_once(site: Deployment, module: str) -> None:
+@pytest.mark.parametrize("is_beat", [True, False])
+def test_a_new_process_waits_for_a_restart_and_warns_once(site: Deployment, is_beat: bool) -> None:
     source = f"""
-        import logging, time, celery, {module}
+        import logging, time, celery.signals, waxwing_mq.kombu
         from kombu.exceptions import OperationalError
+
+        if {is_beat}:
+            celery.signals.beat_init.send(sender=None)
 
         warnings = []
         logging.getLogger("waxwing_mq").addFilter(warnings.append)
@@ -343,4 +349,4 @@ def test_a_new_process_waits_for_a_restart_and_warns_once(site: Deployment, modu
     """
     warnings, waited = " ".join(output_of(source)).split()
     assert warnings == "1"
-    assert float(waited) >= (8 if module == "celery.apps.beat" else 3)
+    assert float(waited) >= (8 if is_beat else 3)

@@ -10,7 +10,7 @@ from celery.signals import beat_init, task_received, worker_init, worker_process
 from kombu.transport import TRANSPORT_ALIASES
 
 from ._guard import guard_request
-from ._patience import note_worker
+from ._patience import note_beat, note_worker
 from ._stalls import share_stalls
 from ._transport import Transport, check_consumer
 
@@ -21,5 +21,6 @@ task_received.connect(guard_request)
 worker_init.connect(note_worker)
 worker_init.connect(share_stalls)
 worker_process_init.connect(note_worker)
+worker_ready.connect(note_worker)
 worker_ready.connect(check_consumer)
-beat_init.connect(note_worker)
+beat_init.connect(note_beat)

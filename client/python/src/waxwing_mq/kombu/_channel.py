@@ -24,7 +24,7 @@ from .._native import monotonic
 from ..errors import NotFoundError
 from ._envelope import Envelope
 from ._namespace import Binding, Namespace
-from ._patience import repeat_in_task
+from ._patience import repeat_in_task, single_timeout
 from ._priorities import require_whole_number
 from ._private import PrivateQueue
 from ._settings import unsupported
@@ -213,7 +213,9 @@ class Channel(base.StdChannel):
         if max_priority is not None:
             require_whole_number(f"the maximum priority of queue {queue!r}", max_priority)
 
-        group = repeat_in_task(self._namespace.engine, partial(self._namespace.declare_queue, queue, max_priority))
+        engine = self._namespace.engine
+        with single_timeout(engine):
+            group = repeat_in_task(engine, partial(self._namespace.declare_queue, queue, max_priority))
         return _declared(queue, group)
 
     def _describe(self, queue: str) -> Declared:
@@ -237,7 +239,8 @@ class Channel(base.StdChannel):
         if queue in self._transport.private:
             self._transport.private[queue].bind(self._namespace, binding)
         else:
-            repeat_in_task(self._namespace.engine, partial(self._namespace.bind, binding))
+            with single_timeout(self._namespace.engine):
+                repeat_in_task(self._namespace.engine, partial(self._namespace.bind, binding))
 
     def queue_unbind(self, queue: str, exchange: str, routing_key: str = "", **_: Any) -> None:
         bindings = {Binding(exchange, kind, queue, routing_key or "") for kind in EXCHANGE_TYPES}
@@ -251,9 +254,9 @@ class Channel(base.StdChannel):
             return self._transport.private[queue].purge()
 
         group = self._group_of(queue)
-        count = _declared(queue, group).message_count
+        count = _declared(queue, group).message_count + group.scheduled
         if count or group.incomplete:
-            self._namespace.purge_queue(queue)
+            self._namespace.purge_queue(queue, group.scheduled)
         return count
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
@@ -317,7 +320,8 @@ class Channel(base.StdChannel):
         message.routing_key = routing_key or ""
         message.sent = time.time()
         try:
-            self._namespace.publish(message, mandatory)
+            with single_timeout(self._namespace.engine):
+                self._namespace.publish(message, mandatory)
         except NotFoundError as error:
             # The client has reconnected during this send. After a connection error, kombu declares and sends again.
             were_stale = self._transport.forget_stale_declarations()

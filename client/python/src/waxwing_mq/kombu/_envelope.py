@@ -66,10 +66,6 @@ class Envelope:
         return "task" in self.headers and isinstance(self.headers.get("id"), str | int | UUID)
 
     @property
-    def is_retry(self) -> bool:
-        return self.is_task and bool(self.headers.get("retries"))
-
-    @property
     def is_event(self) -> bool:
         """Whether Celery's event dispatcher has sent it. The name of its exchange is a setting, so it does not tell."""
         is_transient = self.properties.get("delivery_mode") == 1

@@ -30,6 +30,7 @@ from ._patience import (
     runs_tasks,
 )
 from ._priorities import Priorities, require_queue
+from ._purge import purge
 from ._settings import unsupported
 from ._table import Table
 
@@ -182,10 +183,10 @@ class Namespace:
         except DeniedError as error:
             raise _missing(f"group {name}") from error
 
-    def purge_queue(self, queue: str) -> None:
+    def purge_queue(self, queue: str, scheduled: int) -> None:
+        """Deletes the messages of a queue. `scheduled` says how many of them wait for their eta."""
         name = self.queue_topic(queue)
-        for topic in name, *self.priorities.topics(name):
-            self.client.purge_topic(topic)
+        purge(self.client, [name, *self.priorities.topics(name)], scheduled)
 
     def delete_queue(self, queue: str) -> None:
         name = self.queue_topic(queue)
@@ -211,9 +212,10 @@ class Namespace:
         return topic
 
     def _is_broadcast(self, exchange: str) -> bool:
-        with suppress(DeniedError):
-            return self._exists(self._broadcast_topic(exchange))
-        return False
+        """Most exchanges are not. So it asks for a list, because the broker slows down a client whose requests fail."""
+        topic = self._broadcast_topic(exchange)
+        is_visible = self._is_known(topic) or any(self.client.list_topics(topic))
+        return is_visible and self._exists(topic)
 
     def bindings(self) -> set[Binding]:
         """Returns the bindings of all shared queues. It asks the cluster, so that no new binding misses a message."""
@@ -355,7 +357,7 @@ class Namespace:
 
         topics = [topic for topic in map(self.queue_topic, queues) if self._exists(topic)]
         if envelope.priority:
-            return [self.priorities.topic_for(topic, envelope.priority, envelope.is_retry) for topic in topics]
+            return [self.priorities.topic_for(topic, envelope.priority) for topic in topics]
         return topics
 
 

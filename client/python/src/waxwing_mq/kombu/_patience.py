@@ -3,7 +3,10 @@
 import math
 import os
 import sys
-from collections.abc import Callable, Sequence
+import threading
+import traceback
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Literal, NoReturn, TypeVar
 
 from celery import current_app, current_task
@@ -17,19 +20,26 @@ from .._producer import Topic
 from .._signal import Signal
 from .._single import Singles
 from .._wire import Fields
-from ..errors import RejectedError, UnknownOutcomeError, WaxwingError, unknown
-from ._stalls import is_child, note_stall, noting_stalls, stalled_since
+from ..errors import RejectedError, UnavailableError, UnknownOutcomeError, WaxwingError, unknown
+from ._stalls import is_spawned_child, note_stall, noting_stalls, stalled_since
 
 T = TypeVar("T")
 
 _CLOSED_SECONDS = 3  # This covers a quick restart, and leaves time for kombu's own retries.
 
-# With --quiet, Celery may send its signals before it imports the transport.
-_is_worker = "celery.apps.beat" in sys.modules or "celery.apps.worker" in sys.modules
+# Outside workers, a call waits this long by default. It covers a failover, and ends before a web server's patience.
+SENDER_TIMEOUT_SECONDS = 15
 
-# A spawned child has neither of those modules, and imports the transport only for its first send.
-if is_child() and ("celery.beat" in sys.modules or "celery.worker" in sys.modules):
-    _is_worker = True
+
+def _beat_is_running() -> bool:
+    frames = (frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top))
+    return any((f.f_globals.get("__name__"), f.f_code.co_qualname) == ("celery.beat", "Service.start") for f in frames)
+
+
+# Celery's signals set these. Two kinds of processes import the transport only for their first send, which is after
+# their signal: a spawned child of a worker, and beat with --quiet.
+_is_beat = _beat_is_running()
+_is_worker = _is_beat or is_spawned_child()
 
 _event_loop: tuple[int, int] | None = None  # The process and the thread of a prefork worker's event loop.
 
@@ -46,10 +56,21 @@ class SendTimedOut(Reject, SoftTimeLimitExceeded):  # type: ignore[misc]
     """
 
 
+class TimedOut(OperationalError):
+    """A send or a declaration outside a worker has used up its timeout. kombu does not repeat it."""
+
+
 def note_worker(**_: Any) -> None:
-    """Handles the signals with which Celery starts a worker, a process of its pool, or beat."""
+    """Handles the signals with which Celery starts a worker or a process of its pool."""
     global _is_worker
     _is_worker = True
+
+
+def note_beat(**_: Any) -> None:
+    """Handles Celery's signal `beat_init`. A worker may also run beat in one of its threads."""
+    global _is_beat
+    _is_beat = threading.current_thread() is threading.main_thread() or not _is_worker
+    note_worker()
 
 
 def is_worker() -> bool:
@@ -58,7 +79,7 @@ def is_worker() -> bool:
 
 def runs_tasks() -> bool:
     """Whether this is a worker or a process of its pool. Full queues take more from those, or chains could not end."""
-    return _is_worker and "celery.apps.beat" not in sys.modules
+    return _is_worker and not _is_beat
 
 
 def note_event_loop() -> None:
@@ -97,6 +118,18 @@ def require_open_port(engine: Engine) -> None:
     """Outside workers, raises early if nothing listens at any address. It is called before anything is sent."""
     if not engine.connection and not _is_worker:
         engine.submit(engine.require_connection(engine.config.timeout, _CLOSED_SECONDS)).result()
+
+
+@contextmanager
+def single_timeout(engine: Engine) -> Iterator[None]:
+    """Outside workers, keeps kombu from multiplying the timeout by its retries. It still repeats quick failures."""
+    began = monotonic()
+    try:
+        yield
+    except (UnavailableError, UnknownOutcomeError) as error:
+        if _is_worker or monotonic() - began < engine.config.timeout / 2:
+            raise
+        raise TimedOut(str(error)) from error
 
 
 def repeat_in_task(engine: Engine, call: Callable[[], T]) -> T:

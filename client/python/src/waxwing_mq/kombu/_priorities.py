@@ -14,7 +14,7 @@ from .._log import log
 from .._manage import GroupInfo, TopicInfo
 from .._native import monotonic
 from ..errors import ConfigError, DeniedError, NotFoundError, RejectedError
-from ._settings import PRIORITY_ADVICE, unsupported
+from ._settings import PRIORITY_ADVICE
 
 PRIORITY_MAX = 10
 
@@ -91,17 +91,15 @@ class Priorities:
             text = f"the priorities of {queue} need cluster version 3; upgrade the brokers and finalize the upgrade"
             raise ConfigError(f"{text}, or remove the queue's maximum ({error})", "unsupported") from error
 
-    def topic_for(self, queue: str, priority: int, is_retry: bool) -> str:
+    def topic_for(self, queue: str, priority: int) -> str:
         """Returns the topic for a message with a priority above 0. The sender need not have declared the queue."""
         levels = self._usable(queue)
         maximum = self._maxima.get(queue, max(levels, default=None))
 
-        # Celery may retry a task without declaring its queue, and drops the task if that send fails.
-        if maximum is None and is_retry:
-            maximum = PRIORITY_MAX
+        # A refusal could come too late. A worker sends retries and callbacks, and Celery drops them if that fails.
         if maximum is None:
-            self._levels.pop(queue, None)  # The next send must notice at once if a worker has declared a maximum.
-            raise unsupported(f"priorities, such as {priority}, without a maximum for {queue}", PRIORITY_ADVICE)
+            self._warn_once(f"{queue} has no maximum priority, so its tasks' priorities are ignored; {PRIORITY_ADVICE}")
+            return queue
 
         wanted = min(priority, maximum)
         found = max((level for level in levels if level <= wanted), default=0)

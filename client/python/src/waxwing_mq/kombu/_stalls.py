@@ -24,9 +24,9 @@ _STALL_BYTES = 8
 _FILE_VARIABLE = "_WAXWING_CELERY_STALLS"  # A worker sets it for its children. It is no setting.
 
 
-def is_child() -> bool:
-    """Whether Celery's process library has started this process. That is false for a program that a task runs."""
-    return bool(billiard.current_process().name != "MainProcess")
+def is_spawned_child() -> bool:
+    """Whether a worker has spawned this process. That is false for a program that a task runs."""
+    return _FILE_VARIABLE in os.environ and bool(billiard.current_process().name != "MainProcess")
 
 
 def _map_file(path: str) -> mmap.mmap:
@@ -35,10 +35,9 @@ def _map_file(path: str) -> mmap.mmap:
 
 
 def _first_memory() -> mmap.mmap:
-    path = os.environ.get(_FILE_VARIABLE)
-    if path and is_child():
+    if is_spawned_child():
         try:
-            return _map_file(path)
+            return _map_file(os.environ[_FILE_VARIABLE])
         except OSError as error:
             log.warning("a task whose time limit ends in a send may fail for good; restart the worker: %s", error)
 

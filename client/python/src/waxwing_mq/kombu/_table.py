@@ -6,10 +6,13 @@ from typing import NamedTuple
 
 from .. import _wire as wire
 from .._engine import Engine
+from .._listing import Topics
 from .._native import monotonic
 from .._subscription import AsyncSubscription, Feed, SubscribeOptions
 from ..errors import DeniedError, NotFoundError
 from ..records import Message, Notice
+
+_MISSING_SECONDS = 10  # For this long, a topic that was missing and is not listed is taken to be still missing.
 
 
 class Entry(NamedTuple):
@@ -29,6 +32,7 @@ class Table:
         self.complete_at = -math.inf  # The table has all records that were stored before this monotonic time.
         self._source = "", 0  # The cluster and the topic's incarnation. Offsets mean nothing in another one.
         self._next = 0
+        self._missing_until = -math.inf
 
     async def refresh(self, engine: Engine) -> None:
         """Reads all records that are stored by now. A topic that does not exist is an empty table."""
@@ -62,10 +66,18 @@ class Table:
         return source == self._source == (engine.cluster, incarnation)
 
     async def _describe(self, engine: Engine) -> tuple[int, range]:
+        # The broker slows down a client whose requests fail, and a list does not fail for a missing topic. But a list
+        # also leaves out a topic that is denied, so it cannot replace the request below for long.
+        if monotonic() < self._missing_until:
+            listed = await Topics(self.topic).next_page(engine)
+            if not listed:
+                return 0, range(0)
+
         request = {"name": self.topic, "after": wire.LINEARIZABLE}
         try:
             answer, _ = await engine.call(f"read {self.topic}", wire.TOPIC_GET, [request], engine.deadline())
         except NotFoundError:
+            self._missing_until = monotonic() + _MISSING_SECONDS
             return 0, range(0)
 
         info = answer[0]["info"]

@@ -23,7 +23,7 @@ from .._signal import Signal
 from ..errors import RefusedError, UnavailableError, UnknownOutcomeError, WaxwingError
 from ._channel import EXCHANGE_TYPES, Channel, Reader
 from ._namespace import Namespace
-from ._patience import connect, is_worker, patience_for
+from ._patience import SENDER_TIMEOUT_SECONDS, TimedOut, connect, is_worker, patience_for
 from ._private import PrivateQueue
 from ._settings import settings_of, transport_options_of
 
@@ -77,14 +77,16 @@ class Transport(base.Transport):
 
     # kombu retries these, in places for ever. So a missing right is not among them. Declarations can be
     # repeated after an unknown outcome; a send raises another error then.
-    connection_errors: Any = (
+    recoverable_connection_errors: Any = (
         *base.Transport.connection_errors,
         ConnectionError,
         RefusedError,
         UnavailableError,
         UnknownOutcomeError,
     )
-    recoverable_connection_errors = connection_errors
+
+    # A consumer starts again after any of these.
+    connection_errors: Any = (*recoverable_connection_errors, TimedOut)
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)  # type: ignore[no-untyped-call]
@@ -109,6 +111,8 @@ class Transport(base.Transport):
         settings: Any = self.client
         settings.transport_options = transport_options_of(settings)
         name, options = settings_of(settings)
+        if not is_worker():
+            options.setdefault("timeout", SENDER_TIMEOUT_SECONDS)
         namespace = _namespaces.acquire(self, name, options)
 
         try:
