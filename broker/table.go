@@ -129,6 +129,9 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindGroupPause:  {keeps: change, right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
 	protocol.KindGroupDelete: {keeps: change, right: session.ManagingGroup,
 		handle: onWithAuthVersion(manage.DeleteGroup)},
+
+	protocol.KindGroupPreview: {keeps: memory, right: session.CheckingGroup, handle: on(manage.PreviewGroup)},
+
 	protocol.KindGroupReset: {keeps: change, right: session.ManagingGroup, handle: onWithAuthVersion(manage.ResetGroup)},
 	protocol.KindGroupAlter: {keeps: change, right: managing, handle: onWithAuthVersion(manage.AlterGroup)},
 	protocol.KindDeadList:   {keeps: memory, right: consuming, handle: on(manage.ListDeadRecords)},

@@ -102,6 +102,22 @@ func (g *Groups) CheckPurge(ctx context.Context, name string, records ...*DeadRe
 	return err
 }
 
+// PreviewPurge is CheckPurge for the first 1,000 records, and also says what Purge would delete and what would stay
+// readable. The lines are for people, and their words may change. Brokers before 0.4.0 send none.
+func (g *Groups) PreviewPurge(ctx context.Context, name string, records ...*DeadRecord) (lines []string, _ error) {
+	m := &protocol.DeadSettle{Group: name, Op: protocol.DeadCheckPurge}
+	for _, r := range records[:min(len(records), deadItemsMax)] {
+		m.Items = append(m.Items, r.Item)
+	}
+	if len(m.Items) == 0 {
+		return nil, nil
+	}
+
+	const op = "purge dead records of group"
+	response, err := rpc.Value(rpc.Call[*protocol.DeadRecords](ctx, caller{g.c}, op, name, rpc.Again, m))
+	return response.Lines, err
+}
+
 // deadItemsMax is the most records that one DEAD_SETTLE can name.
 const deadItemsMax = 1_000
 

@@ -26,6 +26,10 @@ type ResetPlan struct {
 	Moves []ResetMove
 	Kafka bool // a group of Kafka clients: Reset fails with ErrConflict while it has members
 
+	// Lines say what is delivered again, skipped and deleted. They are for people, and their words may change. Brokers
+	// before 0.4.0 send none.
+	Lines []string
+
 	request protocol.GroupReset
 	planned time.Time
 }
@@ -45,12 +49,13 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 
 	m.Dry = false
 	m.Resets = answer.Resets
-	return &ResetPlan{name, answer.Moves, answer.Kafka, m, time.Now()}, nil
+	m.Confirm = answer.Confirm
+	return &ResetPlan{name, answer.Moves, answer.Kafka, answer.Lines, m, time.Now()}, nil
 }
 
-// Reset carries out a plan and returns what it did, which can differ if new records have arrived. Members continue by
-// themselves; settlements of records that they hold have no effect. ErrConflict means that the group was reset in the
-// meantime: plan again.
+// Reset moves a group to the positions of a plan, and returns what it did. It skips no record that has arrived since,
+// except with brokers before 0.4.0. Members continue by themselves; settlements of records that they hold have no
+// effect. ErrConflict means that the group was reset in the meantime, or would lose more than planned: plan again.
 func (g *Groups) Reset(ctx context.Context, plan *ResetPlan) ([]ResetMove, error) {
 	m := plan.request
 

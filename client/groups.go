@@ -48,8 +48,9 @@ type GroupTrouble = protocol.GroupTrouble
 
 // Groups manages consumer groups. Get it from Client.Groups.
 type Groups struct {
-	c     *Client
-	local bool
+	c       *Client
+	local   bool
+	confirm string // see Confirmed
 }
 
 // Groups returns the part of the client that manages consumer groups.
@@ -57,7 +58,7 @@ func (c *Client) Groups() *Groups { return &Groups{c: c} }
 
 // Local returns a Groups whose Get, List, DeadRecords and PeekDeadRecords show the state of the connected node; see
 // Topics.Local.
-func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
+func (g *Groups) Local() *Groups { return &Groups{c: g.c, local: true, confirm: g.confirm} }
 
 // Create creates a group. If one with the same settings exists, Create succeeds; with other settings the error is
 // ErrExists. from says where the group starts in existing partitions; Start{} is Earliest. It consumes new partitions
@@ -112,7 +113,8 @@ func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) 
 // Alter changes the settings that are not zero in spec. To give a setting its default again, name it in reset, such as
 // "max_deliver". The changes apply to the members at once. Alter returns the group with its new settings.
 func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, reset ...string) (GroupInfo, error) {
-	info, _, err := g.call(ctx, "alter group", name, &protocol.GroupAlter{Name: name, Spec: spec, Reset: reset})
+	info, _, err := g.call(ctx, "alter group", name,
+		&protocol.GroupAlter{Name: name, Spec: spec, Reset: reset, Confirm: g.confirm})
 	return info, err
 }
 
@@ -157,11 +159,13 @@ func (g *Groups) Resume(ctx context.Context, name string) (GroupInfo, error) {
 
 // Delete removes a group and its positions.
 func (g *Groups) Delete(ctx context.Context, name string) error {
-	return rpc.Change(ctx, caller{g.c}, "delete group", name, rpc.Once, &protocol.GroupDelete{Name: name})
+	return rpc.Change(ctx, caller{g.c}, "delete group", name, rpc.Once,
+		&protocol.GroupDelete{Name: name, Confirm: g.confirm})
 }
 
 // Prune is Delete for a native group that goes together with its topics. Delete those first: `waxwing topic restore`
 // then brings the group back with any of them. Before cluster version 2, Prune is the same as Delete.
 func (g *Groups) Prune(ctx context.Context, name string) error {
-	return rpc.Change(ctx, caller{g.c}, "delete group", name, rpc.Once, &protocol.GroupDelete{Name: name, Prune: true})
+	return rpc.Change(ctx, caller{g.c}, "delete group", name, rpc.Once,
+		&protocol.GroupDelete{Name: name, Prune: true, Confirm: g.confirm})
 }

@@ -30,6 +30,7 @@ type Topics struct {
 	c           *Client
 	local       bool
 	incarnation uint64 // see IfIncarnation
+	confirm     string // see Confirmed
 }
 
 // Topics returns the part of the client that manages topics.
@@ -39,7 +40,9 @@ func (c *Client) Topics() *Topics { return &Topics{c: c} }
 // includes everything this client has seen. By default they show all changes and records that were acknowledged to any
 // client before the call. That costs a round trip to the leader and from there to a majority; without a majority the
 // error is ErrNoQuorum.
-func (t *Topics) Local() *Topics { return &Topics{c: t.c, local: true, incarnation: t.incarnation} }
+func (t *Topics) Local() *Topics {
+	return &Topics{c: t.c, local: true, incarnation: t.incarnation, confirm: t.confirm}
+}
 
 // Create creates a topic. If it exists, the error is ErrExists.
 func (t *Topics) Create(ctx context.Context, name string, spec TopicSpec) (TopicInfo, error) {
@@ -78,7 +81,8 @@ func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, 
 //
 //	Alter(ctx, "orders", TopicSpec{MaxAge: time.Hour}, "max_bytes") // an hour, and no limit on bytes
 func (t *Topics) Alter(ctx context.Context, name string, spec TopicSpec, reset ...string) (TopicInfo, error) {
-	info, _, err := t.call(ctx, "alter topic", name, rpc.Again, &protocol.TopicAlter{Name: name, Spec: spec, Reset: reset})
+	info, _, err := t.call(ctx, "alter topic", name, rpc.Again,
+		&protocol.TopicAlter{Name: name, Spec: spec, Reset: reset, Confirm: t.confirm})
 	return info, err
 }
 
@@ -99,7 +103,7 @@ func (t *Topics) Check(ctx context.Context, check TopicCheck) error {
 // It needs the permission "manage".
 func (t *Topics) Purge(ctx context.Context, name string) (TopicInfo, error) {
 	info, _, err := t.call(ctx, "purge topic", name, rpc.Once,
-		&protocol.TopicPurge{Name: name, Incarnation: t.incarnation})
+		&protocol.TopicPurge{Name: name, Incarnation: t.incarnation, Confirm: t.confirm})
 	return info, err
 }
 
@@ -115,7 +119,7 @@ func (t *Topics) Unprotect(ctx context.Context, name string) (TopicInfo, error) 
 // "manage" on the queue, and cluster version 2. It fails with ErrNotFound if the group is not attached.
 func (t *Topics) Detach(ctx context.Context, queue, group string) error {
 	return rpc.Change(ctx, caller{t.c}, "detach a group from", queue, rpc.Once,
-		&protocol.TopicDetach{Name: queue, Group: group})
+		&protocol.TopicDetach{Name: queue, Group: group, Confirm: t.confirm})
 }
 
 // call sends a request that is answered with a topic, and reports whether the topic is new.
@@ -130,5 +134,5 @@ func (t *Topics) call(ctx context.Context, op, name string, r rpc.Repeat, m prot
 // Delete removes a topic and its records.
 func (t *Topics) Delete(ctx context.Context, name string) error {
 	return rpc.Change(ctx, caller{t.c}, "delete topic", name, rpc.Once,
-		&protocol.TopicDelete{Name: name, Incarnation: t.incarnation})
+		&protocol.TopicDelete{Name: name, Incarnation: t.incarnation, Confirm: t.confirm})
 }

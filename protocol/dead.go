@@ -61,6 +61,9 @@ type DeadRecords struct {
 	ID      uint64       `json:"id"`     // a partition's ID
 	Offset  int64        `json:"offset"`
 	GroupID uint64       `json:"group_id"` // after DeadList; a group that is created again has another one
+
+	Lines    []string `json:"lines"`    // after DeadCheckPurge: what is deleted and what stays, for people
+	Readable uint64   `json:"readable"` // after DeadPurge: how many of the dead letters are still in their topic
 }
 
 func (*DeadRecords) Kind() Kind { return KindDeadRecords }

@@ -94,6 +94,8 @@ func (m *GroupPause) AuditDetail() (resource, detail string) {
 type GroupDelete struct {
 	Name  string `json:"name" max:"255"`
 	Prune bool   `json:"prune"` // The group returns if a topic that was removed before it is restored.
+
+	Confirm string `json:"confirm" max:"400000"` // TopicLoss.Confirm of a preview; may be empty
 }
 
 func (*GroupDelete) Kind() Kind { return KindGroupDelete }
@@ -279,9 +281,10 @@ type GroupMember struct {
 // GroupAlter changes the settings that are not zero in Spec. A setting that is zero there and named in Reset gets its
 // default again.
 type GroupAlter struct {
-	Name  string    `json:"name" max:"255"`
-	Spec  GroupSpec `json:"spec"`
-	Reset []string  `json:"reset" max:"64,64"`
+	Name    string    `json:"name" max:"255"`
+	Spec    GroupSpec `json:"spec"`
+	Reset   []string  `json:"reset" max:"64,64"`
+	Confirm string    `json:"confirm" max:"400000"` // TopicLoss.Confirm of a preview; may be empty
 }
 
 func (*GroupAlter) Kind() Kind { return KindGroupAlter }
@@ -300,6 +303,8 @@ type GroupReset struct {
 	Value        int64     `json:"value"`
 	Dry          bool      `json:"dry"`    // only return the plan
 	Resets       uint64    `json:"resets"` // GroupPlan.Resets of the dry run; unused with Dry
+
+	Confirm string `json:"confirm" max:"400000"` // GroupPlan.Confirm of the dry run; may be empty
 }
 
 func (*GroupReset) Kind() Kind { return KindGroupReset }
@@ -316,7 +321,7 @@ type GroupMove struct {
 	To        int64  `json:"to" doc:"The ack floor afterwards."`
 	End       int64  `json:"end" doc:"The offset that the next record gets."`
 	Again     int64  `json:"again" doc:"At most this many records are delivered again."`
-	Skipped   int64  `json:"skipped" doc:"Records that are skipped."`
+	Skipped   int64  `json:"skipped" doc:"At most this many unfinished records are skipped."`
 }
 
 // GroupPlan answers GroupReset.
@@ -325,6 +330,10 @@ type GroupPlan struct {
 	Resets  uint64      `json:"resets"` // how often the group was reset: send it back with the same request, without Dry
 	Moves   []GroupMove `json:"moves"`
 	Kafka   bool        `json:"kafka"` // the group belongs to Kafka clients
+
+	Partial bool     `json:"partial"` // the group may have topics that the caller may not see, and those are not reset
+	Lines   []string `json:"lines"`   // after a dry run: what the reset does, for people
+	Confirm string   `json:"confirm"` // after a dry run: a token with which the reset moves to exactly these positions
 }
 
 func (*GroupPlan) Kind() Kind { return KindGroupPlan }

@@ -134,9 +134,10 @@ func (m *TopicList) AfterIndex() uint64 { return m.After }
 // TopicAlter changes the settings that are not zero in Spec. A setting that is zero there and named in Reset gets its
 // default again.
 type TopicAlter struct {
-	Name  string    `json:"name" max:"255"`
-	Spec  TopicSpec `json:"spec"`
-	Reset []string  `json:"reset" max:"64,64"`
+	Name    string    `json:"name" max:"255"`
+	Spec    TopicSpec `json:"spec"`
+	Reset   []string  `json:"reset" max:"64,64"`
+	Confirm string    `json:"confirm" max:"400000"` // TopicLoss.Confirm of a preview; may be empty
 }
 
 func (*TopicAlter) Kind() Kind { return KindTopicAlter }
@@ -149,6 +150,7 @@ func (m *TopicAlter) AuditDetail() (resource, detail string) {
 type TopicDelete struct {
 	Name        string `json:"name" max:"255"`
 	Incarnation uint64 `json:"incarnation"`
+	Confirm     string `json:"confirm" max:"400000"` // TopicLoss.Confirm of a preview; may be empty
 }
 
 func (*TopicDelete) Kind() Kind { return KindTopicDelete }
@@ -158,8 +160,9 @@ func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "
 // TopicPurge deletes the records of a topic. Its settings, offsets and groups stay.
 type TopicPurge struct {
 	Name        string       `json:"name" max:"255"`
-	Incarnation uint64       `json:"incarnation"`      // as in TopicDelete
-	Below       []PurgeBelow `json:"below" max:"4096"` // delete only these records; empty means all
+	Incarnation uint64       `json:"incarnation"`          // as in TopicDelete
+	Below       []PurgeBelow `json:"below" max:"4096"`     // delete only these records; empty means all
+	Confirm     string       `json:"confirm" max:"400000"` // TopicLoss.Confirm of a preview; may be empty
 }
 
 // PurgeBelow names the records of a partition that are below an offset.
@@ -174,13 +177,17 @@ func (m *TopicPurge) AuditDetail() (resource, detail string) {
 	if len(m.Below) > 0 {
 		detail = fmt.Sprint("below {partition offset}: ", m.Below)
 	}
+	if m.Confirm != "" {
+		detail = fmt.Sprintf("up to the preview %.200q", m.Confirm)
+	}
 	return m.Name, detail
 }
 
 // TopicDetach makes a queue stop keeping records for a group.
 type TopicDetach struct {
-	Name  string `json:"name" max:"255"`
-	Group string `json:"group" max:"255"`
+	Name    string `json:"name" max:"255"`
+	Group   string `json:"group" max:"255"`
+	Confirm string `json:"confirm" max:"400000"` // TopicLoss.Confirm of a preview; may be empty
 }
 
 func (*TopicDetach) Kind() Kind { return KindTopicDetach }

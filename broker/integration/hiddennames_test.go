@@ -158,7 +158,7 @@ func uuid() []byte { return []byte(rand.Text()[:16]) }
 // changing matches the parts of answers that differ between any two requests.
 var changing = regexp.MustCompile(
 	`(Applied|\w+Ms|Incarnation|ID|Token|Resets|Free|Bytes|Count|SPKI|Serial|RemoteAddr|Value):\S+|` +
-		`[\d-]{10} [\d:.]{8,} [+-]\d{4} \w+`) // a time
+		`Confirm:\S+|[\d-]{10} [\d:.]{8,} [+-]\d{4} \w+`) // a time
 
 // responsesTo returns all that a new connection receives for a request, without the parts that vary between identical
 // requests.

@@ -52,7 +52,7 @@ func TestPreviewCountsRecordsAndUnfinishedGroups(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantPreview(t, n, "ops", removal, "Scheduled records to delete: 1.")
-		wantPreview(t, n, "ops", &protocol.TopicPreview{Name: "orders", Purge: true}, "!Scheduled")
+		wantPreview(t, n, "ops", &protocol.TopicPreview{Name: "orders", Purge: true}, "Scheduled records that stay: 1.")
 
 		s.Group("idle", "orders", "dead")
 		s.Group("parks", "orders", "")

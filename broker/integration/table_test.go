@@ -63,6 +63,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 			Start: protocol.StartEarliest}
 	case protocol.KindGroupGet:
 		return &protocol.GroupGet{Name: topicName}
+	case protocol.KindGroupPreview:
+		return &protocol.GroupPreview{Name: topicName}
 	case protocol.KindGroupPause:
 		return &protocol.GroupPause{Name: topicName}
 	case protocol.KindGroupDelete:
@@ -186,6 +188,7 @@ func TestEveryKindNeedsItsRight(t *testing.T) {
 			enough := verb == v.String() && v != policy.Import // An import needs manage and publish as well.
 			may := enough || k == protocol.KindTopicGet && onTopic ||
 				k == protocol.KindTopicCheck && (onTopic || v == policy.Admin) ||
+				k == protocol.KindGroupPreview && (v == policy.Consume || v == policy.Manage || v == policy.Admin) ||
 				k == protocol.KindGroupGet && v == policy.Consume || v == policy.Issue &&
 				(k == protocol.KindTokenList || k == protocol.KindTokenRemove || k == protocol.KindCertList)
 			if denied == may {

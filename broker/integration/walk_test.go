@@ -190,6 +190,8 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.TopicPurge{Name: "a.missing"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicCheck:
 		w.ask(&protocol.TopicCheck{Name: "a.missing"}, 0, protocol.KindOK)
+	case protocol.KindGroupPreview:
+		w.ask(&protocol.GroupPreview{Name: "a.missing"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicPreview:
 		w.ask(&protocol.TopicPreview{Name: name}, code, protocol.KindTopicLoss)
 	case protocol.KindTopicGet:

@@ -152,7 +152,7 @@ func (qm *queueMachine) deletePurgedLetters(g *Group, c *PurgeDead, e *Effects) 
 		purged[span.Partition] = true
 	}
 
-	native, kafka := m.next.readersOf(t)
+	readers := m.next.readersOf(t)
 	for _, id := range t.Partitions {
 		if !purged[id] {
 			continue
@@ -160,26 +160,38 @@ func (qm *queueMachine) deletePurgedLetters(g *Group, c *PurgeDead, e *Effects) 
 
 		part := m.parts[id]
 		own, _ := m.groups.peekCursor(g, part)
-		low := own.AckFloor
-
-		cursors := &cursorReader{view: &m.next}
-		for i := 0; i < len(native) && low > part.low; i++ {
-			low = min(low, merged(cursors.appendNeeded(nil, native[i], id))[0].From)
-		}
-		for i := 0; i < len(kafka) && low > part.low; i++ {
-			o, committed := kafka[i].Offset(id)
-			if !committed {
-				o = &CommittedOffset{}
-			}
-			low = min(low, o.Offset)
-		}
-
-		m.topics.trim(part, low, e)
+		m.topics.trim(part, readers.firstNeeded(&m.next, id, OffsetRange{part.low, own.AckFloor}), e)
 	}
 }
 
+// letterReaders are the groups that consume a dead-letter topic.
+type letterReaders struct {
+	native []*Group
+	kafka  []*KafkaGroup
+}
+
+// firstNeeded returns the first offset that a reader needs in a partition, or the end of a range if that is lower. It
+// stops looking once the result has reached the start of the range.
+func (r letterReaders) firstNeeded(v *View, id topic.PartitionID, within OffsetRange) topic.Offset {
+	low := within.End
+
+	cursors := &cursorReader{view: v}
+	for i := 0; i < len(r.native) && low > within.From; i++ {
+		low = min(low, merged(cursors.appendNeeded(nil, r.native[i], id))[0].From)
+	}
+	for i := 0; i < len(r.kafka) && low > within.From; i++ {
+		o, committed := r.kafka[i].Offset(id)
+		if !committed {
+			o = &CommittedOffset{}
+		}
+		low = min(low, o.Offset)
+	}
+
+	return low
+}
+
 // readersOf returns the groups that consume a topic. In a reviewed queue, only the attached ones count.
-func (v *View) readersOf(t *Topic) (native []*Group, kafka []*KafkaGroup) {
+func (v *View) readersOf(t *Topic) (r letterReaders) {
 	var names []topic.Name
 	if !t.Spec.Queue || v.AwaitsReview(t.Name) {
 		names = v.MatchingGroups(t.Name)
@@ -190,10 +202,10 @@ func (v *View) readersOf(t *Topic) (native []*Group, kafka []*KafkaGroup) {
 
 	for _, name := range names {
 		if g, ok := v.KafkaGroup(name); ok {
-			kafka = append(kafka, g)
+			r.kafka = append(r.kafka, g)
 		} else if g, ok := v.Group(name); ok && g.Spec.Matches(t.Name) {
-			native = append(native, g)
+			r.native = append(r.native, g)
 		}
 	}
-	return native, kafka
+	return r
 }

@@ -42,7 +42,7 @@ func startWithJobs(t *testing.T, count int) (*brokerProcess, *client.Client) {
 	return p, c
 }
 
-func TestShorterRetentionAsksOnlyAtATerminal(t *testing.T) {
+func TestShorterRetentionAsksFirst(t *testing.T) {
 	suite.Need(t, suite.Check)
 	p, _ := startWithJobs(t, 100)
 	p.write("short.yaml", []byte("topics: {jobs: {max_records: 30}}"))
@@ -63,7 +63,8 @@ func TestShorterRetentionAsksOnlyAtATerminal(t *testing.T) {
 		{apply, terminal, cmdtest.ExitFailure, "up to 70 of 100"},
 		{"topic alter jobs --max-age 1d", strings.NewReader(""), cmdtest.ExitOK, "up to 0 of 100"},
 		{"topic alter jobs --max-age 2d", terminal, cmdtest.ExitOK, "max_age"},
-		{apply, strings.NewReader(""), cmdtest.ExitOK, "up to 70 of 100"},
+		{apply, strings.NewReader(""), cmdtest.ExitUsage, "up to 70 of 100"},
+		{apply + " -y", strings.NewReader(""), cmdtest.ExitOK, "up to 70 of 100"},
 	} {
 		screen := &watchedScreen{onQuestion: func() { fmt.Fprintln(keyboard, "n") }}
 		code := p.runAsAdmin(c.command, c.input, screen)

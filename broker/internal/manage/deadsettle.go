@@ -59,36 +59,44 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 			}
 			purge.DeadLetter = g.Spec.DeadLetterTopic()
 		}
+
 		cmd = state.Encode(&purge)
+		if m.Op == protocol.DeadCheckPurge {
+			if fail := checkDeadPurge(c, auth, cmd); fail != nil {
+				return nil, fail
+			}
+			return &protocol.DeadRecords{Lines: deadPurgeLines(c, g, &purge, m.Items)}, nil
+		}
 	default:
 		return nil, apierror.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them, "+
 			"3 checks a purge", m.Op)
-	}
-
-	if m.Op == protocol.DeadCheckPurge {
-		return checkDeadPurge(c, auth, cmd)
 	}
 
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}
-	return &protocol.DeadRecords{Applied: index, Count: r.Count}, nil
+
+	response := &protocol.DeadRecords{Applied: index, Count: r.Count}
+	if m.Op == protocol.DeadPurge {
+		response.Readable = readableLetters(c.Node.Replica.View(), m.Items)
+	}
+	return response, nil
 }
 
 // checkDeadPurge fails if the state machine would refuse the command of a purge. It changes nothing.
-func checkDeadPurge(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (protocol.Message, *apierror.Error) {
+func checkDeadPurge(c *session.Caller, auth cluster.AuthVersion, cmd []byte) *apierror.Error {
 	release, fail := c.Admit(cmd)
 	if fail != nil {
-		return nil, fail
+		return fail
 	}
 	defer release()
 
 	if r, refused := c.Refuses(auth, cmd); refused {
-		return nil, apierror.FromResult(&r)
+		return apierror.FromResult(&r)
 	}
 
-	return &protocol.DeadRecords{}, nil
+	return nil
 }
 
 // isHiddenPartition reports whether a partition is missing, or belongs to a topic that the caller may not see.

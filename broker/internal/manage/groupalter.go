@@ -55,6 +55,13 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
+	if m.Confirm != "" {
+		loss := alterLoss(c, c.Node.Replica.View(), g, &next)
+		if fail := loss.extent().checkWithin(m.Confirm, "group "+m.Name); fail != nil {
+			return nil, fail
+		}
+	}
+
 	// New topics send other records to the dead-letter topic, so they too need the right to publish there.
 	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) {
 		if fail := ensureDeadLetterTopic(c, auth, name, next.DeadLetterTopic()); fail != nil {

@@ -1,8 +1,6 @@
 package manage
 
 import (
-	"slices"
-
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -31,11 +29,7 @@ func ResetGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, group.NotFound(name)
 	}
 
-	plan := &protocol.GroupPlan{Resets: g.Resets}
-	starts, fail := plannedMoves(c, view, &g.Spec, m, plan, func(p state.Partition) topic.Offset {
-		cur, _ := view.Cursor(g.ID, p.ID)
-		return cur.AckFloor
-	})
+	plan, starts, fail := planReset(c, view, anyGroup{Native: g}, &g.Spec, m)
 	if fail != nil || m.Dry {
 		return plan, fail
 	}
@@ -51,70 +45,4 @@ func ResetGroup(c *session.Caller, auth cluster.AuthVersion,
 	plan.Applied = index
 	plan.Resets = r.Resets
 	return plan, nil
-}
-
-// plannedMoves computes the new position of each partition that the request selects. It adds the moves to the plan for
-// the client, and returns the positions for the command. It omits topics that the client may not see. from returns the
-// old position in a partition.
-func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m *protocol.GroupReset,
-	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *apierror.Error) {
-	subject := c.Subject()
-	var ids []topic.PartitionID
-	for _, t := range c.TopicsOf(view, spec) {
-		if m.Topic != "" && m.Topic != string(t.Name) || !session.MayUse(subject, t.Name) {
-			continue
-		}
-		for i, id := range t.Partitions {
-			if !m.HasPartition || m.Partition == uint32(i) {
-				ids = append(ids, id)
-			}
-		}
-	}
-	if len(ids) > state.PositionsMax {
-		return nil, tooManyPositions()
-	}
-
-	found := c.Starts(m.Start, m.Value, slices.Values(ids))
-	for _, id := range ids {
-		part, _ := view.Partition(id)
-
-		// A queue deletes the records that its groups have passed, so a reset needs a right on the queue.
-		if fail := c.RequireOnQueue(part.Topic, topic.Name(m.Name)); fail != nil {
-			return nil, fail
-		}
-
-		to, fail := found.Of(part)
-		if fail != nil {
-			return nil, fail
-		}
-
-		// The state machine checks this too, but a dry run does not get there.
-		t, _ := view.Topic(part.Topic)
-		skips := to > max(from(part), part.Low)
-		if err := t.CheckSkipping(); err != nil && skips {
-			return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
-		}
-
-		starts = append(starts, state.Position{Partition: id, Offset: to})
-		distance := int64(to - from(part))
-		if distance < 0 && view.Attachment(t.Name, topic.Name(m.Name)) != nil {
-			distance += int64(view.Queue(t).FinishedJobs(id).Count(state.OffsetRange{From: to, End: from(part)}))
-		}
-
-		plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
-			From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-distance, 0), Skipped: max(distance, 0)})
-	}
-
-	switch {
-	case len(starts) == 0:
-		return nil,
-			apierror.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",
-				m.Name, m.Name)
-	case m.Start == protocol.StartOffset && len(starts) != 1:
-		return nil,
-			apierror.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",
-				len(starts))
-	}
-
-	return starts, nil
 }

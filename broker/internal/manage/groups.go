@@ -325,6 +325,16 @@ func DeleteGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
+	if m.Confirm != "" {
+		loss, fail := removalLoss(c, c.Node.Replica.View(), name)
+		if fail != nil {
+			return nil, fail
+		}
+		if fail := loss.extent().checkWithin(m.Confirm, "group "+m.Name); fail != nil {
+			return nil, fail
+		}
+	}
+
 	removal := state.DeleteGroup{Name: name, By: string(c.Peer.Principal)}
 	cmd := state.Encode(&removal)
 	if m.Prune {

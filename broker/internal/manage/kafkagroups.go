@@ -106,19 +106,13 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.KafkaGroup,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
-	plan := &protocol.GroupPlan{Kafka: true}
 	spec := &state.GroupSpec{Topics: []string{m.Topic}}
 	if _, err := topic.ParseName(m.Topic); err != nil {
-		// One more than the limit makes plannedMoves refuse, instead of resetting only some topics.
+		// One more than the limit makes planReset refuse, instead of resetting only some topics.
 		spec.Topics = kafkaGroupTopics(c.Subject(), view, g, state.PositionsMax+1)
 	}
 
-	starts, fail := plannedMoves(c, view, spec, m, plan, func(p state.Partition) topic.Offset {
-		if o, ok := g.Offset(p.ID); ok {
-			return max(o.Offset, p.Low)
-		}
-		return p.Low
-	})
+	plan, starts, fail := planReset(c, view, anyGroup{Kafka: g}, spec, m)
 	if fail != nil || m.Dry {
 		return plan, fail
 	}

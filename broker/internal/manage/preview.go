@@ -26,8 +26,8 @@ const (
 	archiveLagMax = 10 * time.Second
 )
 
-// PreviewTopic says what a removal, a purge or a shorter retention would delete. The command line and the page show its
-// lines as they are.
+// PreviewTopic says what a removal, a purge, a shorter retention or detaching a group would delete. All interfaces show
+// its lines as they are.
 func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message, *apierror.Error) {
 	if err := c.Account.Matching.Acquire(c.Context(), 1); err != nil {
 		return nil, apierror.ErrShutdown
@@ -44,8 +44,14 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	action := "remove it"
 	var next state.Spec
 	switch {
-	case m.Alter && m.Purge:
-		return nil, apierror.Invalid("set either purge or alter")
+	case m.Alter && m.Purge, m.Detach != "" && (m.Alter || m.Purge):
+		return nil, apierror.Invalid("set only one of purge, alter and detach")
+	case m.Detach != "":
+		loss, fail := detachLoss(c, view, t.Name, topic.Name(m.Detach))
+		if fail != nil {
+			return nil, fail
+		}
+		return loss.response(), nil
 	case m.Purge:
 		action = "purge it"
 	case m.Alter:
@@ -58,6 +64,7 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 
 	loss := &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Restored: view.Import(t.Name) != nil}
 	if action == "" {
+		loss.Confirm = alterExtent(t, 0).token()
 		return loss, nil
 	}
 
@@ -73,11 +80,23 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 		p.becomesQueue = next.Queue && !t.Spec.Queue
 
 		// Lower limits delete nothing from a queue.
-		if retention := p.retentionLines(&next); len(retention) > 0 || !next.Queue {
+		retention, deleted := p.retention(&next, previewAhead)
+		if len(retention) > 0 || !next.Queue {
 			loss.Lines = slices.Concat(retention, p.groupLines(), p.originalLines())
 		}
+
+		loss.Deletes = deleted > 0
+		loss.Confirm = alterExtent(t, deleted).token()
 		return loss, nil
 	}
+
+	reach := removalExtent(view, t)
+	if m.Purge {
+		reach = purgeExtent(view, t)
+	}
+
+	loss.Confirm = reach.token()
+	loss.Deletes = storedOffsets(view, t) > 0
 
 	loss.Lines = slices.Concat(p.recordLines(), p.groupLines(), p.originalLines())
 	unlock() // The identity's other requests need not wait for the leader.
@@ -119,7 +138,11 @@ func (p *preview) recordLines() []string {
 	}
 
 	lines := []string{fmt.Sprintf("Records to delete: %s%d.", bound, records)}
-	if scheduled > 0 && !p.purge {
+	switch {
+	case scheduled > 0 && p.purge:
+		lines = append(lines, fmt.Sprintf("Scheduled records that stay: %d. They are published when they are due.",
+			scheduled))
+	case scheduled > 0:
 		lines = append(lines, fmt.Sprintf("Scheduled records to delete: %d. They do not return with the topic.", scheduled))
 	}
 

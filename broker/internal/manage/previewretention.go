@@ -5,7 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
@@ -20,8 +23,35 @@ const (
 	sizeSlackBytes = 256 << 10
 )
 
-// retentionLines says what the topic would delete with other settings.
-func (p *preview) retentionLines(next *state.Spec) (lines []string) {
+// checkConfirmedRetention fails if new settings would delete more at once than their preview said.
+func checkConfirmedRetention(c *session.Caller, m *protocol.TopicAlter) *apierror.Error {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	view := c.Node.Replica.View()
+	t, ok := view.Topic(topic.Name(m.Name))
+	if !ok {
+		return topicNotFound(topic.Name(m.Name))
+	}
+	next, err := setting.Topic.Alter(&t.Spec, &m.Spec, m.Reset, format.Latest)
+	if err != nil {
+		return apierror.Invalid("%v", err)
+	}
+
+	if err := c.Account.Matching.Acquire(c.Context(), 1); err != nil {
+		return apierror.ErrShutdown.WithOutcome(protocol.OutcomeRejected)
+	}
+	defer c.Account.Matching.Release(1)
+
+	p := preview{caller: c, view: view, topic: t}
+	_, deleted := p.retention(&next, 0)
+	return alterExtent(t, deleted).checkWithin(m.Confirm, "topic "+m.Name)
+}
+
+// retention says what the topic would delete with other settings, and returns the most records that go at once. That
+// includes those that reach max_age within the time ahead.
+func (p *preview) retention(next *state.Spec, ahead time.Duration) (lines []string, atOnce uint64) {
 	old := &p.topic.Spec
 	lowersAge := setting.IsTighter(next.MaxAge, old.MaxAge)
 
@@ -37,7 +67,7 @@ func (p *preview) retentionLines(next *state.Spec) (lines []string) {
 		part, _ := p.view.Partition(id)
 		all += part.Next - part.Low
 
-		low := max(part.Low, p.lowByAge(&part, next.MaxAge), p.lowBySize(&part, next.MaxBytes))
+		low := max(part.Low, p.lowByAge(&part, next.MaxAge, ahead), p.lowBySize(&part, next.MaxBytes))
 		if next.MaxRecords > 0 && uint64(part.Next) > next.MaxRecords {
 			low = max(low, part.Next-topic.Offset(next.MaxRecords))
 		}
@@ -52,6 +82,7 @@ func (p *preview) retentionLines(next *state.Spec) (lines []string) {
 
 	lowersSize := setting.IsTighter(next.MaxBytes, old.MaxBytes) || setting.IsTighter(next.MaxRecords, old.MaxRecords)
 	if lowersAge || lowersSize || endsQueue {
+		atOnce = uint64(deleted)
 		lines = append(lines, fmt.Sprintf("Records to delete at once: up to %d of %d.", deleted, all))
 	}
 	if lowersAge {
@@ -60,15 +91,32 @@ func (p *preview) retentionLines(next *state.Spec) (lines []string) {
 	}
 
 	if next.Queue && !old.Queue {
+		consumed := p.consumed()
+		atOnce += consumed
 		lines = append(lines, fmt.Sprintf("A queue deletes what its groups have acknowledged or committed, also in the "+
-			"past: up to %d records. Subscriptions hold nothing back.", all))
+			"past: up to %d records. Subscriptions hold nothing back.", consumed))
 	}
 	if next.Compact && (!old.Compact || next.MinAge < old.MinAge || next.TombstoneAge < old.TombstoneAge) {
+		atOnce = uint64(all)
 		lines = append(lines, fmt.Sprintf("Compaction deletes all but the latest record of each key, and old "+
 			"tombstones, even if no group has handled them: up to %d records.", all))
 	}
 
-	return lines
+	return lines, min(atOnce, uint64(all))
+}
+
+// consumed returns the most records that the topic would delete as a queue.
+func (p *preview) consumed() uint64 {
+	groups := session.MatchingGroups(p.caller.Node.Authority.Policy(), p.view, p.topic.Name)
+
+	// The count must not show what the filters of a group have matched.
+	for _, name := range groups {
+		if g, isNative := p.view.Group(name); isNative && !seesWork(p.caller.Subject(), g, p.topic.Name) {
+			return storedOffsets(p.view, p.topic)
+		}
+	}
+
+	return p.view.ConsumedAtMost(p.topic, groups)
 }
 
 // hasOnlooker reports whether the topic keeps records for a Kafka group that cannot empty it. The limits of a queue
@@ -89,12 +137,12 @@ func spellAge(age time.Duration) string {
 }
 
 // lowByAge returns an offset from which a limit on the age keeps all records. It does not read the bucket.
-func (p *preview) lowByAge(part *state.Partition, limit time.Duration) topic.Offset {
+func (p *preview) lowByAge(part *state.Partition, limit, ahead time.Duration) topic.Offset {
 	if limit == 0 {
 		return 0
 	}
 
-	beforeMs := p.view.ExpiryMs(p.caller.Node.Replica.LogTimeMs()+previewAhead.Milliseconds(), limit)
+	beforeMs := p.view.ExpiryMs(p.caller.Node.Replica.LogTimeMs()+ahead.Milliseconds(), limit)
 	low, err := p.caller.Node.Store.Local.LowOffsetByAge(part.ID, beforeMs)
 	if err != nil {
 		return part.Next

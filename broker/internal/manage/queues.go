@@ -27,6 +27,16 @@ func DetachGroup(c *session.Caller, auth cluster.AuthVersion,
 	}
 
 	cmd := &state.DetachGroup{Queue: topic.Name(m.Name), Group: topic.Name(m.Group), By: string(c.Peer.Principal)}
+	if m.Confirm != "" {
+		loss, fail := detachLoss(c, c.Node.Replica.View(), cmd.Queue, cmd.Group)
+		if fail != nil {
+			return nil, fail
+		}
+		if fail := loss.extent().checkWithin(m.Confirm, "group "+m.Group); fail != nil {
+			return nil, fail
+		}
+	}
+
 	_, index, fail := c.Do(auth, state.Encode(cmd))
 	if fail != nil {
 		return nil, fail

@@ -102,6 +102,12 @@ func AlterTopic(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
+	if m.Confirm != "" {
+		if fail := checkConfirmedRetention(c, m); fail != nil {
+			return nil, fail
+		}
+	}
+
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, hideDeadLetterTopics(c, m, fail)
@@ -148,8 +154,19 @@ func DeleteTopic(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	_, index, fail := c.Do(auth, state.Encode(
-		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
+	cmd := &state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}
+	if m.Confirm != "" {
+		view, t, fail := latestTopic(c, name, cmd.Incarnation)
+		if fail != nil {
+			return nil, fail
+		}
+		if fail := removalExtent(view, t).checkWithin(m.Confirm, "topic "+m.Name); fail != nil {
+			return nil, fail
+		}
+		cmd.Incarnation = t.Incarnation
+	}
+
+	_, index, fail := c.Do(auth, state.Encode(cmd))
 	if fail != nil {
 		return nil, fail
 	}
@@ -161,25 +178,19 @@ func DeleteTopic(c *session.Caller, auth cluster.AuthVersion,
 // PurgeTopic deletes the records that were acknowledged before the request.
 func PurgeTopic(c *session.Caller, auth cluster.AuthVersion,
 	m *protocol.TopicPurge) (protocol.Message, *apierror.Error) {
-	// The ends of the partitions are taken from this node, so it must have every acknowledged record.
-	if fail := c.After(protocol.AfterLinearizable); fail != nil {
-		return nil, fail.WithOutcome(protocol.OutcomeRejected)
-	}
-
 	name := topic.Name(m.Name)
-	view := c.Node.Replica.View()
-	t, ok := view.Topic(name)
-	if !ok {
-		return nil, topicNotFound(name)
-	}
-	if m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation {
-		return nil, apierror.New(protocol.CodeRecreated, "topic "+m.Name+" was deleted and created again")
+	view, t, fail := latestTopic(c, name, topic.Incarnation(m.Incarnation))
+	if fail != nil {
+		return nil, fail
 	}
 	if fail := mayDeleteDeadLetters(c, name); fail != nil {
 		return nil, fail
 	}
 
 	trim, fail := trimOf(view, t, m.Below)
+	if fail == nil && m.Confirm != "" {
+		fail = limitTrim(&trim, t, m.Confirm)
+	}
 	if fail != nil {
 		return nil, fail
 	}
@@ -191,6 +202,39 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion,
 
 	c.LogRoutine("topic purged", "topic", name)
 	return topicAnswer(c, index, false, t), nil
+}
+
+// latestTopic returns a topic with every acknowledged record. Unless incarnation is 0, the topic must have it.
+func latestTopic(c *session.Caller, name topic.Name,
+	incarnation topic.Incarnation) (*state.View, *state.Topic, *apierror.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	view := c.Node.Replica.View()
+	t, ok := view.Topic(name)
+	if !ok {
+		return nil, nil, topicNotFound(name)
+	}
+	if incarnation != 0 && incarnation != t.Incarnation {
+		return nil, nil, apierror.New(protocol.CodeRecreated, "topic "+string(name)+" was deleted and created again")
+	}
+	return view, t, nil
+}
+
+// limitTrim makes a purge stop at the ends of its preview. Partitions that are newer than the preview lose nothing.
+func limitTrim(trim *state.Trim, t *state.Topic, token string) *apierror.Error {
+	purge := &extent{action: purgeAction, subject: uint64(t.Incarnation)}
+	confirmed, fail := parseExtent(token, purge.action, 0)
+	if fail != nil {
+		return fail
+	}
+
+	ends := confirmed.endsByPartition()
+	for i, low := range trim.Offsets {
+		trim.Offsets[i].Low = min(low.Low, ends[low.Partition])
+	}
+	return purge.checkWithin(token, "topic "+string(t.Name))
 }
 
 // trimOf returns the new first offsets for a purge. An empty list purges all records of all partitions.

@@ -47,6 +47,10 @@ var (
 
 	DescribingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume}, group: true}
 
+	// CheckingGroup is Checking for a group.
+	CheckingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume, policy.Manage, policy.Admin},
+		group: true}
+
 	// FindingGroup is for finding the coordinator, which a Kafka client does before any other request about a group.
 	FindingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume, policy.Manage}, group: true}
 
@@ -142,6 +146,8 @@ func namesOf(m protocol.Message) []string {
 	case *protocol.TopicPreview:
 		name = m.Name
 	case *protocol.TopicCheck:
+		name = m.Name
+	case *protocol.GroupPreview:
 		name = m.Name
 	case *protocol.GroupGet:
 		name = m.Name

@@ -32,7 +32,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 A setting that is omitted gets its default, but a protected topic stays protected. All files and changes
 are checked before the first change is made. No topic or group is deleted without --prune. If
 permissions change, or a topic would delete records sooner, the command says so, and asks at a terminal.
-A script needs -y if the topic that would lose records was restored with 'topic restore'.`,
+A script needs -y if stored records would be deleted at once, or if the topic that would lose records
+was restored with 'topic restore'.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			switch err := checkMatch(match); {
 			case len(files) == 0:
@@ -102,11 +103,11 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 
 	count := cli.Plural(len(changes), "change")
 	prunes := slices.ContainsFunc(changes, func(c *change) bool { return c.Action == "delete" })
-	deletesRecords := slices.ContainsFunc(changes, func(c *change) bool { return c.preview != nil || c.costsJobs })
+	deletesRecords := slices.ContainsFunc(changes, func(c *change) bool { return a.MustConfirm(c.loss) })
 
 	// A restore may raise the limits of a topic. A script that applies an unchanged file would lower them again, and
 	// delete the restored records although nobody has decided that.
-	undoesRestore := slices.ContainsFunc(changes, func(c *change) bool { return c.restored })
+	undoesRestore := slices.ContainsFunc(changes, func(c *change) bool { return c.loss.Restored })
 
 	switch {
 	case len(changes) == 0:
@@ -116,7 +117,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 		// As with diff, exit code 1 tells a script that there is a difference.
 		a.Infof("%s needed; none was made (--dry-run)", count)
 		return &cli.ExitError{Code: cli.ExitFailure}
-	case prunes, undoesRestore, deletesRecords && !a.IsScript():
+	case prunes, undoesRestore, deletesRecords:
 		if a.Flags.Output == "json" { // The JSON comes too late for the decision.
 			a.ShowStakes(strings.TrimSpace(describe(changes)))
 		}
@@ -130,7 +131,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 	}
 
 	for i, c := range changes {
-		if err := c.do(ctx); err != nil {
+		if err := c.carryOut(ctx, a); err != nil {
 			return fmt.Errorf("stopped after %d of %s; to continue, apply the files again: %w", i, count, err)
 		}
 		c.Done = true
@@ -144,6 +145,17 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 
 	a.Infof("%s made", count)
 	return nil
+}
+
+// carryOut makes a change. It asks again if the change would delete more than was shown.
+func (c *change) carryOut(ctx context.Context, a *cli.App) error {
+	if c.preview == nil {
+		return c.do(ctx, client.TopicLoss{})
+	}
+
+	deletion := &cli.Deletion{Question: "Still " + c.String() + "?", Tunes: c.Action == "alter", Preview: c.preview,
+		Do: c.do}
+	return a.DeleteConfirmed(ctx, deletion, c.loss)
 }
 
 func describe(changes []*change) string {

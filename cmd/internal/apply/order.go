@@ -157,7 +157,7 @@ func (p *plan) deadLetterDepths() map[string]int {
 func (p *plan) postponeProtection() {
 	var deleting []*change
 	for _, c := range p.changes {
-		if c.preview != nil {
+		if c.preview != nil && c.Kind == "topic" {
 			deleting = append(deleting, c)
 		}
 	}

@@ -27,19 +27,15 @@ type change struct {
 
 	deadLetter string                      // the topic to which the caller must be allowed to publish
 	check      func(context.Context) error // asks the broker whether do would fail; may be nil
-	do         func(context.Context) error
+	do         func(ctx context.Context, confirmed client.TopicLoss) error
 	group      client.GroupInfo // for a change of a group: the group after do has run
 
 	choosesDeadLetter bool // The group does not have deadLetter yet, so the caller must also manage it.
 
-	preview func(context.Context) (client.TopicLoss, error) // nil unless the change deletes records of a topic
-
-	stakes func(context.Context) ([]string, error) // nil unless an existing group changes
+	preview func(context.Context) (client.TopicLoss, error) // nil unless the change can delete records
+	loss    client.TopicLoss                                // the result of preview
 
 	addedTopics []string // the topics and patterns that a group gains
-
-	costsJobs bool // stakes has found jobs that a queue may then delete
-	restored  bool // the preview has found that the topic comes from a restore
 }
 
 func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.Kind + " " + c.Name) }
@@ -102,7 +98,9 @@ func (p *plan) comparePolicy(ctx context.Context) error {
 		next := admin.PolicyChange{Document: p.document, Expect: now.Version}
 		p.changes = append(p.changes, &change{Action: "alter", Kind: "policy", Details: lines,
 			check: func(ctx context.Context) error { return admin.New(p.client).Policy().Check(ctx, next) },
-			do:    func(ctx context.Context) error { return errorOf(admin.New(p.client).Policy().Apply(ctx, next)) }})
+			do: func(ctx context.Context, _ client.TopicLoss) error {
+				return errorOf(admin.New(p.client).Policy().Apply(ctx, next))
+			}})
 	}
 	return err
 }
@@ -170,10 +168,11 @@ func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 }
 
 // changeTopic returns the request that creates or alters a topic.
-func (p *plan) changeTopic(name string, diff difference[client.TopicSpec]) func(context.Context) error {
-	return func(ctx context.Context) error {
+func (p *plan) changeTopic(name string,
+	diff difference[client.TopicSpec]) func(context.Context, client.TopicLoss) error {
+	return func(ctx context.Context, confirmed client.TopicLoss) error {
 		if diff.action == "alter" {
-			return errorOf(p.client.Topics().Alter(ctx, name, diff.spec, diff.names...))
+			return errorOf(p.client.Topics().Confirmed(confirmed).Alter(ctx, name, diff.spec, diff.names...))
 		}
 		return errorOf(p.client.Topics().Create(ctx, name, diff.spec))
 	}
@@ -206,23 +205,29 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	c := &change{Action: diff.action, Kind: "group", Name: name, Details: diff.lines}
 
 	c.check = func(ctx context.Context) error {
+		if err := p.checkGroupSettings(ctx, name, &diff); err != nil {
+			return err
+		}
 		if err := p.checkQueues(ctx, name, &old.GroupSpec, &want.spec); err != nil {
 			return err
 		}
 		return p.checkDeadJobs(ctx, name, &old.GroupSpec, &want.spec)
 	}
 
-	c.do = func(ctx context.Context) (err error) {
+	c.do = func(ctx context.Context, confirmed client.TopicLoss) (err error) {
 		if exists {
-			c.group, err = p.client.Groups().Alter(ctx, name, diff.spec, diff.names...)
+			c.group, err = p.client.Groups().Confirmed(confirmed).Alter(ctx, name, diff.spec, diff.names...)
 		} else {
 			c.group, err = p.client.Groups().Create(ctx, name, diff.spec, want.from)
 		}
 		return err
 	}
 
-	if exists {
-		c.stakes = p.jobsAtStake(name, func(next *client.GroupSpec) { *next = want.spec })
+	dropsTopic := slices.ContainsFunc(old.Topics, func(t string) bool { return !slices.Contains(want.spec.Topics, t) })
+	if dropsTopic || exists && old.DeadLetter != want.spec.DeadLetter {
+		c.preview = func(ctx context.Context) (client.TopicLoss, error) {
+			return cli.OrUnknownLoss(p.client.Groups().PreviewAlter(ctx, name, diff.spec, diff.names...))
+		}
 	}
 
 	for _, pattern := range diff.spec.Topics {
@@ -243,6 +248,22 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 			"choose another dead_letter topic", name, c.deadLetter)
 	}
 	p.changes = append(p.changes, c)
+}
+
+// checkGroupSettings asks the broker whether the cluster can take the settings of a group. With a broker that is too
+// old for the question, the change itself finds out.
+func (p *plan) checkGroupSettings(ctx context.Context, name string, diff *difference[client.GroupSpec]) error {
+	var err error
+	if diff.action == "create" {
+		err = p.client.Groups().CheckSettings(ctx, name, diff.spec)
+	} else {
+		_, err = p.client.Groups().PreviewAlter(ctx, name, diff.spec, diff.names...)
+	}
+
+	if cli.IsUnsupported(err) {
+		return nil
+	}
+	return err
 }
 
 // groupsThatGain returns, by name, the new and the altered groups that will begin to consume a topic.
@@ -345,8 +366,13 @@ func (p *plan) prune(pattern string) {
 		switch {
 		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
-			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name, stakes: p.jobsAtStake(name, nil),
-				do: func(ctx context.Context) error { return p.client.Groups().Prune(ctx, name) }})
+			groups = append(groups, &change{Action: "delete", Kind: "group", Name: name,
+				preview: func(ctx context.Context) (client.TopicLoss, error) {
+					return cli.OrUnknownLoss(p.client.Groups().PreviewDelete(ctx, name))
+				},
+				do: func(ctx context.Context, confirmed client.TopicLoss) error {
+					return p.client.Groups().Confirmed(confirmed).Prune(ctx, name)
+				}})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -369,10 +395,13 @@ func (p *plan) prune(pattern string) {
 		case usedBy[name] != "":
 			p.problem(cli.Origin{}, "--prune would delete topic %s, which group %s uses; declare it", name, usedBy[name])
 		default:
-			same := p.client.Topics().IfIncarnation(t.Incarnation)
 			topics = append(topics, &change{Action: "delete", Kind: "topic", Name: name,
-				preview: func(ctx context.Context) (client.TopicLoss, error) { return same.PreviewDelete(ctx, name) },
-				do:      func(ctx context.Context) error { return same.Delete(ctx, name) }})
+				preview: func(ctx context.Context) (client.TopicLoss, error) {
+					return p.client.Topics().PreviewDelete(ctx, name)
+				},
+				do: func(ctx context.Context, confirmed client.TopicLoss) error {
+					return p.client.Topics().Confirmed(confirmed).IfIncarnation(t.Incarnation).Delete(ctx, name)
+				}})
 		}
 	}
 
@@ -397,58 +426,55 @@ func (p *plan) firstToLeave(deletions []*change) int {
 	return len(p.changes)
 }
 
-func (p *plan) jobsAtStake(group string, change func(*client.GroupSpec)) func(context.Context) ([]string, error) {
-	return func(ctx context.Context) ([]string, error) { return cli.JobsAtStake(ctx, p.client, group, change) }
-}
-
 // previewDeletions adds to each change that deletes records what would be lost.
 func (p *plan) previewDeletions(ctx context.Context) error {
 	for _, c := range p.changes {
-		if c.stakes != nil {
-			lines, err := c.stakes(ctx)
-			if err != nil {
-				return fmt.Errorf("nothing was changed: %w", err)
-			}
-
-			c.Details = append(c.Details, lines...)
-			c.costsJobs = len(lines) > 0
-		}
-
 		if c.preview == nil {
 			continue
 		}
 
-		// The caller may lack the right in a dry run, or get it only from the policy in the files. A denied preview would
-		// leave a line in the audit log.
-		manages, err := admin.New(p.client).Policy().Explain(ctx, "", policy.Manage.String(), c.Name)
-		if err != nil {
-			return err
+		if err := p.previewChange(ctx, c); err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
 		}
-		if !manages.Allow {
-			c.Details = append(c.Details, fmt.Sprintf("Records to delete: up to %d.", p.existing.topics[c.Name].Records),
-				"To see which groups still need them, and whether they are archived, you need the permission manage.")
+		c.Details = append(c.Details, c.loss.Lines...)
+
+		if c.Kind != "topic" || c.Action != "alter" {
 			continue
 		}
 
-		loss, err := c.preview(ctx)
-		if err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
-		c.Details = append(c.Details, loss.Lines...)
-
 		// The broker knows only the groups that have the topic now.
-		if groups := p.groupsThatGain(c.Name); c.Action == "alter" && len(groups) > 0 {
+		if groups := p.groupsThatGain(c.Name); len(groups) > 0 {
 			c.Details = slices.DeleteFunc(c.Details, func(line string) bool { return line == "No group still needs them." })
 			c.Details = append(c.Details, "Groups that get this topic, and may need its records: "+strings.Join(groups, ", "))
 		}
-
-		c.restored = loss.Restored
-		if c.restored && c.Action == "alter" {
+		if c.loss.Restored {
 			c.Details = append(c.Details, "This topic was restored. To keep its records, put its settings into the file.")
 		}
 	}
 
 	return nil
+}
+
+// previewChange sets the loss of a change.
+func (p *plan) previewChange(ctx context.Context, c *change) (err error) {
+	// The caller may lack the right in a dry run, or get it only from the policy in the files. A denied preview would
+	// leave a line in the audit log.
+	if c.Kind == "topic" {
+		manages, err := admin.New(p.client).Policy().Explain(ctx, "", policy.Manage.String(), c.Name)
+		if err != nil {
+			return err
+		}
+
+		if records := p.existing.topics[c.Name].Records; !manages.Allow {
+			c.loss.Deletes = records > 0
+			c.loss.Lines = []string{fmt.Sprintf("Records to delete: up to %d, and any that arrive meanwhile.", records),
+				"To see which groups still need them, and whether they are archived, you need the permission manage."}
+			return nil
+		}
+	}
+
+	c.loss, err = c.preview(ctx)
+	return err
 }
 
 // checkRights reports the rights that the caller lacks for the changes.

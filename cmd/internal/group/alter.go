@@ -18,17 +18,14 @@ func newGroupAlter(a *cli.App) *cobra.Command {
 
 --topic replaces the whole list of topics, so name each one that the group should consume. The group
 keeps its positions, also in topics that it leaves. It starts at the first record of a topic that is
-new to it. A queue that it leaves keeps no jobs for it; the command says so, and asks at a terminal.`,
+new to it. A queue that it leaves keeps no jobs for it; the command says so, and asks at a terminal.
+A script needs -y if a queue would delete jobs at once.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
 			if len(s.Given) == 0 {
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if err := confirmTopics(ctx, a, c, args[0], &s); err != nil {
-					return err
-				}
-
-				info, err := c.Groups().Alter(ctx, args[0], s.Spec, s.Given...)
+				info, err := alter(ctx, a, c, args[0], &s)
 				if err != nil {
 					return err
 				}
@@ -43,33 +40,24 @@ new to it. A queue that it leaves keeps no jobs for it; the command says so, and
 	return c
 }
 
-// confirmTopics asks at a terminal before other topics, or another dead-letter topic, cost jobs.
-func confirmTopics(ctx context.Context, a *cli.App, c *client.Client, group string,
-	s *cli.Settings[client.GroupSpec]) error {
-	setsTopics := len(s.Spec.Topics) > 0
-	setsDeadLetter := slices.Contains(s.Given, "dead_letter")
-	if !setsTopics && !setsDeadLetter {
-		return nil
+// alter changes settings, after a confirmation if other topics or another dead-letter topic cost jobs.
+func alter(ctx context.Context, a *cli.App, c *client.Client, name string,
+	s *cli.Settings[client.GroupSpec]) (client.GroupInfo, error) {
+	if len(s.Spec.Topics) == 0 && !slices.Contains(s.Given, "dead_letter") {
+		return c.Groups().Alter(ctx, name, s.Spec, s.Given...)
 	}
 
-	lines, err := cli.JobsAtStake(ctx, c, group, func(next *client.GroupSpec) {
-		if setsTopics {
-			next.Topics = s.Spec.Topics
-		}
-		if setsDeadLetter {
-			next.DeadLetter = s.Spec.DeadLetter
-		}
+	var info client.GroupInfo
+	err := a.Delete(ctx, &cli.Deletion{
+		Question: "Change group " + name + "?",
+		Tunes:    true,
+		Preview: func(ctx context.Context) (client.TopicLoss, error) {
+			return cli.OrUnknownLoss(c.Groups().PreviewAlter(ctx, name, s.Spec, s.Given...))
+		},
+		Do: func(ctx context.Context, confirmed client.TopicLoss) (err error) {
+			info, err = c.Groups().Confirmed(confirmed).Alter(ctx, name, s.Spec, s.Given...)
+			return err
+		},
 	})
-	showStakes(a, lines)
-	if len(lines) == 0 || a.IsScript() {
-		return err
-	}
-
-	return a.Confirm("Change group " + group + "?")
-}
-
-func showStakes(a *cli.App, lines []string) {
-	for _, line := range lines {
-		a.ShowStakes(cli.Printable(line))
-	}
+	return info, err
 }

@@ -82,6 +82,7 @@ type deadSelection struct {
 	orphans  uint64           // how many of them are dead letters that cannot be replayed
 	ends     map[uint64]int64 // by the ID of a partition, the offset after the last record that is listed there
 	lastDied time.Time
+	first    []*client.DeadRecord // the first chunk, for a preview
 
 	deadLetterTopic string // "" if all the records are parked
 }
@@ -110,6 +111,9 @@ func (s *deadSelection) runWith(act func(context.Context) error) func(*cobra.Com
 			s.ends[partition] = offset + 1
 			s.deadLetterTopic = cmp.Or(s.deadLetterTopic, r.DeadLetterTopic)
 			s.count++
+			if len(s.first) < deadChunk {
+				s.first = append(s.first, r)
+			}
 			if isOrphan(r) {
 				s.orphans++
 			}
@@ -179,6 +183,15 @@ func (s *deadSelection) eachChunk(ctx context.Context,
 }
 
 func (s *deadSelection) purge(ctx context.Context) error {
+	lines, err := s.client.Groups().PreviewPurge(ctx, s.group, s.first...)
+	if err != nil {
+		return err
+	}
+	if s.count > deadChunk && len(lines) > 0 {
+		s.a.ShowStakes(fmt.Sprintf("For the first %d records:", deadChunk))
+	}
+
+	s.a.ShowPreview(lines)
 	question := fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.", s.count, s.group)
 	if err := s.a.Confirm(question); err != nil {
 		return err

@@ -152,17 +152,15 @@ func newGroupRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm GROUP", Short: "Delete a group and its stored offsets",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			lines, err := cli.JobsAtStake(ctx, c, args[0], nil)
-			if err != nil {
-				return err
-			}
-
-			showStakes(a, lines)
-			if err := a.Confirm("Remove group " + args[0] + " and all its positions?"); err != nil {
-				return err
-			}
-
-			return c.Groups().Delete(ctx, args[0])
+			return a.Delete(ctx, &cli.Deletion{
+				Question: "Remove group " + args[0] + " and all its positions?",
+				Preview: func(ctx context.Context) (client.TopicLoss, error) {
+					return cli.OrUnknownLoss(c.Groups().PreviewDelete(ctx, args[0]))
+				},
+				Do: func(ctx context.Context, confirmed client.TopicLoss) error {
+					return c.Groups().Confirmed(confirmed).Delete(ctx, args[0])
+				},
+			})
 		})}
 }
 

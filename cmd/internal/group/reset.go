@@ -2,7 +2,6 @@ package group
 
 import (
 	"context"
-	"fmt"
 	"math"
 
 	"github.com/spf13/cobra"
@@ -22,7 +21,7 @@ func newGroupReset(a *cli.App) *cobra.Command {
 		Args:  cli.Args(cobra.ExactArgs(1)),
 		Long: `Move a group back or forward to another position. The command prints how many records will be
 delivered again or skipped, and asks for confirmation. Members need not be restarted.
-In a queue, jobs that all groups have finished are not delivered again.
+A queue deletes skipped jobs, and does not deliver those again that all groups have finished.
 A Kafka group must have no members: stop its consumers first.
 
 --to is earliest, latest, an OFFSET (with --topic and --partition), -1h for records of the last
@@ -71,19 +70,16 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	if plan.Kafka {
 		a.Infof("%s is a Kafka group: a reset sets its committed offsets, and its consumers must be stopped", name)
 	}
+
+	a.ShowPreview(plan.Lines)
 	if dry {
 		return showMoves(a, plan.Moves)
 	}
 
-	again := int64(0)
-	skipped := int64(0)
-	for _, m := range plan.Moves {
-		again += m.Again
-		skipped += m.Skipped
+	if len(plan.Lines) == 0 {
+		a.ShowStakes("The broker is too old to describe this reset. A queue deletes skipped jobs; see --dry-run.")
 	}
-
-	if err := a.Confirm(fmt.Sprintf("Reset group %s: up to %d records are delivered again, %d are skipped?", name,
-		again, skipped)); err != nil {
+	if err := a.Confirm("Reset group " + name + "?"); err != nil {
 		return err
 	}
 

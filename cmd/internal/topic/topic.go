@@ -2,7 +2,6 @@ package topic
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -11,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 )
@@ -145,11 +143,7 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 				return cli.UsageError("topic alter: nothing to change; see waxwing topic alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if err := confirmRetention(ctx, a, c, args[0], &s); err != nil {
-					return err
-				}
-
-				info, err := c.Topics().Alter(ctx, args[0], s.Spec, s.Given...)
+				info, err := alter(ctx, a, c, args[0], &s)
 				if err != nil {
 					return err
 				}
@@ -172,34 +166,22 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 	return c
 }
 
-// confirmRetention shows what a topic would delete sooner with new settings. It asks only at a terminal, so that
-// scripts keep working.
-func confirmRetention(ctx context.Context, a *cli.App, c *client.Client, name string,
-	s *cli.Settings[client.TopicSpec]) error {
-	old, err := c.Topics().Get(ctx, name)
-	if errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {
-		return nil // The change itself fails, and names the right that it needs.
-	}
-	if err != nil {
-		return err
-	}
-
-	// The change also reports invalid settings.
-	next, err := setting.Topic.Alter(&old.TopicSpec, &s.Spec, s.Given, format.Latest)
-	if err != nil || setting.AnyShortening(&old.TopicSpec, &next) == "" {
-		return nil
-	}
-
-	loss, err := c.Topics().PreviewAlter(ctx, name, s.Spec, s.Given...)
-	if err != nil {
-		return err
-	}
-	if a.IsScript() || len(loss.Lines) == 0 {
-		showLoss(a, loss)
-		return nil
-	}
-
-	return confirmLoss(a, loss, "Let topic "+name+" delete these records?")
+// alter changes settings, after a confirmation if the topic would delete records sooner.
+func alter(ctx context.Context, a *cli.App, c *client.Client, name string,
+	s *cli.Settings[client.TopicSpec]) (client.TopicInfo, error) {
+	var info client.TopicInfo
+	err := a.Delete(ctx, &cli.Deletion{
+		Question: "Let topic " + name + " delete these records?",
+		Tunes:    true,
+		Preview: func(ctx context.Context) (client.TopicLoss, error) {
+			return c.Topics().PreviewAlter(ctx, name, s.Spec, s.Given...)
+		},
+		Do: func(ctx context.Context, confirmed client.TopicLoss) (err error) {
+			info, err = c.Topics().Confirmed(confirmed).Alter(ctx, name, s.Spec, s.Given...)
+			return err
+		},
+	})
+	return info, err
 }
 
 func newTopicPurge(a *cli.App) *cobra.Command {
@@ -210,11 +192,13 @@ func newTopicPurge(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := confirmLoss(a, loss, "Delete all records of topic "+args[0]+"?"); err != nil {
+
+			a.ShowPreview(loss.Lines)
+			if err := a.Confirm("Delete all records of topic " + args[0] + "?"); err != nil {
 				return err
 			}
 
-			info, err := c.Topics().IfIncarnation(loss.Incarnation).Purge(ctx, args[0])
+			info, err := c.Topics().Confirmed(loss).Purge(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -223,46 +207,39 @@ func newTopicPurge(a *cli.App) *cobra.Command {
 		})}
 }
 
-// confirmLoss shows what would be deleted, and asks. It also shows that with -y, so the log of a script has it.
-func confirmLoss(a *cli.App, loss client.TopicLoss, question string) error {
-	showLoss(a, loss)
-	return a.Confirm(question)
-}
-
-func showLoss(a *cli.App, loss client.TopicLoss) {
-	for _, line := range loss.Lines {
-		a.ShowStakes(cli.Printable(line))
-	}
-}
-
 func newTopicDetach(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "detach QUEUE GROUP",
 		Short: "Let a work queue delete records without waiting for this group to acknowledge them",
 		Long: `Make a queue stop keeping records for a group. The queue then deletes what its other groups have
 acknowledged. The group is attached again when an identity with a permission on the queue joins or
 alters it.`,
-		Args: cli.Args(cobra.ExactArgs(2)), RunE: func(cmd *cobra.Command, args []string) error {
+		Args: cli.Args(cobra.ExactArgs(2)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			queue, group := args[0], args[1]
-			question := "Let " + queue + " delete records that group " + group + " has not consumed?"
-
-			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				return c.Topics().Detach(ctx, queue, group)
+			return a.Delete(ctx, &cli.Deletion{
+				Question: "Let " + queue + " delete records that group " + group + " has not consumed?",
+				Preview: func(ctx context.Context) (client.TopicLoss, error) {
+					return cli.OrUnknownLoss(c.Topics().PreviewDetach(ctx, queue, group))
+				},
+				Do: func(ctx context.Context, confirmed client.TopicLoss) error {
+					return c.Topics().Confirmed(confirmed).Detach(ctx, queue, group)
+				},
 			})
-		}}
+		})}
 }
 
 func newTopicRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm NAME", Short: "Remove a topic and its records", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
-			loss, err := c.Topics().PreviewDelete(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			if err := confirmLoss(a, loss, "Remove topic "+args[0]+" and all its records?"); err != nil {
-				return err
-			}
-
-			return c.Topics().IfIncarnation(loss.Incarnation).Delete(ctx, args[0])
+			return a.Delete(ctx, &cli.Deletion{
+				Question: "Remove topic " + args[0] + " and all its records?",
+				Preview: func(ctx context.Context) (client.TopicLoss, error) {
+					return c.Topics().PreviewDelete(ctx, args[0])
+				},
+				Do: func(ctx context.Context, confirmed client.TopicLoss) error {
+					return c.Topics().Confirmed(confirmed).Delete(ctx, args[0])
+				},
+			})
 		})}
 }
 

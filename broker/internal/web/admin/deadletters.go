@@ -66,16 +66,26 @@ func listDead(r *api.Request) (none deadPage, err error) {
 }
 
 type deadIDs struct {
-	IDs []string `json:"ids" doc:"At most 1000, from the list."`
+	IDs    []string `json:"ids" doc:"At most 1000, from the list."`
+	DryRun bool     `json:"dry_run,omitempty" doc:"For a purge: only say what is deleted and what stays."`
 }
 
 type deadCount struct {
-	Count uint64 `json:"count" doc:"Without records that are gone, or were handled before."`
+	Count    uint64   `json:"count" doc:"Without records that are gone, or were handled before."`
+	Readable uint64   `json:"readable,omitempty" doc:"After a purge: the dead letters that stay in their topic."`
+	Lines    []string `json:"lines,omitempty" doc:"After a dry run: what is deleted and what stays, for people."`
 }
 
 func settleDead(op uint8) func(*api.Request, *deadIDs) (deadCount, error) {
 	return func(r *api.Request, body *deadIDs) (deadCount, error) {
 		m := &protocol.DeadSettle{Group: r.PathValue("group"), Op: op}
+		if body.DryRun {
+			if op != protocol.DeadPurge {
+				return deadCount{}, apierror.Invalid("only a purge has a dry run")
+			}
+			m.Op = protocol.DeadCheckPurge
+		}
+
 		for _, id := range body.IDs {
 			var d protocol.DeadItem
 			fields := [...]any{&d.ID, &d.Offset, &d.DeadLetterID, &d.DeadLetterOffset}
@@ -85,6 +95,6 @@ func settleDead(op uint8) func(*api.Request, *deadIDs) (deadCount, error) {
 			m.Items = append(m.Items, d)
 		}
 
-		return ask(r, m, func(a *protocol.DeadRecords) deadCount { return deadCount{a.Count} })
+		return ask(r, m, func(a *protocol.DeadRecords) deadCount { return deadCount{a.Count, a.Readable, a.Lines} })
 	}
 }

@@ -27,7 +27,11 @@ func groupCalls() []api.Call {
 			Example: api.Example{Path: "/v1/groups/shipping", Body: `{"topics":["orders"],"max_deliver":5}`}}),
 		settingsCall(alterGroup, groupChange{}, api.Call{Name: "alterGroup", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  groupPath,
-			Right: "manage", Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`}}),
+			Right: "manage", Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`},
+			Params: confirmParams}),
+		settingsCall(previewGroup, groupPreview{}, api.Call{Name: "previewGroup", Method: "POST",
+			Keeps: apierror.KeepsMemory, Path: groupPath + "/preview", Right: "describe",
+			Summary: "Show what a change of a group would delete", Example: api.Example{Body: `{"action":"delete"}`}}),
 		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: groupPath + "/pause", Right: "manage",
 			Summary: "Stop deliveries to a group"}),
@@ -39,7 +43,8 @@ func groupCalls() []api.Call {
 			Summary: "Move a group to another position", Example: api.Example{Body: `{"to":"-1h","dry_run":true}`}}),
 		jsonCall(deleteGroup, api.Call{Name: "deleteGroup", Method: "DELETE", Keeps: apierror.KeepsChange, Path: groupPath,
 			Right:   "manage",
-			Summary: "Delete a group and its positions", Example: api.Example{Path: "/v1/groups/shipping"}}),
+			Summary: "Delete a group and its positions", Example: api.Example{Path: "/v1/groups/shipping"},
+			Params: confirmParams}),
 	}
 }
 
@@ -122,7 +127,8 @@ func alterGroup(r *api.Request, body settingsBody) (protocol.GroupInfo, error) {
 	case len(names) == 0 && c.Paused != nil:
 		return askGroup(r, &protocol.GroupPause{Name: r.PathValue("group"), Paused: *c.Paused})
 	}
-	return c.send(r, &protocol.GroupAlter{Name: r.PathValue("group"), Spec: c.GroupSpec, Reset: names})
+	return c.send(r, &protocol.GroupAlter{Name: r.PathValue("group"), Spec: c.GroupSpec, Reset: names,
+		Confirm: r.Query("confirm")})
 }
 
 func pauseGroup(r *api.Request) (protocol.GroupInfo, error) {
@@ -134,7 +140,7 @@ func resumeGroup(r *api.Request) (protocol.GroupInfo, error) {
 }
 
 func deleteGroup(r *api.Request) (done, error) {
-	return change(r, &protocol.GroupDelete{Name: r.PathValue("group")})
+	return change(r, &protocol.GroupDelete{Name: r.PathValue("group"), Confirm: r.Query("confirm")})
 }
 
 type groupReset struct {
@@ -142,15 +148,19 @@ type groupReset struct {
 	Topic     string  `json:"topic,omitempty" doc:"Only this topic."`
 	Partition *uint32 `json:"partition,omitempty" doc:"Only this partition."`
 	DryRun    bool    `json:"dry_run,omitempty" doc:"Only return the plan."`
+	Confirm   string  `json:"confirm,omitempty" doc:"From a dry run. The group moves to the positions of that plan."`
 }
 
 type resetPlan struct {
-	Moves []protocol.GroupMove `json:"moves"`
+	Moves   []protocol.GroupMove `json:"moves"`
+	Partial bool                 `json:"partial,omitempty" doc:"The group may have topics that you may not see. Those are not reset."`
+	Lines   []string             `json:"lines,omitempty" doc:"After a dry run: what the reset does, for people."`
+	Confirm string               `json:"confirm,omitempty" doc:"After a dry run: for the field confirm of the reset."`
 }
 
 // resetGroup moves a group to another position, or only returns the plan for that.
 func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
-	m := &protocol.GroupReset{Name: r.PathValue("group"), Topic: to.Topic, Dry: true}
+	m := &protocol.GroupReset{Name: r.PathValue("group"), Topic: to.Topic, Dry: true, Confirm: to.Confirm}
 	if m.Start, m.Value, err = parsePosition("to", to.To); err != nil {
 		return none, err
 	}
@@ -169,7 +179,7 @@ func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 	if err != nil {
 		return none, err
 	}
-	return resetPlan{plan.Moves}, nil
+	return resetPlan{plan.Moves, plan.Partial, plan.Lines, plan.Confirm}, nil
 }
 
 // parsePosition reads the field of a body that says where a group starts.

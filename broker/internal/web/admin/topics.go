@@ -25,18 +25,24 @@ func topicCalls() []api.Call {
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
 		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  path,
-			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
+			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`},
+			Params: confirmParams}),
+		settingsCall(previewTopic, topicPreview{}, api.Call{Name: "previewTopic", Method: "POST",
+			Keeps: apierror.KeepsMemory, Path: path + "/preview", Right: "manage",
+			Summary: "Show what a change of a topic would delete", Example: api.Example{Body: `{"action":"purge"}`}}),
 		jsonCall(unprotectTopic, api.Call{Name: "unprotectTopic", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: path + "/unprotect", Right: "manage", Summary: "Lift the protection of a topic"}),
 		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/purge",
 			Right:   "manage",
-			Summary: "Delete the records of a topic, and keep the topic",
+			Summary: "Delete the records of a topic, and keep the topic", Params: confirmParams,
 			Example: api.Example{Path: "/v1/topics/payments/purge"}}),
 		jsonCall(detachGroup, api.Call{Name: "detachGroup", Method: "DELETE", Keeps: apierror.KeepsChange,
-			Path: path + "/groups/{group}", Right: "manage", Summary: "Make a queue stop keeping records for a group"}),
+			Path: path + "/groups/{group}", Right: "manage", Summary: "Make a queue stop keeping records for a group",
+			Params: confirmParams}),
 		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Keeps: apierror.KeepsChange, Path: path,
 			Right:   "manage",
-			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
+			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"},
+			Params: confirmParams}),
 	}
 }
 
@@ -84,7 +90,7 @@ func createTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, er
 type topicChange struct{ protocol.TopicSpec }
 
 func alterTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, err error) {
-	m := &protocol.TopicAlter{Name: r.PathValue("topic")}
+	m := &protocol.TopicAlter{Name: r.PathValue("topic"), Confirm: r.Query("confirm")}
 	if m.Spec, m.Reset, err = readSettings[protocol.TopicInfo](body, setting.Topic); err != nil {
 		return none, err
 	}
@@ -96,13 +102,14 @@ func unprotectTopic(r *api.Request) (protocol.TopicInfo, error) {
 }
 
 func purgeTopic(r *api.Request) (protocol.TopicInfo, error) {
-	return askTopic(r, &protocol.TopicPurge{Name: r.PathValue("topic")})
+	return askTopic(r, &protocol.TopicPurge{Name: r.PathValue("topic"), Confirm: r.Query("confirm")})
 }
 
 func detachGroup(r *api.Request) (done, error) {
-	return change(r, &protocol.TopicDetach{Name: r.PathValue("topic"), Group: r.PathValue("group")})
+	return change(r, &protocol.TopicDetach{Name: r.PathValue("topic"), Group: r.PathValue("group"),
+		Confirm: r.Query("confirm")})
 }
 
 func deleteTopic(r *api.Request) (done, error) {
-	return change(r, &protocol.TopicDelete{Name: r.PathValue("topic")})
+	return change(r, &protocol.TopicDelete{Name: r.PathValue("topic"), Confirm: r.Query("confirm")})
 }

@@ -91,14 +91,14 @@ func pauseGroup(req *pageRequest) (any, error) {
 
 // resetPlan is what a reset would do.
 type resetPlan struct {
-	Resets         uint64
-	Again, Skipped int64
+	*protocol.GroupPlan
+	Skipped int64
 }
 
 // resetGroup resets a group in two steps. The first POST is a dry run, and shows the plan. The second confirms the plan
-// by sending back its count of resets, and applies it.
+// by sending back its count of resets and its token, and applies it.
 func resetGroup(req *pageRequest) (any, error) {
-	m := &protocol.GroupReset{Name: req.Query("group"), Dry: !req.form.Has("resets")}
+	m := &protocol.GroupReset{Name: req.Query("group"), Dry: !req.form.Has("resets"), Confirm: req.form.Get("confirm")}
 	var err error
 	if m.Start, m.Value, err = position.Parse(strings.TrimSpace(req.form.Get("to"))); err != nil {
 		return req.formPage(apierror.Invalid("%.200s", err)), nil
@@ -111,14 +111,15 @@ func resetGroup(req *pageRequest) (any, error) {
 	switch {
 	case err != nil:
 		return req.formPage(err), nil
+	case !m.Dry && answer.Partial:
+		return req.backToGroup("done", "reset-visible"), nil
 	case !m.Dry:
 		return req.backToGroup("done", "reset"), nil
 	}
 
 	p := req.formPage(nil)
-	p.Plan = &resetPlan{Resets: answer.Resets}
+	p.Plan = &resetPlan{GroupPlan: answer}
 	for _, move := range answer.Moves {
-		p.Plan.Again += move.Again
 		p.Plan.Skipped += move.Skipped
 	}
 	return p, nil

@@ -33,7 +33,7 @@ var routes = []route{
 	{"delete", "Topics", "manage", "topic op", "/delete?topic=orders&op=remove", "name=orders", submitDelete},
 	{"record", "Topics", "subscribe", "topic partition offset as", "/record?topic=orders&offset=0", "", loadRecord},
 	{"groups", "Groups", api.Filtered, "q trouble sort skip", "/groups", "", loadGroups},
-	{"group", "Groups", "describe", "name at done count", "/group?name=billing", "", loadGroup},
+	{"group", "Groups", "describe", "name at done count readable", "/group?name=billing", "", loadGroup},
 	{"group", "Groups", "manage", "group", "/pause?group=billing", "paused=false", pauseGroup},
 	{"reset", "Groups", "manage", "group", "/reset?group=billing", "", emptyForm},
 	{"reset", "Groups", "manage", "group", "/reset?group=billing", "to=earliest", resetGroup},

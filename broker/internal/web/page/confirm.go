@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -18,7 +19,10 @@ type confirmPage struct {
 	Items     []string
 	Gone      int // how many records no longer exist, and so cannot be replayed
 	More      bool
-	Hidden    bool // as in deadList
+	Hidden    bool     // as in deadList
+	Lines     []string // what a purge deletes, and what stays
+
+	records []protocol.DeadItem
 }
 
 // loadConfirm collects the dead records to confirm: the one that the parameter at names, or else the group's first
@@ -31,10 +35,12 @@ func loadConfirm(req *pageRequest) (any, error) {
 
 	if at := req.Query("at"); at != "" {
 		row, err := findDead(req, p.Group, at)
-		if err == nil {
-			p.add(row)
+		if err != nil {
+			return nil, err
 		}
-		return p, err
+
+		p.add(row)
+		return p, p.previewPurge(req)
 	}
 
 	l, err := listDead(req, protocol.DeadList{Group: p.Group, Max: confirmRecordsMax}, "")
@@ -48,7 +54,23 @@ func loadConfirm(req *pageRequest) (any, error) {
 
 	p.More = l.Next != ""
 	p.Hidden = l.Hidden
-	return p, nil
+	return p, p.previewPurge(req)
+}
+
+// previewPurge asks what a purge would delete, if the caller may purge.
+func (p *confirmPage) previewPurge(req *pageRequest) error {
+	if p.Op != "purge" || len(p.records) == 0 || req.lacksOn(session.Managing, p.Group) != nil {
+		return nil
+	}
+
+	m := &protocol.DeadSettle{Group: p.Group, Op: protocol.DeadCheckPurge, Items: p.records}
+	answer, err := call[*protocol.DeadRecords](req, m)
+	if err != nil {
+		return err
+	}
+
+	p.Lines = answer.Lines
+	return nil
 }
 
 func (p *confirmPage) add(r *deadRow) {
@@ -57,6 +79,7 @@ func (p *confirmPage) add(r *deadRow) {
 		return
 	}
 	i := &r.Item
+	p.records = append(p.records, r.Item)
 	p.Items = append(p.Items, formatPosition(int64(i.ID), i.Offset, int64(i.DeadLetterID), i.DeadLetterOffset))
 }
 
@@ -75,5 +98,5 @@ func settleDead(req *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return req.backToGroup("done", req.Query("op"), "count", answer.Count), nil
+	return req.backToGroup("done", req.Query("op"), "count", answer.Count, "readable", answer.Readable), nil
 }

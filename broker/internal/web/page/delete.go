@@ -32,8 +32,8 @@ func newDeletePage(req *pageRequest, mistake error) (any, error) {
 	return &deletePage{formPage: req.formPage(mistake), TopicLoss: loss, Op: op}, nil
 }
 
-// submitDelete removes or purges a topic. The form has its incarnation, so a page that was left open spares a newer
-// topic with the same name.
+// submitDelete removes or purges a topic. The form has the topic's incarnation and the token of its preview, so a page
+// that was left open takes no more than it shows.
 func submitDelete(req *pageRequest) (any, error) {
 	name := req.Query("topic")
 	if strings.TrimSpace(req.form.Get("name")) != name {
@@ -45,12 +45,16 @@ func submitDelete(req *pageRequest) (any, error) {
 		return nil, apierror.Invalid("the form does not say which topic it confirms; open it again")
 	}
 
+	token := req.form.Get("confirm")
 	switch req.Query("op") {
 	case "remove":
-		_, err = call[*protocol.OK](req, &protocol.TopicDelete{Name: name, Incarnation: incarnation})
+		_, err = call[*protocol.OK](req, &protocol.TopicDelete{Name: name, Incarnation: incarnation, Confirm: token})
+		if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeConflict {
+			return newDeletePage(req, err)
+		}
 		return redirect("topics"), err
 	case "purge":
-		_, err = call[*protocol.Topic](req, &protocol.TopicPurge{Name: name, Incarnation: incarnation})
+		_, err = call[*protocol.Topic](req, &protocol.TopicPurge{Name: name, Incarnation: incarnation, Confirm: token})
 		return redirect(link("topic", "name", name)), err
 	}
 

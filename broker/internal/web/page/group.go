@@ -17,6 +17,7 @@ type groupPage struct {
 	DeadProblem  *problem // why the caller may not list the dead records
 	Done         string   // the action that the caller has just confirmed
 	Count        int      // how many records that action has affected
+	Readable     int      // how many purged dead letters are still in their topic
 	MayManage    bool
 
 	Expired, Filtered, Removed uint64
@@ -63,6 +64,9 @@ func loadGroup(req *pageRequest) (any, error) {
 	}
 
 	if p.Count, err = req.Int("count", 0, 0, math.MaxInt); err != nil {
+		return nil, err
+	}
+	if p.Readable, err = req.Int("readable", 0, 0, math.MaxInt); err != nil {
 		return nil, err
 	}
 	if p.Kafka() {
