@@ -7,7 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -152,5 +155,37 @@ func TestCommandsDoNoMoreThanWasConfirmed(t *testing.T) {
 				t.Errorf("%s: want %s in:\n%s", c.check, c.shows, got)
 			}
 		})
+	}
+}
+
+func TestApplyFindsPrioritiesBeforeTheUpgrade(t *testing.T) {
+	suite.Need(t, suite.Check)
+	c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Change: func(o *node.Options) {
+		*brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = 2
+	}})
+
+	files := c.PKI.ClientFiles("admin")
+	env := map[string]string{"WAXWING_CONFIG_DIR": t.TempDir(), "WAXWING_SERVER": c.AwaitLeader().ClientAddr(),
+		"WAXWING_CERT": files.Cert, "WAXWING_KEY": files.Key, "WAXWING_CA": files.CA}
+	apply := func(manifest string) (code int, output string) {
+		var out strings.Builder
+		a := &cmdtest.App{Stdin: strings.NewReader(manifest), Stdout: &out, Stderr: &out,
+			Env: func(key string) string { return env[key] }}
+		code = cmdtest.Run(t.Context(), a, []string{"apply", "-f", "-"})
+		return code, out.String()
+	}
+
+	if code, out := apply("topics: {jobs: {}}\ngroups: {old: {topics: [jobs]}}"); code != cmdtest.ExitOK {
+		t.Fatalf("got exit code %d:\n%s", code, out)
+	}
+
+	for _, group := range []string{"old", "new"} {
+		code, out := apply("topics: {urgent: {}}\ngroups: {" + group + ": {topics: [jobs, urgent], ranks: [urgent]}}")
+		if code != cmdtest.ExitFailure || !strings.Contains(out, "finalize-upgrade 3") {
+			t.Errorf("group %s: got exit code %d, want a refusal:\n%s", group, code, out)
+		}
+		if _, exists := c.AwaitLeader().Replica.View().Topic("urgent"); exists {
+			t.Errorf("group %s: apply has created the topic before it failed", group)
+		}
 	}
 }

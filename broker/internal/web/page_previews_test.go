@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -70,11 +71,13 @@ func TestResetPageSaysThatHiddenTopicsStay(t *testing.T) {
 	withJobs(t, client.TopicSpec{}, func(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 		s.Topic("secret", client.TopicSpec{})
 		s.Group("both", "*", "")
-		s.Nodes["n1"].SetPolicy(t, `bindings:
+		const document = `bindings:
   - identity: spiffe://test.example/client/owner
     allow: [{verbs: [consume, manage], topics: [jobs, both], groups: [both]}]
-  - identity: spiffe://test.example/client/admin
-    allow: [{verbs: [admin]}]`)
+  - identity: spiffe://test.example/client/ops
+    allow: [{verbs: [admin]}]`
+		change := admin.PolicyChange{Document: []byte(document), Expect: 1}
+		clienttest.Check(t, clienttest.ErrOf(admin.New(s.Ops).Policy().Apply(t.Context(), change)))
 
 		const path = "reset?group=both"
 		owner := s.Client("owner")
