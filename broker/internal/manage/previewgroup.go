@@ -202,7 +202,8 @@ func (l *groupLoss) loseDeadRecords() {
 	l.dead = countDead(l.subject, l.view, l.native).All
 	if l.dead > 0 {
 		l.lines = append(l.lines, fmt.Sprintf("Group %s has up to %s. It cannot replay those of a topic that it no "+
-			"longer uses, and a queue then deletes their originals. Replay them first.", l.name, plural(l.dead, "dead record")))
+			"longer uses, and a queue then deletes their originals. Replay them first.",
+			l.name, plural(l.dead, "dead record")))
 	}
 }
 

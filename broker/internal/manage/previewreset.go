@@ -136,7 +136,8 @@ func (r *resetPlanner) addConfirmed(ids []topic.PartitionID) *apierror.Error {
 
 		// Members may have passed the end that was shown, and skipping must not take them back.
 		part, _ := r.view.Partition(id)
-		if cursor, _ := r.cursor(part); r.request.Start == protocol.StartLatest {
+		if r.request.Start == protocol.StartLatest {
+			cursor, _ := r.cursor(part)
 			to = cursor.NextUnsettled(to)
 		}
 

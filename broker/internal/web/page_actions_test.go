@@ -76,7 +76,8 @@ func pauseAndReset(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 
 	const path = "reset?group=audit"
 	see(t, post(ops, path, "to", pagetest.Attack), 400, "earliest")
-	resets := find(see(t, post(ops, path, "to", "latest"), 200, "skips up to 10 records"), `name="resets" value="(.*?)"`)[0]
+	resets := find(see(t, post(ops, path, "to", "latest"), 200, "skips up to 10 records"),
+		`name="resets" value="(.*?)"`)[0]
 	see(t, get(ops, "group?name=audit"), 200, "Lag 10 ")
 	see(t, post(ops, path, "to", "latest", "resets", resets), 200, "was reset", "Lag 0 ")
 	see(t, post(ops, path, "to", "earliest", "resets", resets), 409, "reset in the meantime")

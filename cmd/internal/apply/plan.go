@@ -465,7 +465,8 @@ func (p *plan) previewChange(ctx context.Context, c *change) (err error) {
 			return err
 		}
 
-		if records := p.existing.topics[c.Name].Records; !manages.Allow {
+		if !manages.Allow {
+			records := p.existing.topics[c.Name].Records
 			c.loss.Deletes = records > 0
 			c.loss.Lines = []string{fmt.Sprintf("Records to delete: up to %d, and any that arrive meanwhile.", records),
 				"To see which groups still need them, and whether they are archived, you need the permission manage."}

@@ -30,7 +30,7 @@ func groupCalls() []api.Call {
 			Right: "manage", Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`},
 			Params: confirmParams}),
 		settingsCall(previewGroup, groupPreview{}, api.Call{Name: "previewGroup", Method: "POST",
-			Keeps: apierror.KeepsMemory, Path: groupPath + "/preview", Right: "describe",
+			Keeps: apierror.KeepsMemory, Path: groupPath + "/preview", Right: "describe or consume or manage or admin",
 			Summary: "Show what a change of a group would delete", Example: api.Example{Body: `{"action":"delete"}`}}),
 		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: groupPath + "/pause", Right: "manage",
@@ -153,7 +153,7 @@ type groupReset struct {
 
 type resetPlan struct {
 	Moves   []protocol.GroupMove `json:"moves"`
-	Partial bool                 `json:"partial,omitempty" doc:"The group may have topics that you may not see. Those are not reset."`
+	Partial bool                 `json:"partial,omitempty" doc:"Topics that you may not see are not reset."`
 	Lines   []string             `json:"lines,omitempty" doc:"After a dry run: what the reset does, for people."`
 	Confirm string               `json:"confirm,omitempty" doc:"After a dry run: for the field confirm of the reset."`
 }

@@ -64,6 +64,8 @@ func (c *Call) Needs() session.Right {
 		return session.Consuming
 	case "admin or issue":
 		return session.Overseeing
+	case "describe or consume or manage or admin":
+		return session.CheckingGroup
 	case "manage":
 		// The verbs manage and describe apply to topics and to groups. The URL shows which of them the call is about.
 		isGroup := func(p Param) bool { return p.Name == "group" }
