@@ -66,9 +66,10 @@ func TestPreviewCountsRecordsAndUnfinishedGroups(t *testing.T) {
 					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}})
 		}
 
-		const copies = "copies has not finished: 0 pending, up to 3 dead."
-		wantPreview(t, n, "ops", removal, copies, "idle has not finished: 3 pending.", "!done", "!No group",
-			"parks has not finished: 2 pending, up to 1 dead.", "Kafka group flink has not finished: 2 pending.")
+		const copies = "copies has not finished: up to 0 pending, up to 3 dead."
+		wantPreview(t, n, "ops", removal, copies, "idle has not finished: up to 3 pending.", "!done", "!No group",
+			"parks has not finished: up to 2 pending, up to 1 dead.",
+			"Kafka group flink has not finished: up to 2 pending.")
 		wantPreview(t, n, "ops", &protocol.TopicPreview{Name: "dead"}, copies, "!idle")
 
 		for i := range 50 {

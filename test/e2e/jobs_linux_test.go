@@ -59,7 +59,7 @@ func TestShorterRetentionAsksFirst(t *testing.T) {
 		{"topic alter jobs --max-age 1s", terminal, cmdtest.ExitFailure, "up to 100 of 100"},
 		{"topic alter jobs --max-bytes 10", terminal, cmdtest.ExitFailure, "up to 100 of 100"},
 		{"topic alter jobs --queue", terminal, cmdtest.ExitFailure, "A queue deletes"},
-		{"topic alter jobs --compact", terminal, cmdtest.ExitFailure, "Group workers has not finished: 100 pending"},
+		{"topic alter jobs --compact", terminal, cmdtest.ExitFailure, "Group workers has not finished: up to 100 pending"},
 		{apply, terminal, cmdtest.ExitFailure, "up to 70 of 100"},
 		{"topic alter jobs --max-age 1d", strings.NewReader(""), cmdtest.ExitOK, "up to 0 of 100"},
 		{"topic alter jobs --max-age 2d", terminal, cmdtest.ExitOK, "max_age"},

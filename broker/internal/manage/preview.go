@@ -225,7 +225,7 @@ func (p *preview) groupLine(name topic.Name, unclaimed uint64) string {
 		dead = parked + min(copied, p.openDeadLetters(g))
 
 		if former := p.formerDeadJobs(g); former > 0 {
-			return fmt.Sprintf("Group %s has %d pending and up to %d dead. Up to %d jobs that died while this was a queue "+
+			return fmt.Sprintf("Group %s has up to %d pending and %d dead. Up to %d jobs that died while this was a queue "+
 				"may be parked, even if you have replayed or purged them; check 'waxwing dlq ls' afterwards.",
 				name, pending, dead, former)
 		}
@@ -233,9 +233,9 @@ func (p *preview) groupLine(name topic.Name, unclaimed uint64) string {
 
 	switch {
 	case dead > 0:
-		return fmt.Sprintf("Group %s has not finished: %d pending, up to %d dead.", name, pending, dead)
+		return fmt.Sprintf("Group %s has not finished: up to %d pending, up to %d dead.", name, pending, dead)
 	case pending > 0:
-		return fmt.Sprintf("Group %s has not finished: %d pending.", name, pending)
+		return fmt.Sprintf("Group %s has not finished: up to %d pending.", name, pending)
 	}
 
 	return ""
@@ -272,7 +272,7 @@ func (p *preview) kafkaGroupLine(name topic.Name) string {
 		return ""
 	}
 
-	return fmt.Sprintf("Kafka group %s has not finished: %d pending.", name, pending)
+	return fmt.Sprintf("Kafka group %s has not finished: up to %d pending.", name, pending)
 }
 
 // held counts the records that wait for an open transaction. They are not part of a group's lag.

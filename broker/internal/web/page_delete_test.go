@@ -18,7 +18,7 @@ func purgeAndRemove(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 
 	s.Publish(name, pagetest.Orders(3)...)
 	see(t, get(s.Client("billing"), show), 200, "!Remove the topic")
-	form := see(t, get(ops, purge), 200, "Records to delete: 3.", "billing has not finished: 3", "no archive")
+	form := see(t, get(ops, purge), 200, "Records to delete: 3.", "billing has not finished: up to 3", "no archive")
 	incarnation := find(form, `name="incarnation" value="(.*?)"`)[0]
 
 	see(t, post(ops, purge, "name", "orders.eu", "incarnation", incarnation), 400, "nothing was deleted")

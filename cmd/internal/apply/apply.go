@@ -131,6 +131,7 @@ func run(ctx context.Context, a *cli.App, p *plan, dryRun bool) (err error) {
 	}
 
 	for i, c := range changes {
+		a.Waitingf("change %d of %d: %v", i+1, len(changes), c)
 		if err := c.carryOut(ctx, a); err != nil {
 			return fmt.Errorf("stopped after %d of %s; to continue, apply the files again: %w", i, count, err)
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"sync/atomic"
 	"time"
 )
@@ -25,6 +26,19 @@ func (a *App) beginWaiting(text string) {
 	if a.waiting != nil && a.showsProgress() {
 		a.waiting.progress.Store(a.startProgress(text, a.progressColumns(), waitingDelay))
 	}
+}
+
+// Waitingf says what the command is waiting for. Unlike a Progress, the line makes way for output and questions.
+func (a *App) Waitingf(format string, values ...any) {
+	if a.waiting == nil {
+		return
+	}
+
+	if p := a.waiting.progress.Load(); p != nil {
+		p.Setf(format, values...)
+		return
+	}
+	a.beginWaiting(fmt.Sprintf(format, values...))
 }
 
 func (a *App) endWaiting() {
