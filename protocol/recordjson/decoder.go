@@ -1,6 +1,7 @@
 package recordjson
 
 import (
+	"bytes"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -45,6 +46,9 @@ type bytesMember struct {
 	text, binary []byte
 }
 
+// IsBlank reports whether a line has only white space. Readers of JSON lines skip such a line, but count it.
+func IsBlank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
+
 // Decode reads one object. The result shares memory with text, and is valid until the next call.
 func (d *Decoder) Decode(text []byte) (*Line, error) {
 	err := guard.Decode(guard.JSON, func() error { return d.decodeLine(text) })
@@ -63,7 +67,9 @@ func (d *Decoder) decodeLine(text []byte) error {
 	d.body = bytesMember{}
 	l.Headers = headers
 
-	d.object(d.member)
+	if d.beginsRecord() {
+		d.object(d.member)
+	}
 	l.Key = d.either("key", &d.key, l.Key)
 	l.Body = d.either("body", &d.body, []byte{}) // a missing body is empty; nil would be a tombstone
 	return d.end()
@@ -113,9 +119,15 @@ func (d *Decoder) member(name []byte) {
 	}
 }
 
+// scalarBytesMax limits a time or a duration, which the error of its parser may repeat.
+const scalarBytesMax = 128
+
 // parseInto parses a scalar, unless it is null or empty.
 func parseInto[T any](d *Decoder, v *T, parse func(string) (T, error)) {
-	if text := d.scalar(); len(text) > 0 {
+	text := d.scalar()
+	if len(text) > scalarBytesMax {
+		d.fail(fmt.Errorf("it has %d bytes; at most %d are allowed", len(text), scalarBytesMax))
+	} else if len(text) > 0 {
 		var err error
 		*v, err = parse(string(text))
 		d.fail(err)

@@ -39,6 +39,9 @@ func (s *scanner) fail(err error) {
 }
 
 func (s *scanner) expected(what string) {
+	if IsBlank(s.rest) {
+		s.fail(errUnfinished)
+	}
 	if s.err == nil {
 		s.fail(fmt.Errorf("expected %s at byte %d", what, s.size-len(s.rest)+1))
 	}
@@ -146,6 +149,9 @@ func (s *scanner) scalar() []byte {
 func (s *scanner) textOrNull() []byte {
 	if s.null() {
 		return nil
+	}
+	if s.peek() != '"' {
+		s.refuseNonString()
 	}
 	return s.text()
 }

@@ -31,7 +31,7 @@ var folders = [][]string{
 // layers is a finer order, which also holds within a folder. It lists the components from the bottom to the top.
 var layers = [][]string{
 	// Small libraries.
-	{"identity/dname", "internal/safefile", "internal/secret"},
+	{"identity/dname", "internal/bom", "internal/safefile", "internal/secret"},
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap", "internal/coalesce",
 		"internal/filelock", "internal/publicroots", "internal/tick", "internal/toolchain", "internal/units",
