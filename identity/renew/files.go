@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
@@ -64,7 +63,7 @@ func readWithInfo(name string) ([]byte, os.FileInfo, error) {
 	}
 	defer file.Close()
 
-	text, readErr := io.ReadAll(file)
+	text, readErr := safefile.ReadAll(file)
 	info, err := file.Stat()
 	return text, info, errors.Join(readErr, err)
 }

@@ -3,6 +3,7 @@ package safefile
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -28,14 +29,27 @@ func CreateTemp(dir, pattern string) (*os.File, error) {
 	return OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// ReadFile is like os.ReadFile.
+// FileBytesMax limits ReadFile and ReadAll. They are for certificates, keys, settings and other small files.
+const FileBytesMax = 16 << 20
+
+// ReadFile is like os.ReadFile, but refuses more than FileBytesMax bytes.
 func ReadFile(name string) ([]byte, error) {
 	f, err := Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(f)
+	return ReadAll(f)
+}
+
+// ReadAll reads the rest of a file, a pipe or a device. It refuses more than FileBytesMax bytes.
+func ReadAll(f *os.File) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(f, FileBytesMax+1))
+	if len(text) > FileBytesMax {
+		return nil, fmt.Errorf("%s: the file is too large; at most %d bytes are allowed; check that it is the right file",
+			f.Name(), FileBytesMax)
+	}
+	return text, err
 }
 
 // WriteFile is like os.WriteFile.
