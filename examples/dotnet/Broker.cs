@@ -63,7 +63,7 @@ sealed class Broker : IDisposable
 
         return (int)response.StatusCode switch
         {
-            >= 200 and < 300 => JsonNode.Parse(text)!,
+            (>= 200 and < 300) or 422 => JsonNode.Parse(text)!,
             429 or 503 or 504 => throw new HttpRequestException(text),
             _ => throw new BrokerException($"{url}: {text}"),
         };

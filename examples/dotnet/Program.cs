@@ -58,7 +58,7 @@ static async Task Consume(Broker broker, string group)
             var request = new JsonObject { ["leases"] = new JsonArray(Attempt(job!)) };
             var settled = await broker.Post($"groups/{group}/settle", request.ToJsonString());
 
-            // The status 200 does not mean that the lease was settled.
+            // With the status 422, the result says why the lease was not settled.
             if (settled["results"]?[0]?["error"] is JsonNode error)
             {
                 Console.Error.WriteLine($"the job may come again: {error.ToJsonString()}");

@@ -74,7 +74,7 @@ public class Worker {
                 Map<String, String> outcome = attempt(job);
                 JsonNode answer = post("settle", JSON.writeValueAsString(Map.of("leases", List.of(outcome))));
 
-                // The status 200 does not mean that the lease was settled.
+                // With the status 422, the result says why the lease was not settled.
                 JsonNode error = answer.at("/results/0/error");
                 if (error.isObject()) {
                     System.err.println("the job may come again: " + error);
@@ -105,7 +105,7 @@ public class Worker {
 
             try {
                 HttpResponse<String> response = http.send(request, HttpResponse.BodyHandlers.ofString());
-                if (response.statusCode() == 200) {
+                if (response.statusCode() == 200 || response.statusCode() == 422) {
                     return JSON.readTree(response.body());
                 }
                 if (!List.of(429, 503, 504).contains(response.statusCode())) {

@@ -20,7 +20,7 @@ post() {
       --cacert "$WAXWING_CA" --cert "$WAXWING_CERT" --key "$WAXWING_KEY" "$@" "${nodes%%,*}$path") || output=000
     answer=${output%???}
     case $output in
-      *200) return ;;
+      *200 | *422) return ;; # 422 has the result of each lease
       *000 | *429 | *503 | *504) printf 'trying again: %s\n' "$answer" >&2 ;;
       *) break ;;
     esac

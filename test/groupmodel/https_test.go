@@ -126,7 +126,7 @@ func (h httpsGroup) post(ctx context.Context, path string, body []byte, answer a
 	if err != nil {
 		return err
 	}
-	if response.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusUnprocessableEntity {
 		return fmt.Errorf("%s: %s", path, bytes.TrimSpace(text))
 	}
 	return json.Unmarshal(text, answer)

@@ -46,7 +46,8 @@ func newHTTPSClient(s *site, name string) *httpsClient {
 	return &httpsClient{s, http.Client{Transport: transport, Timeout: requestTimeout}}
 }
 
-// do returns the body of an answer with the status 200. call is a method and a path; headers are names and values.
+// do returns the body of an answer with the status 200 or 422. call is a method and a path; headers are names and
+// values.
 func (h *httpsClient) do(ctx context.Context, id, call, body string, headers ...string) ([]byte, error) {
 	method, path, _ := strings.Cut(call, " ")
 	r, err := http.NewRequestWithContext(ctx, method, "https://"+h.site.Address(id).HTTPS+path, strings.NewReader(body))
@@ -65,7 +66,7 @@ func (h *httpsClient) do(ctx context.Context, id, call, body string, headers ...
 	defer answer.Body.Close()
 
 	text, err := io.ReadAll(answer.Body)
-	if err == nil && answer.StatusCode != http.StatusOK {
+	if err == nil && answer.StatusCode != http.StatusOK && answer.StatusCode != http.StatusUnprocessableEntity {
 		err = fmt.Errorf("%s at %s: %s", call, id, text)
 	}
 	return text, err

@@ -77,9 +77,14 @@ type line struct {
 	Error               api.Problem
 }
 
-func (f *fixture) lines(r webtest.Response) (list []line) {
+func (f *fixture) lines(r webtest.Response) []line {
 	f.t.Helper()
-	for text := range strings.Lines(r.Want(200).Body) {
+	return f.linesWithStatus(200, r)
+}
+
+func (f *fixture) linesWithStatus(status int, r webtest.Response) (list []line) {
+	f.t.Helper()
+	for text := range strings.Lines(r.Want(status).Body) {
 		var l line
 		f.must(nil, json.Unmarshal([]byte(text), &l))
 		list = append(list, l)
@@ -127,7 +132,7 @@ func TestPublish(t *testing.T) {
 	limits := session.DefaultLimits()
 	limits.RecordBytes, limits.BatchBytes = 2<<10, 2<<10
 	withFixture(t, brokertest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats,
-		failedChunk, compressedBodies)
+		compressedBodies)
 }
 
 func compressedBodies(f *fixture) {
@@ -200,7 +205,7 @@ func badRequests(f *fixture) {
 func badLines(f *fixture) {
 	f.must(f.native.Topics().Create(f.t.Context(), "table", client.TopicSpec{Compact: true}))
 	var got []string
-	for _, l := range f.lines(f.postLines("table", "{\"key\":\"a\"}\r\n\n{\n{}\n"+`{"key":"a","partition":1}
+	for _, l := range f.linesWithStatus(422, f.postLines("table", "{\"key\":\"a\"}\r\n\n{\n{}\n"+`{"key":"a","partition":1}
 		{"key":"`+strings.Repeat("k", 2<<10)+`"}
 		{"key":"a","expect_offset":1}
 		{"key":"a","body":null}`)) {
@@ -212,7 +217,7 @@ func badLines(f *fixture) {
 	}
 
 	// A long line is a chunk of its own, and no more than one bad line.
-	f.postLines("table", strings.Repeat("x", 600<<10)+"\n"+`{"key":"b"}`).Want(200, `{"line":1,"error"`, `"offset":2`)
+	f.postLines("table", strings.Repeat("x", 600<<10)+"\n"+`{"key":"b"}`).Want(422, `{"line":1,"error"`, `"offset":2`)
 }
 
 func TestCloudEventHasFewAttributes(t *testing.T) {
@@ -272,23 +277,6 @@ func repeats(f *fixture) {
 		Want(200, `"offset":1`)
 	f.post("once", "x").Want(200, `"offset":2`)
 	f.post("once", "x").Want(200, `"offset":3`)
-}
-
-// failedChunk deletes the topic while the request waits for its client to read the answers.
-func failedChunk(f *fixture) {
-	const n = 5 << 10
-	name := strings.Repeat("long-name.", 8) + "t"
-	response := webtest.DialHTTP1(f.t, f.cluster.Nodes["n1"], "app").Open("POST", pathOf(name), numbered(n),
-		"Content-Type", api.MediaNDJSON)
-	synctest.Wait()
-	info, err := f.native.Topics().Get(f.t.Context(), name)
-	f.must(nil, cmp.Or(err, f.native.Topics().Delete(f.t.Context(), name)))
-	text, err := io.ReadAll(response.Body)
-	count := func(s string) int64 { return int64(bytes.Count(text, []byte(s))) }
-	stored := info.Offsets[0].Next
-	if err != nil || count("offset") != stored || count("rejected") != n-stored || count("not tried") != n-stored-1024 {
-		f.t.Errorf("%d stored, %d acknowledged, %d rejected, %v", stored, count("offset"), count("rejected"), err)
-	}
 }
 
 // TestOtherNodesContinue: keys and cursors of a node that has stopped work on the others. Without a majority the

@@ -59,8 +59,8 @@ func repeatLines(f *fixture) {
 		valid := withBaggage(numbered(1), bytes)
 		return valid + "refused\n" + valid
 	}
-	f.postLines("lines", around(600_000), keyHeader, "refused").Want(200)
-	f.postLines("lines", around(600_001), keyHeader, "refused").Want(200, duplicate)
+	f.postLines("lines", around(600_000), keyHeader, "refused").Want(422)
+	f.postLines("lines", around(600_001), keyHeader, "refused").Want(422, duplicate)
 	f.postLines("lines", around(1), keyHeader, "refused").Want(409)
 }
 

@@ -136,8 +136,16 @@ func (l webLeaser) settle(action, delivery string) bool {
 
 	body, _ := json.Marshal(take.Settlements{Leases: []take.Settlement{s}})
 	var answer take.Settled
-	l.post("settle", string(body)).Want(http.StatusOK).Decode(&answer)
-	return answer.Results[0].Outcome == "done"
+	response := l.post("settle", string(body))
+	response.Decode(&answer)
+
+	done := answer.Results[0].Outcome == "done"
+	if done {
+		response.Want(http.StatusOK)
+	} else {
+		response.Want(http.StatusUnprocessableEntity)
+	}
+	return done
 }
 
 // nativeLeaser is a member of the Go client. The group is paused between its calls of take.

@@ -85,7 +85,11 @@ func (f takeFixture) settle(want string, list ...take.Settlement) {
 	f.Helper()
 	body, _ := json.Marshal(take.Settlements{Leases: list})
 	var answer take.Settled
-	f.post("settle", string(body)).Want(http.StatusOK).Decode(&answer)
+	status := http.StatusOK
+	if strings.Contains(want, ":") { // Only a failure has a code.
+		status = http.StatusUnprocessableEntity
+	}
+	f.post("settle", string(body)).Want(status).Decode(&answer)
 	var got []string
 
 	for _, r := range answer.Results {

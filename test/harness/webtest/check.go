@@ -52,11 +52,12 @@ func (d *document) schema(r *http.Request, status int, media string) (*schema, e
 	}
 
 	key := strconv.Itoa(status)
-	if status >= http.StatusBadRequest {
+	responses := d.Paths[path][strings.ToLower(method)].Responses
+	if _, listed := responses[key]; !listed && status >= http.StatusBadRequest {
 		key = "default"
 	}
 
-	response, found := d.Paths[path][strings.ToLower(method)].Responses[key]
+	response, found := responses[key]
 	if found && len(response.Content) == 0 && media == "" {
 		return nil, nil
 	}

@@ -3,6 +3,7 @@ package admin
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/bom"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
@@ -13,6 +14,11 @@ func readRecord(r *api.Request) (*recordjson.Line, error) {
 	body, err := r.ReadBody(2 * limits.RecordBytes) // base64 and escapes make it longer
 	if err != nil {
 		return nil, err
+	}
+
+	body, err = bom.Decode(body)
+	if err != nil {
+		return nil, apierror.Invalid("the body is not text: %v", err)
 	}
 
 	decoder := recordjson.Decoder{HeadersMax: limits.Headers()}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/internal/bom"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -122,7 +123,7 @@ func (r *Request) ReadJSONUpTo(bytesMax int, v any) error {
 		return err
 	}
 
-	d := json.NewDecoder(bytes.NewReader(body))
+	d := json.NewDecoder(bom.NewReader(bytes.NewReader(body)))
 	d.DisallowUnknownFields()
 	err = guard.Decode(guard.JSON, func() error { return d.Decode(v) })
 	if err != nil {

@@ -20,6 +20,9 @@ const (
 	MediaProblem = "application/problem+json"
 )
 
+// StatusPartial is the status of a request with several items, of which some have failed. The body has each result.
+const StatusPartial = http.StatusUnprocessableEntity
+
 // Values of Call.Right that are not verbs of the policy.
 const (
 	Anybody  = "anybody"  // every identified client may call
@@ -40,8 +43,9 @@ type Call struct {
 	Params   []Param // other query parameters are refused
 	Body     Content
 	Answer   Content
-	Status   int  // the HTTP status of a success; 0 means 200
-	NoQuorum bool // the call is served even while the node has no quorum
+	Partial  Content // the response with StatusPartial, if the call has one
+	Status   int     // the HTTP status of a success; 0 means 200
+	NoQuorum bool    // the call is served even while the node has no quorum
 	Example  Example
 
 	// Handle serves the call. Its error becomes a Problem, or aborts a response that has begun.

@@ -79,12 +79,17 @@ func Document(calls []Call) ([]byte, error) {
 // operation returns the OpenAPI operation object of the call.
 func (c *Call) operation(components *schemas) object {
 	problem := Content{MediaProblem: Problem{}}.describe(components)
+	responses := object{
+		strconv.Itoa(c.status()): object{"description": "Done.", "content": c.Answer.describe(components)},
+		"default":                object{"description": "An error.", "content": problem},
+	}
+	if c.Partial != nil {
+		responses[strconv.Itoa(StatusPartial)] = object{"content": c.Partial.describe(components),
+			"description": "Some items have failed. The body has the result of each."}
+	}
+
 	o := object{"operationId": c.Name, "summary": c.Summary, "tags": []string{c.Tag}, "x-right": c.Right,
-		"parameters": c.parameters(components),
-		"responses": object{
-			strconv.Itoa(c.status()): object{"description": "Done.", "content": c.Answer.describe(components)},
-			"default":                object{"description": "An error.", "content": problem},
-		}}
+		"parameters": c.parameters(components), "responses": responses}
 
 	if c.Body != nil {
 		components.bodyMethod = c.Method

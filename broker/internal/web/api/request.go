@@ -135,11 +135,16 @@ func (r *Request) Bool(name string) (bool, error) {
 
 // WriteJSON answers with v; see WriteBody.
 func (r *Request) WriteJSON(w http.ResponseWriter, v any) error {
+	return r.WriteJSONStatus(w, r.call.status(), v)
+}
+
+// WriteJSONStatus is WriteJSON with another status than that of a success.
+func (r *Request) WriteJSONStatus(w http.ResponseWriter, status int, v any) error {
 	var text bytes.Buffer
 	if err := encodeJSON(&text, v); err != nil {
 		return fmt.Errorf("encode the response to %s: %w", r.call.Name, err)
 	}
-	return r.WriteBody(w, r.call.status(), MediaJSON, text.Bytes())
+	return r.WriteBody(w, status, MediaJSON, text.Bytes())
 }
 
 // WriteBody answers with a whole body. The bytes count against the identity until the client has read them.

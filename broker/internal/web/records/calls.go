@@ -14,6 +14,7 @@ const path = "/v1/topics/{topic}/records"
 func Calls() []api.Call { return api.Tagged("records", []api.Call{publishCall(), readCall()}) }
 
 func publishCall() api.Call {
+	result := api.OneOf("AckLine", Ack{}, FailedLine{})
 	header := func(name, doc string) api.Param { return api.Param{Name: name, In: "header", Doc: doc} }
 	return api.Call{
 		Name: "publishRecords", Method: http.MethodPost, Keeps: apierror.KeepsRecords | apierror.KeepsAudit, Path: path,
@@ -30,7 +31,8 @@ func publishCall() api.Call {
 			{Name: headerPartition, In: "header", Type: api.Integer, Doc: "The partition, whatever the key says."},
 		},
 		Body:    api.Content{"*/*": nil, mediaCloudEvent: nil, api.MediaNDJSON: RecordLine{}},
-		Answer:  api.Content{api.MediaJSON: Ack{}, api.MediaNDJSON: api.OneOf("AckLine", Ack{}, FailedLine{})},
+		Answer:  api.Content{api.MediaJSON: Ack{}, api.MediaNDJSON: result},
+		Partial: api.Content{api.MediaNDJSON: result},
 		Example: api.Example{Path: "/v1/topics/orders/records", ContentType: "text/plain", Body: "hello"},
 	}
 }
@@ -73,8 +75,9 @@ type Ack struct {
 
 // FailedLine answers a line that is rejected, or whose outcome is unknown.
 type FailedLine struct {
-	Line  int         `json:"line"`
-	Error api.Problem `json:"error"`
+	Line     int         `json:"line"`
+	LastLine int         `json:"last_line,omitempty" doc:"The error also holds for all lines up to this one."`
+	Error    api.Problem `json:"error"`
 }
 
 // ReadEvent is a line or event of a read that is not a record: a notice, an error, or the end.

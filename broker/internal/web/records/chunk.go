@@ -3,20 +3,17 @@ package records
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
-	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// chunk sorts the records of one PLAIN_PUBLISH into batches, and finds their offsets in the answer.
+// chunk sorts the records of one PLAIN_PUBLISH into batches.
 type chunk struct {
 	caller     *session.Access
 	topic      *state.Topic
@@ -39,14 +36,12 @@ type entry struct {
 	line  int             // the line of the request, from 1; 0 if the whole body is the record
 	fail  *apierror.Error // why the record was refused; it is then in no batch
 	batch int             // index in chunk.batches
-	index uint32          // position of the record in its batch
 	size  int             // bytes in chunk.encoded
 }
 
 // add adds a record, or notes why it is refused. A negative partition leaves the choice to the key.
 func (c *chunk) add(line int, r *batch.Record, partition int64) {
-	n, fail := c.choosePartition(r.Key, partition)
-	fail = cmp.Or(fail, c.caller.CheckRecord(c.topic, r))
+	n, fail := c.check(r, partition)
 	if fail != nil {
 		c.refuse(line, fail)
 		return
@@ -56,9 +51,15 @@ func (c *chunk) add(line int, r *batch.Record, partition int64) {
 	c.encoded = batch.AppendRecord(c.encoded, r)
 	size := len(c.encoded) - start
 	i := c.batchFor(n, size)
-	c.entries = append(c.entries, entry{line: line, batch: i, index: c.batches[i].Count, size: size})
+	c.entries = append(c.entries, entry{line: line, batch: i, size: size})
 	c.batches[i].Count++
 	c.sizes[i] += size
+}
+
+// check returns the partition of a record, or why the record is refused.
+func (c *chunk) check(r *batch.Record, partition int64) (uint32, *apierror.Error) {
+	n, fail := c.choosePartition(r.Key, partition)
+	return n, cmp.Or(fail, c.caller.CheckRecord(c.topic, r))
 }
 
 func (c *chunk) refuse(line int, fail *apierror.Error) {
@@ -117,41 +118,4 @@ func (c *chunk) memo() idempotency.Memo {
 	memo := idempotency.MemoOf(c.partitions, c.batches)
 	memo.Lines = c.lines
 	return memo
-}
-
-// ackBytes is about the size of an Ack without its topic.
-const ackBytes = 120
-
-// answers returns an Ack or a FailedLine for each entry. err is the error of the whole chunk, or nil.
-func (c *chunk) answers(err error) []byte {
-	dst := make([]byte, 0, len(c.entries)*(ackBytes+len(c.topic.Name)))
-	var end []byte // the end of the JSON, which is the same for every Ack
-	if c.stored != nil {
-		end = fmt.Appendf(nil, `,"time":"%s","duplicate":%t}`, recordjson.FormatTime(c.stored.TimeMs), c.stored.Duplicate)
-	}
-
-	for _, e := range c.entries {
-		switch {
-		case e.fail != nil:
-			dst = appendJSON(dst, FailedLine{e.line, api.ProblemOf(rejected(e.fail))})
-		case err != nil:
-			dst = appendJSON(dst, FailedLine{e.line, api.ProblemOf(err)})
-		default:
-			dst = append(c.beginAck(dst, &e), end...)
-		}
-		dst = append(dst, '\n')
-	}
-
-	return dst
-}
-
-// beginAck appends the JSON of an Ack up to and including the offset.
-func (c *chunk) beginAck(dst []byte, e *entry) []byte {
-	dst = append(dst, '{')
-	if e.line > 0 {
-		dst = append(strconv.AppendInt(append(dst, `"line":`...), int64(e.line), 10), ',')
-	}
-	dst = recordjson.AppendString(append(dst, `"topic":`...), string(c.topic.Name))
-	dst = strconv.AppendUint(append(dst, `,"partition":`...), uint64(c.batches[e.batch].Partition), 10)
-	return strconv.AppendInt(append(dst, `,"offset":`...), c.stored.Offsets[e.batch]+int64(e.index), 10)
 }

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/bom"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
 	"github.com/waxwing-mq/waxwing/protocol/recordjson"
@@ -22,77 +22,63 @@ const (
 	chunkBytes = 512 << 10
 )
 
-// publishLines publishes an NDJSON body chunk by chunk, and answers each line. After a chunk has failed it sends no
-// more, so records keep their order. The response begins only once a line is stored, so that a request without effect
-// gets an error status. An invalid line does not fail its chunk, but the request ends once chunkLines lines were
-// refused before any was stored.
+// refusedLinesMax is the most invalid lines in a request. An error is a hundred times larger than a short line, and no
+// quota counts it.
+const refusedLinesMax = 1000
+
+// publishLines publishes an NDJSON body chunk by chunk, and then answers each line. After a chunk has failed it sends
+// no more, so records keep their order. An invalid line does not fail its chunk.
 func (p *publication) publishLines(w http.ResponseWriter) error {
 	rest, err := p.readLines()
 	if err != nil {
 		return err
 	}
 
-	var failed error // the error of the chunk that has failed
-	var answers []byte
-	var refusals leadingRefusals
-	for firstLine := 1; len(rest) > 0; {
+	var outcome results
+	firstLine := 1
+	for len(rest) > 0 && outcome.failed == nil {
 		text := cutLines(rest, firstLine, chunkLines, chunkBytes)
-		if failed != nil {
-			answers = text.unsent(failed)
-		} else {
-			var c *chunk
-			c, failed = p.store(firstLine, text.count, func(c *chunk) {
-				if c.lines != 0 { // A chunk that is stored already ends where it did then.
-					text = cutLines(rest, firstLine, c.lines, len(rest))
-				}
-				text.fill(c)
-			})
-			if failed != nil && !refusals.anyStored {
-				return failed
+		c, err := p.store(firstLine, text.count, func(c *chunk) {
+			if c.lines != 0 { // A chunk that is stored already ends where it did then.
+				text = cutLines(rest, firstLine, c.lines, len(rest))
 			}
-			refusals.add(c)
-			answers = append(answers, c.answers(failed)...)
-		}
+			text.fill(c)
+		})
+		outcome.add(firstLine, c)
+		outcome.failed = err
+
 		firstLine += text.count
 		rest = rest[len(text.text):]
-
-		// As long as every line was refused, hold the answers back: writing them would send the status 200.
-		if !refusals.anyStored {
-			if len(rest) == 0 || refusals.count >= chunkLines {
-				return refusals.error()
-			}
-			continue
-		}
-
-		w.Header().Set("Content-Type", api.MediaNDJSON)
-		if err := writeCounted(w, p.Session, answers); err != nil {
-			return err
-		}
-		answers = nil
 	}
 
+	outcome.unsent = cutLines(rest, firstLine, len(rest), len(rest))
+	return p.respond(w, &outcome)
+}
+
+// limitRefusals refuses a body with more than refusedLinesMax invalid lines, before anything is stored.
+func (p *publication) limitRefusals(body []byte) error {
+	if bytes.Count(body, []byte("\n")) < refusedLinesMax {
+		return nil
+	}
+
+	c := &chunk{caller: p.caller, topic: p.topic, partitions: uint32(len(p.topic.Partitions))}
+	decoder := recordjson.Decoder{HeadersMax: p.caller.Limits.Headers()}
+	var refused refusals
+	for n, text := range (lines{text: body, first: 1}).all {
+		line, fail := c.decode(&decoder, text)
+		if fail == nil {
+			_, fail = c.check(&line.Record, line.PartitionIn(string(p.name)))
+		}
+		if fail != nil {
+			refused.add(entry{line: n, fail: fail})
+		}
+
+		if refused.count > refusedLinesMax {
+			p.caller.CountFailure(refused.first.fail)
+			return refused.error(fmt.Sprint("more than ", refusedLinesMax))
+		}
+	}
 	return nil
-}
-
-// leadingRefusals tracks the refused lines at the start of a request, before any line is stored. Their answers wait in
-// memory, so the request fails after chunkLines of them.
-type leadingRefusals struct {
-	anyStored bool // a line has been stored; the other fields then no longer matter
-	count     int
-	first     entry
-}
-
-func (r *leadingRefusals) add(c *chunk) {
-	if r.count == 0 && len(c.entries) > 0 {
-		r.first = c.entries[0]
-	}
-	r.anyStored = r.anyStored || c.stored != nil
-	r.count += len(c.entries)
-}
-
-func (r *leadingRefusals) error() error {
-	return apierror.Rejected(r.first.fail.Code(),
-		fmt.Sprintf("no line was stored (%d refused); line %d: %s", r.count, r.first.line, r.first.fail.Text()))
 }
 
 // readLines reads the whole body before anything is stored, because many clients read no answer while they send.
@@ -105,7 +91,11 @@ func (p *publication) readLines() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(bytes.TrimSpace(body)) == 0 {
+	body, err = bom.Decode(body)
+	if err != nil {
+		return nil, apierror.Invalid("the body is not text: %v", err)
+	}
+	if recordjson.IsBlank(body) {
 		return nil, apierror.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
 	}
 
@@ -116,6 +106,10 @@ func (p *publication) readLines() ([]byte, error) {
 	}
 
 	if err := p.resolve(); err != nil {
+		return nil, err
+	}
+
+	if err := p.limitRefusals(body); err != nil {
 		return nil, err
 	}
 
@@ -149,7 +143,7 @@ func cutLines(body []byte, first, linesMax, bytesMax int) lines {
 func (l lines) all(yield func(int, []byte) bool) {
 	n := l.first
 	for line := range bytes.Lines(l.text) {
-		if len(bytes.TrimSpace(line)) > 0 && !yield(n, line) {
+		if !recordjson.IsBlank(line) && !yield(n, line) {
 			return
 		}
 		n++
@@ -162,27 +156,23 @@ func (l lines) fill(c *chunk) {
 	c.encoded = make([]byte, 0, min(len(l.text), chunkBytes))
 	d := recordjson.Decoder{HeadersMax: c.caller.Limits.Headers()}
 	for n, text := range l.all {
-		switch line, err := d.Decode(text); {
-		case err != nil:
-			c.refuse(n, badRecord(c.caller, err))
-		case line.Expect >= 0:
-			c.refuse(n, apierror.Invalid("expect_offset needs the command line or the Go client"))
-		default:
-			c.add(n, &line.Record, line.PartitionIn(string(c.topic.Name)))
+		line, fail := c.decode(&d, text)
+		if fail != nil {
+			c.refuse(n, fail)
+			continue
 		}
+		c.add(n, &line.Record, line.PartitionIn(string(c.topic.Name)))
 	}
 }
 
-// unsent answers the lines after a chunk that has failed. They were never sent, so they are rejected even if the
-// outcome of that chunk is unknown.
-func (l lines) unsent(failed error) (dst []byte) {
-	code := protocol.CodeNoQuorum
-	if fail := apierror.As(failed); fail != nil && fail.Outcome() == protocol.OutcomeRejected {
-		code = fail.Code()
+// decode reads one line. The result is valid until d is used again.
+func (c *chunk) decode(d *recordjson.Decoder, text []byte) (*recordjson.Line, *apierror.Error) {
+	line, err := d.Decode(text)
+	switch {
+	case err != nil:
+		return nil, badRecord(c.caller, err)
+	case line.Expect >= 0:
+		return nil, apierror.Invalid("expect_offset needs the command line or the Go client")
 	}
-	problem := api.ProblemOf(apierror.Rejected(code, "not tried, because the lines before it have failed"))
-	for n := range l.all {
-		dst = append(appendJSON(dst, FailedLine{n, problem}), '\n')
-	}
-	return dst
+	return line, nil
 }

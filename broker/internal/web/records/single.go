@@ -50,7 +50,8 @@ func (p *publication) publishSingle(w http.ResponseWriter, media string) error {
 		return err
 	}
 	w.Header().Set("Content-Type", api.MediaJSON)
-	_, err = w.Write(c.answers(nil))
+	ack := newAckEncoder(string(p.name), c.stored).append(nil, 0, c.batches[0].Partition, c.stored.Offsets[0])
+	_, err = w.Write(append(ack, '\n'))
 	return err
 }
 

@@ -24,7 +24,7 @@ func Calls() []api.Call {
 		Name: "settleLeases", Method: http.MethodPost, Keeps: apierror.KeepsRecords, Path: "/v1/groups/{group}/settle",
 		Right:   "consume",
 		Summary: "Ack, nack, postpone, extend, reject or release leased records",
-		Body:    api.JSON(Settlements{}), Answer: api.JSON(Settled{}),
+		Body:    api.JSON(Settlements{}), Answer: api.JSON(Settled{}), Partial: api.JSON(Settled{}),
 		Example: api.Example{Path: "/v1/groups/billing/settle", ContentType: api.MediaJSON,
 			Body: `{"leases": [{"lease": "LEASE", "action": "ack"}]}`},
 		Handle: settle,

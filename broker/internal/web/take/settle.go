@@ -72,6 +72,10 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 	for _, e := range answer.Errors {
 		results[bodyIndexes[e.Part]] = resultOf(apierror.FromMessage(&e))
 	}
+
+	if slices.ContainsFunc(results, func(result SettleResult) bool { return result.Error != nil }) {
+		return r.WriteJSONStatus(w, api.StatusPartial, Settled{results})
+	}
 	return r.WriteJSON(w, Settled{results})
 }
 
