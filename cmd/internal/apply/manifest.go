@@ -65,7 +65,7 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 			var text []byte
 			if m.file == "-" {
 				m.file = "stdin"
-				text, err = io.ReadAll(io.LimitReader(a.Stdin, fileBytesMax+1))
+				text, err = io.ReadAll(io.LimitReader(a.InterruptibleStdin(), fileBytesMax+1))
 			} else {
 				text, err = cli.ReadBounded(m.file, fileBytesMax)
 			}

@@ -381,7 +381,7 @@ func isTable(a *cli.App) bool { return a.Flags.Output == "" || a.Flags.Output ==
 // checkOutput checks the format before anything is measured.
 func checkOutput(a *cli.App) error {
 	switch a.Flags.Output {
-	case "pretty", "raw", "jsonl":
+	case "pretty", "raw", "body", "jsonl":
 		return cli.UsageError("-o %s: bench has table, json, gobench, csv", a.Flags.Output)
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/shell"
 	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/units"
@@ -193,14 +193,9 @@ func (f *agentFlags) announce(ctx context.Context, a *cli.App, files renew.Files
 	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
 
-	c := exec.CommandContext(ctx, "sh", "-c", f.exec)
-	c.Stdout = a.Stderr
-	c.Stderr = a.Stderr
-	c.WaitDelay = time.Second
-	c.Env = append(os.Environ(), "WAXWING_CHANGED_CERT="+files.Cert)
-
-	// ErrWaitDelay means that the command has succeeded, but a background process keeps its output open.
-	if err := c.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+	c := shell.Command{Line: f.exec, Env: append(os.Environ(), "WAXWING_CHANGED_CERT="+files.Cert), Stdout: a.Stderr,
+		Stderr: a.Stderr, StartsServices: true}
+	if err := c.Run(ctx); err != nil {
 		return fmt.Errorf("--exec failed: %w", err)
 	}
 	return nil

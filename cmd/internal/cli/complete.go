@@ -28,7 +28,7 @@ func completeOutputs(c *cobra.Command, _ []string, _ string) ([]string, cobra.Sh
 	formats := []string{"table", "json"}
 	switch path := c.CommandPath(); {
 	case path == "waxwing sub", path == "waxwing topic peek":
-		formats = []string{"pretty", "raw", "jsonl"}
+		formats = []string{"pretty", "raw", "body", "jsonl"}
 	case strings.HasPrefix(path, "waxwing bench"):
 		formats = append(formats, BenchOutputs...)
 	}

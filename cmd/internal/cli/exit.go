@@ -77,6 +77,8 @@ func ExitCode(ctx context.Context, err error) int {
 	switch {
 	case err == nil:
 		return ExitOK
+	case errors.Is(err, errInterrupted):
+		return ExitInterrupt
 	case errors.As(err, &known):
 		return known.Code
 	case ctx.Err() != nil:

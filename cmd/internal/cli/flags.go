@@ -30,7 +30,7 @@ func (a *App) AddFlags(root *cobra.Command) {
 		"any: accept a private key that all users can read, as containers often mount it")
 	p.StringVar(&f.discovery, "discovery", "", "off: use only the given servers, and no other members of their cluster")
 	p.StringVarP(&f.Output, "output", "o", "",
-		"output format: table or json; for sub also pretty, raw, jsonl; for bench also gobench, csv")
+		"output format: table or json; for sub also pretty, raw, body, jsonl; for bench also gobench, csv")
 	p.StringVar(&f.timeout, "timeout", "", "maximum time for one request, such as 5s (default 10s)")
 	p.StringVar(&f.Color, "color", "auto", "use colors: auto, always or never")
 	p.BoolVar(&f.Wide, "wide", false, "show tables in full, even if they are wider than the terminal")
@@ -44,7 +44,7 @@ func (a *App) AddFlags(root *cobra.Command) {
 }
 
 // outputs are the values of -o.
-var outputs = []string{"", "table", "json", "pretty", "raw", "jsonl", "gobench", "csv"}
+var outputs = []string{"", "table", "json", "pretty", "raw", "body", "jsonl", "gobench", "csv"}
 
 // BenchOutputs are the formats that only bench has.
 var BenchOutputs = []string{"gobench", "csv"}

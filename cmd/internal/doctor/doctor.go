@@ -91,6 +91,10 @@ can use the bucket of tiered topics, and with --kafka that every voter has a Kaf
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			e.run(c.Context())
+			if err := c.Context().Err(); err != nil { // An interrupted check says nothing about the broker.
+				return err
+			}
+
 			if err := show(a, e.results); err != nil {
 				return err
 			}

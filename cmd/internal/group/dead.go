@@ -208,7 +208,7 @@ func printDead(p *pubsub.Printer, r *client.DeadRecord) error {
 			protocol.DeadRecord
 			recordjson.Fields
 		}{r.DeadRecord, recordjson.FieldsOf((*batch.Record)(&r.Record))})
-	case "raw":
+	case "raw", "body":
 		return p.Print(m)
 	}
 

@@ -45,6 +45,9 @@ connection after the handshake.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			captures, err := o.run(c.Context(), a, strings.Join(args, ""))
+			if err != nil && c.Context().Err() != nil { // An interrupted handshake says nothing about the broker.
+				return c.Context().Err()
+			}
 			if len(captures) == 0 {
 				return err
 			}

@@ -29,7 +29,7 @@ const documentBytesRead = 2 * policy.DocumentBytesMax
 // readDocument reads a policy document; "-" is standard input.
 func readDocument(a *cli.App, name string) ([]byte, error) {
 	if name == "-" {
-		return io.ReadAll(io.LimitReader(a.Stdin, documentBytesRead))
+		return io.ReadAll(io.LimitReader(a.InterruptibleStdin(), documentBytesRead))
 	}
 	doc, err := cli.ReadBounded(name, documentBytesRead)
 	if err != nil {

@@ -41,7 +41,9 @@ func (p *Printer) Print(m *client.Message) error {
 	var err error
 	switch p.Form {
 	case "raw":
-		_, err = p.Out.Write(append(m.Body, '\n'))
+		_, err = fmt.Fprintf(p.Out, "%s\n", m.Body)
+	case "body":
+		_, err = p.Out.Write(m.Body)
 	case "json", "jsonl":
 		j := MessageJSON(m)
 		if p.handles {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,6 +55,10 @@ With --lines, each line of the input is a record. With --jsonl, each line is a J
 "body" or "body_base64" and, optionally, "key" or "key_base64", "headers", "ttl", "event_time" and
 "partition", as 'sub' and 'dlq peek' print them with -o jsonl. "body": null is a tombstone. Lines are
 published as they arrive. With -o json, the command prints one line for each acknowledged record.
+Lines may be UTF-8 or UTF-16 with a byte order mark. --jsonl skips blank lines.
+
+The command checks the topic before it reads from a pipe. It goes on after a record that is invalid
+or too large, unless 20 in a row are. Any other error stops it.
 
 With --delay or --at, the broker stores the records and delivers them when they are due, at most a
 year later.
@@ -191,31 +194,48 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	}
 	defer in.close()
 
-	// A single ordinary record is sent while connecting, without waiting for the broker's first answer. single is then its
-	// future, and the input is used up.
+	// A single ordinary record is sent while connecting, without waiting for the broker's first answer. That uses up the
+	// input. A pipe must not be read so early, because its content would be lost if the topic is wrong.
+	var first *item
+	if !in.piped && !o.stream() && o.count == 1 && !o.isAtomic() && !o.scheduled() {
+		first, err = in.read()
+		if err != nil {
+			return err
+		}
+	}
+
 	var single *client.Future
 	dial := func(ctx context.Context, options client.Options) (c *client.Client, err error) {
 		options.DisableCompression = o.noCompression
 		options.DisableAutoCreate = o.noCreate
 		options.AcceptFenced = false // A fenced cluster takes no records.
-		if o.stream() || o.count > 1 || o.isAtomic() || o.scheduled() {
+		if first == nil {
 			return client.Dial(ctx, options)
 		}
 
-		item, _ := in.read() // cannot fail, because the body is already in memory
-		c, single, err = client.DialPublish(ctx, options, o.topic, item.record, item.options()...)
+		c, single, err = client.DialPublish(ctx, options, o.topic, first.record, first.options()...)
 		return c, err
 	}
 
 	return a.WithDial(ctx, dial, func(ctx context.Context, c *client.Client) error {
-		switch {
-		case o.isAtomic():
-			return publishAtomic(ctx, a, c, o, in)
-		case o.scheduled():
-			return publishScheduled(ctx, a, c, o, in)
+		if first == nil && o.topic != "" {
+			if err := o.checkTarget(ctx, c); err != nil {
+				return err
+			}
 		}
 
-		p := newPublisher(ctx, a, c, o)
+		in.limitLines(new(c.Welcome().Limits))
+		progress := startProgress(a, in)
+		defer progress.Stop()
+
+		switch {
+		case o.isAtomic():
+			return publishAtomic(ctx, a, c, o, in, progress)
+		case o.scheduled():
+			return publishScheduled(ctx, a, c, o, in, progress)
+		}
+
+		p := newPublisher(ctx, a, c, o, progress)
 		if single != nil {
 			p.futures <- sent{1, single} // record number 1
 		}
@@ -223,25 +243,45 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	})
 }
 
+// checkTarget checks the topic, the permission to publish to it, and the partition of --partition.
+func (o *pubOptions) checkTarget(ctx context.Context, c *client.Client) error {
+	target := item{partition: o.partition, expect: -1}
+	return c.PreparePublish(ctx, o.topic, target.options()...)
+}
+
+// startProgress shows how much of the input is read, unless that would disturb what is typed or printed.
+func startProgress(a *cli.App, in *input) *cli.Progress {
+	progress := a.StartProgress("publishing")
+	if cli.IsTerminal(in.source) || a.Flags.Output == "json" && cli.IsTerminal(a.Stdout) {
+		progress.Stop()
+	} else if in.source != nil {
+		in.source = progress.Reader("publishing", in.source)
+	}
+	return progress
+}
+
 // publisher pipelines a publish: send passes records to the client without waiting, while collect awaits their
 // acknowledgements, in order, in another goroutine.
 type publisher struct {
-	a       *cli.App
-	c       *client.Client
-	o       *pubOptions
-	futures chan sent
-	done    chan struct{} // closed when collect has returned
-	aborted chan struct{} // closed when further records would fail for the same reason
+	a        *cli.App
+	c        *client.Client
+	o        *pubOptions
+	progress *cli.Progress
+	futures  chan sent
+	done     chan struct{} // closed when collect has returned
+
+	sending context.Context // ends when further records would fail for the same reason
+	abort   context.CancelFunc
 
 	// Owned by collect until done is closed.
-	acked     int
-	printErr  error      // the first error in printing an acknowledgement
-	failed    cli.Ranges // the numbers of the records that were not acknowledged
-	firstErr  error      // the error of the first of those
-	abortOnce sync.Once  // closes aborted
+	acked        int
+	printErr     error      // the first error in printing an acknowledgement
+	failed       cli.Ranges // the numbers of the records that were not acknowledged
+	failedInARow int
+	firstErr     error // the error of the first of those
 
 	// Owned by send until futures is closed.
-	unread int // the number of the first record that was not read after an abort, or 0
+	unread int // the number of the first record that was not sent after an abort, or 0
 }
 
 // sent is a record that is not acknowledged yet.
@@ -253,36 +293,36 @@ type sent struct {
 // futuresMax limits how many records may wait in collect.
 const futuresMax = 4096
 
-func newPublisher(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions) *publisher {
-	p := &publisher{a: a, c: c, o: o, futures: make(chan sent, futuresMax), done: make(chan struct{}),
-		aborted: make(chan struct{})}
+func newPublisher(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, progress *cli.Progress) *publisher {
+	p := &publisher{a: a, c: c, o: o, progress: progress, futures: make(chan sent, futuresMax), done: make(chan struct{})}
+	p.sending, p.abort = context.WithCancel(ctx)
 	go p.collect(ctx)
 	return p
 }
 
-// send publishes the whole input.
+// send publishes the whole input. An abort stops it, even while it waits for input.
 func (p *publisher) send(ctx context.Context, in *input) error {
 	defer close(p.futures)
 	limiter := p.o.limiter()
-	for n := 1; ; n++ {
-		select {
-		case <-p.aborted:
-			// Note where the input was left, so that the summary can say which records were not sent.
-			if p.o.stream() || n <= p.o.count {
-				p.unread = n
-			}
-			return nil
-		default:
+	for last := 0; ; {
+		item, err := in.next(p.sending)
+		if item != nil {
+			err = limiter.Wait(p.sending)
 		}
 
-		item, err := in.next(ctx)
+		if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+			// Note where the input was left, so that the summary can say which records were not sent.
+			if p.o.stream() || last < p.o.count {
+				p.unread = last + 1
+			}
+			return nil
+		}
 		if err != nil || item == nil {
 			return err
 		}
-		if err := limiter.Wait(ctx); err != nil {
-			return err
-		}
+
 		p.futures <- sent{item.number, p.c.PublishAsync(ctx, p.o.topic, item.record, item.options()...)}
+		last = item.number
 	}
 }
 
@@ -293,10 +333,15 @@ func (p *publisher) collect(ctx context.Context) {
 	for s := range p.futures {
 		ack, err := s.future.Wait(ctx)
 		if err != nil {
-			p.fail(s.number, err)
+			p.fail(ctx, s.number, err)
 			continue
 		}
+
 		p.acked++
+		p.failedInARow = 0
+		if p.o.count > 1 {
+			p.progress.Setf("publishing: %d of %d records", p.acked, p.o.count)
+		}
 		if p.a.Flags.Output == "json" {
 			p.printErr = cmp.Or(p.printErr, printAck(p.a, &ack))
 		}
@@ -306,21 +351,41 @@ func (p *publisher) collect(ctx context.Context) {
 // failuresShown limits how many failed records are listed.
 const failuresShown = 20
 
-// fail counts a failed record. Sending stops unless the error concerns only this record, for example its size.
-func (p *publisher) fail(number int, err error) {
+// failuresInARowMax is how many invalid records in a row show that the fault is in the whole input.
+const failuresInARowMax = 20
+
+// fail counts a failed record. Sending stops unless the error concerns only this record.
+func (p *publisher) fail(ctx context.Context, number int, err error) {
 	p.firstErr = cmp.Or(p.firstErr, err)
 	p.failed.Add(number)
-	if _, rejected := errors.AsType[*client.RejectedError](err); !rejected {
-		p.abortOnce.Do(func() { close(p.aborted) })
+	p.failedInARow++
+	if p.sending.Err() == nil && (p.failedInARow == failuresInARowMax || !p.concernsOneRecord(ctx, err)) {
+		p.abort()
 	}
+
 	if p.failed.Count <= failuresShown {
+		p.progress.Stop()
 		fmt.Fprintf(p.a.Stderr, "waxwing: %s %d was not acknowledged: %v\n", p.o.unit(), number, err)
 	}
+}
+
+// concernsOneRecord reports whether other records can succeed after this error.
+func (p *publisher) concernsOneRecord(ctx context.Context, err error) bool {
+	if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
+		return false
+	}
+	if errors.Is(err, client.ErrNotFound) { // Either the topic is gone, or the line names a wrong partition.
+		return p.o.jsonl && p.o.checkTarget(ctx, p.c) == nil
+	}
+	return errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrInvalid)
 }
 
 // finish waits for the last acknowledgement and prints a summary. The exit code is that of the first failure.
 func (p *publisher) finish(ctx context.Context) error {
 	<-p.done
+	p.abort()
+	p.progress.Stop()
+
 	if p.failed.Count == 0 {
 		if p.a.Flags.Output != "json" {
 			p.a.Infof("%d acknowledged", p.acked)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // isAtomic says whether the records are one atomic publish.
@@ -26,11 +28,13 @@ func (o *pubOptions) checkAtomic() error {
 }
 
 // publishAtomic reads the whole input, and publishes it in one request: either all records are stored, or none.
-func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input) error {
+func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input,
+	progress *cli.Progress) error {
 	var records []client.AtomicRecord
 	limits := c.Welcome().Limits
 	limit := limits.AtomicBytes()
 
+	var encoded []byte
 	for bytes := 0; ; {
 		item, err := in.next(ctx)
 		if err != nil {
@@ -46,12 +50,19 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 				item.number)
 		}
 
-		records = append(records, r)
+		if _, err := topic.ParseName(r.Topic); err != nil {
+			return cli.UsageError("pub: line %d: topic: %.200s", item.number, err)
+		}
 
-		// The bodies are only a part of the request, so this is not the exact limit. It keeps an endless input from filling
-		// the memory.
-		bytes += len(item.record.Body)
-		if bytes > limit {
+		records = append(records, r)
+		if uint64(len(records)) > limits.BatchRecords {
+			return cli.UsageError("pub: --atomic takes at most %d records; nothing was sent; send fewer records at once",
+				limits.BatchRecords)
+		}
+
+		encoded = batch.AppendRecord(encoded[:0], (*batch.Record)(&r.Record))
+		bytes += len(encoded)
+		if bytes > limit && o.atomic {
 			return cli.UsageError("pub: together the records exceed %d bytes; nothing was sent, because that is the "+
 				"broker's limit for one atomic publish; send fewer records at once", limit)
 		}
@@ -62,6 +73,7 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 	}
 
 	acks, err := c.PublishAtomic(ctx, records...)
+	progress.Stop()
 	if err != nil {
 		return err
 	}

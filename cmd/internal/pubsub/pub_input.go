@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/bom"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/secret"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -18,9 +19,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
 
-// lineBytesMax limits a line of input. The largest record that a broker can accept fits, even if JSON escapes
-// every byte.
-const lineBytesMax = protocol.RecordBytesMax*6 + 1<<20
+// headersMax is the most headers that any broker accepts in one record.
+var headersMax = (&batch.Limits{RecordBytes: protocol.RecordBytesMax}).Headers()
 
 // item is one record to publish.
 type item struct {
@@ -31,11 +31,14 @@ type item struct {
 	expect    int64  // the offset that the record must get, or -1 for any
 }
 
-// input yields the records of a pub command.
+// input yields the records of a pub command. It reads nothing before the first record is requested.
 type input struct {
-	read    func() (*item, error) // returns nil at the end of the input
-	source  io.Closer             // the file of -f, or nil
-	regular bool                  // source is a regular file, so reading never waits for a writer
+	read   func() (*item, error) // returns nil at the end of the input
+	source io.Reader             // standard input or the file of -f; nil if there is nothing to read
+	file   io.Closer             // the file of -f, or nil
+	piped  bool                  // source is a pipe or a terminal: reading may wait, and what is read is gone
+
+	lineBytesMax int // set by limitLines
 }
 
 // newInput checks the flags and opens the input.
@@ -55,57 +58,40 @@ func newInput(a *cli.App, o *pubOptions, body []string) (*input, error) {
 	return openInput(a, o, base, body)
 }
 
-// openInput chooses the source: argument, file or standard input. Lines are read later, as they arrive, whereas a
-// single body is read here. base has the key, headers and so on that the flags give to every record.
+// openInput chooses the source: argument, file or standard input. base has the key, headers and so on that the flags
+// give to every record.
 func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*input, error) {
 	in := &input{}
-	var r io.Reader = a.Stdin
-	if o.file != "" && o.file != "-" {
+	switch {
+	case o.tombstone:
+	case len(body) > 0 && body[0] != "-":
+		base.Body = []byte(body[0])
+	case o.file != "" && o.file != "-":
 		f, err := safefile.Open(o.file)
 		if err != nil {
 			return nil, cli.UsageError("pub: %w", err)
 		}
-		r, in.source = f, f
-
-		info, err := f.Stat()
-		in.regular = err == nil && info.Mode().IsRegular()
-	}
-
-	// expect is the offset that a record must get; -1 means any.
-	switch {
-	case o.lines:
-		in.read = byLine(r, func(n int, line []byte) (*item, error) {
-			record := base
-			record.Body = line
-			return &item{number: n, record: record, partition: o.partition, expect: -1}, nil
-		})
-	case o.jsonl || o.atomic:
-		in.read = byLine(r, func(n int, line []byte) (*item, error) {
-			i, err := jsonItem(n, line, base, o)
-			if err == nil && i.expect >= 0 && !o.atomic {
-				return nil, cli.UsageError("pub: line %d: expect_offset requires --atomic", n)
-			}
-			return i, err
-		})
-	case o.tombstone:
-		in.read = repeated(item{record: base, partition: o.partition, expect: o.expect}, o.count)
+		in.source, in.file = f, f
 	default:
-		whole, err := wholeBody(r, body)
-		if err != nil {
-			return nil, err
-		}
-		base.Body = whole
-		in.read = repeated(item{record: base, partition: o.partition, expect: o.expect}, o.count)
+		in.source = a.Stdin
 	}
+	in.piped = in.source != nil && !cli.IsRegularFile(in.source)
 
+	if o.stream() {
+		in.read = in.byLine(o, base)
+	} else {
+		in.read = in.repeated(item{record: base, partition: o.partition, expect: o.expect}, o.count)
+	}
 	return in, nil
 }
 
-// wholeBody returns the argument, or the whole input.
-func wholeBody(r io.Reader, body []string) ([]byte, error) {
-	if len(body) > 0 && body[0] != "-" {
-		return []byte(body[0]), nil
-	}
+// limitLines limits the length of a line, so that the broker's largest record fits even if JSON escapes every byte.
+func (in *input) limitLines(limits *protocol.Limits) {
+	in.lineBytesMax = max(6*int(limits.RecordBytes), protocol.RecordBytesMax) + 1<<20
+}
+
+// wholeBody reads the whole input.
+func wholeBody(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, protocol.RecordBytesMax+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the body: %w", err)
@@ -117,41 +103,73 @@ func wholeBody(r io.Reader, body []string) ([]byte, error) {
 	return b, nil
 }
 
-// repeated yields one record n times.
-func repeated(one item, n int) func() (*item, error) {
+// repeated yields one record n times. If there is a source, all of it is the body.
+func (in *input) repeated(one item, n int) func() (*item, error) {
 	return func() (*item, error) {
 		if one.number == n {
 			return nil, nil
 		}
+
+		if one.number == 0 && in.source != nil {
+			body, err := wholeBody(in.source)
+			if err != nil {
+				return nil, err
+			}
+			one.record.Body = body
+		}
+
 		one.number++
 		next := one
 		return &next, nil
 	}
 }
 
-// byLine yields an item per line, as lines arrive.
-func byLine(r io.Reader, parse func(n int, line []byte) (*item, error)) func() (*item, error) {
-	scanner := bufio.NewScanner(r)
-	scanner.Buffer(nil, lineBytesMax)
+// byLine yields an item per line, as lines arrive. With --lines, an empty line is a record, too.
+func (in *input) byLine(o *pubOptions, base client.Record) func() (*item, error) {
+	var scanner *bufio.Scanner
 	n := 0
 	return func() (*item, error) {
-		if !scanner.Scan() {
-			if errors.Is(scanner.Err(), bufio.ErrTooLong) {
-				return nil, cli.UsageError("pub: line %d is longer than %d bytes; each line becomes one record, so split it",
-					n+1, lineBytesMax)
-			}
-			return nil, scanner.Err()
+		if scanner == nil {
+			scanner = bufio.NewScanner(bom.NewReader(in.source))
+			scanner.Buffer(nil, in.lineBytesMax)
 		}
-		n++
-		return parse(n, bytes.Clone(scanner.Bytes()))
+
+		for scanner.Scan() {
+			n++
+			if o.lines {
+				record := base
+				record.Body = bytes.Clone(scanner.Bytes())
+				return &item{number: n, record: record, partition: o.partition, expect: -1}, nil
+			}
+			if !recordjson.IsBlank(scanner.Bytes()) {
+				return jsonItem(n, scanner.Bytes(), base, o)
+			}
+		}
+
+		if errors.Is(scanner.Err(), bufio.ErrTooLong) {
+			return nil, cli.UsageError("pub: line %d is longer than %d bytes; each line becomes one record, so split it; "+
+				"for a JSON array, use: jq -c '.[]'", n+1, in.lineBytesMax)
+		}
+		return nil, scanner.Err()
 	}
 }
 
-// jsonItem parses one line of --jsonl. Its fields take precedence over the flags, except --partition.
+// jsonItem parses one line of --jsonl. Its fields take precedence over the flags, except --partition. The item
+// shares no memory with the line, which may be much larger than its record.
 func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, error) {
-	l, err := (&recordjson.Decoder{Defaults: batch.Record(base)}).Decode(line)
+	l, err := (&recordjson.Decoder{Defaults: batch.Record(base), HeadersMax: headersMax}).Decode(line)
 	if err != nil {
 		return nil, cli.UsageError("pub: line %d: %w", n, err)
+	}
+
+	if l.Expect >= 0 && !o.atomic {
+		return nil, cli.UsageError("pub: line %d: expect_offset requires --atomic", n)
+	}
+
+	l.Key = bytes.Clone(l.Key)
+	l.Body = bytes.Clone(l.Body)
+	for i := range l.Headers {
+		l.Headers[i].Value = bytes.Clone(l.Headers[i].Value)
 	}
 
 	i := &item{number: n, record: client.Record(l.Record), topic: string(l.Topic), expect: l.Expect}
@@ -175,7 +193,7 @@ func (in *input) next(ctx context.Context) (*item, error) {
 		item *item
 		err  error
 	}
-	if !in.regular { // standard input and pipes may block
+	if in.piped {
 		got := make(chan result, 1)
 		go func() {
 			i, err := in.read()
@@ -194,8 +212,8 @@ func (in *input) next(ctx context.Context) (*item, error) {
 }
 
 func (in *input) close() {
-	if in.source != nil {
-		in.source.Close()
+	if in.file != nil {
+		in.file.Close()
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -15,6 +14,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/shell"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // replyOptions are the flags of reply.
@@ -22,11 +23,12 @@ type replyOptions struct {
 	exec     string
 	parallel int
 	count    int
+	grace    time.Duration
 }
 
 // NewReplyCommand returns `waxwing reply`.
 func NewReplyCommand(a *cli.App) *cobra.Command {
-	var o replyOptions
+	o := replyOptions{grace: client.DefaultConsumeGrace}
 	c := &cobra.Command{
 		Use:   "reply TOPIC [BODY]",
 		Short: "Answer requests on a topic or pattern",
@@ -36,7 +38,8 @@ goes to one responder.
 With BODY, every response is that text. With --exec, the response is the output of a shell command,
 which runs once for each request. It gets the body of the request on standard input, and
 WAXWING_TOPIC and WAXWING_PUBLISHER in its environment. If it fails, the requester gets an error
-with its standard error output. With neither, the request itself is sent back.
+with its standard error output. With neither, the request itself is sent back. After SIGTERM or
+Ctrl-C, running commands have --grace to finish.
 
 This needs the permission 'consume' on the topic.`,
 		Example: `  waxwing reply prices.eu 3.20
@@ -46,6 +49,8 @@ This needs the permission 'consume' on the topic.`,
 			switch {
 			case o.exec != "" && len(args) > 1:
 				return cli.UsageError("reply: give a body or --exec, not both")
+			case o.exec == "" && c.Flags().Changed("grace"):
+				return cli.UsageError("reply: --grace requires --exec")
 			case o.parallel < 1 || o.count < 0:
 				return cli.UsageError("reply: --parallel must be at least 1, and -n must not be negative")
 			}
@@ -55,6 +60,7 @@ This needs the permission 'consume' on the topic.`,
 
 	f := c.Flags()
 	f.StringVar(&o.exec, "exec", "", "run this shell command for each request")
+	f.Var((*units.Duration)(&o.grace), "grace", "with --exec: how long the command may go on after a signal to stop")
 	f.IntVar(&o.parallel, "parallel", 8, "handle up to this many requests at once; further ones go to other responders")
 	f.IntVarP(&o.count, "count", "n", 0, "stop after `N` requests (default: no limit)")
 	return c
@@ -67,7 +73,7 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, args []string) er
 		enough := make(chan struct{})
 		var answered atomic.Int64
 		r, err := c.Respond(ctx, args[0], client.RespondOptions{Window: o.parallel},
-			func(ctx context.Context, call *client.Call) (client.Record, error) {
+			func(request context.Context, call *client.Call) (client.Record, error) {
 				// Handlers run in parallel, but only one sees the count reach -n. Without -n, none does.
 				if answered.Add(1) == int64(o.count) {
 					defer close(enough)
@@ -75,7 +81,7 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, args []string) er
 
 				switch {
 				case o.exec != "":
-					out, err := runFor(ctx, o.exec, call, limit)
+					out, err := runFor(ctx, request, a, o, call, limit)
 					return client.Record{Body: out}, err
 				case len(args) > 1:
 					return client.Record{Body: []byte(args[1])}, nil
@@ -97,24 +103,17 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, args []string) er
 	})
 }
 
-// Limits of a command.
-const (
-	errorBytesMax = 4 << 10     // how much of its standard error the requester gets
-	pipeDelay     = time.Second // how long to wait for background processes that keep its output open
-)
+// errorBytesMax is how much of a command's standard error the requester gets.
+const errorBytesMax = 4 << 10
 
 // runFor runs the command for a request and returns its output. Output of more than limit bytes is an error.
-func runFor(ctx context.Context, command string, call *client.Call, limit int) ([]byte, error) {
+func runFor(ctx, request context.Context, a *cli.App, o *replyOptions, call *client.Call, limit int) ([]byte, error) {
 	out := limitedBuffer{limit: limit}
 	stderr := limitedBuffer{limit: errorBytesMax}
-	c := exec.CommandContext(ctx, "sh", "-c", command)
-	c.Stdin = bytes.NewReader(call.Body)
-	c.Stdout = &out
-	c.Stderr = &stderr
-	c.WaitDelay = pipeDelay
-	c.Env = append(os.Environ(), "WAXWING_TOPIC="+call.Topic, "WAXWING_PUBLISHER="+call.Publisher)
+	command := shell.Command{Line: o.exec, Stdin: bytes.NewReader(call.Body), Stdout: &out, Stderr: &stderr,
+		Env: append(os.Environ(), "WAXWING_TOPIC="+call.Topic, "WAXWING_PUBLISHER="+call.Publisher)}
 
-	err := c.Run()
+	err := runWithGrace(ctx, request, a, o.grace, &command)
 	if text := strings.TrimSpace(stderr.text.String()); err != nil && text != "" {
 		err = errors.New(text)
 	}

@@ -43,7 +43,8 @@ func (o *pubOptions) when() (client.When, error) {
 
 // publishScheduled schedules the records one by one. It stops at the first failure, and the earlier records stay
 // scheduled.
-func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input) error {
+func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input,
+	progress *cli.Progress) error {
 	when, err := o.when()
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 
 		s.Due = s.Due.UTC()
 		if a.Flags.Output != "json" {
-			a.Infof("scheduled as %d for %s", s.ID, s.Due.Format(time.RFC3339))
+			progress.Infof("scheduled as %d for %s", s.ID, s.Due.Format(time.RFC3339))
 		} else if err := json.NewEncoder(a.Stdout).Encode(s); err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/position"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // SubOptions are the flags of sub.
@@ -35,6 +36,7 @@ type SubOptions struct {
 
 	group       string
 	exec        string
+	execFormat  string
 	concurrency int
 	grace       time.Duration
 	ack         string
@@ -59,9 +61,11 @@ the end matches one or more segments. Quote patterns, so that the shell does not
   2026-11-24T10:00:00Z   records since this time
   tail:N                 the last N records of each partition
 
-With --stop-at-end, the command stops after the last record that existed when it started. With
---wait, it stops when no record has arrived for that long; the exit code is 6 if none arrived at
-all.
+With --stop-at-end, the command stops after the last record that existed when it started; the
+exit code is 3 if a named topic does not exist. With --wait, it stops when no record has arrived for
+that long; the exit code is 6 if none arrived at all.
+
+-o raw prints each body and a newline. -o body prints exactly the bytes of each body.
 
 With --latest-by-key, the command reads one topic from its start, prints the latest record of each
 key that has not been deleted, and then every new record. This suits compacted topics.
@@ -81,7 +85,9 @@ one WAXWING_HEADER_NAME for each header. Exit code 0 acknowledges the record; an
 returns it to the group, and a dead letter keeps the end of the command's standard error. After
 SIGTERM or Ctrl-C the command has --grace to finish. If it does not succeed, the record is returned
 and this delivery does not count. If its lease is lost, the command gets SIGTERM at once. In a group
-with --order key, --concurrency never runs two records of one key at the same time.`,
+with --order key, --concurrency never runs two records of one key at the same time. The command and
+its children never outlive sub. With --exec-input jsonl, the command gets the whole record as a line
+that 'pub --jsonl' accepts.`,
 		Example: `  waxwing sub 'orders.>' --from earliest --stop-at-end
   waxwing sub logs.app --from -1h -o jsonl
   waxwing sub orders.eu -n 1 --wait 5s`,
@@ -107,6 +113,8 @@ with --order key, --concurrency never runs two records of one key at the same ti
 				return cli.UsageError("sub: --exec and --ack require -g")
 			case o.exec == "" && (c.Flags().Changed("grace") || c.Flags().Changed("concurrency")):
 				return cli.UsageError("sub: --grace and --concurrency require --exec")
+			case o.exec == "" && c.Flags().Changed("exec-input"):
+				return cli.UsageError("sub: --exec-input requires --exec")
 			case o.group == "":
 				return Subscribe(c.Context(), a, &o)
 			case len(args) > 0 || choosesPosition:
@@ -120,6 +128,7 @@ with --order key, --concurrency never runs two records of one key at the same ti
 	f := c.Flags()
 	f.StringVarP(&o.group, "group", "g", "", "consume as a member of this consumer group")
 	f.StringVar(&o.exec, "exec", "", "with -g: run this shell command for each record")
+	f.StringVar(&o.execFormat, "exec-input", "body", "with --exec: the command's standard input, body or jsonl")
 	f.IntVar(&o.concurrency, "concurrency", 1, "with --exec: run up to `N` commands at once")
 	f.Var((*units.Duration)(&o.grace), "grace", "with --exec: how long the command may go on after a signal to stop")
 	f.StringVar(&o.ack, "ack", "auto", "with -g: auto, manual (lines on the standard input) or none")
@@ -188,8 +197,8 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 	if err != nil {
 		return err
 	}
-	if !slices.Contains([]string{"", "pretty", "raw", "jsonl", "json", "table"}, a.Flags.Output) {
-		return cli.UsageError("-o %q: sub prints pretty, raw or jsonl", a.Flags.Output)
+	if !slices.Contains([]string{"", "pretty", "raw", "body", "jsonl", "json", "table"}, a.Flags.Output) {
+		return cli.UsageError("-o %q: sub prints pretty, raw, body or jsonl", a.Flags.Output)
 	}
 
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -197,7 +206,13 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 			return printLatest(ctx, a, c, o)
 		}
 
-		options.OnEvent = func(e client.Event) { a.Infof("note: %v", e) }
+		var incomplete atomic.Pointer[error]
+		options.OnEvent = func(e client.Event) {
+			a.Infof("note: %v", e)
+			if err := lostTopic(e); err != nil && o.StopAtEnd {
+				incomplete.Store(&err)
+			}
+		}
 		ctx, cancel, idle := o.withIdleTimer(ctx)
 		defer cancel(nil)
 
@@ -207,18 +222,51 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		}
 		defer sub.Close()
 
-		// This is not an error, because the topic may be created later. But the name may be a typo.
-		if len(sub.Assignments()) == 0 {
-			missing := strings.Join(o.Topics, " or ")
-			if o.hasPartition {
-				missing += fmt.Sprintf(" with a partition %d", o.partition)
-			}
-			a.Infof("there is no topic %s yet", missing)
+		if err := o.checkTopics(a, sub.Assignments()); err != nil {
+			return err
 		}
 
 		shown, err := printMessages(ctx, a, sub, o, idle)
+		if lost := incomplete.Load(); lost != nil && err == nil {
+			return *lost
+		}
 		return finalError(ctx, c, err, shown)
 	})
+}
+
+// checkTopics reports the topics and patterns that match nothing. With --stop-at-end, a missing topic is an error. A
+// subscription without an end waits for it.
+func (o *SubOptions) checkTopics(a *cli.App, assigned []client.Assignment) error {
+	for _, text := range o.Topics {
+		pattern, err := topic.ParsePattern(text)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(assigned, func(p client.Assignment) bool { return pattern.Match(topic.Name(p.Topic)) }) {
+			continue
+		}
+
+		missing := "topic " + text
+		if o.hasPartition {
+			missing = fmt.Sprintf("partition %d of %s", o.partition, missing)
+		}
+		if _, named := pattern.Literal(); named && o.StopAtEnd {
+			return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("%s does not exist; see: waxwing topic ls", missing)}
+		}
+		a.Infof("there is no %s yet", missing)
+	}
+	return nil
+}
+
+// lostTopic returns an error if the event says that the rest of a topic can no longer be read.
+func lostTopic(e client.Event) error {
+	switch e := e.(type) {
+	case *client.RecreatedEvent:
+		return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("the output may be incomplete: %w", e)}
+	case *client.TopicDeniedEvent:
+		return &cli.ExitError{Code: cli.ExitDenied, Err: fmt.Errorf("the output may be incomplete: %w", e)}
+	}
+	return nil
 }
 
 // printMessages shows messages and counts them.

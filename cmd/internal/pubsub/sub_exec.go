@@ -3,6 +3,7 @@ package pubsub
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,13 +14,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/shell"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/recordjson"
 )
@@ -37,10 +38,18 @@ const (
 )
 
 // execute runs the command of --exec for each record, up to --concurrency at once. It waits for all commands, and
-// returns how many it has started.
-func execute(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubOptions, idle *idleTimer) (int, error) {
-	ctx, leave := context.WithCancelCause(ctx)
-	defer leave(nil)
+// returns how many it has started. The end of taking only keeps it from starting more.
+func execute(ctx, taking context.Context, a *cli.App, consumer *client.Consumer, o *SubOptions,
+	idle *idleTimer) (int, error) {
+	ctx, stopCommands := context.WithCancel(ctx)
+	defer stopCommands()
+	taking, stopTaking := context.WithCancel(taking)
+	defer stopTaking()
+
+	leave := func() {
+		stopTaking()
+		stopCommands()
+	}
 
 	// The commands run at the same time, so they get a copy of a whose outputs can be shared.
 	shared := *a
@@ -70,8 +79,8 @@ func execute(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubO
 	for ; o.Count == 0 || started < o.Count; started++ {
 		// Take a slot first, so that no record is taken before a command can start on it.
 		slots <- struct{}{}
-		d, err := consumer.Next(ctx)
-		stopped := ctx.Err() != nil && err != nil
+		d, err := consumer.Next(taking)
+		stopped := taking.Err() != nil && err != nil
 		if stopped || errors.Is(err, client.ErrClosed) {
 			break
 		}
@@ -93,9 +102,9 @@ func execute(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubO
 	}
 	commands.Wait()
 
-	// errSettled ends ctx when --stop-at-end finds that the group has settled everything. A later delivery has then made
-	// up for the failure.
-	if ackFailed.Load() && !errors.Is(context.Cause(ctx), errSettled) {
+	// errSettled ends taking when --stop-at-end finds that the group has settled everything. A later delivery has then
+	// made up for the failure.
+	if ackFailed.Load() && !errors.Is(context.Cause(taking), errSettled) {
 		return started, errNotSettled
 	}
 	return started, nil
@@ -125,21 +134,27 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 //
 // It returns an error only if the acknowledgement fails or the lease is lost. If standard output has lost its reader,
 // it ends ctx with leave.
-func runAndSettle(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery,
-	leave context.CancelCauseFunc) error {
+func runAndSettle(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery, leave func()) error {
+	stdin, err := o.execInput(d)
+	if err != nil {
+		d.Release()
+		return err
+	}
+
 	// The lease must outlive ctx, because the command may go on for the grace period.
 	lease, stopKeepAlive := d.KeepAliveContext(context.WithoutCancel(ctx))
 	stderr := tailWriter{next: a.Stderr}
-	err := runWithGrace(ctx, lease, a, o, d, &stderr)
+	command := shell.Command{Line: o.exec, Env: recordEnv(d), Stdin: stdin, Stdout: a.Stdout, Stderr: &stderr}
+	err = runWithGrace(ctx, lease, a, o.grace, &command)
 
 	// The exit code does not reveal a closed output: some programs die of SIGPIPE, and others exit with a code of their
 	// own.
 	if readerHasGone(a.Stdout) {
-		leave(cli.ErrOutputClosed)
+		leave()
 	}
 
-	// The command has died of a signal, which a shell reports as a code above 128. systemd and terminals signal all
-	// processes, in any order, so this one may be next. Wait briefly, or a shutdown would count as a failed delivery.
+	// The command has died of a signal, which a shell reports as a code above 128. systemd signals all processes, in any
+	// order, so this one may be next. Wait briefly, or a shutdown would count as a failed delivery.
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && (!exit.Exited() || exit.ExitCode() > 128) {
 		tick.Pause(ctx, signalDelay)
 	}
@@ -187,42 +202,17 @@ func readerHasGone(out io.Writer) bool {
 	return err == nil && poll[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
 }
 
-// runWithGrace runs the command. Once ctx has ended and the grace period is over, or once lease has ended, the
-// command gets SIGTERM, and SIGKILL after pipeDelay.
-func runWithGrace(ctx, lease context.Context, a *cli.App, o *SubOptions, d *client.Delivery, stderr io.Writer) error {
-	working, interrupt := context.WithCancel(lease)
-	defer interrupt()
-
-	cancelGrace := context.AfterFunc(ctx, func() {
-		tick.Pause(working, o.grace)
-		interrupt()
-	})
-	defer cancelGrace()
-
-	c := exec.CommandContext(working, "sh", "-c", o.exec)
-	c.Stdin = bytes.NewReader(d.Body)
-	c.Stdout = a.Stdout
-	c.Stderr = stderr
-	c.Env = recordEnv(d)
-	c.WaitDelay = pipeDelay
-
-	// A process group lets signals reach the command's children, but would keep them from using the terminal.
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: !cli.IsTerminal(a.Stdin) && !cli.IsTerminal(a.Stderr)}
-	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
-	if c.SysProcAttr.Setpgid {
-		c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGTERM) }
+// execInput returns the standard input of the command, as --exec-input says.
+func (o *SubOptions) execInput(d *client.Delivery) (io.Reader, error) {
+	if o.execFormat != "jsonl" {
+		return bytes.NewReader(d.Body), nil
 	}
 
-	err := c.Run()
-
-	// Package exec kills only the shell. After an interrupt, its children must not go on working on the record.
-	if c.SysProcAttr.Setpgid && c.Process != nil && working.Err() != nil {
-		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // fails if no child is left
-	}
-	if errors.Is(err, exec.ErrWaitDelay) { // the command has succeeded, but left a process in the background
-		return nil
-	}
-	return err
+	var line bytes.Buffer
+	encoder := json.NewEncoder(&line)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(MessageJSON(&d.Message))
+	return &line, err
 }
 
 // tailWriter passes everything on, and keeps the end of it.

@@ -33,6 +33,8 @@ func (o *SubOptions) checkGroup() error {
 	case o.exec != "" && o.ack != "auto":
 		return cli.UsageError("sub -g: with --exec, the exit code decides whether a record is acknowledged; omit --ack %s",
 			o.ack)
+	case o.execFormat != "body" && o.execFormat != "jsonl":
+		return cli.UsageError("--exec-input %q: give body or jsonl", o.execFormat)
 	case o.StopAtEnd && o.ack == "none":
 		return cli.UsageError("sub -g: --stop-at-end never stops with --ack none, which acknowledges nothing; " +
 			"use -n or --wait")
@@ -64,23 +66,24 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		return err
 	}
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		ctx, cancel, idle := o.withIdleTimer(ctx)
+		// --wait and --stop-at-end only end the taking of records. A record that is taken is finished under ctx.
+		taking, cancel, idle := o.withIdleTimer(ctx)
 		defer cancel(nil)
 
-		// Other members may settle the last records, so only the group's positions show when the end is reached. ctx then
-		// ends with the cause errSettled, which means success.
+		// Other members may settle the last records, so only the group's positions show when the end is reached. taking
+		// then ends with the cause errSettled, which means success.
 		if o.StopAtEnd {
-			info, err := c.Groups().Get(ctx, o.group)
+			info, err := c.Groups().Get(taking, o.group)
 			if err != nil {
 				return err
 			}
-			if err := checkVisible(ctx, a, c, &info); err != nil {
+			if err := checkVisible(taking, a, c, &info); err != nil {
 				return err
 			}
-			go func() { cancel(untilSettled(ctx, c, &info)) }()
+			go func() { cancel(untilSettled(taking, c, &info)) }()
 		}
 
-		consumer, err := c.OpenConsumer(ctx, o.group, client.ConsumeOptions{Window: o.window()})
+		consumer, err := c.OpenConsumer(taking, o.group, client.ConsumeOptions{Window: o.window()})
 		if errors.Is(err, errSettled) {
 			return nil // the group had nothing left to do before this member had joined
 		}
@@ -93,9 +96,9 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 			work = execute
 		}
 
-		shown, err := work(ctx, a, consumer, o, idle)
-		if err == nil && ctx.Err() != nil {
-			err = context.Cause(ctx)
+		shown, err := work(ctx, taking, a, consumer, o, idle)
+		if err == nil {
+			err = context.Cause(taking)
 		}
 		if errors.Is(err, errSettled) {
 			err = nil
@@ -103,7 +106,7 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 
 		// finalError turns an end through --wait into a success, if records were shown and a broker still answers. Close
 		// waits for the last acknowledgements.
-		return errors.Join(finalError(ctx, c, err, shown), consumer.Close())
+		return errors.Join(finalError(taking, c, err, shown), consumer.Close())
 	})
 }
 
@@ -177,7 +180,7 @@ func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo)
 
 // printAndSettle prints the group's records one by one, and settles them as --ack says. It returns how many it has
 // printed.
-func printAndSettle(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubOptions,
+func printAndSettle(ctx, taking context.Context, a *cli.App, consumer *client.Consumer, o *SubOptions,
 	idle *idleTimer) (shown int, err error) {
 	p := NewPrinter(a, o.Headers)
 	defer p.Flush()
@@ -191,10 +194,10 @@ func printAndSettle(ctx context.Context, a *cli.App, consumer *client.Consumer, 
 
 		// When standard input ends, nothing more can be settled, so the deliveries stop, too.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithCancel(ctx)
+		taking, cancel = context.WithCancel(taking)
 		defer cancel()
 		go func() {
-			manual.readLoop(ctx)
+			manual.readLoop(taking)
 			cancel()
 		}()
 	case "none":
@@ -202,16 +205,22 @@ func printAndSettle(ctx context.Context, a *cli.App, consumer *client.Consumer, 
 			"and each delivery counts towards the group's max_deliver")
 	}
 
-	for d, err := range consumer.Deliveries(ctx) {
-		if err != nil && ctx.Err() != nil {
-			break // the caller looks at why ctx has ended
+	for d, err := range consumer.Deliveries(taking) {
+		if err != nil && taking.Err() != nil {
+			break // the caller looks at why taking has ended
 		}
 		if err != nil {
 			return shown, err
 		}
 
-		// Time spent on a slow reader of the output must not count towards --wait.
-		idle.Stop()
+		// Time spent on a slow reader of the output must not count towards --wait. If the wait is already over, nobody
+		// could settle the record with --ack manual.
+		inTime := idle.Stop()
+		if !inTime {
+			d.Release()
+			<-taking.Done()
+			break
+		}
 
 		// Register the record before printing it, because its "ack" line may arrive at once.
 		if manual != nil {
@@ -241,7 +250,7 @@ func printAndSettle(ctx context.Context, a *cli.App, consumer *client.Consumer, 
 
 	// After -n records, the user must still get the chance to settle the last ones.
 	if manual != nil {
-		manual.wait(ctx)
+		manual.wait(taking)
 		return shown, manual.outcome()
 	}
 	return shown, nil

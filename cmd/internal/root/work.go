@@ -58,6 +58,7 @@ func destroys(c *cobra.Command) bool {
 var recordFormats = map[string][]string{
 	"pretty": {"sub", "topic peek", "dlq peek", "req"},
 	"raw":    {"sub", "topic peek", "dlq peek", "req", "token create"},
+	"body":   {"sub", "topic peek", "dlq peek", "req"},
 	"jsonl":  {"sub", "topic peek", "dlq peek", "req", "token create"},
 }
 

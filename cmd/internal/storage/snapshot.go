@@ -331,7 +331,7 @@ and its signature is checked with the roots of --ca, -c or the context. The comm
 tiered records that the backup lacks. It does not check that the bucket still has them.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			in := a.Stdin
+			in := a.InterruptibleStdin()
 			if args[0] != "-" {
 				f, err := safefile.Open(args[0])
 				if err != nil {
