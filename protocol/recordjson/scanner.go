@@ -107,6 +107,9 @@ func (s *scanner) list(first, last byte, element func()) {
 // object calls member for each member, which must read the value.
 func (s *scanner) object(member func(name []byte)) {
 	s.list('{', '}', func() {
+		if s.peek() != '"' {
+			s.expected("a field name in double quotes, and no comma after the last field,")
+		}
 		name := s.text()
 		s.need(':')
 		if s.err == nil {
