@@ -39,6 +39,9 @@ func (s *scanner) fail(err error) {
 }
 
 func (s *scanner) expected(what string) {
+	if IsBlank(s.rest) {
+		s.fail(errUnfinished)
+	}
 	if s.err == nil {
 		s.fail(fmt.Errorf("expected %s at byte %d", what, s.size-len(s.rest)+1))
 	}
@@ -104,6 +107,9 @@ func (s *scanner) list(first, last byte, element func()) {
 // object calls member for each member, which must read the value.
 func (s *scanner) object(member func(name []byte)) {
 	s.list('{', '}', func() {
+		if s.peek() != '"' {
+			s.expected("a field name in double quotes, and no comma after the last field,")
+		}
 		name := s.text()
 		s.need(':')
 		if s.err == nil {
@@ -146,6 +152,9 @@ func (s *scanner) scalar() []byte {
 func (s *scanner) textOrNull() []byte {
 	if s.null() {
 		return nil
+	}
+	if s.peek() != '"' {
+		s.refuseNonString()
 	}
 	return s.text()
 }
