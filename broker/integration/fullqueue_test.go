@@ -260,6 +260,42 @@ func TestScheduledRecordsEnterAFullQueue(t *testing.T) {
 	})
 }
 
+// Each job publishes its next step before it is acknowledged, as a Celery chain with acks_late does.
+func TestWorkersDrainAQueueThatScheduledRecordsHaveOverfilled(t *testing.T) {
+	withLimitedQueue(t, client.TopicSpec{MaxRecords: 2}, func(t *testing.T, q *limitedQueue) {
+		const chains = 12
+		ctx := t.Context()
+		for i := range chains {
+			delay := client.Delay(time.Duration(1+i/6) * time.Second)
+			q.must(q.Schedule(ctx, "jobs", client.Record{Body: []byte("first")}, delay))
+		}
+		time.Sleep(1500 * time.Millisecond)
+
+		worker := q.node.Cluster.Native("admin")
+		consumer, err := worker.OpenConsumer(ctx, "workers", client.ConsumeOptions{})
+		clienttest.Check(t, err)
+		defer consumer.Close()
+
+		for range 2 * chains {
+			job, err := consumer.Next(ctx)
+			clienttest.Check(t, err)
+			if string(job.Body) == "first" {
+				q.must(worker.Publish(ctx, "jobs", client.Record{}))
+			}
+			clienttest.Check(t, job.AckSync(ctx))
+			time.Sleep(time.Second)
+		}
+
+		// The extra room ends with the backlog.
+		for range 4 {
+			q.must(worker.Publish(ctx, "jobs", client.Record{}))
+		}
+		if _, err := worker.Publish(ctx, "jobs", client.Record{}); !errors.Is(err, client.ErrLimit) {
+			t.Errorf("at twice the limit: got %v, want the error limit", err)
+		}
+	})
+}
+
 func TestQueueWithoutAGroupRefuses(t *testing.T) {
 	withLimitedQueue(t, client.TopicSpec{MaxRecords: 2}, func(t *testing.T, q *limitedQueue) {
 		clienttest.Check(t, q.Groups().Delete(t.Context(), "workers"))
@@ -325,16 +361,32 @@ func TestFullQueuesWhoseWorkersFeedEachOtherDrain(t *testing.T) {
 			q.must(q.Publish(ctx, "replies", client.Record{}))
 		}
 		q.must(waiting.Wait(ctx))
-		q.must(replier.Publish(ctx, "jobs", client.Record{}))
 
-		// The queue may only be the slow stage of a pipeline, so at twice its limit the worker waits again.
+		// The queue may only be the slow stage of a pipeline, whose own workers need the rest of the room.
 		waiting = replier.PublishAsync(ctx, "jobs", client.Record{})
 		time.Sleep(5 * time.Second)
-		if info, err := q.Topics().Get(ctx, "jobs"); err != nil || info.FullPercent != 200 {
-			t.Fatalf("got %+v and %v, want a queue at twice its limit", info, err)
+		if info, err := q.Topics().Get(ctx, "jobs"); err != nil || info.FullPercent != 150 {
+			t.Fatalf("got %+v and %v, want a queue at 150 %%", info, err)
 		}
 		q.work(1)
 		q.must(waiting.Wait(ctx))
+	})
+}
+
+func TestWorkerMayFillTwiceTheBytes(t *testing.T) {
+	withLimitedQueue(t, client.TopicSpec{MaxBytes: 4 << 10}, func(t *testing.T, q *limitedQueue) {
+		consumer, err := q.OpenConsumer(t.Context(), "workers", client.ConsumeOptions{})
+		clienttest.Check(t, err)
+		defer consumer.Close()
+
+		for err == nil {
+			_, err = q.Publish(t.Context(), "jobs", client.Record{Body: []byte("next step")})
+		}
+
+		info, _ := q.Topics().Get(t.Context(), "jobs")
+		if !errors.Is(err, client.ErrLimit) || info.FullPercent < 200 || info.FullPercent > 210 {
+			t.Errorf("got %v at %d %%, want the error limit at 200 %%", err, info.FullPercent)
+		}
 	})
 }
 

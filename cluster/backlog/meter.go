@@ -29,7 +29,7 @@ const (
 )
 
 // Unlimited is the factor with which Admit never refuses.
-const Unlimited = math.MaxUint64
+const Unlimited = math.MaxFloat64
 
 // Meter knows how full the queues are. It measures when it is asked. Many goroutines may use it.
 type Meter struct {
@@ -61,6 +61,7 @@ type partition struct {
 	at        time.Time
 	took      time.Duration
 	changedAt time.Time // when measured last changed
+	overflow
 
 	mu sync.Mutex // Never held for long, because the goroutine that responds to all publishers takes it.
 	// Guarded by mu. index is written under both locks.
@@ -98,11 +99,17 @@ func HasLimit(t *state.Topic) bool {
 
 // Admit takes room for a batch of any size, if the partition is below its limits times factor. Otherwise it returns a
 // refusal. The caller must end the ticket.
-func (m *Meter) Admit(t *state.Topic, id topic.PartitionID, size Size, factor uint64) (Ticket, *Refusal) {
+func (m *Meter) Admit(t *state.Topic, id topic.PartitionID, size Size, factor float64) (Ticket, *Refusal) {
 	p := m.partition(id)
 	p.deciding.Lock()
 	defer p.deciding.Unlock()
 
+	m.refresh(p, t, id, factor)
+	return p.take(t, size, factor)
+}
+
+// refresh measures a partition again if that could change a decision. The caller holds p.deciding.
+func (m *Meter) refresh(p *partition, t *state.Topic, id topic.PartitionID, factor float64) {
 	view := m.view()
 	unmeasured := p.unmeasuredSize()
 	isFull := reached(t, p.measured.plus(unmeasured), factor) != ""
@@ -114,7 +121,10 @@ func (m *Meter) Admit(t *state.Topic, id topic.PartitionID, size Size, factor ui
 	if p.isStale(t) || mayHaveRoom && p.took < quickMeasurement || (mayHaveRoom || hasGrown) && p.hasRested() {
 		m.measure(p, view, t, id, admitReadBytes)
 	}
+}
 
+// take returns a ticket or a refusal. The caller holds p.deciding.
+func (p *partition) take(t *state.Topic, size Size, factor float64) (Ticket, *Refusal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -211,6 +221,12 @@ func (m *Meter) measure(p *partition, view *state.View, t *state.Topic, id topic
 	if size != p.measured {
 		p.changedAt = began
 	}
+	if fullness(t, size.plus(p.unmeasuredSize())) < 1 || p.topic != t {
+		p.overflow = overflow{}
+	} else if began.Sub(p.at) > overflowIdleMax {
+		p.ceiling = 0
+	}
+
 	p.topic = t
 	p.measured = size
 	p.next = view.NextOffset(id)
@@ -247,11 +263,11 @@ func (p *partition) isStale(t *state.Topic) bool {
 func (p *partition) hasRested() bool { return time.Since(p.at) >= measureTimeDivisor*p.took }
 
 // reached returns the setting whose value times factor a size has reached, or "".
-func reached(t *state.Topic, size Size, factor uint64) string {
+func reached(t *state.Topic, size Size, factor float64) string {
 	switch {
-	case t.Spec.MaxRecords > 0 && size.Records/factor >= t.Spec.MaxRecords:
+	case t.Spec.MaxRecords > 0 && float64(size.Records) >= factor*float64(t.Spec.MaxRecords):
 		return "max_records"
-	case t.Spec.MaxBytes > 0 && size.Bytes/factor >= t.Spec.MaxBytes:
+	case t.Spec.MaxBytes > 0 && float64(size.Bytes) >= factor*float64(t.Spec.MaxBytes):
 		return "max_bytes"
 	}
 	return ""

@@ -18,8 +18,9 @@ import (
 // itself, because that would stop the connection's other topics and its acknowledgements.
 
 const (
-	// workerFactor is how far beyond its limits a queue takes the batches of a client that must not wait for it.
-	workerFactor = 2
+	// feederFactor is how far beyond its limits a queue takes the batches of another full queue's workers. It leaves room
+	// for its own workers.
+	feederFactor = 1.5
 
 	// kafkaWorkerStall is how long a backlog must stand still before a Kafka worker counts as waiting for itself. It is
 	// twice the interval at which Kafka clients commit by default.
@@ -140,7 +141,7 @@ func (p *publication) isRepeat(view *state.View, b *state.PublishBatch) bool {
 func (p *publication) takeRoom(view *state.View, t *state.Topic, id topic.PartitionID,
 	size backlog.Size) *apierror.Error {
 	// The batches of one request for one partition are stored together, so the first must not lock out the others.
-	factor := uint64(1)
+	factor := 1.0
 	if p.isWhole && slices.Contains(p.admitted, id) {
 		factor = backlog.Unlimited
 	}
@@ -152,8 +153,11 @@ func (p *publication) takeRoom(view *state.View, t *state.Topic, id topic.Partit
 	if refusal != nil {
 		role = p.dependenceOn(view, t)
 	}
-	if role != independent || refusal != nil && p.worksForFullQueue(view) {
-		ticket, refusal = meter.Admit(t, id, size, workerFactor)
+	switch {
+	case role != independent:
+		ticket, refusal = meter.AdmitWorker(t, id, size)
+	case refusal != nil && p.worksForFullQueue(view):
+		ticket, refusal = meter.Admit(t, id, size, feederFactor)
 	}
 
 	if refusal == nil {
