@@ -786,7 +786,7 @@ def test_the_guide_works_with_its_policy(site: Site, monkeypatch: pytest.MonkeyP
         issue(broker, "cleaner", site.folder)
         purge = *command[:-2], "purge", "--force"
         refused = subprocess.run(purge, env=env_of("cleaner"), capture_output=True, text=True)
-        assert refused.returncode != 0 and "needs the permission admin" in refused.stderr
+        assert refused.returncode != 0 and "needs manage and admin" in refused.stderr
 
         with broker.client() as operator:
             assert operator.describe_group("celery.queue.celery").pending

@@ -83,3 +83,17 @@ def test_a_fork_waits_for_the_exit_of_a_thread_that_has_used_openssl(waxwing_bro
         print(os.path.exists(f"/proc/self/task/{{threads[0].native_id}}"))
     """
     assert output_of(source) == ["False"]
+
+
+def test_a_first_publish_imports_nothing(waxwing_broker: Broker, name: str) -> None:
+    """A child that is forked during an import inherits the module's lock."""
+    source = f"""
+        import sys, waxwing_mq
+
+        before = set(sys.modules)
+        with waxwing_mq.Client() as client:
+            client.create_topic("{name}")
+            client.publish("{name}", "first")
+        print(sorted(set(sys.modules) - before))
+    """
+    assert output_of(source) == ["[]"]

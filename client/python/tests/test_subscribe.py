@@ -72,6 +72,7 @@ def test_partitions_without_a_cursor_skip_nothing(waxwing: Client, name: str) ->
     assert read([cursor]) == numbers(6)[1:]
     assert read([]) == numbers(6)
     assert read([cursor], start="latest") == ["3"]
+    assert read([cursor], partition=1) == ["1", "4"]
 
 
 def test_missing_records_are_reported(waxwing: Client, waxwing_broker: Broker, name: str) -> None:

@@ -85,6 +85,7 @@ export class Subscriber extends Stream implements Subscription {
     this.#start = startOf(from);
     checkInteger("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
     for (const { topic, partition, incarnation, offset } of options.cursors ?? []) {
+      if (partition !== (options.partition ?? partition)) continue;
       this.#advance([{ topic, partition, incarnation, next: checkInteger("the offset of a cursor", offset) }]);
     }
   }

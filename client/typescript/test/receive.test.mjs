@@ -339,6 +339,7 @@ test("a subscription continues at the cursors of an earlier one", async (t) => {
   assert.deepEqual(await resumed(after("6")), ["1", "2", "4", "5", "7", "8"]);
   assert.deepEqual(await resumed([]), range(9));
   assert.deepEqual(await resumed(after("3"), "latest"), ["6"]);
+  assert.deepEqual(await texts(client, "resume", { cursors: after("3", "4"), partition: 2 }), ["2", "5", "8"]);
 
   await cli(broker, "topic", "purge", "resume", "--yes");
   await assert.rejects(texts(client, "resume", { cursors: after("0") }), { code: "trimmed" });

@@ -6,6 +6,7 @@ happen during the calls that release the GIL, and while a thread exits, because 
 
 from __future__ import annotations
 
+import importlib
 import os
 import sys
 from collections.abc import Callable
@@ -13,6 +14,10 @@ from collections.abc import Callable
 from ._native import Lock, monotonic, original, thread_id
 
 _WAIT_SECONDS = 5  # A destructor or a signal handler may block a thread for ever.
+
+# The standard library imports these for the first connection. A fork meanwhile would inherit the module's lock.
+for _module in ("encodings.idna", "calendar", "_strptime"):
+    importlib.import_module(_module)
 
 _native_id: Callable[[], int] = original("_thread", "get_native_id")
 

@@ -54,7 +54,8 @@ class Feed(Stream):
         self._cluster = ""
 
         # The position after the last received record of each partition.
-        self._positions = {(c.topic, c.partition): c for c in options.get("cursors", ())}
+        cursors = [c for c in options.get("cursors", ()) if c.partition == options.get("partition", c.partition)]
+        self._positions = {(c.topic, c.partition): c for c in cursors}
         self._positions_by_cluster: dict[str, dict[tuple[str, int], Cursor]] = {}  # The positions in other clusters.
         self._stops: dict[tuple[str, int], int] | None = None  # With stop_at_end: the end offset of each partition.
 

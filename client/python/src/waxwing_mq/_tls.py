@@ -207,7 +207,9 @@ def _next_ticket(tls: ssl.SSLObject, resumed: Ticket | None) -> Ticket | None:
     # A resumed session has no chain, so it inherits the expiry.
     if resumed:
         return Ticket(session, resumed.expires, now)
-    return Ticket(session, min(ssl.cert_time_to_seconds(cert["notAfter"]) for cert in verified_chain(tls)), now)
+    with using_openssl:  # strptime has a global lock, too.
+        expires = min(ssl.cert_time_to_seconds(cert["notAfter"]) for cert in verified_chain(tls))
+    return Ticket(session, expires, now)
 
 
 def _check_issuers(tls: ssl.SSLObject, trust_domain: str) -> None:

@@ -37,8 +37,8 @@ def _scheduled_ids(client: Client, topics: list[str], count: int) -> list[int]:
     try:
         return [record.id for record in client.list_scheduled(all=True) if record.topic in topics]
     except DeniedError as error:
-        problem = "other identities have sent tasks with a countdown or an eta, so nothing was purged"
-        raise DeniedError(f"purge {topics[0]}: {problem}; that needs the permission admin", "denied") from error
+        problem = "other identities have sent tasks with a countdown or an eta, so this queue was not purged"
+        raise DeniedError(f"purge {topics[0]}: {problem}; that needs manage and admin", "denied") from error
 
 
 async def _cancel_all(engine: Engine, ids: list[int]) -> int:
