@@ -15,7 +15,7 @@ const day = 24 * time.Hour
 
 // ParseDuration reads a duration that is not negative: 500ms, 90m, 1d12h or 2w. A day has 24 hours.
 func ParseDuration(s string) (time.Duration, error) {
-	d, err := str2duration.ParseDuration(s)
+	d, err := str2duration.ParseDuration(strings.TrimSpace(s))
 	if err != nil || d < 0 {
 		return 0, fmt.Errorf("%.64q is not a duration; write 90m, 168h or 7d", s)
 	}

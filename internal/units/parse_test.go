@@ -10,7 +10,8 @@ import (
 func TestParseDuration(t *testing.T) {
 	for text, want := range map[string]time.Duration{"0": 0, "0s": 0, "500ms": 500 * time.Millisecond,
 		"1d": 24 * time.Hour, "1d12h": 36 * time.Hour, "168h0m0s": 168 * time.Hour,
-		"36500d": 36_500 * 24 * time.Hour, "2w": 14 * 24 * time.Hour, "1.5d": 36 * time.Hour} {
+		"36500d": 36_500 * 24 * time.Hour, "2w": 14 * 24 * time.Hour, " 5s": 5 * time.Second,
+		"1.5d": 36 * time.Hour} {
 		if got, err := units.ParseDuration(text); got != want || err != nil {
 			t.Errorf("%s is %v, %v; want %v", text, got, err, want)
 		}

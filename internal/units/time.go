@@ -3,6 +3,7 @@ package units
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -42,8 +43,16 @@ func ParseTime(text string, now time.Time, direction Direction) (time.Time, erro
 	return t, err
 }
 
-// zoneLayouts are the ways in which RFC 3339, ISO 8601, PostgreSQL, Git, Go and the web UI write a zone.
-var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " UTC", " -0700 MST"}
+// zoneLayouts are the ways in which RFC 3339, ISO 8601, PostgreSQL, Git and the web UI write a zone.
+var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " UTC"}
+
+var (
+	// zoneName matches the name that Go prints after an offset.
+	zoneName = regexp.MustCompile(`( [+-]\d{4}) [A-Z]{3,5}$`)
+
+	// lostPlus matches an offset whose plus sign has become a space, as it does in the query of a URL.
+	lostPlus = regexp.MustCompile(` (\d\d(:?\d\d)?)$`)
+)
 
 // webUILayout is how the tables of the web UI print a time, which is in UTC.
 const webUILayout = "2006-01-02 15:04:05.000"
@@ -56,6 +65,10 @@ func ParseTimestamp(text string) (time.Time, error) {
 	date, clock := text, "00:00Z"
 	if i := strings.IndexAny(text, "T "); i >= 0 {
 		date, clock = text[:i], text[i+1:]
+	}
+	if strings.Contains(clock, " ") {
+		clock = zoneName.ReplaceAllString(clock, "$1")
+		clock = lostPlus.ReplaceAllString(clock, "+$1")
 	}
 	iso := date + "T" + clock
 

@@ -3,18 +3,24 @@ package yamlfile
 import (
 	"bytes"
 	"errors"
+	"regexp"
 
 	"go.yaml.in/yaml/v4"
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
+
+	"github.com/waxwing-mq/waxwing/internal/bom"
 )
 
 const (
 	depthMax = 64
 
-	// valuesMax leaves room for the export of a cluster at its limits. A value takes up to 400 bytes of memory.
-	valuesMax     = 1_000_000
-	tooManyValues = "the file has more than 1,000,000 values; split it"
+	// valuesMax leaves room for about 50,000 topics. A value takes up to 400 bytes of memory.
+	valuesMax     = 300_000
+	tooManyValues = "the file has more than 300,000 values; split it"
 )
+
+// tagUse matches an exclamation mark in a line that is neither a directive nor a comment.
+var tagUse = regexp.MustCompile(`(^|[\n\r\x{85}\x{2028}\x{2029}])([^%#!\n][^\n]*)?!`)
 
 // Problem says why a file cannot be parsed.
 type Problem struct {
@@ -24,6 +30,15 @@ type Problem struct {
 
 // Parse returns the documents of a file, or else a problem. Following their aliases takes bounded time.
 func Parse(text []byte) ([]yaml.Node, *Problem) {
+	text, err := bom.Decode(text)
+	if err != nil {
+		return nil, &Problem{Text: err.Error()}
+	}
+
+	// The parser copies the prefix of a directive into each tag. A stored policy may have a directive without tags.
+	if bytes.Contains(text, []byte("%TAG")) && tagUse.Match(text) {
+		return nil, &Problem{Text: "the directive %TAG is not supported; remove it and its tags"}
+	}
 	if countIndicators(text) > valuesMax {
 		return nil, &Problem{Text: tooManyValues}
 	}
@@ -51,9 +66,9 @@ func countIndicators(text []byte) (count int) {
 		switch c {
 		case ',', ':', '[', '{', '?':
 			count++
-		case '-':
-			// A hyphen inside a name begins nothing.
-			if i+1 == len(text) || text[i+1] <= ' ' {
+		case '-', '.':
+			// Inside a name, these begin neither an item nor a document.
+			if i+1 == len(text) || text[i+1] <= ' ' || text[i+1] > '~' {
 				count++
 			}
 		}
@@ -91,11 +106,14 @@ func explain(text []byte, err error) *Problem {
 	}
 
 	problem := &Problem{Line: load.Mark.Line, Text: prefix + load.Message}
-	switch line := lineOf(text, load.Mark.Line); {
+	line := bytes.TrimLeft(lineOf(text, load.Mark.Line), " ")
+	switch {
 	case load.Stage == yaml.ReaderStage:
 		problem.Text += "; save the file as UTF-8 text"
-	case bytes.HasPrefix(bytes.TrimLeft(line, " \x00"), []byte("\t")): // UTF-16 has the zeros.
+	case bytes.HasPrefix(line, []byte("\t")):
 		problem.Text = prefix + "the line is indented with a tab; use spaces"
+	case bytes.HasPrefix(line, []byte("\u00a0")):
+		problem.Text = prefix + "the line is indented with a no-break space; use ordinary spaces"
 	case load.Stage == yaml.ScannerStage && bytes.ContainsAny(line, "*>"):
 		problem.Text += " (patterns that begin with '*' or '>' need quotes)"
 	}

@@ -184,6 +184,10 @@ func (m *manifest) entries(n *yaml.Node, what string, visit func(key, value *yam
 		}
 
 		key := followAlias(pair[0])
+		if key.Value == "<<" {
+			m.problem(m.origin(key), "merge keys (<<) are not supported; repeat the settings, or use an alias for all of them")
+			continue
+		}
 		if seen[key.Value] {
 			m.problem(m.origin(key), "%.64q is given twice", key.Value)
 			continue
