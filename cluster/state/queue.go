@@ -70,7 +70,7 @@ func (q *Queue) isConsumed() bool {
 func (q *Queue) emptiedBy(g *Group) bool { return len(g.Spec.Filters) == 0 && g.Spec.Matches(q.Name) }
 
 func (q *Queue) emptiedByKafka(g *KafkaGroup) bool {
-	return !q.view.HasAttachments() || len(q.view.Attachment(q.Name, g.Name).consumers) > 0
+	return q.view.CommitsAcknowledge(q.Name, g.Name)
 }
 
 // queuesWithMatchingGroups returns all queues, each with the groups that consume it or put dead letters into it. In

@@ -28,6 +28,12 @@ func (q *Queue) NeededOnlyBy(group topic.Name) (count uint64) {
 	return count
 }
 
+// CommitsAcknowledge reports whether the commits of a Kafka group let a queue delete jobs.
+func (v *View) CommitsAcknowledge(queue, group topic.Name) bool {
+	attachment := v.Attachment(queue, group)
+	return !v.HasAttachments() || attachment != nil && len(attachment.consumers) > 0
+}
+
 // Originals counts the jobs that the queue keeps because a group can replay their dead letters.
 func (q *Queue) Originals(g *Group) (count uint64) {
 	for _, id := range q.Partitions {

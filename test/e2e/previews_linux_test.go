@@ -40,6 +40,11 @@ var confirmationCases = []struct {
 
 	check, shows string // a command that runs afterwards, and a regular expression for its output
 }{
+	// This case comes first, so that $S is its scheduled record.
+	{name: "removal asks again for a record in place of a scheduled one",
+		setup: "topic create $N; pub $N soon --delay 1h", command: "topic rm $N",
+		meanwhile: "schedule cancel $S; pub $N job", questions: 2, code: cmdtest.ExitFailure,
+		check: "topic show $N", shows: `\nrecords\s+1\n`},
 	{name: "purge stops at the shown end", setup: plainJobs + "; pub $N later --delay 1h", command: "topic purge $N",
 		meanwhile: "topic alter $N --partitions 2; " + moreJobs, questions: 1,
 		says: `delete: 20\..*Scheduled records that stay: 1\.`, check: "topic show $N", shows: `\nrecords\s+30\n`},
@@ -49,6 +54,9 @@ var confirmationCases = []struct {
 	{name: "removal asks again for scheduled records", setup: plainJobs, command: "topic rm $N",
 		meanwhile: "pub $N later --delay 1h", questions: 2, code: cmdtest.ExitFailure,
 		says: `Scheduled records to delete: 1\.`, check: "topic show $N", shows: `\nrecords\s+20\n`},
+	{name: "short max_age asks again", setup: queueJobs, command: "topic alter $N --max-age 20s", meanwhile: moreJobs,
+		questions: 2, code: cmdtest.ExitFailure, says: "up to 20 of 20.*up to 50 of 50",
+		check: "topic show $N", shows: `max_age\s+unlimited`},
 	{name: "removal of less goes ahead", setup: plainJobs, command: "topic rm $N", meanwhile: "topic purge $N -y",
 		questions: 1, check: "topic create $N", shows: `\nrecords\s+0\n`},
 	{name: "lower limit asks again", setup: plainJobs, command: "topic alter $N --max-records 15", meanwhile: moreJobs,
@@ -72,6 +80,16 @@ var confirmationCases = []struct {
 	{name: "reset to latest repeats nothing", setup: plainJobs, command: "group reset $N.g --to latest -o json",
 		meanwhile: moreJobs + "; sub -g $N.g -n 40", questions: 1, says: `"to": 40,.*"again": 0,`,
 		check: "group show $N.g -o json", shows: `"pending": 10,`},
+	{name: "reset to latest leaves a partition that is past the end", setup: plainJobs,
+		command: "group reset $N.g --to latest", questions: 1,
+		meanwhile: moreJobs + "; sub -g $N.g -n 20; sub -g $N.g -n 1 --exec false; sub -g $N.g -n 9",
+		check:     "group show $N.g -o json", shows: `"pending": 21,`},
+	{name: "reset of a detached group names the queue", setup: queueJobs + "; topic detach $N $N.g -y",
+		command: "group reset $N.g --to latest", questions: 1, meanwhile: "topic show $N",
+		says: "queue $N deletes up to 20", check: "topic show $N", shows: `\nrecords\s+20\n`},
+	{name: "reset names waiting replays", setup: deadJobs + "; dlq replay $N.g -y",
+		command: "group reset $N.g --to latest", questions: 1, meanwhile: "topic show $N",
+		says: "Replayed records that are still delivered: 2\\.", check: "topic show $N", shows: "lag 2,"},
 	{name: "reset refuses a topic that has become a queue", setup: plainJobs, command: "group reset $N.g --to latest",
 		meanwhile: "topic alter $N --queue -y", questions: 1, code: cmdtest.ExitFailure, says: "more than was confirmed",
 		check: "topic show $N", shows: "lag 20,"},
@@ -96,6 +114,9 @@ var confirmationCases = []struct {
 		code: cmdtest.ExitUsage, check: "topic show $N", shows: `attached\s+$N.g `},
 	{name: "script applies other topics", setup: sharedJobs, manifest: "groups: {$N.g: {topics: [$N.other]}}",
 		command: "apply -f $F", code: cmdtest.ExitUsage, check: "topic show $N", shows: `attached\s+$N.g `},
+	{name: "script takes two groups from a queue", setup: sharedJobs + "; group create $N $N.slow",
+		manifest: "groups: {$N.g: {topics: [$N.other]}, $N.slow: {topics: [$N.other]}}", command: "apply -f $F",
+		code: cmdtest.ExitUsage, says: "Together with.*Make 2 changes", check: "topic show $N", shows: `attached\s+$N.g `},
 	{name: "script drops dead letters", setup: deadJobs, command: "group alter $N.g --dead-letter $N.new",
 		code: cmdtest.ExitUsage, check: "topic show $N", shows: "2 dead"},
 
@@ -127,6 +148,7 @@ func TestCommandsDoNoMoreThanWasConfirmed(t *testing.T) {
 				return out.String()
 			}
 			run(c.setup)
+			scheduled, _, _ := strings.Cut(run("schedule ls"), "\t")
 
 			keyboard, terminal := openTerminal(t)
 			var input io.Reader = terminal
@@ -139,7 +161,7 @@ func TestCommandsDoNoMoreThanWasConfirmed(t *testing.T) {
 				questions++
 				answer := "n"
 				if questions == 1 {
-					run(c.meanwhile)
+					run(strings.ReplaceAll(c.meanwhile, "$S", scheduled))
 					answer = "y"
 				}
 				fmt.Fprintln(keyboard, answer)

@@ -108,19 +108,23 @@ func purgeExtent(view *state.View, t *state.Topic) *extent {
 }
 
 // removalExtent counts all records that a topic has ever had, so that it grows even if retention deletes as many as
-// arrive. A scheduled record counts the same before and after it is due.
+// arrive. A scheduled record that is canceled makes no room for one that is stored.
 func removalExtent(view *state.View, t *state.Topic) *extent {
 	var appended, scheduled uint64
 	for _, id := range t.Partitions {
 		appended += uint64(view.NextOffset(id))
 		scheduled += view.ScheduledFor(id)
 	}
-	return &extent{action: "delete", subject: uint64(t.Incarnation), counts: []uint64{appended + scheduled}}
+
+	return &extent{action: "delete", subject: uint64(t.Incarnation), counts: []uint64{appended, appended + scheduled}}
 }
 
-// alterExtent is for a change of settings that deletes some records at once.
-func alterExtent(t *state.Topic, deleted uint64) *extent {
-	return &extent{action: "alter", subject: uint64(t.Incarnation), counts: []uint64{deleted}}
+const alterAction = "alter"
+
+// alterExtent is for a change of settings that deletes some records at once. That includes the records that reach
+// max_age before the log time untilMs.
+func alterExtent(t *state.Topic, deleted uint64, untilMs int64) *extent {
+	return &extent{action: alterAction, subject: uint64(t.Incarnation), counts: []uint64{deleted, uint64(untilMs)}}
 }
 
 // plural writes a count with its noun.

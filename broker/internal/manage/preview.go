@@ -63,8 +63,9 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	}
 
 	loss := &protocol.TopicLoss{Incarnation: uint64(t.Incarnation), Restored: view.Import(t.Name) != nil}
+	untilMs := c.Node.Replica.LogTimeMs() + previewAhead.Milliseconds()
 	if action == "" {
-		loss.Confirm = alterExtent(t, 0).token()
+		loss.Confirm = alterExtent(t, 0, 0).token()
 		return loss, nil
 	}
 
@@ -80,13 +81,13 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 		p.becomesQueue = next.Queue && !t.Spec.Queue
 
 		// Lower limits delete nothing from a queue.
-		retention, deleted := p.retention(&next, previewAhead)
+		retention, deleted := p.retention(&next, untilMs)
 		if len(retention) > 0 || !next.Queue {
 			loss.Lines = slices.Concat(retention, p.groupLines(), p.originalLines())
 		}
 
 		loss.Deletes = deleted > 0
-		loss.Confirm = alterExtent(t, deleted).token()
+		loss.Confirm = alterExtent(t, deleted, untilMs).token()
 		return loss, nil
 	}
 

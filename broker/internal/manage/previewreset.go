@@ -26,9 +26,11 @@ type resetPlanner struct {
 	request *protocol.GroupReset
 
 	moves                   []protocol.GroupMove
-	starts                  []state.Position
+	ends                    []state.Position // where the group is afterward
+	starts                  []state.Position // those of ends that the command sets
 	again, skipped, deleted uint64
-	deletedFrom             map[topic.Name]uint64 // the skipped jobs of each queue
+	replays                 uint64
+	deletedFrom             map[topic.Name]uint64 // the jobs that each queue may delete
 }
 
 // planReset returns the plan for the client, and the new positions for the command. spec has the group's topics. With
@@ -50,8 +52,12 @@ func planReset(c *session.Caller, view *state.View, g anyGroup, spec *state.Grou
 		return nil, nil, fail
 	}
 
+	if g.Kafka != nil {
+		r.addOldCommits()
+	}
+
 	plan := &protocol.GroupPlan{Moves: r.moves, Kafka: g.Kafka != nil}
-	reach := &extent{action: resetAction, ends: r.starts}
+	reach := &extent{action: resetAction, ends: r.ends}
 	if plan.Kafka {
 		reach.subject = uint64(g.Kafka.CreatedMs)
 	} else {
@@ -67,14 +73,14 @@ func planReset(c *session.Caller, view *state.View, g anyGroup, spec *state.Grou
 	}
 
 	switch {
-	case len(r.starts) == 0:
+	case len(r.ends) == 0:
 		return nil, nil,
 			apierror.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",
 				m.Name, m.Name)
-	case m.Start == protocol.StartOffset && len(r.starts) != 1:
+	case m.Start == protocol.StartOffset && len(r.ends) != 1:
 		return nil, nil,
 			apierror.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",
-				len(r.starts))
+				len(r.ends))
 	}
 
 	plan.Partial = m.Topic == "" && !g.isVisible(c.Subject(), view)
@@ -138,6 +144,10 @@ func (r *resetPlanner) addConfirmed(ids []topic.PartitionID) *apierror.Error {
 		part, _ := r.view.Partition(id)
 		if r.request.Start == protocol.StartLatest {
 			cursor, _ := r.cursor(part)
+			if cursor.AckFloor >= to && r.group.Native != nil {
+				r.keep(part, cursor.AckFloor)
+				continue
+			}
 			to = cursor.NextUnsettled(to)
 		}
 
@@ -146,6 +156,43 @@ func (r *resetPlanner) addConfirmed(ids []topic.PartitionID) *apierror.Error {
 		}
 	}
 	return nil
+}
+
+// keep leaves a partition as it is. Setting the same position again would forget what is settled beyond it.
+func (r *resetPlanner) keep(part state.Partition, at topic.Offset) {
+	r.ends = append(r.ends, state.Position{Partition: part.ID, Offset: at})
+	r.moves = append(r.moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index, From: int64(at),
+		To: int64(at), End: int64(part.Next)})
+}
+
+// addOldCommits counts what a Kafka group has committed in the queues that it could not empty so far. The reset
+// attaches the group with the caller's permissions, which turns those commits into acknowledgements.
+func (r *resetPlanner) addOldCommits() {
+	seen := map[string]bool{}
+	for _, move := range r.moves {
+		if seen[move.Topic] {
+			continue
+		}
+		seen[move.Topic] = true
+
+		t, _ := r.view.Topic(topic.Name(move.Topic))
+		if !t.Spec.Queue || r.view.CommitsAcknowledge(t.Name, r.group.Kafka.Name) {
+			continue
+		}
+
+		for _, id := range t.Partitions {
+			part, _ := r.view.Partition(id)
+			cursor, _ := r.cursor(part)
+			r.addDeleted(t.Name, uint64(min(cursor.AckFloor, part.Next)-part.Low))
+		}
+	}
+}
+
+func (r *resetPlanner) addDeleted(queue topic.Name, jobs uint64) {
+	if jobs > 0 {
+		r.deletedFrom[queue] += jobs
+		r.deleted += jobs
+	}
 }
 
 // cursor returns the group's position in a partition. If the caller may not learn what the group's filters have
@@ -197,14 +244,18 @@ func (r *resetPlanner) add(part state.Partition, to topic.Offset) *apierror.Erro
 	}
 	again = max(again, 0)
 
-	// A reset attaches a Kafka group.
-	if t.Spec.Queue && skipped > 0 && (isAttached || r.group.Kafka != nil || !r.view.HasAttachments()) {
-		r.deletedFrom[t.Name] += skipped
-		r.deleted += skipped
+	// A detached group counts, too, because it is attached again when a member joins.
+	if t.Spec.Queue {
+		r.addDeleted(t.Name, skipped)
+	}
+
+	for range cursor.PendingReplays() {
+		r.replays++
 	}
 
 	r.again += uint64(again)
 	r.skipped += skipped
+	r.ends = append(r.ends, state.Position{Partition: part.ID, Offset: to})
 	r.starts = append(r.starts, state.Position{Partition: part.ID, Offset: to})
 	r.moves = append(r.moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
 		From: int64(cursor.AckFloor), To: int64(to), End: int64(part.Next), Again: again, Skipped: int64(skipped)})
@@ -215,14 +266,17 @@ func (r *resetPlanner) add(part state.Partition, to topic.Offset) *apierror.Erro
 func (r *resetPlanner) lines(plan *protocol.GroupPlan) []string {
 	lines := []string{fmt.Sprintf("The group gets up to %s again, and skips up to %s.", plural(r.again, "record"),
 		plural(r.skipped, "record"))}
-	if !plan.Kafka && r.request.Start != protocol.StartLatest {
-		lines = append(lines, "Records that its members finish before the reset may also be delivered again.")
+	if !plan.Kafka {
+		lines = append(lines, "Records from the new position on that its members finish meanwhile may be delivered again.")
+	}
+	if r.replays > 0 {
+		lines = append(lines, fmt.Sprintf("Replayed records that are still delivered: %d.", r.replays))
 	}
 
 	queues := slices.Sorted(maps.Keys(r.deletedFrom))
 	for _, queue := range queues[:min(len(queues), unfinishedShown)] {
 		lines = append(lines, fmt.Sprintf("The queue %s deletes up to %s, once its other groups have finished them.",
-			queue, plural(r.deletedFrom[queue], "skipped job")))
+			queue, plural(r.deletedFrom[queue], "job")))
 	}
 
 	switch {

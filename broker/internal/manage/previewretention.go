@@ -44,14 +44,21 @@ func checkConfirmedRetention(c *session.Caller, m *protocol.TopicAlter) *apierro
 	}
 	defer c.Account.Matching.Release(1)
 
+	confirmed, fail := parseExtent(m.Confirm, alterAction, 2)
+	if fail != nil {
+		return fail
+	}
+
+	// Counting up to the preview's time keeps records that have only grown older from causing a conflict.
+	untilMs := max(int64(confirmed.counts[1]), c.Node.Replica.LogTimeMs())
 	p := preview{caller: c, view: view, topic: t}
-	_, deleted := p.retention(&next, 0)
-	return alterExtent(t, deleted).checkWithin(m.Confirm, "topic "+m.Name)
+	_, deleted := p.retention(&next, untilMs)
+	return alterExtent(t, deleted, 0).checkWithin(m.Confirm, "topic "+m.Name)
 }
 
 // retention says what the topic would delete with other settings, and returns the most records that go at once. That
-// includes those that reach max_age within the time ahead.
-func (p *preview) retention(next *state.Spec, ahead time.Duration) (lines []string, atOnce uint64) {
+// includes those that reach max_age before the log time untilMs.
+func (p *preview) retention(next *state.Spec, untilMs int64) (lines []string, atOnce uint64) {
 	old := &p.topic.Spec
 	lowersAge := setting.IsTighter(next.MaxAge, old.MaxAge)
 
@@ -67,7 +74,7 @@ func (p *preview) retention(next *state.Spec, ahead time.Duration) (lines []stri
 		part, _ := p.view.Partition(id)
 		all += part.Next - part.Low
 
-		low := max(part.Low, p.lowByAge(&part, next.MaxAge, ahead), p.lowBySize(&part, next.MaxBytes))
+		low := max(part.Low, p.lowByAge(&part, next.MaxAge, untilMs), p.lowBySize(&part, next.MaxBytes))
 		if next.MaxRecords > 0 && uint64(part.Next) > next.MaxRecords {
 			low = max(low, part.Next-topic.Offset(next.MaxRecords))
 		}
@@ -137,12 +144,12 @@ func spellAge(age time.Duration) string {
 }
 
 // lowByAge returns an offset from which a limit on the age keeps all records. It does not read the bucket.
-func (p *preview) lowByAge(part *state.Partition, limit, ahead time.Duration) topic.Offset {
+func (p *preview) lowByAge(part *state.Partition, limit time.Duration, untilMs int64) topic.Offset {
 	if limit == 0 {
 		return 0
 	}
 
-	beforeMs := p.view.ExpiryMs(p.caller.Node.Replica.LogTimeMs()+ahead.Milliseconds(), limit)
+	beforeMs := p.view.ExpiryMs(untilMs, limit)
 	low, err := p.caller.Node.Store.Local.LowOffsetByAge(part.ID, beforeMs)
 	if err != nil {
 		return part.Next

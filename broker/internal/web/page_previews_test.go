@@ -67,6 +67,20 @@ func TestResetPageSaysWhatAQueueDeletes(t *testing.T) {
 	})
 }
 
+// The reset attaches the group again, which turns its old commits into acknowledgements.
+func TestResetOfADetachedKafkaGroupCountsItsCommits(t *testing.T) {
+	withJobs(t, client.TopicSpec{Queue: true}, func(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
+		kafkatest.Do[kmsg.Response](kafkatest.Dial(t, s.Nodes["n1"], "ops"), &kmsg.OffsetCommitRequest{Version: 2,
+			Group: "flink", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "jobs",
+				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 70}}}}})
+
+		const path, plan = "/v1/groups/flink/reset", `{"to":"latest","dry_run":true}`
+		ops.Do("POST", path, plan).Want(200, "deletes no records")
+		clienttest.Check(t, s.Ops.Topics().Detach(t.Context(), "jobs", "flink"))
+		ops.Do("POST", path, plan).Want(200, "queue jobs deletes up to 70")
+	})
+}
+
 func TestResetPageSaysThatHiddenTopicsStay(t *testing.T) {
 	withJobs(t, client.TopicSpec{}, func(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 		s.Topic("secret", client.TopicSpec{})
@@ -136,6 +150,7 @@ func TestHTTPSChangesTakeOnlyWhatWasPreviewed(t *testing.T) {
 			s.Publish("jobs", pagetest.Orders(5)...)
 			ops.Do(c.method, c.path+"?confirm="+token, c.body).Want(409, "more than was confirmed")
 			ops.Do(c.method, c.path+"?confirm=1.2", c.body).Want(400, "preview")
+			ops.Do(c.method, c.path+"?confirm=", c.body).Want(400, "empty")
 		}
 
 		// A Kafka group has no count of resets, so only the token notices that it has moved back.
@@ -153,6 +168,7 @@ func TestHTTPSChangesTakeOnlyWhatWasPreviewed(t *testing.T) {
 		commit(10)
 		ops.Do("POST", reset, toLatest).Want(409, "more than was confirmed")
 		commit(50)
+		ops.Do("POST", reset, `{"to":"latest","confirm":""}`).Want(400, "empty")
 		ops.Do("POST", reset, toLatest).Want(200, `"to":90,`)
 		ops.Do("POST", topic+"/purge?confirm="+purge, "").Want(200, `"records":5,`)
 	})

@@ -452,7 +452,27 @@ func (p *plan) previewDeletions(ctx context.Context) error {
 		}
 	}
 
+	p.combineGroupLosses()
 	return nil
+}
+
+// combineGroupLosses corrects the previews if several groups give up jobs. Each preview assumes that the other groups
+// still keep them.
+func (p *plan) combineGroupLosses() {
+	var leaving []*change
+	for _, c := range p.changes {
+		if c.Kind == "group" && len(c.loss.Lines) > 0 {
+			leaving = append(leaving, c)
+		}
+	}
+	if len(leaving) < 2 {
+		return
+	}
+
+	for _, c := range leaving {
+		c.loss.Deletes = true
+		c.Details = append(c.Details, "Together with the changes of other groups, all of these may be deleted at once.")
+	}
 }
 
 // previewChange sets the loss of a change.

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -49,7 +50,7 @@ func (a *App) DeleteConfirmed(ctx context.Context, d *Deletion, loss client.Topi
 
 		// With an unchanged preview, the conflict has another cause.
 		next, err := d.Preview(ctx)
-		if err != nil || next.Confirm == loss.Confirm {
+		if err != nil || !d.hasChanged(loss, next) {
 			return refusal
 		}
 
@@ -59,6 +60,15 @@ func (a *App) DeleteConfirmed(ctx context.Context, d *Deletion, loss client.Topi
 			return err
 		}
 	}
+}
+
+// hasChanged compares two previews. Only the token shows that a group was replaced. But the token of a change of
+// settings has a time, so there the lines decide.
+func (d *Deletion) hasChanged(before, after client.TopicLoss) bool {
+	if d.Tunes && before.Incarnation != 0 {
+		return before.Incarnation != after.Incarnation || !slices.Equal(before.Lines, after.Lines)
+	}
+	return before.Confirm != after.Confirm
 }
 
 func (a *App) confirmLoss(d *Deletion, loss client.TopicLoss) error {

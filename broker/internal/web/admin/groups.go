@@ -148,7 +148,7 @@ type groupReset struct {
 	Topic     string  `json:"topic,omitempty" doc:"Only this topic."`
 	Partition *uint32 `json:"partition,omitempty" doc:"Only this partition."`
 	DryRun    bool    `json:"dry_run,omitempty" doc:"Only return the plan."`
-	Confirm   string  `json:"confirm,omitempty" doc:"From a dry run. The group moves to the positions of that plan."`
+	Confirm   *string `json:"confirm,omitempty" doc:"From a dry run. The group moves to the positions of that plan."`
 }
 
 type resetPlan struct {
@@ -160,7 +160,13 @@ type resetPlan struct {
 
 // resetGroup moves a group to another position, or only returns the plan for that.
 func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
-	m := &protocol.GroupReset{Name: r.PathValue("group"), Topic: to.Topic, Dry: true, Confirm: to.Confirm}
+	m := &protocol.GroupReset{Name: r.PathValue("group"), Topic: to.Topic, Dry: true}
+	if to.Confirm != nil {
+		m.Confirm = *to.Confirm
+		if m.Confirm == "" {
+			return none, apierror.Invalid("confirm is empty; give it a value, or omit it")
+		}
+	}
 	if m.Start, m.Value, err = parsePosition("to", to.To); err != nil {
 		return none, err
 	}

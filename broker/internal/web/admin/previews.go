@@ -10,7 +10,9 @@ import (
 )
 
 // confirmParams are those of a change that has a preview.
-var confirmParams = []api.Param{{Name: "confirm", Doc: "From a preview. The change takes no more than that showed."}}
+var confirmParams = []api.Param{
+	{Name: "confirm", NotEmpty: true, Doc: "From a preview. The change takes no more than that showed."},
+}
 
 // topicPreview describes the body of previewTopic.
 type topicPreview struct {

@@ -109,6 +109,7 @@ type Param struct {
 	In       string // "header", "path" or "query", which is the default
 	Type     any    // any value of the parameter's type, such as Integer; nil means a string
 	Required bool   // only for the OpenAPI document; the handler must check it
+	NotEmpty bool   // an empty value is refused, because leaving the parameter out makes the call do more
 	Doc      string
 }
 

@@ -83,6 +83,9 @@ func (r *Request) parseQuery() (err error) {
 		if p.in() == "query" {
 			known = append(known, p.Name)
 		}
+		if p.NotEmpty && r.query.Has(p.Name) && r.Query(p.Name) == "" {
+			return apierror.Invalid("the parameter %s is empty; give it a value, or omit it", p.Name)
+		}
 	}
 
 	for name := range r.query {
