@@ -4,5 +4,5 @@
 // command ends. The command can write to the terminal, but cannot open /dev/tty to ask a question.
 //
 // The command and its children never outlive this program, even after SIGKILL. Only a child that leaves the command's
-// process group, as a daemon does, escapes.
+// session, as a daemon does, escapes. On other systems than Linux, it is enough to leave the process group.
 package shell

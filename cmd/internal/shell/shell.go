@@ -40,12 +40,12 @@ func (c *Command) Run(ctx context.Context) error {
 		return err
 	}
 
-	sh := exec.CommandContext(ctx, "sh", "-c", announceGroup+c.Line)
+	sh := exec.CommandContext(ctx, "sh", "-c", announceSession+c.Line)
 	sh.Env = c.Env
 	sh.Stdin, sh.Stdout, sh.Stderr = c.Stdin, c.Stdout, c.Stderr
 	sh.ExtraFiles = []*os.File{w.pipe}
 	sh.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	sh.Cancel = func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGTERM) }
+	sh.Cancel = func() error { return signalSession(sh.Process.Pid, syscall.SIGTERM) }
 	sh.WaitDelay = killDelay
 
 	err = sh.Run()
@@ -53,12 +53,12 @@ func (c *Command) Run(ctx context.Context) error {
 	case sh.Process == nil:
 		w.dismiss()
 	case ctx.Err() != nil:
-		_ = syscall.Kill(-sh.Process.Pid, syscall.SIGKILL) // It fails if no child is left.
+		_ = signalSession(sh.Process.Pid, syscall.SIGKILL) // It fails if no child is left.
 		w.dismiss()
-	case c.StartsServices || !groupExists(sh.Process.Pid):
+	case c.StartsServices || !sessionExists(sh.Process.Pid):
 		w.dismiss()
 	default:
-		go dismissAfterGroup(w, sh.Process.Pid)
+		go dismissAfterSession(w, sh.Process.Pid)
 	}
 
 	if errors.Is(err, exec.ErrWaitDelay) { // The command has succeeded, but left a process in the background.
@@ -67,13 +67,11 @@ func (c *Command) Run(ctx context.Context) error {
 	return err
 }
 
-// dismissAfterGroup keeps the watchdog until the background processes have ended. It must not stay longer, because the
-// system may then reuse the group's ID.
-func dismissAfterGroup(w *watchdog, group int) {
-	for groupExists(group) {
+// dismissAfterSession keeps the watchdog until the background processes have ended. It must not stay longer, because
+// the system may then reuse the session's ID.
+func dismissAfterSession(w *watchdog, session int) {
+	for sessionExists(session) {
 		tick.Pause(context.Background(), backgroundPoll)
 	}
 	w.dismiss()
 }
-
-func groupExists(group int) bool { return syscall.Kill(-group, 0) == nil }

@@ -9,13 +9,19 @@ import (
 )
 
 const (
-	// watchdogScript reads the ID of a process group, and kills that group when its input ends. It ignores the signals
-	// that a service manager sends to all processes at once.
-	watchdogScript = `trap '' HUP INT TERM; read -r group || exit; read -r _; kill -s KILL -- "-$group"`
+	// watchdogScript reads the ID of a session, and kills it as signalSession does when its input ends. It ignores the
+	// signals that a service manager sends to all processes at once. In a stat file, the program's name is followed by
+	// state, parent, process group and session.
+	watchdogScript = `trap '' HUP INT TERM; read -r session || exit; read -r _; kill -s KILL -- "-$session"
+for file in /proc/[0-9]*/stat; do
+	read -r stat <"$file" || continue
+	set -- ${stat##*") "}
+	[ "$4" = "$session" ] && [ "$3" -gt 1 ] && kill -s KILL -- "-$3"
+done`
 
-	// announceGroup precedes each command. The command tells the watchdog its own ID, so that there is no moment in which
-	// it runs unwatched.
-	announceGroup = `echo $$ >&3; exec 3>&-; `
+	// announceSession precedes each command. The command tells the watchdog its own ID, so that there is no moment in
+	// which it runs unwatched.
+	announceSession = `echo $$ >&3; exec 3>&-; `
 )
 
 // watchdog is a process that kills a command when this program ends. It reads from a pipe, which the kernel closes
