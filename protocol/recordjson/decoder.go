@@ -47,7 +47,10 @@ type bytesMember struct {
 }
 
 // IsBlank reports whether a line has only white space. Readers of JSON lines skip such a line, but count it.
-func IsBlank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
+func IsBlank(line []byte) bool { return len(bytes.TrimSpace(withoutMarks(line))) == 0 }
+
+// withoutMarks removes the byte order marks that a line begins with where files were joined.
+func withoutMarks(line []byte) []byte { return bytes.TrimLeft(line, "\ufeff") }
 
 // Decode reads one object. The result shares memory with text, and is valid until the next call.
 func (d *Decoder) Decode(text []byte) (*Line, error) {
@@ -59,7 +62,7 @@ func (d *Decoder) Decode(text []byte) (*Line, error) {
 }
 
 func (d *Decoder) decodeLine(text []byte) error {
-	d.begin(text)
+	d.begin(withoutMarks(text))
 	l := &d.line
 	headers := append(d.line.Headers[:0], d.Defaults.Headers...)
 	*l = Line{Record: d.Defaults, Partition: -1, Expect: -1}

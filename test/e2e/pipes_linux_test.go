@@ -216,3 +216,16 @@ func TestHugeInputIsRefusedUnderAMemoryCap(t *testing.T) {
 		}
 	}
 }
+
+// A reader that searches the whole line again after each read needs more than the limit of processor time.
+func TestALongLineIsReadInLinearTime(t *testing.T) {
+	suite.Need(t, suite.Check)
+	p, _ := startWithJobs(t, 0)
+	s := newAdminShell(t, p)
+	s.write("array", "["+strings.Repeat("{},", 15_000_000)+"{}]")
+
+	said := s.expect(t, cmdtest.ExitUsage, "ulimit -t 5; waxwing pub jobs --jsonl -f array")
+	if !strings.Contains(said, "this is a JSON array") {
+		t.Errorf("the refusal does not name the array: %.500s", said)
+	}
+}

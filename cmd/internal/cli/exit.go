@@ -47,10 +47,23 @@ func (e *ExitError) Error() string {
 
 func (e *ExitError) Unwrap() error { return e.Err }
 
+// UnfinishedError is an error of a command that has done a part of its work. Its exit code is that of Err.
+type UnfinishedError struct {
+	Err     error
+	Summary string // what is done and what is not; Report prints it after Err, also after an interrupt
+}
+
+func (e *UnfinishedError) Error() string { return e.Err.Error() }
+
+func (e *UnfinishedError) Unwrap() error { return e.Err }
+
 // Report prints an error and returns the exit code.
 func (a *App) Report(ctx context.Context, err error) int {
 	err = a.withOutputError(err)
 	code := ExitCode(ctx, err)
+	if unfinished, ok := errors.AsType[*UnfinishedError](err); ok {
+		defer a.Warnf("waxwing: %s", unfinished.Summary)
+	}
 
 	if exit, ok := errors.AsType[*ExitError](err); err == nil || ok && exit.Err == nil {
 		return code

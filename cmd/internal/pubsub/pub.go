@@ -198,7 +198,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	// input. A pipe must not be read so early, because its content would be lost if the topic is wrong.
 	var first *item
 	if !in.piped && !o.stream() && o.count == 1 && !o.isAtomic() && !o.scheduled() {
-		first, err = in.read()
+		first, err = in.read(ctx)
 		if err != nil {
 			return err
 		}
@@ -239,7 +239,8 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		if single != nil {
 			p.futures <- sent{1, single} // record number 1
 		}
-		return errors.Join(p.send(ctx, in), p.finish(ctx))
+		err := p.send(ctx, in)
+		return p.finish(ctx, err)
 	})
 }
 
@@ -277,11 +278,12 @@ type publisher struct {
 	acked        int
 	printErr     error      // the first error in printing an acknowledgement
 	failed       cli.Ranges // the numbers of the records that were not acknowledged
+	unknown      cli.Ranges // those of them that may be stored
 	failedInARow int
-	firstErr     error // the error of the first of those
+	firstErr     error // the error of the first failed record
 
 	// Owned by send until futures is closed.
-	unread int // the number of the first record that was not sent after an abort, or 0
+	unread int // the number of the first record that was not sent, or 0
 }
 
 // sent is a record that is not acknowledged yet.
@@ -310,11 +312,11 @@ func (p *publisher) send(ctx context.Context, in *input) error {
 			err = limiter.Wait(p.sending)
 		}
 
+		// Note where the input was left, so that the summary can say which records were not sent.
+		if err != nil && (p.o.stream() || 0 < last && last < p.o.count) {
+			p.unread = last + 1
+		}
 		if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-			// Note where the input was left, so that the summary can say which records were not sent.
-			if p.o.stream() || last < p.o.count {
-				p.unread = last + 1
-			}
 			return nil
 		}
 		if err != nil || item == nil {
@@ -358,12 +360,17 @@ const failuresInARowMax = 20
 func (p *publisher) fail(ctx context.Context, number int, err error) {
 	p.firstErr = cmp.Or(p.firstErr, err)
 	p.failed.Add(number)
+	if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
+		p.unknown.Add(number)
+	}
+
 	p.failedInARow++
 	if p.sending.Err() == nil && (p.failedInARow == failuresInARowMax || !p.concernsOneRecord(ctx, err)) {
 		p.abort()
 	}
 
-	if p.failed.Count <= failuresShown {
+	// After an interrupt, the summary says all that is known.
+	if p.failed.Count <= failuresShown && (ctx.Err() == nil || !errors.Is(err, context.Canceled)) {
 		p.progress.Stop()
 		fmt.Fprintf(p.a.Stderr, "waxwing: %s %d was not acknowledged: %v\n", p.o.unit(), number, err)
 	}
@@ -380,30 +387,43 @@ func (p *publisher) concernsOneRecord(ctx context.Context, err error) bool {
 	return errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrInvalid)
 }
 
-// finish waits for the last acknowledgement and prints a summary. The exit code is that of the first failure.
-func (p *publisher) finish(ctx context.Context) error {
+// finish waits for the last acknowledgement and prints a summary. The exit code is that of sendErr, or else of the
+// first failed record.
+func (p *publisher) finish(ctx context.Context, sendErr error) error {
 	<-p.done
 	p.abort()
 	p.progress.Stop()
 
-	if p.failed.Count == 0 {
+	if p.failed.Count == 0 && p.unread == 0 {
 		if p.a.Flags.Output != "json" {
 			p.a.Infof("%d acknowledged", p.acked)
 		}
-		return p.printErr
+		return cmp.Or(sendErr, p.printErr)
 	}
 
-	code := cli.ExitCode(ctx, p.firstErr)
-	if p.failed.Count+p.acked == 1 && p.unread == 0 {
-		return &cli.ExitError{Code: code, Err: nil} // everything was already printed
+	// fail has printed the reason of each failed record.
+	err := cmp.Or[error](sendErr, &cli.ExitError{Code: cli.ExitCode(ctx, p.firstErr)})
+	if p.failed.Count+p.acked == 1 && p.unread == 0 && ctx.Err() == nil {
+		return err
 	}
 
-	text := fmt.Sprintf("not acknowledged: %s %s (%d of %d)", p.o.unit(), &p.failed, p.failed.Count,
-		p.failed.Count+p.acked)
+	text := fmt.Sprintf("%d acknowledged", p.acked)
+	if p.failed.Count > 0 {
+		text += fmt.Sprintf("; not acknowledged: %s %s (%d of %d)", p.o.unit(), &p.failed, p.failed.Count,
+			p.failed.Count+p.acked)
+	}
+	if p.unknown.Count > 0 {
+		text += fmt.Sprintf("; of these, the outcome is unknown for %s %s", p.o.unit(), &p.unknown)
+	}
 	if p.unread > 0 {
-		text += fmt.Sprintf("; not sent: %s %d and everything after it", p.o.unit(), p.unread)
+		text += "; " + p.o.notSent(p.unread)
 	}
-	return &cli.ExitError{Code: code, Err: errors.New(text)}
+	return &cli.UnfinishedError{Err: err, Summary: text}
+}
+
+// notSent says with which record the user must resume.
+func (o *pubOptions) notSent(first int) string {
+	return fmt.Sprintf("not sent: %s %d and everything after it", o.unit(), first)
 }
 
 // limiter returns a limiter for --rate.

@@ -33,10 +33,10 @@ type item struct {
 
 // input yields the records of a pub command. It reads nothing before the first record is requested.
 type input struct {
-	read   func() (*item, error) // returns nil at the end of the input
-	source io.Reader             // standard input or the file of -f; nil if there is nothing to read
-	file   io.Closer             // the file of -f, or nil
-	piped  bool                  // source is a pipe or a terminal: reading may wait, and what is read is gone
+	read   func(context.Context) (*item, error) // returns nil at the end of the input
+	source io.Reader                            // standard input or the file of -f; nil if there is nothing to read
+	file   io.Closer                            // the file of -f, or nil
+	piped  bool                                 // a pipe or a terminal: reading may wait, and what is read is gone
 
 	lineBytesMax int // set by limitLines
 }
@@ -104,8 +104,8 @@ func wholeBody(r io.Reader) ([]byte, error) {
 }
 
 // repeated yields one record n times. If there is a source, all of it is the body.
-func (in *input) repeated(one item, n int) func() (*item, error) {
-	return func() (*item, error) {
+func (in *input) repeated(one item, n int) func(context.Context) (*item, error) {
+	return func(context.Context) (*item, error) {
 		if one.number == n {
 			return nil, nil
 		}
@@ -125,16 +125,21 @@ func (in *input) repeated(one item, n int) func() (*item, error) {
 }
 
 // byLine yields an item per line, as lines arrive. With --lines, an empty line is a record, too.
-func (in *input) byLine(o *pubOptions, base client.Record) func() (*item, error) {
+func (in *input) byLine(o *pubOptions, base client.Record) func(context.Context) (*item, error) {
 	var scanner *bufio.Scanner
 	n := 0
-	return func() (*item, error) {
+	return func(ctx context.Context) (*item, error) {
 		if scanner == nil {
 			scanner = bufio.NewScanner(bom.NewReader(in.source))
 			scanner.Buffer(nil, in.lineBytesMax)
+			scanner.Split(scanLinesOnce())
 		}
 
 		for scanner.Scan() {
+			if ctx.Err() != nil {
+				return nil, context.Cause(ctx)
+			}
+
 			n++
 			if o.lines {
 				record := base
@@ -150,7 +155,24 @@ func (in *input) byLine(o *pubOptions, base client.Record) func() (*item, error)
 			return nil, cli.UsageError("pub: line %d is longer than %d bytes; each line becomes one record, so split it; "+
 				"for a JSON array, use: jq -c '.[]'", n+1, in.lineBytesMax)
 		}
+		if errors.Is(scanner.Err(), bom.ErrUTF32) {
+			return nil, cli.UsageError("pub: %w", scanner.Err())
+		}
 		return nil, scanner.Err()
+	}
+}
+
+// scanLinesOnce splits as bufio.ScanLines does, but does not search an unfinished line again after each read. That
+// would take quadratic time.
+func scanLinesOnce() bufio.SplitFunc {
+	searched := 0
+	return func(data []byte, atEOF bool) (int, []byte, error) {
+		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+			searched = len(data)
+			return 0, nil, nil
+		}
+		searched = 0
+		return bufio.ScanLines(data, atEOF)
 	}
 }
 
@@ -196,7 +218,7 @@ func (in *input) next(ctx context.Context) (*item, error) {
 	if in.piped {
 		got := make(chan result, 1)
 		go func() {
-			i, err := in.read()
+			i, err := in.read(ctx)
 			got <- result{i, err}
 		}()
 
@@ -208,7 +230,7 @@ func (in *input) next(ctx context.Context) (*item, error) {
 		}
 	}
 
-	return in.read()
+	return in.read(ctx)
 }
 
 func (in *input) close() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -25,6 +26,26 @@ func TestAnInterruptEndsTheWaitForAPipeThatIsGivenAsAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer in.close()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := in.next(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the end of the context", err)
+	}
+}
+
+func TestAnInterruptEndsTheReadOfARegularFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "blank")
+	if err := os.WriteFile(path, []byte("\n\n\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	in, err := openInput(&cli.App{}, &pubOptions{jsonl: true, file: path}, client.Record{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.close()
+	in.lineBytesMax = 100
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -51,20 +51,23 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 	}
 
 	limiter := o.limiter()
-	for {
+	for last := 0; ; {
 		item, err := in.next(ctx)
-		if err != nil || item == nil {
-			return err
+		if item != nil {
+			err = limiter.Wait(ctx)
 		}
-
-		err = limiter.Wait(ctx)
 		if err != nil {
-			return err
+			return &cli.UnfinishedError{Err: err, Summary: o.notSent(last + 1)}
 		}
+		if item == nil {
+			return nil
+		}
+		last = item.number
 
 		s, err := c.Schedule(ctx, o.topic, item.record, when, item.options()...)
 		if err != nil {
-			return fmt.Errorf("%s %d: %w; any input after it was not sent", o.unit(), item.number, err)
+			summary := fmt.Sprintf("%s %d was not acknowledged; any input after it was not sent", o.unit(), item.number)
+			return &cli.UnfinishedError{Err: err, Summary: summary}
 		}
 
 		s.Due = s.Due.UTC()
