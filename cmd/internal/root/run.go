@@ -2,20 +2,33 @@ package root
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/internal/secret"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
+
+// slowStop is how long a command may take to stop before a terminal is told how to end it. Some calls cannot be
+// interrupted, such as the read of a named pipe.
+const slowStop = 2 * time.Second
 
 // Main runs the command line of this process, and returns its exit code. linkedVersion is the version that the linker
 // has set, if any. A broker calls exit when it must end at once.
 func Main(linkedVersion string, exit func(code int)) int {
 	ctx, stop := signals()
-	context.AfterFunc(ctx, stop) // restores the default handling, so a second signal kills the process
+	context.AfterFunc(ctx, func() {
+		stop() // restores the default handling, so a second signal kills the process
+		if cli.IsTerminal(os.Stderr) {
+			tick.Pause(context.Background(), slowStop)
+			fmt.Fprintln(os.Stderr, "waxwing: still stopping; press Ctrl-C again to end at once")
+		}
+	})
 
 	a := &cli.App{Version: programVersion(linkedVersion), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Env: os.Getenv, Environ: os.Environ(), HangUp: serve.CloseSockets, Exit: exit}
