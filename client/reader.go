@@ -286,6 +286,9 @@ func (s *Subscription) notify(e Event) error {
 	if e == nil {
 		return nil
 	}
+	if gap, ok := e.(*GapEvent); ok && gap.From >= s.current.part.stop {
+		return nil // StopAtEnd would not have delivered these records.
+	}
 	if s.opts.OnEvent != nil {
 		s.opts.OnEvent(e)
 		return nil

@@ -18,7 +18,7 @@ type commandCase struct {
 const (
 	withRecords    = "topic create $N; pub $N body -k key -n 2"
 	withGroup      = withRecords + "; group create $N $N --max-deliver 1"
-	withDeadRecord = withGroup + "; sub -g $N --exec false --stop-at-end"
+	withDeadRecord = withGroup + "; sub -g $N --exec false -n 2"
 	readRecords    = "sub $N --from earliest --stop-at-end -o raw"
 	showGroupJSON  = "group show $N -o json"
 	newIdentity    = "spiffe://site.example/client/$N"

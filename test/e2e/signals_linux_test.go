@@ -323,6 +323,9 @@ func TestACommandNeverOutlivesTheProgram(t *testing.T) {
 
 	const stubborn = `trap "" INT TERM HUP; sleep 200 & echo child $! runs >&4`
 	const waiting = " --exec '" + stubborn + "; wait' 4>&1"
+
+	// timeout moves to a process group of its own.
+	const timed = `timeout 200 sh -c "trap \"\" TERM; echo child \$\$ runs >&4; exec sleep 200"`
 	signal := func(number syscall.Signal) func(*foreground) {
 		return func(f *foreground) { clienttest.Check(f.t, f.cmd.Process.Signal(number)) }
 	}
@@ -335,6 +338,9 @@ func TestACommandNeverOutlivesTheProgram(t *testing.T) {
 		"kill":       {waiting, signal(syscall.SIGKILL)},
 		"hangup":     {waiting, signal(syscall.SIGHUP)},
 		"background": {"-n 1 --exec '" + stubborn + "' 4>&1", func(*foreground) {}},
+
+		"timeout-grace": {"--grace 10ms --exec '" + timed + "; true' 4>&1", func(f *foreground) { f.press(ctrlC) }},
+		"timeout-kill":  {"--exec '" + timed + "; true' 4>&1", signal(syscall.SIGKILL)},
 		"twice": {"--grace 1h" + waiting, func(f *foreground) {
 			f.press(ctrlC)
 			f.awaitText("Ctrl-C again")
@@ -362,4 +368,50 @@ func TestPubShowsProgressAtATerminal(t *testing.T) {
 	s.write("lines", strings.Repeat("line\n", 1000))
 
 	s.startInTerminal(t, "waxwing pub jobs --lines -f lines --rate 1").awaitText(" %)")
+}
+
+func TestSubShowsProgressWhileItWritesToAFile(t *testing.T) {
+	suite.Need(t, suite.Check)
+	p, c := startWithJobs(t, 3)
+	s := newAdminShell(t, p)
+
+	// Another member holds a record, so the end is not reached.
+	other, err := c.OpenConsumer(t.Context(), "workers", client.ConsumeOptions{Window: 1})
+	clienttest.Check(t, err)
+	defer other.Close()
+	clienttest.Check(t, clienttest.ErrOf(other.Next(t.Context())))
+
+	s.startInTerminal(t, "waxwing sub -g workers --stop-at-end >file").awaitText("records read: 2")
+}
+
+func TestAnInterruptedPubSaysWhereToResume(t *testing.T) {
+	suite.Need(t, suite.Check)
+	p, _ := startWithJobs(t, 0)
+	s := newAdminShell(t, p)
+	s.write("lines", "a\nb\nc\n")
+
+	f := s.startInTerminal(t, "waxwing pub jobs --lines -f lines --rate 0.001 -o json")
+	f.awaitText(`"offset":0`)
+	f.press(ctrlC)
+	if code := f.exitCode(); code != cmdtest.ExitInterrupt {
+		t.Errorf("got exit code %d; the terminal shows %q", code, f.shown())
+	}
+	f.awaitText("1 acknowledged; not sent: line 2 and everything after it")
+}
+
+func TestACommandThatIsSlowToStopOffersASecondCtrlC(t *testing.T) {
+	suite.Need(t, suite.Check)
+	p, _ := startWithJobs(t, 0)
+	s := newAdminShell(t, p)
+	s.expect(t, 0, "mkfifo policy")
+
+	f := s.startInTerminal(t, "waxwing policy check policy")
+	writer, err := os.OpenFile(s.path("policy"), os.O_WRONLY, 0) // It waits for the reader.
+	clienttest.Check(t, err)
+	defer writer.Close()
+
+	f.press(ctrlC)
+	f.awaitText("Ctrl-C again")
+	f.press(ctrlC)
+	f.exitCode()
 }

@@ -46,7 +46,9 @@ func (a *App) WatchOutput() {
 }
 
 func (w *watchedOutput) Write(p []byte) (int, error) {
-	w.app.endWaiting()
+	if line := w.app.waiting; line != nil && !line.besideOutput {
+		w.app.endWaiting()
+	}
 
 	n, err := w.next.Write(p)
 	switch {

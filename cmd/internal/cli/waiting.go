@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 )
@@ -14,12 +15,27 @@ const waitingForCluster = "waiting for the cluster"
 // waitingLine is the progress of a command that shows none of its own. It ends when the command prints its result, asks
 // a question or starts its own progress. A nil waitingLine shows nothing.
 type waitingLine struct {
-	progress atomic.Pointer[Progress]
+	progress     atomic.Pointer[Progress]
+	besideOutput bool // standard output does not end the line
 }
 
 // ShowWaiting makes a terminal show when the command has been waiting for the cluster for a while. Call it before the
 // command runs, and only if it does not wait for input or for records.
 func (a *App) ShowWaiting() { a.waiting = &waitingLine{} }
+
+// ShowWaitingBesideOutput is ShowWaiting for a command that prints while it works. It has no effect if the output may
+// reach the terminal, also through a pipe.
+func (a *App) ShowWaitingBesideOutput() {
+	f, ok := FileOf(a.Stdout)
+	if !ok || IsTerminal(a.Stdout) {
+		return
+	}
+
+	info, err := f.Stat()
+	if err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
+		a.waiting = &waitingLine{besideOutput: true}
+	}
+}
 
 func (a *App) beginWaiting(text string) {
 	a.endWaiting()

@@ -62,8 +62,8 @@ the end matches one or more segments. Quote patterns, so that the shell does not
   tail:N                 the last N records of each partition
 
 With --stop-at-end, the command stops after the last record that existed when it started; the
-exit code is 3 if a named topic does not exist. With --wait, it stops when no record has arrived for
-that long; the exit code is 6 if none arrived at all.
+exit code is 3 if a named topic does not exist, and 1 if records are deleted before it has read them.
+With --wait, it stops when no record has arrived for that long; the exit code is 6 if none arrived at all.
 
 -o raw prints each body and a newline. -o body prints exactly the bytes of each body.
 
@@ -72,6 +72,7 @@ key that has not been deleted, and then every new record. This suits compacted t
 
 With -g, the command is a member of a consumer group. It acknowledges each record after printing it.
 With --stop-at-end, it stops when the group has finished all records that existed when it started.
+The exit code is then 1 if records have become dead in the meantime.
 
 With --ack manual, you settle records with lines on standard input: "ack HANDLE", "nack HANDLE
 [DELAY [REASON]]" or "term HANDLE REASON". HANDLE is TOPIC/PARTITION@OFFSET and is printed with each record.
@@ -201,16 +202,24 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		return cli.UsageError("-o %q: sub prints pretty, raw, body or jsonl", a.Flags.Output)
 	}
 
+	if o.StopAtEnd {
+		a.ShowWaitingBesideOutput()
+	}
+
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if o.latestByKey {
 			return printLatest(ctx, a, c, o)
 		}
 
 		var incomplete atomic.Pointer[error]
+		var deleted error // OnEvent runs in the goroutine that reads.
 		options.OnEvent = func(e client.Event) {
 			a.Infof("note: %v", e)
 			if err := lostTopic(e); err != nil && o.StopAtEnd {
 				incomplete.Store(&err)
+			}
+			if gap, ok := e.(*client.GapEvent); ok && o.StopAtEnd && deleted == nil {
+				deleted = checkGap(ctx, c, &options, gap)
 			}
 		}
 		ctx, cancel, idle := o.withIdleTimer(ctx)
@@ -229,6 +238,9 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		shown, err := printMessages(ctx, a, sub, o, idle)
 		if lost := incomplete.Load(); lost != nil && err == nil {
 			return *lost
+		}
+		if deleted != nil && err == nil && !o.reachedCount(shown) {
+			return deleted
 		}
 		return finalError(ctx, c, err, shown)
 	})
@@ -269,6 +281,27 @@ func lostTopic(e client.Event) error {
 	return nil
 }
 
+// checkGap returns an error if the records of a gap were deleted during the read.
+func checkGap(ctx context.Context, c *client.Client, options *client.SubscribeOptions, gap *client.GapEvent) error {
+	if options.From == client.AtOffset(gap.From) {
+		return nil // The requested offset is gone, so the output only starts later.
+	}
+
+	// A purge and retention delete from the start of a partition. Later records were given up as unreadable.
+	topics := c.Topics()
+	if options.Local {
+		topics = topics.Local()
+	}
+	info, err := topics.Get(ctx, gap.Topic)
+	if err == nil && int(gap.Partition) < len(info.Offsets) && gap.From >= info.Offsets[gap.Partition].Low {
+		return nil
+	}
+	return fmt.Errorf("the output is incomplete: %w", gap)
+}
+
+// reachedCount reports whether -n ends the command after this many records.
+func (o *SubOptions) reachedCount(shown int) bool { return o.Count > 0 && shown == o.Count }
+
 // printMessages shows messages and counts them.
 func printMessages(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOptions,
 	idle *idleTimer) (int, error) {
@@ -289,7 +322,8 @@ func printMessages(ctx context.Context, a *cli.App, sub *client.Subscription, o 
 		idle.restart()
 
 		shown++
-		if o.Count > 0 && shown == o.Count {
+		a.Waitingf("records read: %d", shown)
+		if o.reachedCount(shown) {
 			return shown, nil
 		}
 	}

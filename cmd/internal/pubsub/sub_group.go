@@ -65,6 +65,10 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 	if err := o.checkGroup(); err != nil {
 		return err
 	}
+	if o.StopAtEnd && o.exec == "" && o.ack == "auto" { // Progress would garble a command's output, or typed lines.
+		a.ShowWaitingBesideOutput()
+	}
+
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		// --wait and --stop-at-end only end the taking of records. A record that is taken is finished under ctx.
 		taking, cancel, idle := o.withIdleTimer(ctx)
@@ -72,6 +76,7 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 
 		// Other members may settle the last records, so only the group's positions show when the end is reached. taking
 		// then ends with the cause errSettled, which means success.
+		var deadAtStart uint64
 		if o.StopAtEnd {
 			info, err := c.Groups().Get(taking, o.group)
 			if err != nil {
@@ -80,12 +85,14 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 			if err := checkVisible(taking, a, c, &info); err != nil {
 				return err
 			}
+			deadAtStart = deadCount(&info)
 			go func() { cancel(untilSettled(taking, c, &info)) }()
 		}
 
 		consumer, err := c.OpenConsumer(taking, o.group, client.ConsumeOptions{Window: o.window()})
 		if errors.Is(err, errSettled) {
-			return nil // the group had nothing left to do before this member had joined
+			// The group had nothing left to do before this member had joined.
+			return checkLeftovers(ctx, a, c, o.group, deadAtStart)
 		}
 		if err != nil {
 			return err
@@ -100,14 +107,44 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		if err == nil {
 			err = context.Cause(taking)
 		}
-		if errors.Is(err, errSettled) {
+		settled := errors.Is(err, errSettled)
+		if settled {
 			err = nil
 		}
 
 		// finalError turns an end through --wait into a success, if records were shown and a broker still answers. Close
 		// waits for the last acknowledgements.
-		return errors.Join(finalError(taking, c, err, shown), consumer.Close())
+		err = errors.Join(finalError(taking, c, err, shown), consumer.Close())
+		if err != nil || !settled || o.reachedCount(shown) {
+			return err
+		}
+		return checkLeftovers(ctx, a, c, o.group, deadAtStart)
 	})
+}
+
+// checkLeftovers ends --stop-at-end. A script may delete the topic next, so it fails if records have become dead, and
+// warns of scheduled ones.
+func checkLeftovers(ctx context.Context, a *cli.App, c *client.Client, group string, deadAtStart uint64) error {
+	info, err := c.Groups().Get(ctx, group)
+	if err != nil {
+		return err
+	}
+
+	if scheduled := info.Scheduled.Count; scheduled > 0 {
+		a.Warnf("warning: group %s has yet to get %s; see: waxwing group show %[1]s", group,
+			cli.Plural(int(scheduled), "scheduled record"))
+	}
+	if dead := deadCount(&info); dead > deadAtStart {
+		return fmt.Errorf("%s became dead; see: waxwing dlq ls %s", cli.Plural(int(dead-deadAtStart), "record"), group)
+	}
+	return nil
+}
+
+func deadCount(info *client.GroupInfo) uint64 {
+	if info.Lag == nil {
+		return 0
+	}
+	return info.Lag.Dead
 }
 
 // checkVisible keeps --stop-at-end from taking the topics that the caller may not see for empty ones.
@@ -243,7 +280,8 @@ func printAndSettle(ctx, taking context.Context, a *cli.App, consumer *client.Co
 		idle.restart()
 
 		shown++
-		if o.Count > 0 && shown == o.Count {
+		a.Waitingf("records read: %d", shown)
+		if o.reachedCount(shown) {
 			break
 		}
 	}
