@@ -1,6 +1,9 @@
 package client
 
-import "context"
+import (
+	"context"
+	"fmt"
+)
 
 // PreparePublish checks that the client may publish to a topic, and that the topic exists. With ToPartition, it also
 // checks that partition. Call it before you take records from a source that cannot take them back.
@@ -9,6 +12,10 @@ import "context"
 // cache, and a later publish can still fail. Errors are those of Publish, except *UnknownOutcomeError. It is safe for
 // concurrent use.
 func (c *Client) PreparePublish(ctx context.Context, topicName string, opts ...PublishOption) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("publish %q: %w", topicName, contextError(ctx))
+	}
+
 	p := c.producer
 	p.mu.Lock()
 	defer p.mu.Unlock()

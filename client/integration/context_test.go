@@ -94,6 +94,9 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 		own.Add(ctx, "orders", client.Record{})
 		return own.Wait(ctx)
 	})
+	calls["Client.PreparePublish"] = reflect.ValueOf(func(ctx context.Context) error {
+		return c.PreparePublish(ctx, "unknown") // It need not wait for a topic that the client knows.
+	})
 	calls["topicimport.Records"] = reflect.ValueOf(func(ctx context.Context) error {
 		frames := func(yield func(*protocol.ImportAppend, error) bool) {
 			yield(&protocol.ImportAppend{Name: "orders"}, nil)

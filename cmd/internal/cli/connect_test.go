@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"io"
 	"reflect"
 	"strings"
 	"testing"
@@ -55,7 +56,7 @@ func TestSettingsFromEverywhere(t *testing.T) {
 	}
 
 	app := func(env map[string]string, flags ...string) *App {
-		a, c := &App{Env: func(name string) string { return env[name] }}, &cobra.Command{}
+		a, c := &App{Stderr: io.Discard, Env: func(name string) string { return env[name] }}, &cobra.Command{}
 		a.AddFlags(c)
 		if err := c.ParseFlags(flags); err != nil {
 			t.Fatal(err)
