@@ -138,7 +138,7 @@ func TestHandedBackJobsGoBeforeNewerOnes(t *testing.T) {
 			q.must(admin.Publish(q.Context(), "g.urgent", client.Record{Body: []byte("old")}))
 		}
 
-		q.settleTogether(handedBack, func(job *client.Delivery) { job.Postpone(0) })
+		q.settleTogether(handedBack, func(job *client.Delivery) { q.must(nil, job.Postpone(0)) })
 		for range 5 {
 			q.must(admin.Publish(q.Context(), "g.urgent", client.Record{Body: []byte("new")}))
 		}

@@ -60,6 +60,11 @@ const webUILayout = "2006-01-02 15:04:05.000"
 // ParseTimestamp reads a date and a time of day with a zone. A T or a space separates them, and the seconds may be
 // missing. A date alone stands for its beginning in UTC.
 func ParseTimestamp(text string) (time.Time, error) {
+	// Each record of a bulk publish may have a time, and package time reads this layout much faster than others.
+	if t, err := time.Parse(time.RFC3339, text); err == nil {
+		return t, nil
+	}
+
 	text = strings.ToUpper(strings.TrimSpace(text))
 
 	date, clock := text, "00:00Z"

@@ -9,7 +9,7 @@ var (
 
 	errNoObject = errors.New(`this is not a JSON object; a record looks like {"key":"K","body":"TEXT"}`)
 
-	errUnfinished = errors.New(`the object is not closed; write each object on one line, for example with: jq -c .`)
+	errUnfinished = errors.New(`the object is not closed; write each object on one line, for example with: jq -c '.'`)
 
 	errNested = errors.New(`it is an object or an array, but must be a string; encode it as one, ` +
 		`for a body with: jq -c '.body |= tojson'`)

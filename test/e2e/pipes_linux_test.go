@@ -71,7 +71,7 @@ func TestMovingABacklogSurvivesKills(t *testing.T) {
 		id := fmt.Append(nil, i)
 		r := client.Record{Key: id, Headers: client.Headers{{Name: "id", Value: id}}, Body: []byte{0xff, byte(i), '\n'}}
 		clienttest.Check(t, clienttest.ErrOf(c.Publish(t.Context(), "orders.old", r)))
-		want[fmt.Sprint(r.Key, r.Headers, r.Body)] = true
+		want[fmt.Sprintf("%q %q %q", r.Key, r.Headers, r.Body)] = true
 	}
 
 	arrivals, err := c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"orders.new"}})
@@ -94,7 +94,7 @@ func TestMovingABacklogSurvivesKills(t *testing.T) {
 	defer moved.Close()
 	for m, err := range moved.Messages(t.Context()) {
 		clienttest.Check(t, err)
-		delete(want, fmt.Sprint(m.Key, m.Headers, m.Body))
+		delete(want, fmt.Sprintf("%q %q %q", m.Key, m.Headers, m.Body))
 	}
 	if len(want) > 0 {
 		t.Errorf("these jobs are lost: %v", want)

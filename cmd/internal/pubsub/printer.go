@@ -41,7 +41,8 @@ func (p *Printer) Print(m *client.Message) error {
 	var err error
 	switch p.Form {
 	case "raw":
-		_, err = fmt.Fprintf(p.Out, "%s\n", m.Body)
+		_, _ = p.Out.Write(m.Body) // The next write repeats its error.
+		err = p.Out.WriteByte('\n')
 	case "body":
 		_, err = p.Out.Write(m.Body)
 	case "json", "jsonl":

@@ -33,7 +33,7 @@ func workOf(c *cobra.Command) cli.Work {
 	return cli.Acts
 }
 
-// listeningCommands run for as long as they are left to, or read from the terminal. Their silence is no sign of a delay.
+// listeningCommands run until they are stopped, or read from the terminal. Their silence is no sign of a delay.
 var listeningCommands = []string{"sub", "pub", "reply", "top", "ui", "cert agent"}
 
 func listens(c *cobra.Command) bool {
