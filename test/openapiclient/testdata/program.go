@@ -57,7 +57,7 @@ func useGroups(c *ClientWithResponses) {
 	want(*group.FilterHeaders, filters)
 	ok(c.CreateGroupWithResponse(ctx, "audit", convert[NewGroup](group)))
 
-	group = ok(c.AlterGroupWithResponse(ctx, "audit", GroupChange{MaxDeliver: new(int64(3))})).JSON200
+	group = ok(c.AlterGroupWithResponse(ctx, "audit", nil, GroupChange{MaxDeliver: new(int64(3))})).JSON200
 	want(*group.MaxDeliver, 3)
 	want(*group.Backoff, []Duration{"2s"}) // a change leaves the other settings alone
 }

@@ -22,8 +22,8 @@ func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 	case *protocol.GroupSpec:
 		v, _ = setting.Group.Find(spec, name)
 
-		// Only topics is always there, because a Kafka group has no other settings. A PATCH may omit even that.
-		always = name == "topics" && s.bodyMethod != http.MethodPatch
+		// Only topics is always there, because a Kafka group has no other settings. Only a PUT must send it.
+		always = name == "topics" && (s.bodyMethod == "" || s.bodyMethod == http.MethodPut)
 	default:
 		return nil, false
 	}
