@@ -99,7 +99,7 @@ def test_a_forgotten_job_fails_at_the_time_limit(waxwing: Client, name: str, cap
         del forgotten
         until(lambda: waxwing.describe_group(name).dead == 2)
         assert late.lease_lost
-        assert reference() is None
+        until(lambda: reference() is None)  # The warning holds its job until the log thread has dropped it.
 
         late.ack()
         with pytest.raises(LeaseLostError):
