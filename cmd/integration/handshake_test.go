@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -92,5 +93,29 @@ func TestOtherServer(t *testing.T) {
 	out, err := run(t, b, "table", append(flags, "--public")...)
 	if err != nil || !strings.Contains(out, "client/orders") {
 		t.Errorf("%v: %s", err, out)
+	}
+}
+
+// A node that has just started replaces its own ticket key with the cluster's.
+func TestResumeOutlastsAChangeOfTicketKeys(t *testing.T) {
+	suite.StartsNode(t)
+	suite.Need(t, suite.Check)
+	pki := identitytest.New(t)
+	certificates := []tls.Certificate{pki.Broker("web").TLS()}
+
+	var connections atomic.Int32
+	web := httptest.NewUnstartedServer(nil)
+	web.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config := &tls.Config{Certificates: certificates}
+		config.SetSessionTicketKeys([][32]byte{{byte(min(connections.Add(1), 2))}})
+		return config, nil
+	}}
+	web.StartTLS()
+	defer web.Close()
+
+	out, err := run(t, waxwingtest.New(t), "table", web.Listener.Addr().String(), "--ca", pki.ClientFiles("any").CA,
+		"--public", "--resume")
+	if err != nil || !strings.Contains(out, "RESUMED") {
+		t.Errorf("got %v, want a resumed session:\n%s", err, out)
 	}
 }

@@ -120,6 +120,12 @@ func (o *options) runAt(ctx context.Context, a *cli.App, address string) ([]*tls
 	}
 
 	second, err := connect(ctx, address, conf, timeout)
+
+	// A server may have replaced its ticket keys between the two, as a node does soon after its start or a failover.
+	if err == nil && !second.Trace.Resumed {
+		first = second
+		second, err = connect(ctx, address, conf, timeout)
+	}
 	if err == nil && !second.Trace.Resumed {
 		err = errors.New("the server did not resume the session; it may not accept session tickets")
 	}
