@@ -3,7 +3,6 @@ package yamlfile
 import (
 	"bytes"
 	"errors"
-	"regexp"
 
 	"go.yaml.in/yaml/v4"
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
@@ -14,13 +13,13 @@ import (
 const (
 	depthMax = 64
 
+	// tagBytesMax limits the memory of the tags that a %TAG directive expands.
+	tagBytesMax = 32 << 20
+
 	// valuesMax leaves room for about 50,000 topics. A value takes up to 400 bytes of memory.
 	valuesMax     = 300_000
 	tooManyValues = "the file has more than 300,000 values; split it"
 )
-
-// tagUse matches an exclamation mark in a line that is neither a directive nor a comment.
-var tagUse = regexp.MustCompile(`(^|[\n\r\x{85}\x{2028}\x{2029}])([^%#!\n][^\n]*)?!`)
 
 // Problem says why a file cannot be parsed.
 type Problem struct {
@@ -35,8 +34,8 @@ func Parse(text []byte) ([]yaml.Node, *Problem) {
 		return nil, &Problem{Text: err.Error()}
 	}
 
-	// The parser copies the prefix of a directive into each tag. A stored policy may have a directive without tags.
-	if bytes.Contains(text, []byte("%TAG")) && tagUse.Match(text) {
+	// The parser copies the prefix of a directive into each tag, and that prefix can be most of the file.
+	if bytes.Contains(text, []byte("%TAG")) && bytes.Count(text, []byte("!")) > tagBytesMax/len(text) {
 		return nil, &Problem{Text: "the directive %TAG is not supported; remove it and its tags"}
 	}
 	if countIndicators(text) > valuesMax {
