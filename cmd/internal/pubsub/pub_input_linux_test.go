@@ -26,6 +26,7 @@ func TestAnInterruptEndsTheWaitForAPipeThatIsGivenAsAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer in.close()
+	in.lineBytesMax = 100
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
