@@ -20,15 +20,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
-// Limits of one request. The server closes the connection of a client that exceeds them.
-const (
-	headerTimeout = 5 * time.Second
-	headerBytes   = 64 << 10
-)
+// headerBytes limits the headers of one request. The server closes the connection of a client that exceeds it.
+const headerBytes = 64 << 10
 
-// idleTimeout is how long a connection may wait for its next request. A request that leaves just as the server closes
-// fails, and its client cannot tell whether it has arrived. So clients and proxies must close first: Go does after 90
-// s, browsers after up to 300 s, and load balancers after 60 to 600 s. No periodic job is likely to meet this number.
+// idleTimeout is how long a connection may wait for its first or next request. A request that leaves just as the
+// server closes fails, and its client cannot tell whether it has arrived. So clients and proxies must close first: Go
+// does after 90 s, browsers after up to 300 s, and load balancers after 60 to 600 s. No periodic job is likely to meet
+// this number.
 const idleTimeout = 617 * time.Second
 
 // Limits of an HTTP/2 connection. The connection's flow-control window is the sum of the windows of its streams, so
@@ -87,7 +85,7 @@ func New(o Options) *Server {
 	s.http = &http.Server{
 		Protocols:         protocols,
 		Handler:           http.HandlerFunc(s.handleGuarded),
-		ReadHeaderTimeout: headerTimeout,
+		ReadHeaderTimeout: idleTimeout, // it includes the wait for the first request, on a spare connection too
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    headerBytes,
 		ErrorLog:          log.New(errorLog{o.Logger}, "", 0),

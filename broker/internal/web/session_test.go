@@ -119,7 +119,7 @@ func TestConnectionsCountAgainstTheirIdentity(t *testing.T) {
 			silent = append(silent, dialTLS(t, c, cert))
 		}
 		wantClosedAfter(t, silent[32], 0)
-		wantClosedAfter(t, silent[0], 5*time.Second)
+		wantClosedAfter(t, silent[0], 31*time.Second)
 	})
 }
 
@@ -153,7 +153,8 @@ func TestClientsCloseIdleConnectionsFirst(t *testing.T) {
 		conn := dialTLS(t, c, c.PKI.Client("job"))
 		answers := bufio.NewReader(conn)
 
-		for _, idle := range []time.Duration{0, time.Minute, 90 * time.Second, 5 * time.Minute, 10 * time.Minute} {
+		// Pools and browsers open spare connections, so the first request may come as late as any other.
+		for _, idle := range []time.Duration{10 * time.Minute, 0, time.Minute, 90 * time.Second, 10 * time.Minute} {
 			time.Sleep(idle)
 			synctest.Wait() // If the node closes the connection in this instant, it does so first.
 
@@ -166,6 +167,7 @@ func TestClientsCloseIdleConnectionsFirst(t *testing.T) {
 		}
 
 		wantClosedAfter(t, conn, 617*time.Second)
+		wantClosedAfter(t, dialTLS(t, c, c.PKI.Client("silent")), 617*time.Second)
 	})
 }
 
