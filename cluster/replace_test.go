@@ -220,8 +220,8 @@ func TestLostDisksOfFive(t *testing.T) {
 	})
 }
 
-// TestRemovedNamesReturn shrinks and grows: old disks stay out, and empty ones join under the same names. A member that
-// has missed all of it follows a leader whose disk it has never seen.
+// TestRemovedNamesReturn shrinks and grows: old disks stay out, and so do empty ones until an admin joins them. A member
+// that has missed all of it follows a leader whose disk it has never seen.
 func TestRemovedNamesReturn(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inPods(t, fiveIDs, func(t *testing.T, s *pods) {
@@ -234,10 +234,16 @@ func TestRemovedNamesReturn(t *testing.T) {
 
 		s.write()
 		s.wipe("n4", "n5")
-		s.run("n4", "n5")
+		s.run("n4")
+		s.staysEmpty("n4")
+
+		// The Helm chart joins a node before its pod exists.
+		s.join(s.nodes["n1"], "n4")
+		s.join(s.nodes["n1"], "n5")
+		s.run("n5")
 		s.write()
-		if n := strings.Count(s.audit.String(), "request=cluster.accept_new_nodes"); n != 4 {
-			t.Errorf("%d of 4 joins are in the audit log", n)
+		if n := strings.Count(s.audit.String(), "request=cluster.accept_new_nodes"); n != 2 {
+			t.Errorf("%d joins without an admin are in the audit log, want the first 2", n)
 		}
 		if err := s.voting().change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: "n5"}); err != nil {
 			t.Fatal(err)
@@ -245,6 +251,31 @@ func TestRemovedNamesReturn(t *testing.T) {
 
 		s.run("n3")
 		s.write()
+	})
+}
+
+// TestLostNodesReturnAfterARecovery: no admin has removed them, so their empty disks join by themselves.
+func TestLostNodesReturnAfterARecovery(t *testing.T) {
+	suite.Need(t, suite.Full)
+	inPods(t, []string{"n1", "n2", "n3", "n4"}, func(t *testing.T, s *pods) {
+		s.stop("n4")
+		s.remove(s.voting(), "n4")
+		s.write()
+		s.stopAll()
+		s.wipe("n2", "n3", "n4")
+		recoverFolder(t, s.dir("n1"))
+
+		s.run(threeIDs...)
+		s.write()
+		s.run("n4")
+		s.staysEmpty("n4")
+
+		s.stop("n4")
+		s.stop("n3")
+		s.remove(s.voting(), "n3")
+		s.wipe("n3")
+		s.run("n3")
+		s.staysEmpty("n3")
 	})
 }
 

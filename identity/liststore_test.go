@@ -113,6 +113,78 @@ func TestOlderListLiftsNoRevocation(t *testing.T) {
 	})
 }
 
+// TestEachURLOfOneCAHasItsOwnLists: each cluster of a replicated Vault numbers its own lists, under one key.
+func TestEachURLOfOneCAHasItsOwnLists(t *testing.T) {
+	const replicaURL = "http://replica.example/crl"
+	withEachSource(t, func(s *listScene) {
+		s.options.CRLURLs = append(s.options.CRLURLs, replicaURL)
+		s.restart()
+
+		older := s.issuing.list(time.Hour)
+		revoking := s.issuing.list(time.Hour, s.bad.Leaf)
+		s.source.OfferLists(replicaURL, revoking, nil)
+		s.offer(s.issuing.list(time.Hour))
+		s.want("at first", "", identity.ReasonRevoked)
+		s.want("once the signer is known", "", identity.ReasonRevoked)
+		s.wantProblem("")
+
+		s.restart()
+		s.source.OfferLists(replicaURL, older, nil)
+		s.offer(s.issuing.list(time.Hour))
+		s.want("with an older list at the replica", "", identity.ReasonRevoked)
+		s.wantProblem(replicaURL + " has an older revocation list")
+
+		s.source.OfferLists(replicaURL, s.issuing.list(time.Hour), nil)
+		s.want("with a newer list at the replica", "", "")
+		if files := s.files("issuing-*"); len(files) != 2 {
+			s.Errorf("the node keeps %q, want one list of each source", files)
+		}
+	})
+}
+
+// TestMirrorsShareTheirLists: a mirror that is behind locks nobody out when its list expires.
+func TestMirrorsShareTheirLists(t *testing.T) {
+	const mirrorURL = "http://mirror.example/crl"
+	withEachSource(t, func(s *listScene) {
+		s.options.CRLURLs = append(s.options.CRLURLs, mirrorURL)
+		s.restart()
+
+		expired := s.issuing.list(-time.Minute)
+		s.source.OfferLists(mirrorURL, expired, nil)
+		s.offer(expired)
+
+		s.restart()
+		s.source.OfferLists(mirrorURL, expired, nil)
+		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
+		presentTo(s.source, &s.good) // The node learns the signer.
+		s.source.Reload()
+		s.want("with a mirror that is behind", "", identity.ReasonRevoked)
+		s.wantProblem(mirrorURL + " has an older revocation list")
+	})
+}
+
+// TestStoredListOfSeveralSourcesHidesNone reads a file in which 0.3.0 has named each source that offers the scope.
+func TestStoredListOfSeveralSourcesHidesNone(t *testing.T) {
+	const replicaURL = "http://replica.example/crl"
+	withEachSource(t, func(s *listScene) {
+		revoking := s.issuing.list(time.Hour, s.bad.Leaf)
+		s.offer(s.issuing.list(time.Hour))
+		s.want("at first", "", "")
+
+		file := s.files("issuing-*")[0]
+		text, err := os.ReadFile(file)
+		if err != nil {
+			s.Fatal(err)
+		}
+		rewrite(s.T, file, append(fmt.Appendf(nil, "Fetched: %q\n", replicaURL), text...))
+
+		s.options.CRLURLs = append(s.options.CRLURLs, replicaURL)
+		s.restart()
+		s.source.OfferLists(replicaURL, revoking, nil)
+		s.want("with the replica's list", "", identity.ReasonRevoked)
+	})
+}
+
 func TestListOutlivesItsSourceUntilItIsDropped(t *testing.T) {
 	withEachSource(t, func(s *listScene) {
 		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))

@@ -188,7 +188,11 @@ func TestEncryption(t *testing.T) {
 	if words, err := s.program("orders", nil, "storage", "status"); !strings.Contains(words, firstID+": not needed") {
 		t.Errorf("storage status: %v\n%s", err, words)
 	}
-	s.must(s.program("orders", nil, "snapshot", "save", "backup"))
+	words, err := s.program("orders", nil, "snapshot", "save", "backup")
+	if err == nil || !strings.Contains(words, "--allow-plaintext") {
+		t.Errorf("a snapshot without a recipient: %v\n%s", err, words)
+	}
+	s.must(s.program("orders", nil, "snapshot", "save", "backup", "--allow-plaintext"))
 	s.must(s.program("orders", env, "snapshot", "restore", "backup", "--data-dir", "restored", "--node-id", "n1"))
 	if found := s.readable("restored"); len(found) > 0 {
 		t.Errorf("a restored folder has %q", found)

@@ -73,7 +73,7 @@ func (n *threeNodes) endsRemoved(name string) {
 }
 
 // TestPodsHealGrowAndShrink deletes each disk in turn, and goes from 3 to 5 nodes and back twice, while a client
-// publishes. Only shrinking needs a command.
+// publishes. Shrinking needs a command, and so does the return of a removed node.
 func TestPodsHealGrowAndShrink(t *testing.T) {
 	suite.Need(t, suite.Nightly, "R-08")
 	t.Parallel()
@@ -100,7 +100,12 @@ func TestPodsHealGrowAndShrink(t *testing.T) {
 	for _, name := range later {
 		s.Add(name, "n1")
 	}
-	for range 2 {
+	for round := range 2 {
+		for _, name := range later {
+			if round > 0 {
+				s.must("cluster", "join", strings.Replace(s.member(name), "127.0.0.1", "localhost", 1))
+			}
+		}
 		s.spawn(later...)
 		s.voters(5, later...)
 		s.must("cluster", "transfer-leader", "n4")

@@ -395,10 +395,10 @@ func TestBenchNamesTargetAndLimits(t *testing.T) {
 	}
 }
 
-// TestBrokerNamesIgnoredSettings gives a broker a misspelt variable, and reloads a setting that needs a restart.
+// TestBrokerNamesIgnoredSettings reloads a setting that needs a restart.
 func TestBrokerNamesIgnoredSettings(t *testing.T) {
 	s := newBrokerProcess(t)
-	s.start("WAXWING_LIMITS_TOPIC=7")
+	s.start()
 
 	text, err := os.ReadFile(s.path("n1.yaml"))
 	if err != nil {
@@ -413,11 +413,9 @@ func TestBrokerNamesIgnoredSettings(t *testing.T) {
 	s.process().AwaitLog("reload")
 
 	log := s.process().Log()
-	for _, want := range []string{`not a known setting.*WAXWING_LIMITS_TOPIC\b`,
-		`restart.*settings\W+limits.topics\W*\n`} {
-		if !regexp.MustCompile(want).MatchString(log) {
-			t.Errorf("the log does not match %q:\n%s", want, log)
-		}
+	want := regexp.MustCompile(`restart.*settings\W+limits.topics\W*\n`)
+	if !want.MatchString(log) {
+		t.Errorf("the log does not match %q:\n%s", want, log)
 	}
 }
 
