@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"crypto/sha256"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -25,6 +24,7 @@ import (
 //	Issued: 2027-01-02T10:00:00Z
 //	Source: "http://vault:8200/..."        These are read again: keptList.source,
 //	Fetched: "http://vault:8200/..."       and a line for each of keptList.fetchedFrom.
+//	Mirrors: yes                           With several of those lines; see keptList.unattributed.
 //	-----BEGIN X509 CRL----- ...
 //	-----BEGIN CERTIFICATE----- ...        The signer, once it is known.
 //
@@ -111,6 +111,8 @@ var (
 	fetchedLine = regexp.MustCompile(`(?m)^Fetched: (".*")$`)
 )
 
+const mirrorsLine = "Mirrors: yes\n"
+
 func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 	// The file is larger than its source, so the limit of readFile does not apply.
 	path := filepath.Join(string(f), file.Name())
@@ -136,6 +138,8 @@ func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 			l.fetchedFrom = append(l.fetchedFrom, source)
 		}
 	}
+
+	l.unattributed = len(l.fetchedFrom) > 1 && !strings.Contains(string(text), "\n"+mirrorsLine)
 
 	if !strings.Contains(string(text), "\n-----BEGIN CERTIFICATE-----") {
 		return l, nil
@@ -196,6 +200,9 @@ func (f listFolder) write(l *keptList) error {
 	for _, source := range l.fetchedFrom {
 		text = fmt.Appendf(text, "Fetched: %q\n", source)
 	}
+	if len(l.knownSources()) > 1 {
+		text = append(text, mirrorsLine...)
+	}
 
 	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})...)
 	if signer != nil {
@@ -230,7 +237,7 @@ var (
 	unusualCharacters = regexp.MustCompile(`[^a-z0-9]+`)
 )
 
-// fileOf names the file of a list. A verified list has the name of its scope, so a newer one replaces it atomically.
+// fileOf names the file of a list.
 func fileOf(l *revocationList) string {
 	issuer := unusualCharacters.ReplaceAllString(strings.ToLower(l.Issuer.CommonName), "-")
 	issuer = strings.Trim(issuer[:min(len(issuer), 40)], "-")
@@ -238,11 +245,8 @@ func fileOf(l *revocationList) string {
 		issuer = "ca"
 	}
 
-	scope, verified := l.scope()
-	if !verified {
-		return fmt.Sprintf("%s-unverified-%x.pem", issuer, l.hash[:8])
+	if l.knownSigner() == nil {
+		issuer += "-unverified"
 	}
-
-	hash := sha256.Sum256(append(scope.key[:], scope.point...))
-	return fmt.Sprintf("%s-%x.pem", issuer, hash[:8])
+	return fmt.Sprintf("%s-%x.pem", issuer, l.hash[:8])
 }

@@ -20,7 +20,9 @@ const (
 )
 
 // listStore decides which revocation lists are in force. Whoever controls a file or a URL can withhold a list, or offer
-// an old one. So the store keeps the newest verified list of each listScope, until the operator removes its file.
+// an old one. So the store keeps the newest verified list of each listScope and source, until the operator removes its
+// file. One CA may number its lists separately at each source, as the clusters of a replicated Vault do. Sources that
+// have delivered the same list are mirrors, and count as one.
 //
 // Source.loading guards it.
 type listStore struct {
@@ -49,11 +51,14 @@ func (s *listSource) isUnread() bool { return !s.complete && s.err == nil }
 // keptList is a list in force.
 type keptList struct {
 	*revocationList
-	source string // the file or URL that offers its scope; "" if none does any more
+	source string // one of fetchedFrom that offers its scope; "" if none does any more
 
-	// fetchedFrom has each source that has ever delivered this list, or another of its scope. It is saved with the list,
+	// fetchedFrom has each source that has delivered this list, or one that it has replaced. It is saved with the list,
 	// so a node that loses the list also forgets that it has fetched it.
 	fetchedFrom []string
+
+	// unattributed says that its file names several sources, but not that they are mirrors. Any of them may be its own.
+	unattributed bool
 
 	file  fs.FileInfo // its file in the folder, as it was read or written; nil until then
 	dirty bool        // source or fetchedFrom has changed since
@@ -138,7 +143,6 @@ func (s *listStore) update(issuers []*x509.Certificate) (problems []string, err 
 	s.dropReplaced()
 	s.noteSources()
 	s.dropUnverified()
-	s.noteFetched()
 
 	if saveErr := s.folder.save(s.kept, loaded); saveErr != nil {
 		problems = append(problems, "a revocation list is in force, but would not survive a "+
@@ -158,23 +162,33 @@ func (s *listStore) addOffered() {
 		for i, l := range lists {
 			same := slices.IndexFunc(s.kept, func(k *keptList) bool { return k.hash == l.hash })
 			if same < 0 {
-				s.kept = append(s.kept, &keptList{revocationList: l, source: name})
-			} else {
-				lists[i] = s.kept[same].revocationList // That one may know its signer already.
+				s.kept = append(s.kept, &keptList{revocationList: l, source: name, fetchedFrom: []string{name}})
+				continue
 			}
+
+			kept := s.kept[same]
+			lists[i] = kept.revocationList // That one may know its signer already.
+			if kept.unattributed {
+				kept.fetchedFrom = nil
+				kept.unattributed = false
+			}
+			kept.addFetchedFrom(name)
 		}
 	}
 }
 
-// noteFetched notes in each list which sources offer its scope now.
-func (s *listStore) noteFetched() {
-	for _, l := range s.kept {
-		for _, name := range slices.Sorted(maps.Keys(s.sources)) {
-			if slices.ContainsFunc(s.sources[name].lists, l.sameScope) {
-				l.addFetchedFrom(name)
-			}
-		}
+// knownSources returns the sources whose older lists this one replaces.
+func (l *keptList) knownSources() []string {
+	if l.unattributed {
+		return nil
 	}
+	return l.fetchedFrom
+}
+
+// yieldsTo reports whether a newer list of the same scope replaces this one.
+func (l *keptList) yieldsTo(newer *keptList) bool {
+	isShared := func(source string) bool { return slices.Contains(newer.knownSources(), source) }
+	return len(l.knownSources()) == 0 || slices.ContainsFunc(l.knownSources(), isShared)
 }
 
 func (l *keptList) addFetchedFrom(sources ...string) {
@@ -193,34 +207,31 @@ func (s *listStore) isFetched(source string) bool {
 	})
 }
 
-// dropReplaced leaves only the newest verified list of each scope. A list that is not verified replaces nothing.
+// dropReplaced leaves only the newest verified list of each scope and source. A list that is not verified replaces
+// nothing.
 func (s *listStore) dropReplaced() {
-	// A handshake can verify a list at any moment, so each scope is asked for only once.
-	scopes := map[*keptList]listScope{}
-	newest := map[listScope]*keptList{}
+	newestFirst := slices.SortedStableFunc(slices.Values(s.kept), func(a, b *keptList) int {
+		return compareLists(b.revocationList, a.revocationList)
+	})
 
-	for _, l := range s.kept {
+	current := map[listScope][]*keptList{}
+	replaced := map[*keptList]bool{}
+	for _, l := range newestFirst {
 		scope, verified := l.scope()
 		if !verified {
 			continue
 		}
 
-		scopes[l] = scope
-		if newest[scope] == nil || compareLists(l.revocationList, newest[scope].revocationList) > 0 {
-			newest[scope] = l
+		newer := slices.IndexFunc(current[scope], l.yieldsTo)
+		if newer < 0 {
+			current[scope] = append(current[scope], l)
+			continue
 		}
+		current[scope][newer].addFetchedFrom(l.knownSources()...)
+		replaced[l] = true
 	}
 
-	for _, l := range s.kept {
-		if scope, verified := scopes[l]; verified {
-			newest[scope].addFetchedFrom(l.fetchedFrom...)
-		}
-	}
-
-	s.kept = slices.DeleteFunc(s.kept, func(l *keptList) bool {
-		scope, verified := scopes[l]
-		return verified && newest[scope] != l
-	})
+	s.kept = slices.DeleteFunc(s.kept, func(l *keptList) bool { return replaced[l] })
 }
 
 // noteSources finds the source of each list. A list keeps a source that fails, because it may return. But once it has
@@ -228,12 +239,14 @@ func (s *listStore) dropReplaced() {
 func (s *listStore) noteSources() {
 	for _, l := range s.kept {
 		name := l.source
-		if source := s.sources[name]; source == nil || source.complete && !slices.ContainsFunc(source.lists, l.sameScope) {
+		source := s.sources[name]
+		if source == nil || !slices.Contains(l.fetchedFrom, name) ||
+			source.complete && !slices.ContainsFunc(source.lists, l.sameScope) {
 			name = ""
 		}
 
-		for _, other := range slices.Sorted(maps.Keys(s.sources)) {
-			if name == "" && slices.ContainsFunc(s.sources[other].lists, l.sameScope) {
+		for _, other := range l.fetchedFrom {
+			if name == "" && s.sources[other] != nil && slices.ContainsFunc(s.sources[other].lists, l.sameScope) {
 				name = other
 			}
 		}
@@ -355,11 +368,11 @@ func (s *listStore) sourceProblems() (problems []string) {
 
 		for _, l := range s.sources[name].lists {
 			isNewer := func(k *keptList) bool {
-				return k.revocationList != l && k.sameScope(l) && compareLists(k.revocationList, l) > 0
+				return slices.Contains(k.knownSources(), name) && k.sameScope(l) && compareLists(k.revocationList, l) > 0
 			}
-			if slices.ContainsFunc(s.kept, isNewer) {
+			if i := slices.IndexFunc(s.kept, isNewer); i >= 0 {
 				problems = append(problems, fmt.Sprintf("%s has an older revocation list of %s than the node, which "+
-					"ignores it; get a current list, or remove %s to go back", name, l.Issuer, s.folder.path(l)))
+					"ignores it; get a current list, or remove %s to go back", name, l.Issuer, s.folder.path(s.kept[i].revocationList)))
 			}
 		}
 	}

@@ -39,7 +39,7 @@ type revocationList struct {
 	serials map[string]struct{}
 }
 
-// listScope says which certificates a list covers. A newer list of the same scope replaces it.
+// listScope says which certificates a list covers. A newer list of the same scope and source replaces it.
 type listScope struct {
 	key   [32]byte // of the signer
 	point string
