@@ -66,8 +66,11 @@ const featureEncrypted = "encrypted"
 var errKeyless = errors.New("the leader encrypts its data, and this node has no key, so it takes no record; give it " +
 	"the same encryption.key_file or encryption.key_command")
 
+// Encrypts reports whether this node encrypts what it writes to its data folder.
+func (r *Replica) Encrypts() bool { return r.options.Log.Keys().Current() != (keyring.ID{}) }
+
 func (r *Replica) features() []string {
-	if r.options.Log.Keys().Current() == (keyring.ID{}) {
+	if !r.Encrypts() {
 		return nil
 	}
 	return []string{featureEncrypted}

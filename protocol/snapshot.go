@@ -1,6 +1,10 @@
 package protocol
 
-import "github.com/waxwing-mq/waxwing/internal/codec"
+import (
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
 
 // Kinds of messages in this file.
 const (
@@ -27,15 +31,21 @@ type SnapshotOpen struct {
 	Recipients []string `json:"recipients" max:"16,2048"`
 	// WithoutTier accepts a snapshot that lacks the records which only the bucket has. Otherwise that is refused.
 	WithoutTier bool `json:"without_tier"`
+	// AllowPlaintext accepts an unencrypted stream from a node that encrypts its data. Otherwise that is refused.
+	AllowPlaintext bool `json:"allow_plaintext"`
 }
 
 func (*SnapshotOpen) Kind() Kind { return KindSnapshotOpen }
 
 func (m *SnapshotOpen) AuditDetail() (resource, detail string) {
+	var accepted []string
 	if m.WithoutTier {
-		return "snapshot", "without the tier"
+		accepted = append(accepted, "without the tier")
 	}
-	return "snapshot", ""
+	if m.AllowPlaintext {
+		accepted = append(accepted, "plaintext allowed")
+	}
+	return "snapshot", strings.Join(accepted, ", ")
 }
 
 // Snapshot answers SnapshotOpen.

@@ -48,6 +48,10 @@ type SnapshotOptions struct {
 	// WithoutTier accepts a snapshot that lacks the records of tiered topics which only the bucket has. Without it, a
 	// cluster that has such records refuses with client.ErrInvalid.
 	WithoutTier bool
+
+	// AllowPlaintext accepts an unencrypted snapshot from a node that encrypts its data. Without it or any recipients,
+	// such a node refuses with client.ErrInvalid.
+	AllowPlaintext bool
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
@@ -67,7 +71,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	defer s.Release()
 
 	opened, err := rpc.Ask[*protocol.Snapshot](ctx, s, "snapshot", snapshotOpenTimeout,
-		&protocol.SnapshotOpen{Recipients: o.Recipients, WithoutTier: o.WithoutTier})
+		&protocol.SnapshotOpen{Recipients: o.Recipients, WithoutTier: o.WithoutTier, AllowPlaintext: o.AllowPlaintext})
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}

@@ -66,6 +66,12 @@ func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 		return nil, apierror.Invalid("recipients: %v", err)
 	}
 
+	if recipients == nil && c.Node.Replica.Encrypts() && !m.AllowPlaintext {
+		return nil, apierror.Invalid("this node encrypts its data, and the snapshot would not be encrypted; give a " +
+			"public key from 'waxwing archive keygen' with --recipient (HTTPS: ?recipient=KEY), or accept that with " +
+			"--allow-plaintext (HTTPS: ?allow_plaintext)")
+	}
+
 	// Take one of the node's slots. Every failure below must free it; after success, end does that.
 	select {
 	case c.Node.Snapshots <- struct{}{}:

@@ -103,7 +103,7 @@ func (s *site) write(dir, to, name string) {
 	time.Sleep(time.Minute) // for retention, merges and compaction
 	s.checkFeatures()
 	var backup bytes.Buffer
-	must(admin.New(s.c).SaveSnapshot(ctx, &backup, admin.SnapshotOptions{}))
+	must(admin.New(s.c).SaveSnapshot(ctx, &backup, admin.SnapshotOptions{AllowPlaintext: true}))
 	save(to, name+".wsnap", backup.Bytes())
 	save(to, name+".wsnap.txt", s.describe())
 

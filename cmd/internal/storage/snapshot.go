@@ -125,6 +125,7 @@ type saveFlags struct {
 	keyFlags
 	force       bool
 	withoutTier bool
+	plaintext   bool
 	recipients  []string
 }
 
@@ -149,7 +150,7 @@ file mode is 0600.
 A node with an archive encrypts the backup for archive.recipients, and signs it. With --recipient,
 any node does so, for that public key instead. The command then verifies the signature of FILE, and
 its records only with --decrypt-key. It does not verify an encrypted backup that goes to standard
-output.`,
+output. A node that encrypts its data gives out an unencrypted backup only with --allow-plaintext.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			return saveSnapshot(ctx, a, c, args[0], &f)
@@ -158,6 +159,8 @@ output.`,
 
 	c.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
 	c.Flags().BoolVar(&f.withoutTier, "without-tier", false, "accept that FILE lacks the records that only the bucket has")
+	c.Flags().BoolVar(&f.plaintext, "allow-plaintext", false,
+		"accept an unencrypted FILE, although the node encrypts its data")
 	c.Flags().StringArrayVar(&f.recipients, "recipient", nil,
 		"encrypt for this public `key` from 'archive keygen', and sign; repeatable")
 	f.add(c)
@@ -188,7 +191,8 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	download := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
 		saved, err = admin.New(c).SaveSnapshot(ctx, buffered, admin.SnapshotOptions{Recipients: f.recipients,
-			WithoutTier: f.withoutTier, Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
+			WithoutTier: f.withoutTier, AllowPlaintext: f.plaintext,
+			Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
 		return errors.Join(err, buffered.Flush())
 	}
 

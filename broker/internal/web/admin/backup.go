@@ -2,6 +2,7 @@ package admin
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
@@ -18,20 +19,22 @@ const (
 func backupCalls() []api.Call {
 	return []api.Call{{Name: "saveSnapshot", Method: "POST", Keeps: apierror.KeepsChange, Path: "/v1/snapshots",
 		Right: "backup", Handle: saveSnapshot,
-		Params: []api.Param{{Name: "without_tier", Type: api.Boolean,
-			Doc: "Accept that it lacks the records which only the bucket has."}},
+		Params: []api.Param{
+			{Name: "recipient", NotEmpty: true, Doc: "Encrypt it for these public keys of age, separated by commas."},
+			{Name: "allow_plaintext", Type: api.Boolean, Doc: "Accept it unencrypted, although the node encrypts its data."},
+			{Name: "without_tier", Type: api.Boolean, Doc: "Accept that it lacks the records which only the bucket has."}},
 		Summary: "Download a backup, for waxwing snapshot restore", Answer: api.Content{mediaBytes: nil}}}
 }
 
 func saveSnapshot(w http.ResponseWriter, r *api.Request) error {
-	withoutTier, err := r.Bool("without_tier")
+	request, err := snapshotRequest(r)
 	if err != nil {
 		return err
 	}
 
 	// Open and close with the session's context: the snapshot must be closed even if the request is cancelled.
 	connection := r.Session.Context()
-	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, &protocol.SnapshotOpen{WithoutTier: withoutTier})
+	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, request)
 	if err != nil {
 		return err
 	}
@@ -39,6 +42,23 @@ func saveSnapshot(w http.ResponseWriter, r *api.Request) error {
 		r.Session.Send(connection, &protocol.SnapshotClose{Token: opened.Token})
 	}
 	return err
+}
+
+func snapshotRequest(r *api.Request) (*protocol.SnapshotOpen, error) {
+	withoutTier, err := r.Bool("without_tier")
+	if err != nil {
+		return nil, err
+	}
+	allowPlaintext, err := r.Bool("allow_plaintext")
+	if err != nil {
+		return nil, err
+	}
+
+	request := &protocol.SnapshotOpen{WithoutTier: withoutTier, AllowPlaintext: allowPlaintext}
+	for _, list := range r.URL.Query()["recipient"] {
+		request.Recipients = append(request.Recipients, strings.Split(list, ",")...)
+	}
+	return request, nil
 }
 
 func copySnapshot(w http.ResponseWriter, r *api.Request, snapshot uint64) error {
