@@ -62,8 +62,8 @@ type PeerOptions struct {
 	BootstrapExpect int
 
 	// ReplaceLost lets this node, as leader, replace a member that comes back with an empty disk. AcceptNew lets an
-	// empty node with a broker's certificate add itself, under any name that no member has. Each must be the same on
-	// every node.
+	// empty node with a broker's certificate add itself, under a name that no member has and no admin has removed.
+	// Each must be the same on every node.
 	ReplaceLost, AcceptNew bool
 
 	// Election is how long the leader may be silent before a follower starts an election; four fifths of it if the leader

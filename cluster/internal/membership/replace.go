@@ -112,8 +112,8 @@ func (c *Changer) replaceLost(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// OnNonMember answers a request from a node that is no member. If new nodes are accepted, an empty node may add itself.
-// Everything else is refused.
+// OnNonMember answers a request from a node that is no member. If new nodes are accepted, an empty node may add itself,
+// unless an admin has removed it. Everything else is refused.
 func (c *Changer) OnNonMember(ctx context.Context, from *protocol.PeerHello,
 	request protocol.Message) protocol.Message {
 	m, ok := request.(*protocol.MemberChange)
@@ -134,9 +134,23 @@ func (c *Changer) OnNonMember(ctx context.Context, from *protocol.PeerHello,
 		return answerOf(0, nil)
 	}
 
+	if wasRemovedByAdmin(c.options.View(), m.Node) {
+		return answerOf(0, refusal(protocol.CodeConflict, "node %s was removed; to add it again, run: waxwing cluster "+
+			"join %s", m.Node, raftnode.Address(m.Node, m.Address)))
+	}
+
 	index, err := c.join(ctx, m)
 	c.audit("cluster.accept_new_nodes", m.Node, m.Address, err)
 	return answerOf(index, err)
+}
+
+// wasRemovedByAdmin reports whether a node has a tombstone, other than one that a recovery has given to a lost voter.
+func wasRemovedByAdmin(view *state.View, node string) bool {
+	member, _ := view.Member(node)
+	lostIn := func(a *state.Ancestor) bool {
+		return a.TimeMs == member.AtMs && slices.ContainsFunc(a.Members, func(m state.Member) bool { return m.Node == node })
+	}
+	return member.Removed && !slices.ContainsFunc(view.Ancestors(), lostIn)
 }
 
 // audit logs a change that the leader has made, or may have made, because of a setting.

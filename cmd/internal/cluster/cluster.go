@@ -406,36 +406,25 @@ removed. It also takes --force to remove the last voter that issues certificates
 // removeNode removes a node. It revokes it, or says that its certificate is still valid.
 func removeNode(ctx context.Context, a *cli.App, c *client.Client, node string, o admin.RemoveOptions,
 	revoke bool) error {
-	remove := func() error {
-		request, cancel := a.SlowRequest(ctx)
-		defer cancel()
-		return admin.New(c).Cluster().Remove(request, node, o)
-	}
-
-	if !revoke {
-		if err := remove(); err != nil {
-			return err
-		}
-		a.Infof("node %[1]s is removed, but not revoked; for that, run: waxwing cluster remove %[1]s --revoke", node)
-		return nil
-	}
-
+	// This comes first, because the client may be connected to the node that is removed.
 	own, err := c.WhoAmI(ctx)
 	if err != nil {
 		return err
 	}
-	if err := remove(); err != nil {
+
+	request, cancel := a.SlowRequest(ctx)
+	defer cancel()
+	if err := admin.New(c).Cluster().Remove(request, node, o); err != nil {
 		return err
+	}
+	if !revoke {
+		a.Infof("node %[1]s is removed, but not revoked; for that, run: waxwing cluster remove %[1]s --revoke", node)
+		return nil
 	}
 
 	entry := admin.Revocation{Identity: identity.BrokerID(own.TrustDomain, node), Reason: "removed from the cluster"}
 	if err := revokeRemoved(ctx, a, c, node, entry); err != nil {
 		return fmt.Errorf("node %s is removed, but not revoked; repeat the command at another node: %w", node, err)
-	}
-
-	// With cluster.accept_new_nodes, the node may have added itself again before its revocation.
-	if err := remove(); err != nil {
-		return fmt.Errorf("node %s is revoked; repeat the command to be sure that it is removed: %w", node, err)
 	}
 
 	a.Infof("node %s is removed and revoked", node)
