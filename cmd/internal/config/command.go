@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -64,11 +63,6 @@ func NewCommand(a *cli.App) *cobra.Command {
 				if err := errors.Join(checkFiles(a, c), issuerErr, checkPolicyFile(a, c)); err != nil {
 					return err
 				}
-			}
-
-			for _, name := range UnknownVariables(os.Environ()) {
-				a.Warnf("warning: the variable %s is not a known setting, and has no effect; to list the settings, "+
-					"run: waxwing config init", name)
 			}
 
 			a.Infof("%s: valid", list[0])

@@ -3,7 +3,6 @@ package config
 import (
 	"reflect"
 	"slices"
-	"strings"
 )
 
 // reloadable lists the keys that a running node reloads at SIGHUP, besides identity.issuers.
@@ -25,25 +24,4 @@ func (c *Config) NeedRestart(next *Config) (keys []string) {
 		keys = append(keys, rulesKey)
 	}
 	return keys
-}
-
-// UnknownVariables returns the variables that begin like a setting but are none, such as WAXWING_LIMITS_TOPIC. They
-// are no error, because Kubernetes makes such variables from the names of services.
-func UnknownVariables(environment []string) (names []string) {
-	known := map[string]bool{}
-	prefixes := []string{Env(rulesKey), Env(issuersKey)} // only the file can set these
-	for _, s := range Default().settings() {
-		section, _, _ := strings.Cut(s.key, ".")
-		prefixes = append(prefixes, Env(section+"."))
-		known[Env(s.key)] = true
-	}
-
-	for _, variable := range environment {
-		name, _, _ := strings.Cut(variable, "=")
-		inSection := slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-		if inSection && !known[name] {
-			names = append(names, name)
-		}
-	}
-	return names
 }

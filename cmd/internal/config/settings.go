@@ -80,7 +80,7 @@ func (c *Config) nodeSettings() []setting {
 				"It must be the same on every node."},
 		{key: "cluster.accept_new_nodes", text: &c.AcceptNew, defaultText: "false",
 			doc: "true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', " +
-				"even if its name was removed before. It must be the same on every node."},
+				"unless its name was removed before. It must be the same on every node."},
 		{key: "cluster.election_timeout", text: &c.Election, defaultText: durationText(cluster.ElectionDefault),
 			doc: "Nodes elect a new leader when they have not heard from the leader for this long, or for 80% of it if the " +
 				"leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart."},
@@ -117,7 +117,7 @@ func (c *Config) securitySettings() []setting {
 				"reloaded when the file changes."},
 		{key: "tls.crl_urls", list: &c.CRLURLs, example: "[http://vault.example.org:8200/v1/pki/issuer/first/crl/der]",
 			doc: "URLs of further revocation lists, which the node fetches every 30 s. It keeps the newest list of each " +
-				"issuer in the folder crl of its data folder."},
+				"issuer and URL in the folder crl of its data folder."},
 		{key: "tls.crl_expired", text: &c.CRLExpired, defaultText: CRLAccept,
 			doc: "Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its " +
 				"next update)."},

@@ -75,6 +75,9 @@ Exit codes:
 			if err := clientconfig.CheckVariables(a.Environ, protectingVariables...); err != nil {
 				return cli.UsageError("%w", err)
 			}
+			if err := config.CheckVariables(a.Environ); err != nil && readsNodeSettings(c) {
+				return cli.UsageError("%w", err)
+			}
 			if err := a.CheckFlags(); err != nil {
 				return err
 			}

@@ -50,6 +50,12 @@ func asksOneNode(c *cobra.Command) bool {
 	return local || slices.Contains(nodeCommands, c.CommandPath())
 }
 
+// readsNodeSettings reports whether a command takes a node's settings or keys from the environment. The variables of
+// other commands may be those of an application.
+func readsNodeSettings(c *cobra.Command) bool {
+	return c.Flag("config") != nil || c.Flag("encryption-key-file") != nil || c.CommandPath() == "waxwing config check"
+}
+
 // destructiveCommands delete or replace something in a cluster, and need not ask first. Those that ask are not listed,
 // because cli.App.Confirm notices them.
 var destructiveCommands = []string{"apply", "policy apply", "topic alter", "topic unprotect", "group alter",

@@ -127,11 +127,6 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		log.Warn(toolchain.NoHTTP2Reason())
 	}
 
-	for _, name := range config.UnknownVariables(os.Environ()) {
-		log.Warn("this variable is not a known setting, and has no effect; to list the settings, run: waxwing config init",
-			"variable", name)
-	}
-
 	o := NodeOptions(a.Version, c, log, fail)
 	o.DroppedLogLines = a.QueueStderr().Dropped
 	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log) // also limits the Go runtime
