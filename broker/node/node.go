@@ -29,6 +29,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/crlfetch"
 	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -110,7 +111,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}()
 
 	// Check the folder before anything writes to it, including the audit log.
-	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
+	if err := safefile.MkdirPrivate(o.DataDir); err != nil {
 		return nil, optionsError{fmt.Errorf("node.data_dir: %w", err)}
 	}
 	if err := datadir.CheckVersion(o.DataDir); err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -115,7 +116,7 @@ func (r *restorer) checkFolder() (unfinished bool, err error) {
 	var names []string
 	for _, e := range entries {
 		// A freshly formatted volume has the folder lost+found.
-		if e.Name() != datadir.LockFile && e.Name() != "lost+found" {
+		if !slices.Contains([]string{datadir.LockFile, safefile.IgnoreFile, "lost+found"}, e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
@@ -136,7 +137,11 @@ var restoredNames = []string{datadir.RestoreFile, datadir.StoreFolder, datadir.R
 // run creates and locks the folder, and writes it.
 func (r *restorer) run() error {
 	err := failpoint.Step("restore.mkdir", func() error {
-		if err := os.Mkdir(r.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		err := os.Mkdir(r.Dir, 0o700)
+		if err == nil {
+			err = safefile.HideFromGit(r.Dir)
+		}
+		if err != nil && !errors.Is(err, os.ErrExist) {
 			return err
 		}
 		return datadir.SyncParent(r.Dir)

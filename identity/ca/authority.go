@@ -197,7 +197,7 @@ func InitWith(dir string, o Options) (*Authority, error) {
 	if _, err := os.Stat(filepath.Join(dir, MetaFile)); err == nil {
 		return nil, fmt.Errorf("init CA: %s holds a CA already; use it, or choose another folder", dir)
 	}
-	if err := safefile.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirPrivate(dir); err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
 	}
 
@@ -331,6 +331,11 @@ func (a *Authority) Issuer() *x509.Certificate { return a.issuing }
 
 // WriteFile replaces a file atomically. The file has its mode before it appears under its name.
 func WriteFile(name string, text []byte, mode os.FileMode) error {
+	return WriteFileFor(nil, name, text, mode)
+}
+
+// WriteFileFor is WriteFile for the owner of another file, if owner is not nil; see safefile.CopyOwner.
+func WriteFileFor(owner os.FileInfo, name string, text []byte, mode os.FileMode) error {
 	f, err := safefile.CreateTemp(filepath.Dir(name), ".new-*")
 	if err != nil {
 		return err
@@ -339,6 +344,9 @@ func WriteFile(name string, text []byte, mode os.FileMode) error {
 
 	if _, err = f.Write(text); err == nil {
 		err = f.Chmod(mode)
+	}
+	if err == nil && owner != nil {
+		err = safefile.CopyOwner(f, owner)
 	}
 	if err == nil {
 		err = f.Sync()

@@ -222,7 +222,7 @@ func writeNew(temporary string, text []byte, model os.FileInfo, mode os.FileMode
 	_, err = file.Write(text)
 	if model != nil {
 		mode = model.Mode().Perm()
-		err = errors.Join(err, copyOwner(file, model))
+		err = errors.Join(err, safefile.CopyOwner(file, model))
 	}
 	return errors.Join(err, file.Chmod(mode), file.Sync(), file.Close())
 }

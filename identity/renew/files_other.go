@@ -4,8 +4,6 @@ package renew
 
 import "os"
 
-func copyOwner(*os.File, os.FileInfo) error { return nil }
-
 // CheckWritable finds no fault on this system.
 func (Files) CheckWritable() error { return nil }
 

@@ -3,7 +3,6 @@
 package renew
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,17 +20,6 @@ func (f Files) CheckWritable() error {
 			return fmt.Errorf("the folder %s must be writable: %w", dir, err)
 		}
 	}
-	return nil
-}
-
-// copyOwner gives file the owner and group of model, so that a service can read its key after root has renewed it. Only
-// root may change the owner, so for other users it just tries to set the group.
-func copyOwner(file *os.File, model os.FileInfo) error {
-	owner := model.Sys().(*syscall.Stat_t)
-	if err := file.Chown(int(owner.Uid), int(owner.Gid)); !errors.Is(err, os.ErrPermission) {
-		return err
-	}
-	_ = file.Chown(-1, int(owner.Gid))
 	return nil
 }
 

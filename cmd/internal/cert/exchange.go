@@ -138,7 +138,7 @@ func (e *exchanger) prepareAgent(f agentFlags) error {
 	}
 
 	cli.SetUmask()
-	return safefile.MkdirAll(filepath.Dir(e.files.Cert), 0o700)
+	return safefile.MkdirPrivate(filepath.Dir(e.files.Cert))
 }
 
 // checkReplaceable returns an error if the agent would overwrite anything but a certificate for an OIDC token and its

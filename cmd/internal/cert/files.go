@@ -51,7 +51,7 @@ func (d *destination) prepare(name string) (f renew.Files, keep bool, err error)
 	}
 
 	cli.SetUmask()
-	return f, keep, safefile.MkdirAll(d.dir, 0o700)
+	return f, keep, safefile.MkdirPrivate(d.dir)
 }
 
 func missing(file string) bool {

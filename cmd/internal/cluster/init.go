@@ -158,8 +158,7 @@ func createFolder(dir, advice string, fill func(dir string) error) error {
 
 // write fills dir with a new CA, a folder for each host, and one for the admin.
 func (s *setup) write(dir string) error {
-	// The folder has private keys, and may lie inside a git repository.
-	if err := ca.WriteFile(filepath.Join(dir, ".gitignore"), []byte("*\n"), 0o600); err != nil {
+	if err := safefile.HideFromGit(dir); err != nil {
 		return err
 	}
 

@@ -24,10 +24,12 @@ type clientFolder struct {
 	kafka string // the address for Kafka clients on the host
 }
 
-// sharedMode lets everybody read a file, because the users of the host and of other containers are unknown here.
-const sharedMode = 0o644
+const (
+	publicMode = 0o644
+	secretMode = 0o600 // for the files that contain the key
 
-const marker = ".gitignore"
+	marker = safefile.IgnoreFile
+)
 
 // claimLine begins the marker of a folder whose files dev may replace.
 const claimLine = "# waxwing dev replaces these files at each start.\n"
@@ -53,7 +55,7 @@ func (c *clientFolder) claim() error {
 
 	// Commands keep the addresses that they learn beside the contexts.
 	ignored := claimLine + strings.Join(names, "\n") + "\nmembers-*.json\n"
-	return ca.WriteFile(filepath.Join(c.dir, marker), []byte(ignored), sharedMode)
+	return ca.WriteFile(filepath.Join(c.dir, marker), []byte(ignored), publicMode)
 }
 
 // lock keeps a second broker from replacing the files of this one, until the result is closed.
@@ -71,7 +73,8 @@ func (c *clientFolder) lock() (*os.File, error) {
 	return file, nil
 }
 
-// write copies the client's current certificate into the folder, in each form.
+// write copies the client's current certificate into the folder, in each form. The files belong to the folder's
+// owner, who is not the container's user if that is root.
 func (c *clientFolder) write(from *Files) error {
 	cert, certErr := safefile.ReadFile(from.ClientCert)
 	key, keyErr := safefile.ReadFile(from.ClientKey)
@@ -85,8 +88,17 @@ func (c *clientFolder) write(from *Files) error {
 		return err
 	}
 
+	folder, err := os.Stat(c.dir)
+	if err != nil {
+		return err
+	}
+
 	for name, text := range files {
-		if err := ca.WriteFile(filepath.Join(c.dir, name), []byte(text), sharedMode); err != nil {
+		mode := os.FileMode(publicMode)
+		if strings.Contains(text, "PRIVATE KEY") {
+			mode = secretMode
+		}
+		if err := ca.WriteFileFor(folder, filepath.Join(c.dir, name), []byte(text), mode); err != nil {
 			return fmt.Errorf("write %s for clients: %w", name, err)
 		}
 	}

@@ -89,7 +89,7 @@ func runContainer(ctx context.Context, a *cli.App, o options) error {
 }
 
 const containerIntroduction = `This broker is for development, NOT FOR PRODUCTION.
-Everybody who can read the folder at /pki may do everything.
+The owner of the folder at /pki can read its key, and may do everything.
 
         from the host         from other containers
 native  the port for 7420     %[2]s:7420

@@ -197,8 +197,7 @@ func hasOwnContext(a *cli.App) bool {
 	return !slices.ContainsFunc(chain[0].URIs, func(id *url.URL) bool { return id.Host == TrustDomain })
 }
 
-// folder returns the absolute path of dir. If dir is empty, it creates the default folder, with a .gitignore: that
-// folder often lies inside a git repository, and has private keys.
+// folder returns the absolute path of dir. If dir is empty, it creates the default folder.
 func folder(dir string, nodes int) (string, error) {
 	if dir != "" {
 		return filepath.Abs(dir)
@@ -208,11 +207,8 @@ func folder(dir string, nodes int) (string, error) {
 	if nodes > 1 {
 		dir += "-" + strconv.Itoa(nodes)
 	}
-	if err := safefile.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirPrivate(dir); err != nil {
 		return "", fmt.Errorf("%w; choose another folder with --dir, or in Waxwing's image add --container", err)
-	}
-	if err := writeOnce(filepath.Join(dir, ".gitignore"), []byte("*\n")); err != nil {
-		return "", err
 	}
 	return filepath.Abs(dir)
 }
@@ -363,7 +359,7 @@ func NodeNames(count int) []string {
 // but replaces certificates that expire soon. The nodes' certificates are for loopback and for hosts.
 func Prepare(dir string, names []string, hosts ...string) (*Files, error) {
 	pki := filepath.Join(dir, "pki")
-	if err := safefile.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirPrivate(dir); err != nil {
 		return nil, err
 	}
 
