@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -9,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-func TestWarningsAboutThePolicyFile(t *testing.T) {
+func TestEditsOfThePolicyFile(t *testing.T) {
 	suite.Need(t, suite.Check)
 	t.Parallel()
 
@@ -28,7 +29,8 @@ func TestWarningsAboutThePolicyFile(t *testing.T) {
 		}
 		return w.broker.Log()
 	}
-	statusWarns := func() bool { return strings.Contains(w.step("waxwing cluster status"+asAdmin), "policy apply") }
+	status := func() string { return w.step("waxwing cluster status --check" + asAdmin + "; echo exit $?") }
+	inForce := func(text string) bool { return strings.Contains(w.step("waxwing policy show"+asAdmin), text) }
 
 	w.write("policy.yaml", "bindings: [{identity: cn:admin, allow: [{verbs: [observe]}]}]\n")
 	for _, said := range []string{w.step("waxwing config check waxwing.yaml"), runAndLog(func() {})} {
@@ -38,6 +40,31 @@ func TestWarningsAboutThePolicyFile(t *testing.T) {
 	}
 
 	w.step("rm -r node; sed -i.old 's/observe/admin, observe/' policy.yaml")
+	runAndLog(func() {})
+	w.step("echo 'quotas: [{topics: first, storage: 1GiB}]' >>policy.yaml")
+	runAndLog(func() {
+		if !inForce("first") {
+			t.Error("the edit is not in force after a restart")
+		}
+
+		w.step("sed -i.old 's/first/second/' policy.yaml")
+		if err := w.broker.Signal(syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+		poll.Until(t, "the edit to take effect", 50*time.Millisecond, time.Minute,
+			poll.True(func() bool { return inForce("second") }))
+	})
+
+	// The Helm chart has this setting.
+	w.step("cp waxwing.yaml usual.yaml; sed -i.old 's/policy.yaml/policy.yaml, reload: false/' waxwing.yaml")
+	w.step("sed -i.old 's/second/third/' policy.yaml")
+	runAndLog(func() {
+		if said := status(); !inForce("second") || !strings.Contains(said, "exit 0") {
+			t.Errorf("the edit is not ignored: %s", said)
+		}
+	})
+	w.step("mv usual.yaml waxwing.yaml; mv policy.yaml.old policy.yaml")
+
 	w.step("sed 's/observe/observe, backup/' policy.yaml >other.yaml")
 	applyOther := func() { w.step("waxwing policy apply -f other.yaml" + asAdmin) }
 	if log := runAndLog(applyOther) + runAndLog(func() {}); strings.Contains(log, "policy apply") {
@@ -47,12 +74,13 @@ func TestWarningsAboutThePolicyFile(t *testing.T) {
 	w.step("echo 'auto_create: [{topics: edited}]' >>policy.yaml")
 	runAndLog(func() {})
 	log := runAndLog(func() {
-		if !statusWarns() {
-			t.Error("the status does not warn of the edit")
+		if said := status(); inForce("edited") || !strings.Contains(said, "policy.file") ||
+			!strings.Contains(said, "exit 1") {
+			t.Errorf("an edit of an outdated file is no problem: %s", said)
 		}
 		w.step("(cat policy.yaml; echo '# a copy') >copy.yaml; waxwing policy apply -f copy.yaml" + asAdmin)
-		poll.Until(t, "the warning to end", 50*time.Millisecond, time.Minute,
-			poll.True(func() bool { return !statusWarns() }))
+		poll.Until(t, "the problem to end", 50*time.Millisecond, time.Minute,
+			poll.True(func() bool { return strings.Contains(status(), "exit 0") }))
 	})
 	if !strings.Contains(log, "policy apply") {
 		t.Errorf("no warning at the second start after the edit: %s", log)
@@ -61,4 +89,23 @@ func TestWarningsAboutThePolicyFile(t *testing.T) {
 	// Nobody writes to this pipe, so a node that opened it would never serve.
 	w.step("rm policy.yaml; mkfifo policy.yaml")
 	runAndLog(func() {})
+}
+
+func TestWarningOfManageWithGroups(t *testing.T) {
+	suite.Need(t, suite.Check)
+	t.Parallel()
+
+	w := newPageCommands(t)
+	for rule, want := range map[string]bool{
+		"allow: [{verbs: [consume, manage], topics: [orders], groups: [billing]}]": true,
+		"allow: [{verbs: [consume, manage], topics: ['>'], groups: [billing]}]":    true,
+		"allow: [{verbs: [consume, manage], topics: [a, b], groups: [b, a]}]":      false,
+		"deny: [{verbs: [consume, manage], topics: [orders], groups: [billing]}]":  false,
+	} {
+		w.write("policy.yaml", "bindings: [{identity: cn:a, "+rule+"}]\n")
+		said := w.step("waxwing policy check policy.yaml")
+		if got := strings.Contains(said, "bindings[0]"); got != want {
+			t.Errorf("%s: got %q, want a warning: %v", rule, said, want)
+		}
+	}
 }
