@@ -19,6 +19,7 @@ var (
 	subscribing = session.Subscribing
 	consuming   = session.Consuming
 	managing    = session.Managing // For TOPIC_CREATE with auto, publish is enough.
+	managingGroup = session.ManagingNativeGroup
 	importing   = session.Importing
 	observing   = session.Right{Verb: policy.Observe}
 	admin       = session.Right{Verb: policy.Admin}
@@ -123,19 +124,19 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTransactionList:  {keeps: memory, right: filtered, handle: on(manage.ListTransactions)},
 	protocol.KindTransactionAbort: {keeps: change, right: admin, handle: onWithAuthVersion(manage.AbortTransaction)},
 
-	protocol.KindGroupCreate: {keeps: change, right: managing, handle: onWithAuthVersion(manage.CreateGroup)},
+	protocol.KindGroupCreate: {keeps: change, right: managingGroup, handle: onWithAuthVersion(manage.CreateGroup)},
 	protocol.KindGroupGet:    {keeps: memory, right: session.DescribingGroup, handle: on(manage.GetGroup)},
 	protocol.KindGroupList:   {keeps: memory, right: filtered, handle: on(manage.ListGroups)},
-	protocol.KindGroupPause:  {keeps: change, right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
+	protocol.KindGroupPause:  {keeps: change, right: managingGroup, handle: onWithAuthVersion(manage.PauseGroup)},
 	protocol.KindGroupDelete: {keeps: change, right: session.ManagingGroup,
 		handle: onWithAuthVersion(manage.DeleteGroup)},
 
 	protocol.KindGroupPreview: {keeps: memory, right: session.CheckingGroup, handle: on(manage.PreviewGroup)},
 
 	protocol.KindGroupReset: {keeps: change, right: session.ManagingGroup, handle: onWithAuthVersion(manage.ResetGroup)},
-	protocol.KindGroupAlter: {keeps: change, right: managing, handle: onWithAuthVersion(manage.AlterGroup)},
+	protocol.KindGroupAlter: {keeps: change, right: managingGroup, handle: onWithAuthVersion(manage.AlterGroup)},
 	protocol.KindDeadList:   {keeps: memory, right: consuming, handle: on(manage.ListDeadRecords)},
-	protocol.KindDeadSettle: {keeps: change, right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},
+	protocol.KindDeadSettle: {keeps: change, right: managingGroup, handle: onWithAuthVersion(manage.SettleDeadRecords)},
 	protocol.KindConsume:    {keeps: records, right: consuming, handle: onWithID(callerOf, (*session.Caller).Consume)},
 	protocol.KindDemand:     {keeps: memory, right: anybody, inline: inline(callerOf, (*session.Caller).Demand)},
 	protocol.KindSettle:     {keeps: records, right: anybody, inline: inline(callerOf, (*session.Caller).Settle)},

@@ -46,6 +46,9 @@ func (r *Replica) checkVersions(settings iter.Seq[setting.Value]) error {
 
 // CheckPolicy is CheckSettings for a policy that replaces current, which may be nil.
 func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
+	if err := next.CheckPatterns(); err != nil {
+		return err
+	}
 	if next.Since() > r.View().ClusterVersion() {
 		return r.needsVersion("a setting of an auto_create rule", next.Since())
 	}

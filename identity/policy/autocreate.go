@@ -80,6 +80,7 @@ func (p *parser) autoTopics(n *yaml.Node, into *[]topic.Pattern) {
 	one := func(_ int, item *yaml.Node) {
 		if pattern, ok := parsed(p, item, "a pattern", namePatterns); ok {
 			*into = append(*into, pattern)
+			p.noteDepth(item, pattern.String())
 			p.countPattern(item)
 		}
 	}

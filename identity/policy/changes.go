@@ -139,7 +139,7 @@ func (r *rule) actions() (actions []string) {
 				actions = append(actions, v.String()+" "+t.text)
 			}
 			for _, g := range r.groups {
-				if v.HasGroups() {
+				if r.groupsApplyTo(v) {
 					actions = append(actions, v.String()+" "+groupPrefix+g.text)
 				}
 			}

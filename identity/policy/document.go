@@ -13,6 +13,8 @@ type document struct {
 	namesOIDC bool // the section is there, even if it is empty, or a test has a token
 
 	newSpelling string // see SpellingsSince
+	warnings    Errors
+	deepPattern error // about the first pattern that topic.CheckDepth refuses
 }
 
 // role is a named list of rules.
@@ -36,6 +38,10 @@ type rule struct {
 
 // patterns is how many patterns the rule has.
 func (r *rule) patterns() int { return len(r.topics) + len(r.groups) + len(r.identities) }
+
+// groupsApplyTo reports whether the rule's groups count for a verb. For Manage they count only in a deny rule, because
+// stored policies have allow rules in which they grant nothing.
+func (r *rule) groupsApplyTo(v Verb) bool { return v.HasGroups() || v == Manage && !r.allow }
 
 // binding gives rules to the identities that match its pattern: its own rules, and those of its roles.
 type binding struct {

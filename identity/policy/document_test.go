@@ -491,7 +491,7 @@ tests:
   - identity: spiffe://x/client/a
     can: ["publish billing-app-x.y", "publish billing-app-x.>", "publish a.app-1", "consume group:shop::1",
       "consume group:50%25off", "transact billing-app-0_1"]
-    cannot: ["publish billing-app", "publish billing-apple", "publish ab.app-1", "publish *", "consume group:shop:1"]
+    cannot: ["publish billing-app", "publish billing-apple", "publish ab.app-1", "publish b.*", "consume group:shop:1"]
   - {topic: billing-app-x.y, storage: 1GiB}
 `
 

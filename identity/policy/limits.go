@@ -1,6 +1,10 @@
 package policy
 
-import "github.com/waxwing-mq/waxwing/protocol/topic"
+import (
+	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
 
 // Limits of a document. They limit the cost of compiling it and of decisions.
 const (
@@ -26,3 +30,12 @@ const (
 
 // cacheWeightMax bounds a cache of subjects. Each subject weighs 1, plus the number of its patterns.
 const cacheWeightMax = 200_000
+
+// CheckPatterns fails if the document has a pattern that topic.CheckDepth refuses. Only new documents must pass.
+func (p *Policy) CheckPatterns() error { return p.deepPattern }
+
+func (p *parser) noteDepth(n *yaml.Node, pattern string) {
+	if err := topic.CheckDepth(pattern); err != nil && p.doc.deepPattern == nil {
+		p.doc.deepPattern = Error{Line: n.Line, Text: err.Error()}
+	}
+}

@@ -123,6 +123,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 
 	if len(p.problems) == before {
 		p.checkRule(n, r)
+		p.warnOfRule(r)
 	}
 	if p.rules == rulesMax+1 { // report only the first rule beyond the limit
 		p.problem(n, "the document has more than %d rules", rulesMax)
@@ -142,6 +143,7 @@ func (p *parser) templates(n *yaml.Node, what string, g grammar, into *[]templat
 	p.list(n, what, patternsMax, func(_ int, item *yaml.Node) {
 		if t, ok := parsed(p, item, "a pattern", g.template); ok {
 			*into = append(*into, t)
+			p.noteDepth(item, t.text)
 			p.countPattern(item)
 		}
 	})

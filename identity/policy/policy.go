@@ -26,6 +26,8 @@ type Policy struct {
 	namesOIDC bool
 
 	newSpelling string
+	warnings    Errors
+	deepPattern error
 }
 
 // Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
@@ -53,6 +55,8 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		namesOIDC: d.namesOIDC,
 
 		newSpelling: d.newSpelling,
+		warnings:    d.warnings,
+		deepPattern: d.deepPattern,
 	}
 
 	// The document's requirements apply even without a binding. resolve copies them from here to every subject.

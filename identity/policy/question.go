@@ -13,11 +13,11 @@ const groupPrefix = "group:"
 
 // question is a verb and a resource.
 type question struct {
-	verb    Verb
-	pattern topic.Pattern // without wildcard it is a name
-	group   topic.Name
-	id      string     // the identity, for Issue
-	name    topic.Name // the transactional id, for Transact
+	verb     Verb
+	onGroups bool
+	name     topic.Name    // a topic, a group or a transactional id; empty if there is a pattern
+	pattern  topic.Pattern // has a wildcard
+	id       string        // the identity, for Issue
 }
 
 // Explain decides on a resource as text: a topic, a pattern, "group:" and a group, an identity for Issue, an
@@ -37,12 +37,31 @@ func (q *question) ask(s *Subject) Decision {
 		return s.DecideIssue(q.id)
 	case !q.verb.HasResource():
 		return s.Has(q.verb)
-	case q.verb == Transact:
-		return s.Decide(Transact, q.name)
-	case q.group != "":
-		return s.DecideOnGroup(q.verb, q.group)
+	case q.name == "":
+		return s.DecidePattern(q.verb, q.pattern)
+	case q.onGroups && q.verb == Manage:
+		return s.DecideManageGroup(q.name)
+	case q.onGroups:
+		return s.DecideOnGroup(q.verb, q.name)
 	}
-	return s.DecidePattern(q.verb, q.pattern)
+	return s.Decide(q.verb, q.name)
+}
+
+// String returns a question about a name as a test writes it.
+func (q *question) String() string {
+	if q.onGroups {
+		return q.verb.String() + " " + groupPrefix + string(q.name)
+	}
+	return q.verb.String() + " " + string(q.name)
+}
+
+// readIDAsPattern makes wildcards in the id of a group or a transaction mean what they mean in a rule.
+func (q *question) readIDAsPattern() {
+	pattern, err := idPatterns(string(q.name))
+	if _, isLiteral := pattern.Literal(); err == nil && !isLiteral && (q.onGroups || q.verb == Transact) {
+		q.name = ""
+		q.pattern = pattern
+	}
 }
 
 // parseQuestion parses a resource in the grammar that its verb uses; see Subject.Explain.
@@ -64,15 +83,20 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 		q.name, err = topic.ParseID(resource)
 	case resource == "":
 		err = fmt.Errorf("%s needs a topic", v)
-	case isGroup && !v.HasGroups():
-		err = fmt.Errorf("only consume and describe have groups, not %s", v)
+	case isGroup && !v.HasGroups() && v != Manage:
+		err = fmt.Errorf("only consume, describe and manage apply to groups, not %s", v)
 	case isGroup:
-		q.group, err = topic.ParseID(group)
+		q.onGroups = true
+		q.name, err = topic.ParseID(group)
 	case v == Manage: // the resource may be a group's name, which has the grammar of ids
 		q.pattern, err = topic.ParseIDPattern(resource)
 	default:
 		q.pattern, err = topic.ParsePattern(resource)
 	}
 
+	if name, isLiteral := q.pattern.Literal(); isLiteral {
+		q.name = name
+		q.pattern = topic.Pattern{}
+	}
 	return q, err
 }

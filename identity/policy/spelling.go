@@ -6,8 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
-// SpellingsSince is the first cluster version whose nodes all read sizes such as 1.5Gi, and durations such as 2w. An
-// older node cannot compile a document that has one, and would deny everything.
+// SpellingsSince is the first cluster version whose nodes all read sizes such as 1.5Gi, durations such as 2w, and
+// tests such as "manage group:g". An older node cannot compile a document that has one, and would deny everything.
 const SpellingsSince format.ClusterVersion = 4
 
 // What the nodes of earlier cluster versions read.
@@ -23,5 +23,5 @@ func (p *parser) noteSpelling(text string, strict *regexp.Regexp) {
 	}
 }
 
-// NewSpelling returns a size or a duration of the document that needs SpellingsSince, or "".
+// NewSpelling returns a size, a duration or a test of the document that needs SpellingsSince, or "".
 func (p *Policy) NewSpelling() string { return p.newSpelling }

@@ -31,7 +31,7 @@ type grant struct {
 
 // has reports whether the pattern applies to a verb.
 func (g *grant) has(v Verb) bool {
-	return g.rule.verbs.has(v) && v.HasResource() && (!g.group || v.HasGroups())
+	return g.rule.verbs.has(v) && v.HasResource() && (!g.group || g.rule.groupsApplyTo(v))
 }
 
 // noSubject returns a subject without rules, which is denied everything for this reason.
@@ -113,6 +113,21 @@ func (s *Subject) DecideOnGroup(v Verb, group topic.Name) Decision {
 		return s.defaultDeny
 	}
 	return s.decide(&s.groups[v], group)
+}
+
+// DecideManageGroup decides whether the subject may create, change or delete a group. Rules for Manage name groups
+// among their topics, and deny rules also among their groups.
+func (s *Subject) DecideManageGroup(group topic.Name) Decision {
+	if d, isDenied := s.DeniesGroup(group); isDenied {
+		return d
+	}
+	return s.Decide(Manage, group)
+}
+
+// DeniesGroup returns the first rule that denies Manage and has the group among its groups, if there is one.
+func (s *Subject) DeniesGroup(group topic.Name) (_ Decision, isDenied bool) {
+	d := s.decide(&s.groups[Manage], group)
+	return d, d.Reason == ReasonDenied
 }
 
 func (s *Subject) decide(n *node, name topic.Name) Decision {

@@ -42,6 +42,9 @@ type TestFailure struct {
 	Got      Decision
 	Quota    Quota // for a quota test, in place of Want and Got: the quota that applies; Identity may then be a topic
 
+	// Counterexample is set if Test has a pattern. It is Test with one of the pattern's names, and Got is about that.
+	Counterexample string
+
 	// TokenGets is set for the test of a token: what it gets in place of Identity, which the test expects.
 	TokenGets string
 }
@@ -58,6 +61,10 @@ func (f TestFailure) String() string {
 	want, got := "can", "cannot"
 	if !f.Want {
 		want, got = got, want
+	}
+
+	if f.Counterexample != "" {
+		got += " " + f.Counterexample
 	}
 
 	by := f.Got.Reason
@@ -81,8 +88,9 @@ func (p *Policy) Test() []TestFailure {
 
 		s := p.For(t.identity)
 		for _, c := range t.checks {
-			if d := c.ask(s); d.Allow != c.want {
-				failures = append(failures, TestFailure{Line: c.line, Identity: t.identity, Test: c.text, Want: c.want, Got: d})
+			if failure, ok := c.run(s); !ok {
+				failure.Identity = t.identity
+				failures = append(failures, failure)
 			}
 		}
 
@@ -94,6 +102,24 @@ func (p *Policy) Test() []TestFailure {
 	}
 
 	return failures
+}
+
+// run checks one line. A line with a pattern must hold for every name that matches.
+func (c *check) run(s *Subject) (_ TestFailure, ok bool) {
+	failure := TestFailure{Line: c.line, Test: c.text, Want: c.want}
+	q := c.question
+	if q.pattern != (topic.Pattern{}) {
+		name, found := q.counterexample(s, c.want)
+		if !found {
+			return TestFailure{}, true
+		}
+
+		q.name = name
+		failure.Counterexample = q.String()
+	}
+
+	failure.Got = q.ask(s)
+	return failure, failure.Got.Allow == c.want
 }
 
 // tryToken returns the identity for a token with these claims, or getsNothing, and says which rules have decided. The
@@ -208,6 +234,11 @@ func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 		if err != nil {
 			p.problem(item, "%s", err)
 			return
+		}
+
+		q.readIDAsPattern()
+		if q.onGroups && v == Manage {
+			p.doc.newSpelling = s
 		}
 
 		t.checks = append(t.checks, check{s, item.Line, want, q})

@@ -1,6 +1,9 @@
 package topic
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // SetDepth is how many leading segments of its patterns a Set compares all at once. A pattern with a wildcard after
 // them is compared on its own, and so costs as much as with Match.
@@ -46,6 +49,16 @@ func NewSet(patterns []string) *Set {
 func IsDeep(pattern string) bool {
 	lastWildcard := strings.LastIndexAny(pattern, "*>")
 	return lastWildcard >= 0 && strings.Count(pattern[:lastWildcard], ".") >= SetDepth
+}
+
+// CheckDepth returns a *SyntaxError for a pattern that IsDeep. Every pattern that a client asks a broker to keep must
+// pass, because the broker matches it against all topics again and again.
+func CheckDepth(pattern string) error {
+	if !IsDeep(pattern) {
+		return nil
+	}
+	return &SyntaxError{What: "pattern", Input: clip(pattern),
+		Reason: fmt.Sprintf("can have wildcards only in its first %d segments; shorten it, or name its topics", SetDepth)}
 }
 
 func (s *Set) add(pattern string, bit uint64) {

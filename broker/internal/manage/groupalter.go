@@ -38,7 +38,7 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
-	if fail := refuseDeepPatterns(c, name, m.Spec.Topics); fail != nil {
+	if fail := refuseDeepPatterns(c, name, &m.Spec); fail != nil {
 		return nil, fail
 	}
 

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -37,7 +38,7 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
-	if fail := refuseDeepPatterns(c, name, m.Spec.Topics); fail != nil {
+	if fail := refuseDeepPatterns(c, name, &m.Spec); fail != nil {
 		return nil, fail
 	}
 	if fail := mayAddTopics(c, name, m.Spec.Topics, true); fail != nil {
@@ -104,15 +105,20 @@ func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *api
 	return nil
 }
 
-// refuseDeepPatterns refuses the patterns that the state machine cannot match cheaply. A group may keep those that it
-// has.
-func refuseDeepPatterns(c *session.Caller, name topic.Name, patterns []string) *apierror.Error {
-	g, exists := c.Node.Replica.View().Group(name)
+// refuseDeepPatterns refuses the patterns that cannot be matched cheaply. A group may keep those that it has.
+func refuseDeepPatterns(c *session.Caller, name topic.Name, spec *state.GroupSpec) *apierror.Error {
+	var kept state.GroupSpec
+	if g, exists := c.Node.Replica.View().Group(name); exists {
+		kept = g.Spec
+	}
+
+	return cmp.Or(checkDepth(spec.Topics, kept.Topics), checkDepth(spec.Ranks, kept.Ranks))
+}
+
+func checkDepth(patterns, kept []string) *apierror.Error {
 	for _, pattern := range patterns {
-		isKept := exists && slices.Contains(g.Spec.Topics, pattern)
-		if topic.IsDeep(pattern) && !isKept {
-			return apierror.Invalid("a group can have wildcards only in the first %d segments of a pattern; shorten %s, or "+
-				"name its topics", topic.SetDepth, pattern)
+		if err := topic.CheckDepth(pattern); err != nil && !slices.Contains(kept, pattern) {
+			return apierror.Invalid("%v", err)
 		}
 	}
 

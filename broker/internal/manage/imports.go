@@ -170,7 +170,8 @@ func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
 		return false
 	}
 
-	if slices.ContainsFunc(g.Spec.Topics, topic.IsDeep) { // The importer may have made the settings up.
+	// The importer may have made the settings up.
+	if slices.ContainsFunc(slices.Concat(g.Spec.Topics, g.Spec.Ranks), topic.IsDeep) {
 		return false
 	}
 

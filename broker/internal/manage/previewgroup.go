@@ -36,7 +36,7 @@ func PreviewGroup(c *session.Caller, m *protocol.GroupPreview) (protocol.Message
 	if err := c.Node.Replica.CheckGroupSettings(&m.Spec); err != nil {
 		return nil, apierror.Rejected(protocol.CodeConflict, err.Error())
 	}
-	if fail := refuseDeepPatterns(c, name, m.Spec.Topics); fail != nil {
+	if fail := refuseDeepPatterns(c, name, &m.Spec); fail != nil {
 		return nil, fail
 	}
 

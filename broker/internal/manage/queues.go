@@ -22,6 +22,10 @@ const attachmentsShown = 250
 // DetachGroup makes a queue stop keeping records for a group.
 func DetachGroup(c *session.Caller, auth cluster.AuthVersion,
 	m *protocol.TopicDetach) (protocol.Message, *apierror.Error) {
+	// The manager of a queue needs no permission on the group, but must not be denied one.
+	if d, isDenied := c.Subject().DeniesGroup(topic.Name(m.Group)); isDenied {
+		return nil, c.Denied(policy.Manage, m.Group, d)
+	}
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}

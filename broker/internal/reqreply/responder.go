@@ -48,6 +48,9 @@ func (r *responder) availability(name topic.Name) Availability {
 // away from others, so it needs the same right.
 func (c *Client) Respond(id uint64, m *protocol.Respond) (protocol.Message, *apierror.Error) {
 	p, err := topic.ParsePattern(m.Pattern)
+	if err == nil {
+		err = topic.CheckDepth(m.Pattern)
+	}
 	if err != nil {
 		return nil, apierror.From(c.router.node.Logger, err)
 	}

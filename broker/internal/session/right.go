@@ -14,6 +14,7 @@ type Right struct {
 	and  []policy.Verb // These verbs are needed as well.
 
 	group   bool // The name is a group or a transactional id. Verbs with groups match it against those.
+	native  bool // The group is a native one, so its name has the grammar of topics, not that of Kafka's ids.
 	pattern bool // The name may have wildcards.
 }
 
@@ -29,6 +30,8 @@ var (
 
 	ManagingGroup = Right{Verb: policy.Manage, group: true}
 	LeavingGroup  = Right{Verb: policy.Consume, Or: []policy.Verb{policy.Manage}, group: true}
+
+	ManagingNativeGroup = Right{Verb: policy.Manage, group: true, native: true}
 
 	// EmptyingQueue is needed for whatever lets a queue delete records. HoldingQueue lets a Kafka group keep them.
 	EmptyingQueue = Right{Verb: policy.Consume, Or: []policy.Verb{policy.Manage}}
@@ -88,6 +91,8 @@ func (r Right) decideVerb(s *policy.Subject, v policy.Verb, name topic.Name) pol
 	switch {
 	case !v.HasResource():
 		return s.Has(v)
+	case r.group && v == policy.Manage:
+		return s.DecideManageGroup(name)
 	case r.group && v.HasGroups():
 		return s.DecideOnGroup(v, name)
 	}
@@ -105,7 +110,7 @@ func (r Right) decideText(s *policy.Subject, text string) (d policy.Decision, er
 	}
 
 	var name topic.Name
-	if r.group {
+	if r.group && !r.native {
 		name, err = topic.ParseID(text)
 	} else if r.Verb.HasResource() {
 		name, err = topic.ParseName(text)

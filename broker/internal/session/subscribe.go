@@ -49,6 +49,9 @@ func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *apierror.E
 	var patterns []topic.Pattern
 	for _, text := range m.Patterns {
 		p, err := topic.ParsePattern(text)
+		if err == nil {
+			err = topic.CheckDepth(text)
+		}
 		if err != nil {
 			return nil, apierror.From(c.Node.Logger, err)
 		}

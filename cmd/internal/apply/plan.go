@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -518,6 +519,11 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 
 		var d admin.Decision
 		d, err = admin.New(p.client).Policy().Explain(ctx, "", verb.String(), resource)
+
+		// A broker that cannot explain manage on a group decides on the group's name as on that of a topic.
+		if group, isGroup := strings.CutPrefix(resource, "group:"); isGroup && errors.Is(err, client.ErrInvalid) {
+			d, err = admin.New(p.client).Policy().Explain(ctx, "", verb.String(), group)
+		}
 		return d.Allow
 	}
 
@@ -536,8 +542,11 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 			need(c, c.Name, policy.Describe, policy.Manage, policy.Subscribe, policy.Publish, policy.Consume)
 		}
 
-		if !dryRun && c.Kind != "policy" {
+		if !dryRun && c.Kind == "topic" {
 			need(c, c.Name, policy.Manage)
+		}
+		if !dryRun && c.Kind == "group" {
+			need(c, "group:"+c.Name, policy.Manage)
 		}
 		if !dryRun && c.deadLetter != "" {
 			need(c, c.deadLetter, policy.Publish)

@@ -38,7 +38,7 @@ func readDocument(a *cli.App, name string) ([]byte, error) {
 	return doc, nil
 }
 
-// ReadChecked reads a policy document, compiles it and runs its tests. It warns if the policy has no admin.
+// ReadChecked reads a policy document, compiles it and runs its tests. It prints the warnings of the policy.
 func ReadChecked(a *cli.App, name string) ([]byte, error) {
 	doc, err := readDocument(a, name)
 	if err != nil {
@@ -46,10 +46,17 @@ func ReadChecked(a *cli.App, name string) ([]byte, error) {
 	}
 
 	p, err := Compile(name, doc)
-	if err == nil && !p.HasAdmin() {
+	if err != nil {
+		return nil, err
+	}
+
+	if !p.HasAdmin() {
 		a.Warnf("warning: %s: %s", name, policy.NoAdminWarning)
 	}
-	return doc, err
+	for _, warning := range p.Warnings() {
+		a.Warnf("warning: %s: %v", name, warning)
+	}
+	return doc, nil
 }
 
 // parsePolicy parses a document. The error lists every problem with its line.
@@ -71,6 +78,10 @@ func Compile(name string, doc []byte) (*policy.Policy, error) {
 	p, err := parsePolicy(name, doc)
 	if err != nil {
 		return nil, err
+	}
+
+	if err := p.CheckPatterns(); err != nil {
+		return nil, cli.UsageError("%s: %w", name, err)
 	}
 
 	failures := p.Test()

@@ -14,12 +14,13 @@ type Review struct {
 	Changes []string // see policy.Changes
 
 	replaces string
+	warnings []policy.Error
 }
 
 // NewReview compares the policy in force with the next one.
 func NewReview(now *admin.PolicyDocument, next *policy.Policy) Review {
 	if now.Document == "" {
-		return Review{policy.Changes(policy.DenyAll(0), next), "a cluster without a policy"}
+		return Review{policy.Changes(policy.DenyAll(0), next), "a cluster without a policy", next.Warnings()}
 	}
 
 	replaces := fmt.Sprintf("version %d (by %s, %s)", now.Version, cli.OrDash(cli.Printable(now.ChangedBy)),
@@ -28,13 +29,17 @@ func NewReview(now *admin.PolicyDocument, next *policy.Policy) Review {
 	old, err := policy.Compile([]byte(now.Document), now.Version)
 	if err != nil {
 		return Review{[]string{"~ any permission may change: this program cannot read that version; " +
-			"see: waxwing policy diff"}, replaces}
+			"see: waxwing policy diff"}, replaces, next.Warnings()}
 	}
-	return Review{policy.Changes(old, next), replaces}
+	return Review{policy.Changes(old, next), replaces, next.Warnings()}
 }
 
-// Show prints the changes, if there are any. -q does not hide them, because they may undo the work of another admin.
+// Show prints the warnings and the changes. -q does not hide them, because they may undo the work of another admin.
 func (r Review) Show(a *cli.App) {
+	for _, warning := range r.warnings {
+		a.Warnf("warning: policy: %v", warning)
+	}
+
 	if len(r.Changes) == 0 {
 		return
 	}

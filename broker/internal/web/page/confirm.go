@@ -59,7 +59,7 @@ func loadConfirm(req *pageRequest) (any, error) {
 
 // previewPurge asks what a purge would delete, if the caller may purge.
 func (p *confirmPage) previewPurge(req *pageRequest) error {
-	if p.Op != "purge" || len(p.records) == 0 || req.lacksOn(session.Managing, p.Group) != nil {
+	if p.Op != "purge" || len(p.records) == 0 || req.lacksOn(session.ManagingGroup, p.Group) != nil {
 		return nil
 	}
 

@@ -21,6 +21,7 @@ type draftPage struct {
 	Version  uint64 // the version of the policy that the draft replaces
 	Checked  string // hash of the document if it has passed the check, else ""
 	Errors   policy.Errors
+	Warnings []policy.Error
 	Problem  *problem  // why the draft was not applied
 	Question *question // nil if the document does not compile, or was not checked yet
 
@@ -85,6 +86,11 @@ func (p *draftPage) check(req *pageRequest, current *policy.Policy) {
 			p.addError(e.Line, "%v", e)
 		}
 		return
+	}
+
+	p.Warnings = next.Warnings()
+	if err := next.CheckPatterns(); err != nil {
+		p.addError(0, "%v", err)
 	}
 
 	for _, failure := range next.Test() {
