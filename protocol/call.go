@@ -127,12 +127,33 @@ func (m *Answer) fields(f *codec.Fields) {
 type Responders struct {
 	Added   []string
 	Removed []string
+
+	// Joined and Left name the identities of the responders, because the policy may deny one some topics of its pattern.
+	Joined []Responder
+	Left   []Responder
+}
+
+// Responder stands for all responders of one identity for one pattern.
+type Responder struct {
+	Pattern  string
+	Identity string
+}
+
+func (r *Responder) fields(f *codec.Fields) {
+	codec.Str(f, &r.Pattern, topic.MaxBytes)
+	codec.Str(f, &r.Identity, identityBytes)
 }
 
 func (*Responders) Kind() Kind { return KindResponders }
 func (m *Responders) fields(f *codec.Fields) {
 	for _, l := range []*[]string{&m.Added, &m.Removed} {
 		codec.List(f, l, respondersMax, func(f *codec.Fields, v *string) { codec.Str(f, v, topic.MaxBytes) })
+	}
+
+	// Older nodes do not send the following fields.
+	if !f.Missing() {
+		codec.Structs(f, &m.Joined, respondersMax, (*Responder).fields)
+		codec.Structs(f, &m.Left, respondersMax, (*Responder).fields)
 	}
 }
 

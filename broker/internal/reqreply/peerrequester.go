@@ -10,13 +10,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Every node opens a link to every other node for the requests of its clients. The other node announces the patterns of
-// its responders and their changes, and answers requests. The announcements are dropped when the link ends.
+// Every node opens a link to every other node for the requests of its clients. The other node announces the patterns and
+// identities of its responders and their changes, and answers requests. The announcements end with the link.
 
 const (
 	peersInterval  = time.Second // interval of the check for new nodes
@@ -36,7 +37,35 @@ type peerRequester struct {
 
 	link       *peer.Link                        // Guarded by Router.mu. It is nil while no link is open.
 	unlinkedAt time.Time                         // Guarded by Router.mu. Since when no link is open.
-	entries    map[string]*Entry[*peerRequester] // Guarded by Router.mu. By pattern.
+	entries    map[string]*Entry[*peerPattern] // Guarded by Router.mu. By pattern.
+	identities map[string]map[string]bool // Guarded by Router.mu. Those of the responders, by pattern.
+}
+
+// peerPattern stands for the responders of another node for one pattern.
+type peerPattern struct {
+	requester *peerRequester
+	pattern   string
+}
+
+// availability reports whether one of the responders may receive a request on a topic, and whether the link has room.
+// The caller holds Router.mu.
+func (p *peerPattern) availability(current *policy.Policy, name topic.Name) Availability {
+	identities := p.requester.identities[p.pattern]
+	isAllowed := len(identities) == 0 // A node of an earlier release names none.
+	for identity := range identities {
+		if current.For(identity).Decide(policy.Consume, name).Allow {
+			isAllowed = true
+			break
+		}
+	}
+
+	switch {
+	case !isAllowed:
+		return Denied
+	case p.requester.link.QueuedBytes() >= nodeLinkBytes:
+		return Busy
+	}
+	return Free
 }
 
 // Run keeps links for requests to all other nodes until ctx ends.
@@ -93,7 +122,8 @@ func (r *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 	rt := r.router
 
 	rt.mu.Lock()
-	r.link, r.entries = l, map[string]*Entry[*peerRequester]{}
+	r.link, r.entries = l, map[string]*Entry[*peerPattern]{}
+	r.identities = map[string]map[string]bool{}
 	rt.mu.Unlock()
 
 	err := l.Run(ctx)
@@ -106,11 +136,12 @@ func (r *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 
 	r.link = nil
 	r.entries = nil
+	r.identities = nil
 	r.unlinkedAt = time.Now()
 	return err
 }
 
-// onResponders notes for which patterns the node has responders.
+// onResponders notes for which patterns the node has responders, and their identities.
 func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 	m, ok := message.(*protocol.Responders)
 	if !ok {
@@ -121,13 +152,27 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 
+	for _, joined := range m.Joined {
+		if r.identities[joined.Pattern] == nil {
+			r.identities[joined.Pattern] = map[string]bool{}
+		}
+		r.identities[joined.Pattern][joined.Identity] = true
+	}
+
+	for _, left := range m.Left {
+		delete(r.identities[left.Pattern], left.Identity)
+		if len(r.identities[left.Pattern]) == 0 {
+			delete(r.identities, left.Pattern)
+		}
+	}
+
 	for _, text := range m.Added {
 		p, err := topic.ParsePattern(text)
 		if err != nil {
 			return err
 		}
 		if r.entries[text] == nil {
-			r.entries[text] = &Entry[*peerRequester]{Responder: r, Pattern: p, Window: assignedMax}
+			r.entries[text] = &Entry[*peerPattern]{Responder: &peerPattern{r, text}, Pattern: p, Window: assignedMax}
 			rt.peerResponders.Add(r.entries[text])
 		}
 	}
@@ -145,14 +190,12 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 // node took the request, and is returned if no other node has responders either. If other nodes have responders but
 // their links are full, the error says that they are busy. After nil, the outcome goes to request.done.
 func (rt *Router) forwardRequest(request *pendingRequest, localFail *apierror.Error) *apierror.Error {
+	current := rt.node.Authority.Policy()
+
 	// Pick counts the request as open at the chosen node, until Done.
 	rt.mu.Lock()
-	entry, busy := rt.peerResponders.Pick(request.topic, func(requester *peerRequester) Availability {
-		if requester.link.QueuedBytes() >= nodeLinkBytes {
-			return Busy
-		}
-		return Free
-	})
+	entry, busy := rt.peerResponders.Pick(request.topic,
+		func(p *peerPattern) Availability { return p.availability(current, request.topic) })
 	if entry == nil {
 		rt.mu.Unlock()
 		if busy {
@@ -162,8 +205,8 @@ func (rt *Router) forwardRequest(request *pendingRequest, localFail *apierror.Er
 	}
 
 	// The link is read under the lock, because serve clears it when the link ends.
-	requester := entry.Responder
-	link := entry.Responder.link
+	requester := entry.Responder.requester
+	link := requester.link
 	rt.mu.Unlock()
 
 	awaited := rt.awaitReply(request)

@@ -2,6 +2,7 @@ package reqreply
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,8 +21,8 @@ type peerResponder struct {
 
 	answerQuery QueryHandler
 
-	// Guarded by Router.mu. The patterns whose change waits for room on the link, and whether each was added.
-	postponed map[string]bool
+	// Guarded by Router.mu. The changes that wait for room on the link, and whether each is an addition.
+	postponed map[protocol.Responder]bool
 }
 
 // patternsPerFrame keeps RESPONDERS frames inside their limit.
@@ -40,6 +41,9 @@ func (rt *Router) ServeNode(c *peer.Conn, answerQuery QueryHandler) {
 	// Both steps happen under one lock, so that the other node misses no change after the first list.
 	rt.mu.Lock()
 	rt.peerLinks[remote] = struct{}{}
+	for list := range slices.Chunk(slices.Collect(maps.Keys(rt.identities)), patternsPerFrame) {
+		remote.link.Notify(&protocol.Responders{Joined: list})
+	}
 	for list := range slices.Chunk(rt.responders.Patterns(), patternsPerFrame) {
 		remote.link.Notify(&protocol.Responders{Added: list})
 	}
@@ -63,23 +67,23 @@ const (
 	announceLinkBytes = 2*nodeLinkBytes + protocol.RequestFrameBytesMax
 )
 
-// announceLocked tells the other nodes that a pattern was added or removed. Changes that wait for a congested link
-// cancel each other out, so a client cannot pile them up.
-func (rt *Router) announceLocked(pattern string, added bool) {
+// announceLocked tells the other nodes that an identity of a pattern was added or removed, or, without an identity, the
+// pattern itself. Changes that wait for a congested link cancel each other out, so a client cannot pile them up.
+func (rt *Router) announceLocked(change protocol.Responder, added bool) {
 	for remote := range rt.peerLinks {
 		if remote.postponed == nil && remote.link.QueuedBytes() < nodeLinkBytes {
-			remote.announce(pattern, added)
+			remote.announce(change, added)
 			continue
 		}
 
 		if remote.postponed == nil {
-			remote.postponed = map[string]bool{}
+			remote.postponed = map[protocol.Responder]bool{}
 			time.AfterFunc(announceDelay, remote.announcePostponed)
 		}
-		if _, waits := remote.postponed[pattern]; waits {
-			delete(remote.postponed, pattern)
+		if _, waits := remote.postponed[change]; waits {
+			delete(remote.postponed, change)
 		} else {
-			remote.postponed[pattern] = added
+			remote.postponed[change] = added
 		}
 	}
 }
@@ -93,18 +97,25 @@ func (r *peerResponder) announcePostponed() {
 		return
 	}
 
-	for pattern, added := range r.postponed {
-		r.announce(pattern, added)
+	for change, added := range r.postponed {
+		r.announce(change, added)
 	}
 	r.postponed = nil
 }
 
-func (r *peerResponder) announce(pattern string, added bool) {
-	if added {
-		r.link.Notify(&protocol.Responders{Added: []string{pattern}})
-	} else {
-		r.link.Notify(&protocol.Responders{Removed: []string{pattern}})
+func (r *peerResponder) announce(change protocol.Responder, added bool) {
+	m := &protocol.Responders{}
+	switch {
+	case change.Identity == "" && added:
+		m.Added = []string{change.Pattern}
+	case change.Identity == "":
+		m.Removed = []string{change.Pattern}
+	case added:
+		m.Joined = []protocol.Responder{change}
+	default:
+		m.Left = []protocol.Responder{change}
 	}
+	r.link.Notify(m)
 }
 
 func (r *peerResponder) onMessage(id uint64, m protocol.Message) error {

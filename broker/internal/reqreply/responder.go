@@ -30,6 +30,11 @@ func (r *responder) Unsubscribe(*protocol.Unsubscribe) {
 	r.client.caller.RemoveStream(r.sub, r)
 }
 
+// announced returns what other nodes learn of the responder.
+func (r *responder) announced() protocol.Responder {
+	return protocol.Responder{Pattern: r.entry.Pattern.String(), Identity: string(r.client.caller.Peer.Principal)}
+}
+
 // availability reports whether a responder may receive a request on a topic and can take it now. The caller holds
 // Router.mu.
 func (r *responder) availability(name topic.Name) Availability {
@@ -85,8 +90,15 @@ func (rt *Router) activateResponder(r *responder, id uint64) *apierror.Error {
 
 		rt.clients[c] = struct{}{}
 		rt.node.Metrics.Responders.Inc()
+
+		// The identity goes first and leaves last, because a pattern without identities gets every request.
+		announced := r.announced()
+		rt.identities[announced]++
+		if rt.identities[announced] == 1 {
+			rt.announceLocked(announced, true)
+		}
 		if rt.responders.Add(&r.entry) {
-			rt.announceLocked(r.entry.Pattern.String(), true)
+			rt.announceLocked(protocol.Responder{Pattern: announced.Pattern}, true)
 		}
 
 		// OK is queued under the lock, so that it reaches the client before the first request.
@@ -116,8 +128,15 @@ func (rt *Router) deactivateResponderLocked(r *responder) {
 	}
 	r.active = false
 	rt.node.Metrics.Responders.Dec()
+
+	announced := r.announced()
 	if rt.responders.Remove(&r.entry) {
-		rt.announceLocked(r.entry.Pattern.String(), false)
+		rt.announceLocked(protocol.Responder{Pattern: announced.Pattern}, false)
+	}
+	rt.identities[announced]--
+	if rt.identities[announced] == 0 {
+		delete(rt.identities, announced)
+		rt.announceLocked(announced, false)
 	}
 }
 

@@ -21,10 +21,11 @@ type Router struct {
 	mu            sync.Mutex
 	clients       map[*Client]struct{} // Guarded by mu. Clients that have had a responder.
 	responders    Table[*responder]    // Guarded by mu. The responders on this node.
+	identities map[protocol.Responder]int // Guarded by mu. Their number, by pattern and identity.
 	policyVersion uint64               // Guarded by mu. The policy against which they were last checked.
 
 	// Guarded by mu. Other nodes, by the patterns that have responders there.
-	peerResponders Table[*peerRequester]
+	peerResponders Table[*peerPattern]
 	peers          map[string]*peerRequester // Guarded by mu. Other nodes, by id.
 
 	// Guarded by mu. Nodes that are told which patterns have responders here.
@@ -34,7 +35,7 @@ type Router struct {
 // NewRouter makes the router of a node.
 func NewRouter(n *session.Node) *Router {
 	return &Router{node: n, clients: map[*Client]struct{}{}, peers: map[string]*peerRequester{},
-		peerLinks: map[*peerResponder]struct{}{}}
+		peerLinks: map[*peerResponder]struct{}{}, identities: map[protocol.Responder]int{}}
 }
 
 // pendingRequest is a request on its way to a responder.
