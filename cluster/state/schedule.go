@@ -36,6 +36,12 @@ type Scheduled struct {
 	Postponed string // why it was not published when it was due; empty if it was never postponed
 }
 
+// scheduledHeaderBytes is about what a stored batch adds to its record and its publisher.
+const scheduledHeaderBytes = 100
+
+// StoredBytes is about the size of the record's batch in the schedule.
+func (s *Scheduled) StoredBytes() int { return scheduledHeaderBytes + len(s.By) + s.Bytes }
+
 // Schedule stores one record until it is due. Publish names the target partition. But its epoch and sequence belong to
 // the schedule: one sequence numbers all scheduled records of a producer, whatever their targets.
 //
@@ -267,7 +273,9 @@ func (v *scheduleView) putScheduled(s *Scheduled) {
 	btree.Set(&v.scheduledByOffset, s.At, s)
 	btree.Set(&v.scheduled, s.ID, s)
 	btree.Set(&v.dueByTarget, s.targetKey(), s)
-	btree.Set(&v.scheduledFor, s.Target, v.ScheduledFor(s.Target)+1)
+
+	size, _ := btree.Get(&v.scheduledFor, s.Target)
+	v.setScheduledFor(s.Target, scheduleSize{size.records + 1, size.bytes + uint64(s.StoredBytes())})
 
 	key := s.publisherKey()
 	first := v.firstOfPublisher(key[:publisherPrefixBytes])
@@ -286,15 +294,23 @@ func (v *scheduleView) removeScheduled(s *Scheduled) {
 	btree.Delete(&v.scheduled, s.ID)
 	btree.Delete(&v.dueByTarget, s.targetKey())
 	btree.Delete(&v.scheduledByOffset, s.At)
-	if n := v.ScheduledFor(s.Target); n > 1 {
-		btree.Set(&v.scheduledFor, s.Target, n-1)
-	} else {
-		btree.Delete(&v.scheduledFor, s.Target)
-	}
+
+	size, _ := btree.Get(&v.scheduledFor, s.Target)
+	v.setScheduledFor(s.Target, scheduleSize{size.records - 1, size.bytes - uint64(s.StoredBytes())})
 
 	key := s.publisherKey()
 	btree.Delete(&v.dueByPublisher, key)
 	v.replaceFirstDue(s, key)
+}
+
+// setScheduledFor notes the size of the scheduled records for a partition.
+func (v *scheduleView) setScheduledFor(id topic.PartitionID, size scheduleSize) {
+	v.scheduledBytes = v.scheduledBytes - v.ScheduledBytesFor(id) + size.bytes
+	if size.records == 0 {
+		btree.Delete(&v.scheduledFor, id)
+		return
+	}
+	btree.Set(&v.scheduledFor, id, size)
 }
 
 // replaceFirstDue updates firstDue after a record has left dueByPublisher. key is its publisherKey.
@@ -321,7 +337,7 @@ func (v *scheduleView) removeManyScheduled(targets []topic.PartitionID, removed 
 	isTarget := map[topic.PartitionID]bool{}
 	for _, id := range targets {
 		isTarget[id] = true
-		btree.Delete(&v.scheduledFor, id)
+		v.setScheduledFor(id, scheduleSize{})
 
 		first := pairKey(uint64(id), 0)
 		last := pairKey(uint64(id), math.MaxUint64) // No record is due that late.
@@ -349,9 +365,18 @@ func (v *scheduleView) removeManyScheduled(targets []topic.PartitionID, removed 
 
 // ScheduledFor returns how many scheduled records will be appended to a partition.
 func (v *scheduleView) ScheduledFor(id topic.PartitionID) uint64 {
-	n, _ := btree.Get(&v.scheduledFor, id)
-	return n
+	size, _ := btree.Get(&v.scheduledFor, id)
+	return size.records
 }
+
+// ScheduledBytesFor returns the sum of StoredBytes over the scheduled records for a partition.
+func (v *scheduleView) ScheduledBytesFor(id topic.PartitionID) uint64 {
+	size, _ := btree.Get(&v.scheduledFor, id)
+	return size.bytes
+}
+
+// ScheduledBytes returns the sum of StoredBytes over all scheduled records.
+func (v *scheduleView) ScheduledBytes() uint64 { return v.scheduledBytes }
 
 // oldestScheduled is the lowest offset of the schedule that must be kept.
 func (v *scheduleView) oldestScheduled() topic.Offset {
@@ -361,17 +386,10 @@ func (v *scheduleView) oldestScheduled() topic.Offset {
 	return math.MaxInt64
 }
 
-// scheduleSlack decides when records are requeued: when the finished records in the schedule outnumber the waiting ones
-// by more than this.
-const scheduleSlack = 1_000
-
-// StaleScheduled returns at most limit records to requeue, the oldest first. Without requeueing, a record that is due
-// in a year would keep everything on disk that was scheduled after it.
-func (v *View) StaleScheduled(limit int) (list []*Scheduled) {
-	schedulePart, _ := v.Partition(v.SchedulePartition())
-	stale := int64(schedulePart.Next-schedulePart.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
+// ScheduledBelow returns at most limit records that are stored below an offset of the schedule, the lowest first.
+func (v *scheduleView) ScheduledBelow(end topic.Offset, limit int) (list []*Scheduled) {
 	for s := range btree.All(&v.scheduledByOffset) {
-		if int64(len(list)) >= min(stale, int64(limit)) {
+		if s.At >= end || len(list) == limit {
 			break
 		}
 		list = append(list, s)

@@ -12,7 +12,14 @@ type scheduleView struct {
 	dueByPublisher    btree.Tree[string, *Scheduled]        // by publisherKey
 	firstDue          btree.Tree[string, *Scheduled]        // the earliest record of each publisher, by dueKey
 	scheduledByOffset btree.Tree[topic.Offset, *Scheduled]  // by At
-	scheduledFor      btree.Tree[topic.PartitionID, uint64] // the number of scheduled records for each Target
+	scheduledFor      btree.Tree[topic.PartitionID, scheduleSize] // by Target
+	scheduledBytes uint64 // the sum of the bytes in scheduledFor
+}
+
+// scheduleSize is the size of some scheduled records.
+type scheduleSize struct {
+	records uint64
+	bytes   uint64 // the sum of Scheduled.StoredBytes
 }
 
 func (v *scheduleView) freeze() {

@@ -146,25 +146,21 @@ func TestScheduledBytes(t *testing.T) {
 	}
 }
 
-// TestScheduleMoves: a record that is due much later does not keep delivered records on the disk. It is moved before
-// they far outnumber the scheduled ones, keeps its id, and is delivered once.
+// TestScheduleMoves: a record that is due much later does not keep delivered records on the disk once it is moved. It
+// keeps its id, and is delivered once.
 func TestScheduleMoves(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	target := l.create("orders", 1)[0]
 	l.apply(later(target, "patient", 0, l.at+1_000_000))
-	stuck := func() (ids []topic.Offset) {
-		for _, s := range l.m.View().StaleScheduled(math.MaxInt) {
-			ids = append(ids, s.ID)
-		}
-		return ids
+
+	const delivered = 10
+	for n := range uint64(delivered) {
+		l.apply(later(target, "hasty", n, l.at), release(topic.Offset(n+1)))
 	}
 
-	n := uint64(0)
-	for ; len(stuck()) == 0; n++ {
-		if n > 2_000 {
-			t.Fatal("one record keeps 2000 others, and nobody moves it")
-		}
-		l.apply(later(target, "hasty", n, l.at), release(topic.Offset(n+1)))
+	stuck := func() []*state.Scheduled { return l.m.View().ScheduledBelow(delivered, math.MaxInt) }
+	if got := stuck(); len(got) != 1 || l.m.View().ScheduledBytes() != uint64(got[0].StoredBytes()) {
+		t.Fatalf("got %v with %d bytes, want the patient record", got, l.m.View().ScheduledBytes())
 	}
 
 	for range 2 { // a repeat is harmless

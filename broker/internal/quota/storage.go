@@ -35,6 +35,7 @@ type usage struct {
 	admitted uint64 // the bytes admitted since the measurement
 	at       time.Time
 	took     time.Duration
+	scheduled recentlyScheduled
 }
 
 // Admit returns a full quota that covers a topic, or else notes that bytes are about to be stored in the topic.
@@ -50,9 +51,23 @@ func (s *Storage) Admit(p *policy.Policy, name topic.Name, bytes int) (_ policy.
 	return policy.Quota{}, false
 }
 
-// Used returns the stored bytes of a quota's topics, and notes that more bytes are about to be added. These may be
-// compressed or never be stored, so they do not count as used. They only cause an earlier measurement if they could
-// fill the quota.
+// NoteScheduled notes that bytes for a topic are about to be stored in the schedule.
+func (s *Storage) NoteScheduled(p *policy.Policy, name topic.Name, bytes int) {
+	view := s.View()
+	schedule, _ := view.Partition(view.SchedulePartition())
+
+	var room [4]*policy.StorageQuota
+	for _, q := range p.StorageQuotas(room[:0], name) {
+		u := s.usageOf(p, q)
+		u.mu.Lock()
+		u.scheduled.add(schedule.Next, bytes)
+		u.mu.Unlock()
+	}
+}
+
+// Used returns the stored bytes of a quota's topics and their scheduled records, and notes that more bytes are about to
+// be added. These may be compressed or never be stored, so they do not count as used. They only cause an earlier
+// measurement if they could fill the quota.
 func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint64 {
 	u := s.usageOf(p, q)
 	u.mu.Lock()
@@ -61,7 +76,7 @@ func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint6
 	now := time.Now()
 	filled := u.bytes < q.Bytes && u.bytes+u.admitted >= q.Bytes
 	if age := now.Sub(u.at); age >= measureTimeDivisor*u.took && (filled || age >= measureEvery) {
-		u.bytes = s.measure(q)
+		u.bytes = s.measure(q, &u.scheduled)
 		u.admitted = 0
 		u.at, u.took = now, time.Since(now)
 	}
@@ -83,13 +98,17 @@ func (s *Storage) usageOf(p *policy.Policy, q *policy.StorageQuota) *usage {
 }
 
 // measure sums up the topics of a quota. It visits only the range of names that have the quota's prefix.
-func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
+func (s *Storage) measure(q *policy.StorageQuota, recent *recentlyScheduled) (bytes uint64) {
 	before := q.Prefix[:max(len(q.Prefix)-1, 0)] // Topics begins after this name
 	view := s.View()
+	var waiting uint64
 	view.Topics(before, func(t *state.Topic) bool {
 		if q.Covers(t.Name) {
 			local, tiered := s.TopicBytes(t)
 			bytes += local + tiered
+			for _, id := range t.Partitions {
+				waiting += view.ScheduledBytesFor(id)
+			}
 		}
 		return string(t.Name) < q.Prefix || strings.HasPrefix(string(t.Name), q.Prefix)
 	})
@@ -102,7 +121,9 @@ func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
 		}
 	}
 
-	return bytes
+	// A record that is both waiting and recent must count once.
+	schedule, _ := view.Partition(view.SchedulePartition())
+	return bytes + max(waiting, recent.stored(&schedule))
 }
 
 // TopicBytes returns the stored bytes of a topic: on this node's disk, and in the bucket.

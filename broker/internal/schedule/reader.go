@@ -9,14 +9,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-const (
-	// smallRecordBytes is the size up to which records are read together. All those of one round take about 1 MiB, so
-	// they need no reservation.
-	smallRecordBytes = 4 << 10
-
-	// headerBytes is about what a stored batch adds to its record and its publisher.
-	headerBytes = 100
-)
+// smallRecordBytes is the size up to which records are read together. All those of one round take about 1 MiB, so they
+// need no reservation.
+const smallRecordBytes = 4 << 10
 
 // reader reads the scheduled records of one round. A read from a segment has a high fixed cost, so small neighbours
 // share one.
@@ -32,7 +27,7 @@ func newReader(log *tier.Log, view *state.View, round []*state.Scheduled) *reade
 		ahead: map[topic.Offset][]byte{}}
 	for _, s := range round {
 		if s.Bytes <= smallRecordBytes {
-			r.unread[s.At] = headerBytes + len(s.By) + s.Bytes
+			r.unread[s.At] = s.StoredBytes()
 		}
 	}
 

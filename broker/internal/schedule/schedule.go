@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
@@ -34,10 +33,13 @@ func New(n *session.Node) *Deliverer { return &Deliverer{n} }
 func (d *Deliverer) Run(ctx context.Context) { d.node.Replica.Leadership().Lead(ctx, d.deliverLoop) }
 
 func (d *Deliverer) deliverLoop(ctx context.Context) {
+	stale := requeuer{deliverer: d}
 	for range tick.Every(ctx, dueEvery) {
-		for ctx.Err() == nil && d.deliverDue(ctx, d.node.Replica.LogTimeMs()) {
+		// The two take turns, so that neither starves the other.
+		for more := true; more && ctx.Err() == nil; {
+			moreDue := d.deliverDue(ctx, d.node.Replica.LogTimeMs())
+			more = stale.requeue(ctx) || moreDue
 		}
-		d.requeueStale(ctx)
 	}
 }
 
@@ -84,40 +86,6 @@ func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 // answered. One loop serves all publishers, so it must not queue behind the other reads of any of them.
 func (d *Deliverer) reservationFor(r *state.Scheduled) *readbudget.Reservation {
 	return d.node.Reads.For("schedule", readbudget.ReadBytes(0, r.Bytes))
-}
-
-// movedAtOnce is how many records are moved together; each may be as large as a record can be.
-const movedAtOnce = 16
-
-// requeueStale copies records with a long delay to the end of the schedule's partition. Otherwise a record that is due
-// in a year would keep all later ones on disk, although they were delivered.
-func (d *Deliverer) requeueStale(ctx context.Context) {
-	view := d.node.Replica.View()
-	var moving sync.WaitGroup
-	defer moving.Wait()
-
-	list := view.StaleScheduled(movedAtOnce)
-	records := newReader(d.node.Store, view, list)
-	for _, r := range list {
-		memory := d.reservationFor(r)
-		if !memory.Acquire(ctx) {
-			return
-		}
-
-		b, err := records.at(r.At)
-		if err != nil {
-			memory.Release()
-			return // its delivery will report the error
-		}
-
-		cmd := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
-		cmd.Info.Flags = b.Flags
-		moving.Add(1)
-		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&cmd), func(state.Result, uint64, error) {
-			memory.Release()
-			moving.Done()
-		})
-	}
 }
 
 // dueCommand returns the command that publishes a due record. If the record cannot be read, or its publisher has lost

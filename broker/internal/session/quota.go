@@ -201,8 +201,8 @@ func (n *Node) checkStorage(name topic.Name, bytes int) *apierror.Error {
 	}
 
 	text := fmt.Sprintf("the storage quota of topic %s is full: the topics of %s in line %d of the policy have %v of %v; "+
-		"shorten their retention, remove one, or ask an admin to raise the quota", name, q.Rule, q.Line,
-		units.Bytes(q.Used), units.Bytes(q.Bytes))
+		"shorten their retention, remove one, cancel scheduled records, or ask an admin to raise the quota", name,
+		q.Rule, q.Line, units.Bytes(q.Used), units.Bytes(q.Bytes))
 	if t, ok := n.Replica.View().Topic(name); ok && t.Spec.Queue {
 		text += "; finished jobs free their space within a minute"
 	}

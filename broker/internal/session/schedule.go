@@ -27,6 +27,11 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 			return nil, fail
 		}
 		n.countPublished(c.Node.Metrics)
+
+		// The record is written a second time at its delivery. If it is canceled, as many bytes of others may be requeued.
+		if r.Status != state.StatusDuplicate {
+			c.chargePublish(n.bytes)
+		}
 		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: r.DueMs,
 			Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
 	})
@@ -51,6 +56,10 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 	if fail != nil {
 		return nil, fail
 	}
+
+	node := p.caller.Node
+	record := state.Scheduled{By: cmd.Principal, Bytes: len(cmd.Batches[0].Records)}
+	node.Storage.NoteScheduled(node.Authority.Policy(), p.targets[0].topic.Name, record.StoredBytes())
 
 	schedule := &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key, Digest: m.Digest}
 	schedule.UntracedDigest = idempotency.UntracedSchedule(m, cmd.Batches[0].Records)

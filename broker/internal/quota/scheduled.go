@@ -1,0 +1,52 @@
+package quota
+
+import (
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	// recentFor limits how long a finished record counts. Its publisher cannot free the space while the waiting records
+	// of others keep it in the schedule.
+	recentFor = time.Minute
+
+	spanLength = 100 * time.Millisecond
+)
+
+// recentlyScheduled remembers what was scheduled through this node. A record that is canceled or delivered leaves the
+// replicated state at once, but stays on the disk until the schedule is trimmed.
+type recentlyScheduled struct{ spans []scheduledSpan }
+
+// scheduledSpan is what was scheduled within spanLength.
+type scheduledSpan struct {
+	began time.Time
+	last  topic.Offset // the end of the schedule when the last record was admitted
+	bytes uint64
+}
+
+// add notes a record that is about to be appended at or after an offset of the schedule.
+func (r *recentlyScheduled) add(at topic.Offset, bytes int) {
+	if len(r.spans) == 0 || time.Since(r.spans[len(r.spans)-1].began) >= spanLength {
+		r.spans = append(r.spans, scheduledSpan{began: time.Now()})
+	}
+
+	span := &r.spans[len(r.spans)-1]
+	span.last = at
+	span.bytes += uint64(bytes)
+}
+
+// stored returns the recent bytes that the schedule still has, and forgets the others.
+func (r *recentlyScheduled) stored(schedule *state.Partition) (bytes uint64) {
+	r.spans = slices.DeleteFunc(r.spans, func(span scheduledSpan) bool {
+		isTrimmed := span.last < schedule.Low || schedule.Low == schedule.Next
+		return isTrimmed || time.Since(span.began) >= recentFor
+	})
+
+	for _, span := range r.spans {
+		bytes += span.bytes
+	}
+	return bytes
+}
