@@ -13,19 +13,19 @@ import (
 
 // Rights that requests need.
 var (
-	anybody     = session.Right{}
-	filtered    = session.Right{} // the handler shows only what the caller may use
-	publishing  = session.Publishing
-	subscribing = session.Subscribing
-	consuming   = session.Consuming
-	managing    = session.Managing // For TOPIC_CREATE with auto, publish is enough.
+	anybody       = session.Right{}
+	filtered      = session.Right{} // the handler shows only what the caller may use
+	publishing    = session.Publishing
+	subscribing   = session.Subscribing
+	consuming     = session.Consuming
+	managing      = session.Managing // For TOPIC_CREATE with auto, publish is enough.
 	managingGroup = session.ManagingNativeGroup
-	importing   = session.Importing
-	observing   = session.Right{Verb: policy.Observe}
-	admin       = session.Right{Verb: policy.Admin}
-	backup      = session.Right{Verb: policy.Backup}
-	issuing     = session.Right{Verb: policy.Issue} // The handler checks for which identity the caller may issue.
-	overseeing  = session.Overseeing
+	importing     = session.Importing
+	observing     = session.Right{Verb: policy.Observe}
+	admin         = session.Right{Verb: policy.Admin}
+	backup        = session.Right{Verb: policy.Backup}
+	issuing       = session.Right{Verb: policy.Issue} // The handler checks for which identity the caller may issue.
+	overseeing    = session.Overseeing
 )
 
 // Short names for the resources that a request can make a node keep; see apierror.Keeps. Requests of group members

@@ -111,7 +111,7 @@ func TestEditedPolicyFileMustPassTheChecksOfApply(t *testing.T) {
 		for cause, document := range map[string]string{
 			"unknown":    brokertest.Policy + "unknown: 1",
 			"tests fail": brokertest.Policy + "tests: [{identity: 'cn:a', can: [admin]}]",
-			"'admin'":    "",
+			"'admin'":    "roles: {}",
 			"tiered":     brokertest.Policy + "  - {topics: a, tiered: true}",
 			"domain":     strings.ReplaceAll(brokertest.Policy, "test.example", "other.example") + oidcOfAnotherDomain,
 		} {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
@@ -95,8 +96,8 @@ func TestSmallCanceledRecordsDoNotRewriteLargeOnes(t *testing.T) {
 		}
 
 		time.Sleep(time.Second)
-		if s, _ := n.Replica.View().ScheduledRecord(0); large != 0 || s.At != 0 {
-			t.Errorf("record %d was copied to offset %d", large, s.At)
+		if s, _ := n.Replica.View().ScheduledRecord(topic.Offset(large)); s.At != 0 {
+			t.Errorf("the large record was copied to offset %d", s.At)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"net"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -40,12 +41,16 @@ func (n *Node) PolicyVersion() uint64 { return n.broker.Authority().Policy().Ver
 // Removed is closed when the cluster has removed this node, which then must end.
 func (n *Node) Removed() <-chan struct{} { return n.store.Replica.Removed() }
 
-// Reload reads certificates and revocation lists again and reopens the audit file. A faulty file changes nothing.
+// Reload reads certificates and revocation lists again, reopens the audit file, and applies an edit of policy.file. A
+// faulty file changes nothing. The status, not the error, says why an edit of the policy is not in force.
 func (n *Node) Reload() error {
 	if n.audit.log != nil {
 		n.audit.log.Reopen()
 	}
-	return n.identity.Reload()
+
+	err := n.identity.Reload()
+	n.applyPolicyFile(context.Background())
+	return err
 }
 
 // SetCRLURLs replaces the URLs from which the node fetches revocation lists.

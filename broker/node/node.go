@@ -61,7 +61,8 @@ type Node struct {
 
 	renewErr, checkErr, reloadErr lastError // of the last renewal, check for a new CA, and reload
 
-	policyWarning lastError // of the last look at policy.file
+	policyFileMu  sync.Mutex // lets one goroutine at a time review and apply policy.file
+	policyWarning lastError  // of the last look at policy.file
 
 	// HTTPS serves before these parts exist, so it reads them through pointers.
 	opened  atomic.Pointer[cluster.Store]
@@ -170,6 +171,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 
+	// Before any client is accepted, because the edit may take away its permissions.
+	n.applyPolicyFile(ctx)
+
 	// Ready waits until the leader has confirmed this node's policy and revocations, which needs the running broker.
 	n.runBroker(background)
 	accept()
@@ -177,7 +181,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 
-	n.warnOfPolicy()
+	n.warnOfMissingAdmin()
 	n.run("policy.file", func() error { return n.watchPolicyFile(background) })
 
 	tick.Wake(n.checkCA) // If the node renews its certificate, it now checks for a new CA.

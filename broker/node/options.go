@@ -60,7 +60,7 @@ type Options struct {
 	// FirstPolicy returns the document that an empty log begins with. Without one, everything is denied.
 	FirstPolicy func() ([]byte, error)
 
-	// PolicyFile is the file that FirstPolicy reads, if any. The node warns of an edit that is not in force.
+	// PolicyFile is the file that FirstPolicy reads, if its edits are to take effect at a start and at Reload.
 	PolicyFile string
 
 	// SharedSettings returns protocol.NodeFigures.Settings. It may be nil.

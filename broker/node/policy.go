@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/audit"
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	policyTimeout = 30 * time.Second       // how long a node waits for the leader to set the first policy
-	policyRetry   = 100 * time.Millisecond // the pause between two attempts of the leader
+	policyTimeout = 30 * time.Second       // how long a node waits for a policy from policy.file to be set
+	policyRetry   = 100 * time.Millisecond // the pause between two attempts
 )
 
-// byPolicyFile and a node's ID are the author of the first policy.
+// byPolicyFile and a node's ID are the author of a policy from policy.file.
 const byPolicyFile = "policy.file of "
 
 // ensurePolicy sets the first policy. In a cluster only the leader can; the other nodes wait for it up to
@@ -68,7 +68,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 
 	// Only the leader checks the policy against the cluster, because a follower's state may be behind.
 	if p, err := policy.Compile(doc, 1); err == nil && n.store.Replica.Leadership().Get().Self {
-		if err := cmp.Or(n.store.Replica.CheckPolicy(p, nil), p.CheckTrustDomain(n.identity.TrustDomain())); err != nil {
+		if err := manage.CheckPolicyFits(n.store.Replica, n.identity.TrustDomain(), p, nil); err != nil {
 			return optionsError{fmt.Errorf("policy.file: %w", err)}
 		}
 	}
@@ -82,7 +82,20 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 		return fmt.Errorf("set the first policy: %w", err)
 	}
 
-	n.audit.logger.Info(audit.Change, "request", "policy.file", "resource", "policy", "detail",
-		fmt.Sprintf("version %d, %d bytes, sha256 %x", r.PolicyVersion, len(doc), sha256.Sum256(doc)), "outcome", "ok")
+	n.auditPolicyFile(doc, r.PolicyVersion)
 	return nil
+}
+
+func (n *Node) auditPolicyFile(doc []byte, version uint64) {
+	n.audit.logger.Info(audit.Change, "request", "policy.file", "resource", "policy", "detail",
+		fmt.Sprintf("version %d, %d bytes, sha256 %x", version, len(doc), sha256.Sum256(doc)), "outcome", "ok")
+}
+
+// warnOfMissingAdmin logs that nobody can change the policy in force.
+func (n *Node) warnOfMissingAdmin() {
+	current := n.store.Replica.View().Policy()
+	p, err := policy.Compile(current.Document, current.Version)
+	if err == nil && current.Version > 0 && !p.HasAdmin() {
+		n.log.Warn(policy.NoAdminWarning)
+	}
 }

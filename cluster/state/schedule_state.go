@@ -7,13 +7,13 @@ import (
 
 // scheduleView is the part of a View that has the scheduled records.
 type scheduleView struct {
-	scheduled         btree.Tree[topic.Offset, *Scheduled]  // by id
-	dueByTarget       btree.Tree[string, *Scheduled]        // by targetKey
-	dueByPublisher    btree.Tree[string, *Scheduled]        // by publisherKey
-	firstDue          btree.Tree[string, *Scheduled]        // the earliest record of each publisher, by dueKey
-	scheduledByOffset btree.Tree[topic.Offset, *Scheduled]  // by At
+	scheduled         btree.Tree[topic.Offset, *Scheduled]        // by id
+	dueByTarget       btree.Tree[string, *Scheduled]              // by targetKey
+	dueByPublisher    btree.Tree[string, *Scheduled]              // by publisherKey
+	firstDue          btree.Tree[string, *Scheduled]              // the earliest record of each publisher, by dueKey
+	scheduledByOffset btree.Tree[topic.Offset, *Scheduled]        // by At
 	scheduledFor      btree.Tree[topic.PartitionID, scheduleSize] // by Target
-	scheduledBytes uint64 // the sum of the bytes in scheduledFor
+	scheduledBytes    uint64                                      // the sum of the bytes in scheduledFor
 }
 
 // scheduleSize is the size of some scheduled records.

@@ -37,7 +37,7 @@ func TestPatternsInTestsMeanAllOrNone(t *testing.T) {
 		`cannot: ["consume group:team.>"]`:  "can consume group:team.a",
 		`cannot: ["consume group:a::*"]`:    "can consume group:a::b",
 		`cannot: ["transact tx.*"]`:         "can transact tx.1",
-		`can: ["manage group:*"]`:           "cannot manage group:billing",
+		`can: ["manage group:b*"]`:          "cannot manage group:billing",
 		`cannot: ["manage group:billing"]`:  "",
 		`cannot: ["publish x.>"]`:           "",
 		`cannot: ["publish payments.*.>"]`:  "",

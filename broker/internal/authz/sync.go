@@ -73,6 +73,9 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 	a.options.Compiled(p)
 	a.policy.Store(p)
 	a.options.Logger.Info("policy in force", "version", d.Version, "by", d.By)
+	for _, warning := range p.Warnings() {
+		a.options.Logger.Warn("a rule of the policy is misleading", "line", warning.Line, "reason", warning.Text)
+	}
 }
 
 // syncRevocations gives identity the replicated list if it has changed.

@@ -43,9 +43,9 @@ func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion,
 
 // checkPolicyChange fails if a document is invalid, does not suit the cluster, or would lock the caller out.
 func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *apierror.Error {
-	next, fail := checkPolicy(m.Document, m.Expect+1)
-	if fail != nil {
-		return fail
+	next, err := CompilePolicy(m.Document, m.Expect+1)
+	if err != nil {
+		return apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 
 	current, fail := policyAt(c, m.Expect)
@@ -53,8 +53,7 @@ func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *apierror.Err
 		return fail
 	}
 
-	err := cmp.Or(c.Node.Replica.CheckPolicy(next, current), next.CheckTrustDomain(c.Node.Identity.TrustDomain()))
-	if err != nil {
+	if err := CheckPolicyFits(c.Node.Replica, c.Node.Identity.TrustDomain(), next, current); err != nil {
 		return apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 
@@ -63,6 +62,11 @@ func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *apierror.Err
 	}
 
 	return nil
+}
+
+// CheckPolicyFits fails if next does not suit the cluster. current is nil if the cluster has no policy.
+func CheckPolicyFits(r *cluster.Replica, trustDomain string, next, current *policy.Policy) error {
+	return cmp.Or(r.CheckPolicy(next, current), next.CheckTrustDomain(trustDomain))
 }
 
 // policyAt returns the policy that a change would replace. It fails if another version is in force, or if the policy
@@ -86,11 +90,11 @@ func policyAt(c *session.Caller, version uint64) (*policy.Policy, *apierror.Erro
 	return p, nil
 }
 
-// checkPolicy compiles a document and runs its tests.
-func checkPolicy(doc []byte, version uint64) (*policy.Policy, *apierror.Error) {
+// CompilePolicy compiles a new document and runs its tests.
+func CompilePolicy(doc []byte, version uint64) (*policy.Policy, error) {
 	p, err := policy.Compile(doc, version)
 	if err != nil {
-		return nil, apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
+		return nil, err
 	}
 
 	failures := p.Test()
@@ -103,8 +107,7 @@ func checkPolicy(doc []byte, version uint64) (*policy.Policy, *apierror.Error) {
 		lines = append(lines, f.String())
 	}
 
-	return nil, apierror.Rejected(protocol.CodePolicyInvalid,
-		fmt.Sprintf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; ")))
+	return nil, fmt.Errorf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; "))
 }
 
 // ExplainPolicy returns a decision of the policy and its reason. Only admins may ask about other identities.

@@ -31,10 +31,10 @@ type Storage struct {
 type usage struct {
 	mu sync.Mutex
 	// Guarded by mu.
-	bytes    uint64
-	admitted uint64 // the bytes admitted since the measurement
-	at       time.Time
-	took     time.Duration
+	bytes     uint64
+	admitted  uint64 // the bytes admitted since the measurement
+	at        time.Time
+	took      time.Duration
 	scheduled recentlyScheduled
 }
 

@@ -35,10 +35,10 @@ type peerRequester struct {
 	node      peer.Node
 	connector *peer.Reconnector
 
-	link       *peer.Link                        // Guarded by Router.mu. It is nil while no link is open.
-	unlinkedAt time.Time                         // Guarded by Router.mu. Since when no link is open.
+	link       *peer.Link                      // Guarded by Router.mu. It is nil while no link is open.
+	unlinkedAt time.Time                       // Guarded by Router.mu. Since when no link is open.
 	entries    map[string]*Entry[*peerPattern] // Guarded by Router.mu. By pattern.
-	identities map[string]map[string]bool // Guarded by Router.mu. Those of the responders, by pattern.
+	identities map[string]map[string]bool      // Guarded by Router.mu. Those of the responders, by pattern.
 }
 
 // peerPattern stands for the responders of another node for one pattern.

@@ -19,10 +19,10 @@ type Router struct {
 	node *session.Node
 
 	mu            sync.Mutex
-	clients       map[*Client]struct{} // Guarded by mu. Clients that have had a responder.
-	responders    Table[*responder]    // Guarded by mu. The responders on this node.
-	identities map[protocol.Responder]int // Guarded by mu. Their number, by pattern and identity.
-	policyVersion uint64               // Guarded by mu. The policy against which they were last checked.
+	clients       map[*Client]struct{}       // Guarded by mu. Clients that have had a responder.
+	responders    Table[*responder]          // Guarded by mu. The responders on this node.
+	identities    map[protocol.Responder]int // Guarded by mu. Their number, by pattern and identity.
+	policyVersion uint64                     // Guarded by mu. The policy against which they were last checked.
 
 	// Guarded by mu. Other nodes, by the patterns that have responders there.
 	peerResponders Table[*peerPattern]

@@ -55,7 +55,7 @@ func statusTable(c *admin.ClusterInfo) *cli.Table {
 
 // problemsOf returns the column ERROR of a node.
 func problemsOf(m *admin.MemberInfo) string {
-	problems := []string{m.Error, m.Stuck, m.BreakingLinks}
+	problems := []string{m.Error, m.Stuck, m.BreakingLinks, m.PolicyWarning}
 	if m.SlowDisk {
 		problems = append(problems, fmt.Sprintf("its disk is slow: a write takes up to %d ms", m.AppendUs/1000))
 	}

@@ -225,7 +225,7 @@ tls:
   cert: %q
   key: %q
   ca: %q
-policy: {file: %q} # only read at the first start
+policy: {file: %q}
 `
 
 const voterIssuer = `issuer: # with this key the node enrols services, and renews their certificates and its own

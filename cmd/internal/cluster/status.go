@@ -103,12 +103,9 @@ func printStatus(a *cli.App, info *admin.ClusterInfo, problems []string) error {
 }
 
 // clusterWarnings lists what an operator should know, but what must not make --check fail. A rolling restart waits for
-// that check, before the policy is applied and while the nodes get their zones.
+// that check, also while the nodes get their zones.
 func clusterWarnings(info *admin.ClusterInfo) (warnings []string) {
 	for _, m := range info.Members {
-		if m.PolicyWarning != "" {
-			warnings = append(warnings, "node "+m.ID+": "+m.PolicyWarning)
-		}
 		for _, problem := range m.CRLProblems {
 			warnings = append(warnings, "node "+m.ID+": "+problem)
 		}

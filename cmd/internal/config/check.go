@@ -271,6 +271,8 @@ func (c *configChecker) identity() {
 	c.oneOf("tls.client_usage", c.config.ClientUsage, UsageRequired, UsageOptional)
 	c.oneOf("tls.key_mode", c.config.KeyMode, cli.KeyModePrivate, cli.KeyModeAny)
 
+	c.oneOf("policy.reload", c.config.PolicyReload, "true", "false")
+
 	c.oneOf("kafka.spread_reads", c.config.SpreadReads, "true", "false")
 	c.oneOf("kafka.publisher_header", c.config.PublisherHeader, "true", "false")
 	if _, err := units.ParseDuration(c.config.RebalanceDelay); err != nil {

@@ -135,7 +135,7 @@ func checkFiles(a *cli.App, c *Config) error {
 	return nil
 }
 
-// checkPolicyFile compiles the policy that a first start would use.
+// checkPolicyFile compiles policy.file and runs its tests.
 func checkPolicyFile(a *cli.App, c *Config) error {
 	if c.PolicyFile == "" {
 		return nil

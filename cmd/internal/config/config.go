@@ -57,6 +57,7 @@ type Config struct {
 	IssuingNodes     []string
 	IssuerHosts      []string
 	PolicyFile       string
+	PolicyReload     string
 	Limits           node.Limits
 	SegmentBytes     int
 	SegmentAge       string

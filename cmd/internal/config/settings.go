@@ -134,8 +134,10 @@ func (c *Config) securitySettings() []setting {
 			doc: "Client addresses of the issuing nodes. With them, a node without issuer.file renews its certificate: at " +
 				"the current voters, or else at these addresses."},
 		{key: "policy.file", text: &c.PolicyFile, example: "/etc/waxwing/policy.yaml",
-			doc: "Policy for the first start. Change it later with waxwing policy apply. Without a policy, " +
-				"everything is denied."},
+			doc: "The policy of a new cluster. An edit takes effect when a voter starts or gets SIGHUP, unless the policy " +
+				"was changed in another way. Without a policy, everything is denied."},
+		{key: "policy.reload", text: &c.PolicyReload, defaultText: "true",
+			doc: "false: policy.file is only for the first start, and its edits are ignored."},
 	}
 }
 

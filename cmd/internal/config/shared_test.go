@@ -13,7 +13,7 @@ import (
 func TestEachKeyIsSharedOrOfOneNode(t *testing.T) {
 	want := strings.Fields(`node.id node.data_dir node.zone node.memory_bytes trust_domain advertise.client
 		advertise.peer cluster.bootstrap_expect cluster.join tls.cert tls.key tls.key_mode tls.renewal tls.ca
-		tls.workload_api issuer.file issuer.passphrase_file issuer.nodes policy.file storage.guard_bytes
+		tls.workload_api issuer.file issuer.passphrase_file issuer.nodes policy.file policy.reload storage.guard_bytes
 		storage.stall_reject storage.stall_end storage.scrub_bytes_per_second storage.scrub_interval log.level log.format
 		audit.file audit.file_bytes`)
 

@@ -47,8 +47,10 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 	o.Kafka.ConsumerSessionTimeout = config.Duration(c.ConsumerSession)
 	o.Kafka.TransactionTimeoutMax = config.Duration(c.TransactionMax)
 	if c.PolicyFile != "" {
-		o.PolicyFile = c.PolicyFile
 		o.FirstPolicy = func() ([]byte, error) { return readPolicy(c.PolicyFile) }
+	}
+	if c.PolicyReload == "true" {
+		o.PolicyFile = c.PolicyFile
 	}
 	return o
 }

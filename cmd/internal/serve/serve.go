@@ -36,8 +36,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Use:   "serve -c FILE",
 		Short: "Run a configured broker",
 		Long: `Run a broker until SIGTERM or ^C. A second signal kills it. SIGHUP reloads certificates, revocation
-lists and their URLs, identity.issuers, issuer.file, issuer.hosts, the encryption keys and the log level, and
-reopens the audit log. Other changes need a restart, and the log names them.
+lists and their URLs, identity.issuers, issuer.file, issuer.hosts, policy.file, the encryption keys and the log
+level, and reopens the audit log. Other changes need a restart, and the log names them.
 
 Every key of the configuration file can also be set by an environment variable or a flag. Flags
 override the environment, and the environment overrides the file. 'waxwing config init' lists all

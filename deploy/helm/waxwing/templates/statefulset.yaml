@@ -78,6 +78,8 @@ spec:
             {{- include "waxwing.dataEnv" . | nindent 12 }}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: WAXWING_NODE_ID, value: $(POD)}
+            {{- /* Not in the ConfigMap, which pods of the previous release also read during an upgrade. */}}
+            - {name: WAXWING_POLICY_RELOAD, value: "false"}
             {{- $zoneIsGiven := dig "node" "zone" "" .Values.config }}
             {{- range .Values.extraEnv }}
             {{- $zoneIsGiven = or $zoneIsGiven (eq .name "WAXWING_NODE_ZONE") }}
