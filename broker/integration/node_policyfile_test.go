@@ -126,7 +126,7 @@ func TestEditedPolicyFileMustPassTheChecksOfApply(t *testing.T) {
 }
 
 const oidcOfAnotherDomain = `oidc:
-  - {issuer: "https://issuer.example", audience: mq, claims: {sub: a}, identity: "spiffe://other.example/ci/job"}`
+  - {issuer: "https://issuer.example", audience: mq, claims: {sub: [a]}, identity: "spiffe://other.example/ci/job"}`
 
 func TestPolicyFileEditFromBeforeTheUpgradeIsNotApplied(t *testing.T) {
 	withPolicyFiles(t, 3, func(f *policyFiles) {

@@ -1,4 +1,4 @@
-# The policy. After an edit, reload the service, or run `waxwing policy apply -f FILE`.
+# The policy of the first start. Change it later with `waxwing policy apply -f FILE`.
 bindings:
   - identity: spiffe://example.org/client/admin
     allow:
