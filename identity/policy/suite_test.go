@@ -24,7 +24,8 @@ func failuresOf(t rapid.TB, rules, test string) []policy.TestFailure {
 }
 
 func TestPatternsInTestsMeanAllOrNone(t *testing.T) {
-	const rules = `allow: [{verbs: [publish, consume], topics: [payments.eu, "orders.>", "x.>"], groups: ["team.a", "a::b"]},
+	const rules = `allow: [{verbs: [publish, consume], topics: [payments.eu, "orders.>", "x.>"],
+  groups: ["team.a", "a::b"]},
   {verbs: [transact], transactional_ids: ["tx.1"]}, {verbs: [manage], topics: [">"]}],
   deny: [{verbs: [publish], topics: [orders.secret, "x.*", "x.*.>"]},
   {verbs: [consume, manage], topics: [other], groups: [billing]}]`

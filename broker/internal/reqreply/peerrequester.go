@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Every node opens a link to every other node for the requests of its clients. The other node announces the patterns and
-// identities of its responders and their changes, and answers requests. The announcements end with the link.
+// Every node opens a link to every other node for the requests of its clients. The other node announces the patterns
+// and identities of its responders and their changes, and answers requests. The announcements end with the link.
 
 const (
 	peersInterval  = time.Second // interval of the check for new nodes
