@@ -124,6 +124,9 @@ func New(o Options) (*Server, error) {
 			n.WakeConcernedStreams(change)
 			n.Groups.Refresh(change)
 			s.calls.Recheck()
+			if change.All { // The certificate of a member may have lost its OIDC rule.
+				n.KafkaGroups.Recheck()
+			}
 		}})
 
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: n.Store, Authority: n.Authority,

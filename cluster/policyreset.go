@@ -56,7 +56,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 		}
 	}
 
-	result, index, err := r.SubmitAndWait(ctx, auth, state.Encode(
+	result, index, err := r.SubmitAndWait(ctx, auth, r.PolicyCommand(
 		&state.SetPolicy{Expect: *reset.Replaces, Document: document, By: "waxwing policy reset"}))
 	switch {
 	case err != nil || r.WaitApplied(ctx, index) != nil:

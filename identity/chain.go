@@ -129,6 +129,7 @@ type trust struct {
 	issuers []*x509.Certificate // CAs that may have signed a trusted root or a revocation list
 	lists   []activeList
 	named   *namedPoints // gets the distribution points of verified chains; may be nil
+	seenCAs *seenCAs     // gets their CAs; may be nil
 	usages  usageRules
 	domain  string // the trust domain in which a leaf without a SPIFFE ID would act; "" = unknown
 }
@@ -204,6 +205,7 @@ func (t *trust) newValidChain(chain []*x509.Certificate) validChain {
 		valid.listsEnd = earlier(valid.listsEnd, end)
 	}
 
+	t.seenCAs.note(&valid)
 	return valid
 }
 

@@ -154,7 +154,7 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 // trust returns the roots, revocation lists and usage rules that chains are verified against.
 func (m *material) trust(o *Options) *trust {
 	return &trust{roots: CertPool(m.cas...), issuers: slices.Concat(m.chain[1:], m.cas), lists: m.lists,
-		named: o.named, usages: o.usageRules(), domain: o.TrustDomain}
+		named: o.named, seenCAs: o.seenCAs, usages: o.usageRules(), domain: o.TrustDomain}
 }
 
 func (o *Options) usageRules() usageRules {

@@ -72,7 +72,7 @@ func PostQuantum(id tls.CurveID) bool {
 // added. The result is read-only.
 func (p *Peer) Presented() []*x509.Certificate { return p.presented }
 
-// Chain returns Presented in DER, for Source.Revoked.
+// Chain returns Presented in DER.
 func (p *Peer) Chain() (der []byte) {
 	for _, c := range p.presented {
 		der = append(der, c.Raw...)

@@ -2,11 +2,9 @@ package identity
 
 import (
 	"crypto/sha256"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity/dname"
@@ -98,14 +96,6 @@ func (r *Revocations) whyRevoked(c chainCert) string {
 	return ""
 }
 
-// Revoked reports whether a client with this Peer.Chain is refused because of a revocation, of whatever kind.
-func (s *Source) Revoked(chain []byte) bool {
-	presented, _ := x509.ParseCertificates(chain) // they were parsed before
-	_, err := s.examine(ClientPort, presented)
-	refused, ok := errors.AsType[*RefusedError](err)
-	return ok && refused.Reason == ReasonRevoked
-}
-
 // WouldRefuse reports whether replacing the revocation list by r would end the connection of p, which is accepted now.
 // If p is nil, it reports whether other nodes would begin to refuse this one. It applies the rules of a handshake to
 // the whole chain.
@@ -134,28 +124,15 @@ func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
 // there are several chains, it takes the one with the newest root. The result is empty if the client is no longer
 // accepted.
 func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
-	snap := s.current.Load()
 	id := ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
-	newest := -1
-
-	// The callback only visits the valid chains. After an error there are none, and keys stays empty.
-	_, _ = verifyChain(snap.clients, p.presented, snap.trust, clientUsages, func(c *validChain) error {
-		root := slices.IndexFunc(snap.files.cas, func(r *x509.Certificate) bool {
-			return SPKIHash(r) == c.certs[len(c.certs)-1].spki
-		})
-		if snap.refuseChain(id, c) != nil || root < 0 {
-			return nil
-		}
-
-		if newest < 0 || snap.files.cas[root].NotBefore.After(snap.files.cas[newest].NotBefore) {
-			newest, keys = root, nil
-			for _, ca := range c.certs[1:] {
-				keys = append(keys, ca.spki)
-			}
-		}
+	chain, accepted := s.current.Load().preferredChain(id, p.presented)
+	if !accepted {
 		return nil
-	})
+	}
 
+	for _, ca := range chain.certs[1:] {
+		keys = append(keys, ca.spki)
+	}
 	return keys
 }
 

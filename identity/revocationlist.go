@@ -34,9 +34,10 @@ type revocationList struct {
 	flaw       error                 // Guarded by mu. Why the CA that the list names is not its signer.
 	verified   chan struct{}         // Guarded by mu. It gets a signal when the signer is found; may be nil.
 
-	// serials has the renewalchain.ID of each revoked serial number. It is set with signer and never changes afterwards,
-	// so a forged list takes no more memory than its text.
+	// serials has the renewalchain.ID of each revoked serial number. It is set with signer and never changes afterwards.
 	serials map[string]struct{}
+
+	claimed map[string]struct{} // Guarded by mu. Like serials, for an unverified list; nil until claims needs it.
 }
 
 // listScope says which certificates a list covers. A newer list of the same scope replaces it.

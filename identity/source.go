@@ -102,6 +102,7 @@ type Options struct {
 	CRLDir  string
 	lists   *listStore
 	named   *namedPoints
+	seenCAs *seenCAs
 
 	RefuseExpiredCRLs bool // refuse clients while a revocation list of their issuer is past its next update
 
@@ -184,6 +185,7 @@ func Open(o Options) (*Source, error) {
 
 	o.lists = newListStore(&o)
 	o.named = &namedPoints{points: map[string]*namedPoint{}}
+	o.seenCAs = &seenCAs{subjects: map[Link]string{}}
 
 	s := &Source{options: o, listURLs: o.CRLURLs, revoked: &Revocations{}, issuers: newIssuers(o.Issuers),
 		nodeCerts: map[string][]*x509.Certificate{}}

@@ -132,6 +132,7 @@ func (*Revocations) Kind() Kind { return KindRevocations }
 type Revoked struct {
 	Applied uint64   `json:"-" msgpack:"applied"` // as in OK
 	Seen    bool     `json:"seen" doc:"It has connected to a node since that started. If not, check the spelling."`
+	Named   bool     `json:"named,omitempty" doc:"A binding, member, token or scheduled record has exactly this identity."`
 	Silent  []string `json:"silent_nodes,omitempty" doc:"Nodes that did not answer."`
 
 	CutsCaller bool     `json:"cuts_off_caller,omitempty" doc:"The caller's own certificate is refused."`

@@ -269,6 +269,12 @@ var endings = []ending{
 		end: func(*endingSite) { time.Sleep(3 * time.Minute) }},
 	{name: "binding removed", begin: ownCA, end: func(s *endingSite) { s.editPolicy("client/holder", "client/other") }},
 	{name: "namespace removed", begin: (*endingSite).exchange, end: func(s *endingSite) { s.editPolicy("shop, ", "") }},
+	{name: "namespace removed from a shared identity",
+		begin: func(s *endingSite) {
+			s.editPolicy("{namespace}/sa/{name}", "shop/sa/all")
+			s.exchange()
+		},
+		end: func(s *endingSite) { s.editPolicy("{namespace}/sa/{name}", "shop/sa/all", "shop, ", "") }},
 	{name: "rule replaced", begin: (*endingSite).exchange, workGoes: true,
 		end: func(s *endingSite) { s.editPolicy("audience: mq", "audience: broker") }},
 }

@@ -313,7 +313,11 @@ func TestRemovingARuleEndsItsCertificatesBesideAnotherRule(t *testing.T) {
 
 				wantError(t, p.apply(exchangePolicy), nil)
 				wantText(t, p.as(thief, func(*client.Client) error { return nil }), "no oidc rule of the policy allows")
-				wantError(t, p.publish(regular), nil)
+
+				// The regular certificate has ended too if its namespace was not listed in between.
+				if err := p.publish(regular); (err == nil) != (c.namespace == "shop") {
+					t.Errorf("the regular certificate: got the error %v", err)
+				}
 			})
 		})
 	}

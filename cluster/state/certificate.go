@@ -21,7 +21,7 @@ type Certificate struct {
 	ExpiresMs int64  // unix ms
 
 	// Digest is the SHA-256 of the whole certificate, in lower-case hex. It is needed only for a certificate that is being
-	// issued, or that authorises issuing one.
+	// issued, or that authorises issuing one. For the owner of a transaction, see authz.TransactionOwner.
 	Digest string
 }
 
@@ -242,6 +242,13 @@ func (v *certificateView) IdentityRevoked(principal string) bool {
 	return v.listed(Revocation{Kind: RevokeIdentity, Value: principal})
 }
 
+// KeyRevocationReason returns the reason with which a key, given as in Certificate.SPKI, was revoked, or "".
+func (v *certificateView) KeyRevocationReason(spki string) string {
+	target := Revocation{Kind: RevokeSPKI, Value: spki}
+	entry, _ := btree.Get(&v.revocations, target.key())
+	return entry.Reason
+}
+
 func (v *certificateView) listed(r Revocation) bool {
 	_, ok := btree.Get(&v.revocations, r.key())
 	return ok
@@ -292,6 +299,22 @@ func (v *certificateView) Recorded(c *Certificate) (Issued, bool) {
 func (v *certificateView) WasRenewed(c *Certificate) bool {
 	l, known := btree.Get(&v.renewalChains, renewalchain.ID(c.Serial))
 	return known && l[len(l)-1].Serial != c.Serial
+}
+
+// Replacements counts the known certificates that have followed c in its renewal chain. It leaves out those for the key
+// of next, which are failed attempts to get next.
+func (v *certificateView) Replacements(c, next *Certificate) (count int) {
+	l, _ := btree.Get(&v.renewalChains, renewalchain.ID(c.Serial))
+	own := slices.IndexFunc(l, func(other Issued) bool { return other.Serial == c.Serial })
+
+	// An expired certificate moves to the end when it is renewed, so the position only decides within one second.
+	for i, other := range l {
+		isLater := other.ExpiresMs > c.ExpiresMs || other.ExpiresMs == c.ExpiresMs && own >= 0 && i > own
+		if isLater && other.SPKI != next.SPKI {
+			count++
+		}
+	}
+	return count
 }
 
 // RevokedWith returns the revocations that are added together with r. Revoking a key also revokes the serial numbers of

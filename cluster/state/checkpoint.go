@@ -34,6 +34,8 @@ import (
 //	                  and group, each followed by its details (group_checkpoint.go); [6] the number of items. The kind
 //	                  is left out only while the next id is 1.
 //	11 schedule *     a header with the count; the scheduled records, by id
+//	85 credentials *  the id of a scheduled record and its credential, by id; from cluster version 4
+//	86 readmitted *   the readmissions of the policy's oidc rules, by key and lifetime; from cluster version 4
 //	12 skipped *      index and checksum of each entry that an operator skipped, by index
 //	15 time *         one item: for each jump of log time, the time after it and its length; the oldest first
 //	16 tokens *       enrolment tokens, by hash
@@ -81,6 +83,8 @@ const (
 	chunkTickets       chunkKind = 9
 	chunkGroups        chunkKind = 10
 	chunkSchedule      chunkKind = 11
+	chunkCredentials   chunkKind = 85
+	chunkReadmissions  chunkKind = 86
 	chunkSkipped       chunkKind = 12
 	chunkTime          chunkKind = 15
 	chunkTokens        chunkKind = 16
@@ -164,6 +168,8 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		v.writeTickets(&w)
 		v.writeGroups(&w)
 		v.writeSchedule(&w)
+		v.writeCredentials(&w)
+		v.writeReadmissions(&w)
 		addAll(&w, chunkSkipped, slices.Values(v.skipped), func(s Skipped) itemFields { return s.item })
 		v.writeAdvances(&w)
 

@@ -113,6 +113,9 @@ const (
 	kindUntracedPublish  kind = 160
 	kindUntracedSchedule kind = 161
 
+	kindCertifiedSchedule    kind = 162
+	kindSetReadmittingPolicy kind = 163
+
 	kindUnprotectTopic kind = 170
 
 	kindChangeConsumers      kind = 181
@@ -188,7 +191,11 @@ func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]ha
 }
 
 // addedInVersion4 has the commands that 0.4.0 adds. Only this table may get new rows.
-var addedInVersion4 = map[kind]handler{}
+var addedInVersion4 = map[kind]handler{
+	kindCertifiedSchedule: inPlace("schedule a record", decodeCertifiedSchedule, (*scheduleMachine).schedule),
+	kindSetReadmittingPolicy: change(ActionSetPolicy, (*Machine).onSetReadmittingPolicy, tried,
+		func(c *SetReadmittingPolicy) *DescribedChange { return changeOf("", c.By) }),
+}
 
 // addedInVersion3 has the commands that 5971154b has added.
 var addedInVersion3 = map[kind]handler{
@@ -575,7 +582,7 @@ func CommandKind(cmd []byte) uint64 {
 func IsPublish(cmd []byte) bool {
 	k := kind(CommandKind(cmd))
 	return k == kindPublish || k == kindSchedule || k == kindPlainPublish || k == kindProduce ||
-		k == kindUntracedPublish || k == kindUntracedSchedule || k == kindAppendImport
+		k == kindUntracedPublish || k == kindUntracedSchedule || k == kindCertifiedSchedule || k == kindAppendImport
 }
 
 // applyCommand applies one command. A malformed command changes nothing and gets StatusInvalid. That is deterministic,

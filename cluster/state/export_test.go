@@ -29,6 +29,8 @@ func Recode(cmd []byte) ([]byte, error) {
 		return recode(body, decodeUntracedPublish, AppendPlainPublish)
 	case kindUntracedSchedule:
 		return recode(body, decodeUntracedSchedule, appendDecodedSchedule)
+	case kindCertifiedSchedule:
+		return recode(body, decodeCertifiedSchedule, appendDecodedSchedule)
 	}
 
 	h, err := handlerOf(k)
@@ -53,7 +55,7 @@ func recode[C any](body []byte, decode func([]byte) (C, error), encode func([]by
 
 func appendDecodedSchedule(dst []byte, s *schedule) []byte {
 	return AppendSchedule(dst, &Schedule{DueMs: s.dueMs, DelayMs: uint64(s.delayMs), Publish: s.Publish, Key: s.key,
-		Digest: s.digest, UntracedDigest: s.untracedDigest})
+		Digest: s.digest, UntracedDigest: s.untracedDigest, Credential: s.credential})
 }
 
 func decodePublish(body []byte) (Publish, error) {

@@ -59,6 +59,7 @@ func (g *generator) fitPublish(c any) {
 	case *state.Schedule:
 		c.Key = choose(g, c.Key, [16]byte{})
 		c.UntracedDigest = choose(g, c.UntracedDigest, [16]byte{})
+		c.Credential = choose(g, nil, nil, c.Credential)
 		c.DueMs = choose(g, 0, 0, c.DueMs, c.DueMs, c.DueMs, c.DueMs+state.ScheduleAheadMax)
 		c.Publish.Batches = c.Publish.Batches[:1]
 		b := &c.Publish.Batches[0]

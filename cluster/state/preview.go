@@ -12,7 +12,8 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 		cmd, more, _ = in.next() // An entry that Apply cannot read revokes nothing.
 		switch kind(CommandKind(cmd)) {
 		case kindRevoke, kindRevokeSince, kindRemoveMember, kindReplaceMember, kindCreateToken, kindRemoveToken,
-			kindIssueCertificate, kindIssueLimitedCertificate, kindSetStandby, kindSetMember, kindSetPolicy:
+			kindIssueCertificate, kindIssueLimitedCertificate, kindSetStandby, kindSetMember, kindSetPolicy,
+			kindSetReadmittingPolicy:
 			// These handlers use only the view, so a machine without partitions and producers is enough.
 			m := &Machine{limits: l.withDefaults(), next: *v}
 			m.connectSubjects()

@@ -29,6 +29,7 @@ type restorer struct {
 	listedParts  map[topic.PartitionID]*partition // all partitions that the topics list
 	schedulePart *partition                       // the partition of the schedule; nil if there is none
 	groups       *restoredGroups                  // nil before the first chunk of groups
+	credentials  []sharedCredential               // of scheduled records, by their number
 
 	// The last item of each kind. It is needed to check the order, or because the following items belong to it.
 	lastTopic       string
@@ -169,6 +170,8 @@ var chunkSpecs = []chunkSpec{
 		read: readBy((*groupMachine).readGroupItem), optional: true},
 	{kind: chunkSchedule, first: readBy((*scheduleMachine).readScheduleHead),
 		read: readBy((*scheduleMachine).readScheduled), optional: true},
+	{kind: chunkCredentials, read: readBy((*scheduleMachine).readCredential), optional: true},
+	{kind: chunkReadmissions, read: (*restorer).readReadmission, optional: true},
 	{kind: chunkSkipped, read: (*restorer).readSkipped, optional: true},
 	{kind: chunkTime, read: (*restorer).readAdvances, optional: true, once: true},
 	{kind: chunkTokens, read: readBy((*certificateMachine).readToken), optional: true},

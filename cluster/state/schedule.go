@@ -34,6 +34,8 @@ type Scheduled struct {
 	Bytes     int    // the size of the record
 	Target    topic.PartitionID
 	Postponed string // why it was not published when it was due; empty if it was never postponed
+
+	credential sharedCredential
 }
 
 // Schedule stores one record until it is due. Publish names the target partition. But its epoch and sequence belong to
@@ -47,6 +49,10 @@ type Schedule struct {
 	Publish Publish
 
 	Key, Digest, UntracedDigest [16]byte // as in PlainPublish
+
+	// Credential describes the publisher's certificate for the leader that delivers the record; see package authz. It must
+	// be empty unless View.KeepsCredentials.
+	Credential []byte
 }
 
 // PublishScheduled appends a scheduled record to its target and removes it from the schedule, in one entry.
@@ -101,12 +107,12 @@ func (c *RequeueScheduled) fields(f *codec.Fields) { (*PublishScheduled)(c).fiel
 
 const scheduleFields = 5
 
-// ScheduleOverheadBytes is the most that AppendSchedule adds to principal and records.
-const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 2*18 + 5 + untracedOverheadBytes
+// ScheduleOverheadBytes is the most that AppendSchedule adds to principal, records and credential.
+const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 2*18 + 2*5 + untracedOverheadBytes
 
 // AppendSchedule encodes c.
 func AppendSchedule(dst []byte, c *Schedule) []byte {
-	dst = appendKeyedHead(dst, kindSchedule, kindUntracedSchedule, scheduleFields, c.UntracedDigest)
+	dst = appendScheduleHead(dst, c)
 	dst = codec.AppendUint(dst, uint64(c.DueMs))
 	dst = codec.AppendBin(codec.AppendBin(codec.AppendUint(dst, c.DelayMs), c.Key[:]), c.Digest[:])
 	return codec.AppendBin(dst, AppendPublish(nil, &c.Publish)[2:])
@@ -119,6 +125,7 @@ type schedule struct {
 	delayMs int64
 
 	key, digest, untracedDigest [16]byte
+	credential                  []byte
 }
 
 // decodeSchedule reads a Schedule without copying its record.
@@ -226,6 +233,12 @@ func (v *scheduleView) firstOfPublisher(from string) *Scheduled {
 	}
 
 	return nil
+}
+
+// HasScheduled reports whether a publisher has a scheduled record.
+func (v *scheduleView) HasScheduled(publisher string) bool {
+	prefix := (&Scheduled{By: publisher}).publisherKey()[:publisherPrefixBytes]
+	return v.firstOfPublisher(prefix) != nil
 }
 
 // SchedulePartition is the partition that holds the scheduled records, or 0 if there never was one.

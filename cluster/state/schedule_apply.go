@@ -86,7 +86,7 @@ func (sm *scheduleMachine) scheduleRecord(c *schedule, e *Effects) Result {
 	b.Info.MinTTLMs = 0 // The time to live begins only when the record is published.
 	at := m.producers.append(schedulePart, &p, b, e)
 	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
-		By: by, Bytes: len(b.Records), Target: target.id}
+		By: by, Bytes: len(b.Records), Target: target.id, credential: shareCredential(c.credential)}
 	sm.putScheduled(s)
 	m.usage.countScheduled(s, 1)
 	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: schedulePart.incarnation, DueMs: c.dueMs}

@@ -28,7 +28,8 @@ func TestCommandsAboutDataDestroyNothing(t *testing.T) {
 		"commit offsets", "create topics", "initialise a transactional producer", "add to a transaction",
 		"commit offsets in a transaction", "end a transaction", "abort a transaction",
 		"settle skipped records", "settle and postpone deliveries", "create a group", "attach a group", "review a queue",
-		"plain publish", "schedule a record", "change members of a Kafka group", "store a checked generation"}
+		"plain publish", "schedule a record", "schedule a record", "change members of a Kafka group",
+		"store a checked generation"}
 	if !slices.Equal(got, want) || state.IsAboutData(nil) {
 		t.Errorf("about data are %q, want %q", got, want)
 	}

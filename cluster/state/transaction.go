@@ -177,7 +177,9 @@ func (r *TransactionRef) fields(f *codec.Fields) {
 }
 
 // Bytes is the most that r adds to a command.
-func (r *TransactionRef) Bytes() int { return 192 + len(r.ID) + len(r.By.Principal) + len(r.By.Issuer) }
+func (r *TransactionRef) Bytes() int {
+	return 192 + len(r.ID) + len(r.By.Principal) + len(r.By.Issuer) + len(r.By.Digest)
+}
 
 // newProducerField visits a spare producer id, which the machine uses if the command needs a new one. The proposer
 // draws it at random, because the machine must be deterministic.

@@ -21,11 +21,13 @@ import (
 //	imports                       importers: ImportsMax unfinished ones, and one finished one for each topic
 //	positions                     importers: Limits.GroupBytes, PrincipalGroupBytes
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
+//	credentials                   at most one for each scheduled record: Limits.Scheduled
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; enforced by eviction
 //	keys                          publishers: Limits.IdempotentBatches
 //	tokens, renewals, origins     creators and users of tokens: Limits.Tokens, RenewalChains
 //	policy, revocations           only administrators: Limits.PolicyBytes, Revocations
+//	readmissions                  only administrators: readmissionsMax
 //	members, tickets              only nodes and administrators: membersMax, ticketKeysMax
 //	kafkaAddresses, memories      only nodes: membersMax
 //	dirty, changedCursors         one entry, whose size is limited

@@ -37,6 +37,7 @@ type View struct {
 	fencing        Fencing
 
 	policy       PolicyDoc
+	readmissions []Readmission // never changed in place
 	largestBatch int
 	skipped      []Skipped // by index; never changed in place
 }

@@ -35,7 +35,9 @@ type Request struct {
 
 	// ExchangeMark is set for a certificate that is issued for an OIDC token; see identity.ExchangeMark. Such a
 	// certificate is only ever a client's, and is never renewed.
-	ExchangeMark string
+	ExchangeMark   string
+	ExchangePolicy uint64 // with ExchangeMark: the version of the policy that allows the certificate
+	ExchangeTenant string // with ExchangeMark: see identity.ExchangeTenant
 
 	renews *big.Int // serial number of the previous certificate of a renewal chain; nil = a new renewal chain
 }
@@ -146,7 +148,11 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 		subject.OrganizationalUnit = []string{lastDayPrefix + lastDay.UTC().Format(time.RFC3339)}
 	}
 	if r.ExchangeMark != "" {
-		subject.OrganizationalUnit = append(subject.OrganizationalUnit, identity.ExchangeMarkPrefix+r.ExchangeMark)
+		subject.OrganizationalUnit = append(subject.OrganizationalUnit, identity.ExchangeMarkPrefix+r.ExchangeMark,
+			fmt.Sprint(identity.ExchangePolicyPrefix, r.ExchangePolicy))
+	}
+	if r.ExchangeTenant != "" {
+		subject.OrganizationalUnit = append(subject.OrganizationalUnit, identity.ExchangeTenantPrefix+r.ExchangeTenant)
 	}
 
 	return &x509.Certificate{

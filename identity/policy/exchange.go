@@ -20,6 +20,10 @@ type Grant struct {
 	Lifetime time.Duration
 	Mark     string // belongs into the certificate; see CheckMark
 	Line     int    // of the oidc rule
+
+	// Tenant belongs into the certificate; see Admits. It is the name of a tenant claim and a hash of its value. It is
+	// empty if the rule gives one identity to one tenant.
+	Tenant string
 }
 
 // MissingKeyError means that this node lacks the key of a token. Another node may have it, or this one after a fetch.
@@ -136,7 +140,7 @@ func (r *oidcRule) grant(t *oidc.Token, issuer *oidc.Issuer, key oidc.Key) (Gran
 
 	holder := r.holderParts(func(claim string) []string { return []string{t.Claims[claim]} })[0]
 	mark := r.signerPart(key) + " " + holder
-	return Grant{Identity: id, Lifetime: r.lifetime, Mark: mark, Line: r.line}, nil
+	return Grant{Identity: id, Lifetime: r.lifetime, Mark: mark, Line: r.line, Tenant: r.tenantOf(t.Claims)}, nil
 }
 
 // identityFor checks the audience and the conditions, and fills the claims into the rule's identity.
@@ -202,13 +206,41 @@ func (p *Policy) CheckMark(id, mark string, lifetime time.Duration) error {
 	exact := &identityPattern{scheme: scheme, parts: parts}
 
 	for _, r := range p.oidc {
-		// A certificate has whole seconds, so its lifetime may have been rounded up.
-		isShortEnough := lifetime < r.lifetime+time.Second
-		if r.signers[signer] && r.holders[holder] && r.couldYield(exact) && isShortEnough {
+		if r.signers[signer] && r.holders[holder] && r.couldYield(exact) && fitsLifetime(lifetime, r.lifetime) {
 			return nil
 		}
 	}
 	return ErrRuleGone
+}
+
+// fitsLifetime reports whether a certificate is within a rule's lifetime. A certificate has whole seconds, so its
+// lifetime may have been rounded up.
+func fitsLifetime(lifetime, allowed time.Duration) bool { return lifetime < allowed+time.Second }
+
+// Admits reports whether some oidc rule could give this identity to a token with this Grant.Tenant.
+func (p *Policy) Admits(id, tenant string) bool {
+	scheme, parts := principal.Split(id)
+	exact := &identityPattern{scheme: scheme, parts: parts}
+	claim, digest, _ := strings.Cut(tenant, " ")
+	isTenant := func(value string) bool { return digestOf(value) == digest }
+
+	return slices.ContainsFunc(p.oidc, func(r *oidcRule) bool {
+		listed := r.conditions[claim]
+		return r.couldYield(exact) && (listed == nil || slices.ContainsFunc(listed, isTenant))
+	})
+}
+
+// tenantOf returns the value of Grant.Tenant. The identity alone does not tell whether a tenant was taken out of a rule,
+// because tenants may share one, and a claim such as sub is never part of it.
+func (r *oidcRule) tenantOf(claims oidc.Claims) string {
+	conditions := r.tenantConditions()
+	i := slices.IndexFunc(conditions, func(claim string) bool { return len(r.conditions[claim]) > 1 })
+	if i < 0 && r.identity.literal {
+		return ""
+	}
+
+	claim := conditions[max(i, 0)]
+	return claim + " " + digestOf(claims[claim])
 }
 
 // indexMarks computes the parts of all marks that the rule stands behind.

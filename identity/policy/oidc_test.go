@@ -241,6 +241,35 @@ func TestACertificateEndsWithItsRule(t *testing.T) {
 	}
 }
 
+func TestAReplacedRuleStillAdmitsTheSameHolder(t *testing.T) {
+	key := oidctest.NewKey("k")
+	token := key.Sign(oidctest.Pod("https://k8s", "mq", "shop", "orders", "pod"))
+	const own, other = `"system:serviceaccount:shop:orders"`, `"system:serviceaccount:bank:orders"`
+	bySubject := func(subjects string) string { return ruleFor("sub: ["+subjects+"]", "{namespace}") }
+
+	for _, c := range []struct {
+		name, before, after string
+		admits              bool
+	}{
+		{"another audience", podRule, podRuleWith("mq", "other"), true},
+		{"another issuer", podRule, podRuleWith("https://k8s", "https://other"), true},
+		{"another tenant claim", ruleFor("namespace: [shop]", "{namespace}"), bySubject(own), true},
+		{"another subject of a fixed identity", ruleFor("sub: ["+own+"]", "x"), ruleFor("sub: ["+other+"]", "x"), true},
+
+		{"another prefix", podRule, podRuleWith("/ns/", "/pods/"), false},
+		{"its subject leaves", bySubject(own + "," + other), bySubject(other), false},
+		{"its subject is replaced", bySubject(own), bySubject(other), false},
+	} {
+		grant, err := exchange(t, compileOIDC(t, c.before), token, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := compileOIDC(t, c.after).Admits(grant.Identity, grant.Tenant); got != c.admits {
+			t.Errorf("%s: admitted: %t, want %t", c.name, got, c.admits)
+		}
+	}
+}
+
 func TestTheTestsOfAPolicyTryItsOIDCRules(t *testing.T) {
 	p, err := policy.Compile([]byte(oidcSection(podRule)+`tests:
   - {token: {iss: "https://k8s", aud: mq, namespace: shop, name: a}, gets: "spiffe://td/ns/shop/sa/a"}

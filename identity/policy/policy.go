@@ -26,6 +26,8 @@ type Policy struct {
 	namesOIDC bool
 
 	newSpelling string
+
+	readmissions []Readmission // sorted
 }
 
 // Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
@@ -93,6 +95,9 @@ func (p *Policy) For(principal string) *Subject {
 	p.subjects.put(principal, s, shared)
 	return s
 }
+
+// Binds reports whether a binding without wildcards or captures has exactly this identity.
+func (p *Policy) Binds(id string) bool { return len(p.literal[id]) > 0 }
 
 // match is a binding that a principal matches, with its captures.
 type match struct {

@@ -1,5 +1,6 @@
 // Package authz holds the policy and the revocation list that are in force on a node, and knows whether they are
 // recent enough to serve clients.
+// It also decides whether the work that a client has left behind stays in force; see Authority.CheckCredential.
 //
 // A node's copies are old if it was stopped, paused or partitioned, or if it lags. So it regularly confirms their
 // versions with the leader, and serves clients only while the last confirmation is recent (docs/internals/policy.md).

@@ -106,6 +106,6 @@ func (a *Authority) readDiskLocked() {
 	*d = onDisk{at: time.Now(), term: s.Term, last: s.Last, err: err}
 	if err == nil {
 		d.revocations = a.revocationsOf(a.options.Replica.Revocations(view))
-		a.syncPolicy(view.Policy())
+		a.syncPolicy(view)
 	}
 }

@@ -24,7 +24,7 @@ func (a *Authority) Sync() {
 func (a *Authority) syncLocked() {
 	view := a.options.Replica.View()
 	before := a.Policy()
-	a.syncPolicy(view.Policy())
+	a.syncPolicy(view)
 	a.syncRevocations(view)
 
 	all := a.synced == nil || a.Policy() != before || a.synced.ClusterVersion() != view.ClusterVersion()
@@ -47,7 +47,9 @@ func (a *Authority) CatchUp() (changed bool) {
 }
 
 // syncPolicy compiles a new document. If it does not compile on this node, everything is denied.
-func (a *Authority) syncPolicy(d state.PolicyDoc) {
+func (a *Authority) syncPolicy(view *state.View) {
+	d := view.Policy()
+
 	// The version alone is not enough: a policy from the disk may never have been committed.
 	if d.Version == a.document.Version && bytes.Equal(d.Document, a.document.Document) {
 		return
@@ -68,6 +70,12 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 		a.policy.Store(policy.DenyAll(d.Version))
 		return
 	}
+
+	var readmissions []policy.Readmission
+	for _, r := range view.Readmissions() {
+		readmissions = append(readmissions, policy.Readmission(r))
+	}
+	p.SetReadmissions(readmissions)
 
 	a.err.Store(nil)
 	a.options.Compiled(p)

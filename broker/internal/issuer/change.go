@@ -177,8 +177,8 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 		return nil, apierror.New(protocol.CodeNoQuorum, fenced.Error())
 	}
 
-	if mark := identity.ExchangeMark(presented[0]); mark != "" {
-		return i.checkExchanged(id, mark, presented, m), nil
+	if identity.ExchangeMark(presented[0]) != "" {
+		return i.checkExchanged(id, presented, m), nil
 	}
 
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.

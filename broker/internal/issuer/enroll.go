@@ -38,6 +38,9 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if !ok || !authority.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
 		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
 	}
+	if authority.CheckCredential(authority.RecordedCredential(&token.Creator)) != nil {
+		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
+	}
 	if err := authority.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
 		return nil, apierror.New(protocol.CodeDenied, err.Error())
 	}

@@ -105,7 +105,7 @@ func (i *Issuer) signFor(p *policy.Policy, e *exchange, conn policy.Connection, 
 	// Signing also checks the new certificate against the revocations.
 	config := i.options.Config()
 	return i.sign(config.CA, ca.Request{Name: path.Base(e.grant.Identity), ID: e.grant.Identity,
-		TTL: lifetime, ExchangeMark: e.grant.Mark}, csr)
+		TTL: lifetime, ExchangeMark: e.grant.Mark, ExchangePolicy: p.Version(), ExchangeTenant: e.grant.Tenant}, csr)
 }
 
 // usableLifetime shortens a lifetime to the time for which the requirement max_age accepts a new certificate. Clients
@@ -185,7 +185,7 @@ func (i *Issuer) checkHolder(p *policy.Policy, id string, conn policy.Connection
 }
 
 // checkExchanged is check for a certificate that was issued for an OIDC token. Here, Renew asks for another exchange.
-func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.Certificate,
+func (i *Issuer) checkExchanged(id identity.ID, presented []*x509.Certificate,
 	m *protocol.CertRequest) *protocol.CertIssued {
 	// While the CA is being replaced, a node that still has the old one must not call the client back to it.
 	config := i.options.Config()
@@ -193,7 +193,7 @@ func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.C
 
 	p := i.options.Authority().Policy()
 	lifetime := identity.Lifetime(presented[0])
-	ruleIsGone := p.CheckMark(string(id.Principal), mark, lifetime) != nil
+	ruleIsGone := authz.CheckExchanged(p, id.Principal, presented[0]) != nil
 	lastsTooLong := usableLifetime(p, string(id.Principal), lifetime) < lifetime
 
 	answer := i.answer(m, nil)

@@ -26,6 +26,9 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 	if fail := checkNotRemoved(view, node); fail != nil {
 		return fail
 	}
+	if fail := checkNotSuperseded(view, c); fail != nil {
+		return fail
+	}
 	if view.Revoked(&c.Previous) {
 		return apierror.New(protocol.CodeRevoked, state.RevokedRenewalChain)
 	}

@@ -72,6 +72,9 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 		if fail := checkNotRemoved(i.options.Replica.View(), id.Node); fail != nil {
 			return nil, fail
 		}
+		if fail := checkNotSuperseded(i.options.Replica.View(), &signed.command); fail != nil {
+			return nil, fail
+		}
 
 		if fail := i.countEarly(id, presented[0], &signed.command.Previous); fail != nil {
 			return nil, fail
@@ -108,6 +111,17 @@ func (i *Issuer) countEarly(id identity.ID, leaf *x509.Certificate, described *s
 func checkNotRemoved(view *state.View, node string) *apierror.Error {
 	if member, _ := view.Member(node); member.Removed {
 		return apierror.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join it again first")
+	}
+	return nil
+}
+
+// checkNotSuperseded refuses an expired certificate that was replaced twice, such as a copy in an old backup. One
+// replacement does not count, because the holder may have failed to store it.
+func checkNotSuperseded(view *state.View, c *state.IssueCertificate) *apierror.Error {
+	isExpired := time.Now().UnixMilli() > c.Previous.ExpiresMs
+	if isExpired && view.Replacements(&c.Previous, &c.Certificate) >= 2 {
+		return apierror.New(protocol.CodeDenied, "this certificate has expired and was replaced twice, so it is not "+
+			"renewed; use its latest renewal, or get a new one with 'waxwing cert enroll' or 'waxwing cert issue'")
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package kafkasession
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"iter"
 	"net"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -65,8 +67,10 @@ func MayStayMember(n *session.Node) kafkagroup.Allowed {
 				return false
 			}
 		}
-		return subject.DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal) &&
-			(chain == nil || !n.Identity.Revoked(chain))
+
+		presented, _ := x509.ParseCertificates(chain) // The handshake has parsed them before.
+		credential := n.Authority.CredentialOf(identity.Principal(principal), presented)
+		return subject.DecideGroup(group).Allow && n.Authority.CheckCredential(credential) == nil
 	}
 }
 

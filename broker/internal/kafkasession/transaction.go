@@ -2,7 +2,6 @@ package kafkasession
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
 	"iter"
 	"math"
@@ -43,9 +42,7 @@ func OpenTransaction(a *session.Access, id string, producer int64, epoch int16) 
 		return nil, fail
 	}
 
-	t := &Transaction{c, catchUpOnce(c), state.TransactionRef{ID: topic.Name(id), By: state.Certificate{
-		Principal: string(c.Peer.Principal), Serial: c.Peer.Serial, Issuer: c.Peer.Issuer,
-		SPKI: hex.EncodeToString(c.Peer.SPKI[:])}}}
+	t := &Transaction{c, catchUpOnce(c), state.TransactionRef{ID: topic.Name(id), By: authz.TransactionOwner(&c.Peer)}}
 	if producer > 0 && epoch >= 0 {
 		t.ref.ProducerEpoch = state.ProducerEpoch{Producer: producer, Epoch: int(epoch)}
 	}
@@ -258,12 +255,14 @@ func AbortCommand(t *state.Transaction, by string) []byte {
 const abortEvery = time.Second
 
 // AbortTransactions runs for one term of the leader. It aborts the transactions that have timed out, and those whose
-// producer is revoked or has lost its right.
+// producer has lost its access or its permission.
 func AbortTransactions(ctx context.Context, n *session.Node) {
 	// Rights are not checked again every second: all transactions up to checkedIndex were allowed under the version
-	// checked. A new policy or revocation starts over.
+	// checked. A new policy, revocation or CRL starts over.
 	var checked cluster.AuthVersion
 	var checkedIndex uint64
+	trustChanged, cancel := n.Identity.Changed()
+	defer cancel()
 
 	for range tick.Every(ctx, abortEvery) {
 		n.Authority.CatchUp() // Put the policy that this node has applied in force.
@@ -272,6 +271,12 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 		nowMs := n.Replica.LogTimeMs()
 		if version != checked {
 			checkedIndex = 0
+		}
+
+		select {
+		case <-trustChanged:
+			checkedIndex = 0
+		default:
 		}
 
 		var aborting sync.WaitGroup
@@ -284,7 +289,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 				reason = "timeout"
 			case t.ChangedIndex <= checkedIndex:
 				continue
-			case view.Revoked(&t.Owner):
+			case n.Authority.CheckCredential(n.Authority.RecordedCredential(&t.Owner)) != nil:
 				reason = "revoked"
 			case !session.Transacting.Decide(n.Authority.Policy().For(t.Owner.Principal), t.ID).Allow:
 				reason = "denied"

@@ -29,7 +29,7 @@ func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	r, index, fail := c.Do(auth, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
+	r, index, fail := c.Do(auth, c.Node.Replica.PolicyCommand(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
 		By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

@@ -82,11 +82,28 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		return nil, fail
 	}
 
+	answer.Named = entry.Kind == state.RevokeIdentity && isNamed(c.Node, before, entry.Value)
 	if chains := before.ChainsNamed(&entry); len(chains) > 0 {
 		answer.Issued = uint32(len(chains))
 		answer.Identity = chains[0][0].Principal
 	}
 	return withDescendants(answer, before, c.Node.Replica.View(), &entry, sinceMs), nil
+}
+
+// isNamed reports whether the policy or the state has exactly this identity, which is then not misspelled. A binding
+// with wildcards proves nothing, because it matches misspelled names too.
+func isNamed(n *session.Node, view *state.View, who string) bool {
+	isMember := func(m state.Member) bool { return identity.BrokerID(n.Identity.TrustDomain(), m.Node) == who }
+	if n.Authority.Policy().Binds(who) || slices.ContainsFunc(view.Members(), isMember) {
+		return true
+	}
+
+	for t := range view.Tokens("", n.Replica.LogTimeMs()) {
+		if t.Principal == who {
+			return true
+		}
+	}
+	return view.HasScheduled(who)
 }
 
 // resolveTarget refuses an entry that would revoke nobody, and writes its issuer as certificates do. With force, it

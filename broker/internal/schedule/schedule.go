@@ -2,11 +2,11 @@ package schedule
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -121,7 +121,7 @@ func (d *Deliverer) requeueStale(ctx context.Context) {
 }
 
 // dueCommand returns the command that publishes a due record. If the record cannot be read, or its publisher has lost
-// the right to publish or is revoked, the command postpones it by postponeFor instead. The record then stays on the
+// the permission or its access, the command postpones it by postponeFor instead. The record then stays on the
 // schedule, where the publisher and admins can see it.
 func (d *Deliverer) dueCommand(view *state.View, records *reader, r *state.Scheduled, nowMs int64) []byte {
 	target, _ := view.Partition(r.Target) // deleting a topic takes its records off the schedule
@@ -140,11 +140,16 @@ func (d *Deliverer) dueCommand(view *state.View, records *reader, r *state.Sched
 	}
 
 	b, err := records.at(r.At)
-	switch {
-	case err != nil:
+	if err != nil {
 		return postpone(fmt.Sprintf("it cannot be read: %v", err))
-	case d.node.Replica.View().Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
-		return postpone("its publisher was revoked")
+	}
+
+	credential, err := authz.ScheduledCredential(r, b.SPKI)
+	if err == nil {
+		err = d.node.Authority.CheckCredential(credential)
+	}
+	if err != nil {
+		return postpone(err.Error())
 	}
 
 	cmd := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}

@@ -40,6 +40,9 @@ type Caller struct {
 	used         usedTopics
 	accepted     atomic.Pointer[cluster.AuthVersion] // The last version under which stillAccepted succeeded.
 
+	credentialOnce sync.Once
+	credential     []byte // Set by credentialOnce; see scheduleCredential.
+
 	// toldThrottled is when the client last got EventThrottled. Owned by the goroutine that reads requests.
 	toldThrottled time.Time
 

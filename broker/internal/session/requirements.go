@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -30,10 +31,8 @@ func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Err
 	}
 
 	// The holder may be about to get another certificate. The code denied would end its consumers for good.
-	if mark := identity.ExchangeMark(peer.Leaf); mark != "" {
-		if err := p.CheckMark(string(peer.Principal), mark, identity.Lifetime(peer.Leaf)); err != nil {
-			return end, apierror.New(protocol.CodeExpired, err.Error())
-		}
+	if err := authz.CheckExchanged(p, peer.Principal, peer.Leaf); err != nil {
+		return end, apierror.New(protocol.CodeExpired, err.Error())
 	}
 
 	if tooOld := peer.Leaf.NotBefore.Add(r.MaxAge()); r.MaxAge() != 0 && tooOld.Before(end) {

@@ -14,14 +14,15 @@ import (
 // Schedule stores a record that is to be delivered later. It is checked like a publish, now and when it is due.
 func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	n := recordCount{1, len(p.Records)}
-	size := state.ScheduleOverheadBytes + n.bytes
+	credential := c.scheduleCredential()
+	size := state.ScheduleOverheadBytes + n.bytes + len(credential)
 	pub := &publication{caller: c, key: p.Key, isScheduled: true}
 	publish := &protocol.Publish{Producer: p.Producer,
 		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
 			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}
 
 	return pub.propose(id, publish, size, n.bytes, func(auth cluster.AuthVersion) ([]byte, *apierror.Error) {
-		return pub.scheduleCommand(auth, p, publish, c.Node.Replica.LogTimeMs())
+		return pub.scheduleCommand(auth, p, publish, credential, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 		if fail != nil {
 			return nil, fail
@@ -32,9 +33,21 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	})
 }
 
+// scheduleCredential returns the caller's value of state.Schedule.Credential.
+func (c *Caller) scheduleCredential() []byte {
+	if !c.Node.Replica.View().KeepsCredentials() {
+		return nil
+	}
+
+	c.credentialOnce.Do(func() {
+		c.credential = c.Node.Authority.CredentialOf(c.Peer.Principal, c.Peer.Presented()).Encode()
+	})
+	return c.credential
+}
+
 // scheduleCommand checks the due time and the record, and encodes the command. publish is m as an ordinary publish.
 func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Schedule, publish *protocol.Publish,
-	nowMs int64) ([]byte, *apierror.Error) {
+	credential []byte, nowMs int64) ([]byte, *apierror.Error) {
 	if batch.IsCompressed(m.Records) {
 		return nil, apierror.Invalid("a scheduled record cannot be compressed")
 	}
@@ -52,7 +65,8 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 		return nil, fail
 	}
 
-	schedule := &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key, Digest: m.Digest}
+	schedule := &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key, Digest: m.Digest,
+		Credential: credential}
 	schedule.UntracedDigest = idempotency.UntracedSchedule(m, cmd.Batches[0].Records)
 	return state.AppendSchedule(nil, schedule), nil
 }

@@ -155,6 +155,9 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.do(state.Encode(&state.CreateGroup{Name: "ranked", By: someone,
 			Spec: state.GroupSpec{Topics: []string{"ranked.>"}, Ranks: []string{"ranked.urgent", "ranked.*"}}}))
 	}
+	if version >= 4 {
+		l.credentials(orders)
+	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()
@@ -277,6 +280,24 @@ func (l *commandLog) untraced(orders topic.PartitionID) {
 		UntracedDigest: [16]byte{2}, Publish: publish(0, orders, 1)}))
 	l.do(state.AppendSchedule(nil, &state.Schedule{DelayMs: 300, Key: [16]byte{21}, Digest: [16]byte{1},
 		UntracedDigest: [16]byte{2}, Publish: publish(21, orders, 1)}))
+}
+
+// credentials schedules records of two certificates, and readmits certificates for OIDC tokens.
+func (l *commandLog) credentials(orders topic.PartitionID) {
+	for i, credential := range []string{"first", "second", "first"} {
+		l.do(state.AppendSchedule(nil, &state.Schedule{DelayMs: 300, Credential: []byte(credential),
+			Publish: publish(byte(30+i), orders, 1)}))
+	}
+
+	for _, keys := range [][2]string{{"b", "a"}, {"b", "c"}} {
+		set := state.SetPolicy{Expect: l.machine.View().Policy().Version, Document: []byte("roles: {}"), By: someone}
+		l.do(state.Encode(&state.SetReadmittingPolicy{SetPolicy: set,
+			Readmissions: []state.Readmission{{Key: keys[0], AboveMs: 60_000}, {Key: keys[1]}}}))
+	}
+
+	if got := l.machine.View().Readmissions(); len(got) != 3 || got[1].Version != got[2].Version {
+		l.t.Errorf("got the readmissions %v, want three, with b replaced", got)
+	}
 }
 
 func (l *commandLog) schedules(orders topic.PartitionID) {
