@@ -412,7 +412,7 @@ func TestConnectionsEndAfterTheClockIsSet(t *testing.T) {
 	for _, left := range []time.Duration{-time.Hour, 8 * time.Second} {
 		clock := wallclock.New(t)
 		s := startAccessSite(t, clock.Program(program))
-		h := s.newHolder(identityKind{issue: "waxwing cert issue NAME --pki pki --ttl 1h"})
+		h := s.newHolder(identityKind{issue: "waxwing cert issue NAME --pki pki --ttl 1h --renew"})
 
 		ways := h.connections()
 		maps.DeleteFunc(ways, func(name string, _ func() error) bool { return !strings.HasPrefix(name, "open ") })

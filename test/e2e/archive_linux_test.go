@@ -66,7 +66,7 @@ func TestInterruptedRestoreIsEncrypted(t *testing.T) {
 	w.step("waxwing group create orders pruned && waxwing group create unrelated --topic 'other.>'")
 	w.write("none.yaml", "{topics: {}, groups: {}}")
 	w.step("waxwing apply -f none.yaml --prune -y")
-	w.step("waxwing revoke add --identity spiffe://" + siteTrustDomain + "/client/thief")
+	w.step("waxwing revoke add --identity spiffe://" + siteTrustDomain + "/client/thief; test $? = 1") // It is unknown.
 	archived()
 	s.kill()
 

@@ -26,7 +26,7 @@ func TestPausedNodeServesNobodyRevoked(t *testing.T) {
 	s.issue(ca.Request{Name: "victim"})
 	s.must("topic", "create", "orders")
 	s.pause(threeNames[follower])
-	s.must("revoke", "add", "--identity", "spiffe://"+siteTrustDomain+"/client/victim")
+	s.must("cert", "revoke", s.path("victim.crt"))
 	time.Sleep(16 * time.Second) // the real time limit is under test
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -22,6 +22,8 @@ const (
 	readRecords    = "sub $N --from earliest --stop-at-end -o raw"
 	showGroupJSON  = "group show $N -o json"
 	newIdentity    = "spiffe://site.example/client/$N"
+	withToken      = "token create --identity $N"
+	withRevocation = withToken + "; revoke add --identity " + newIdentity
 	briefly        = " --msgs 2 --warmup 0s"
 	allVerified    = `all \d+ records came`
 )
@@ -78,10 +80,9 @@ var commandCases = []commandCase{
 	{line: "policy diff -f -", input: "# $N\n" + operatorPolicy, impossible: true},
 	{line: "policy explain --action admin", shows: "allow"},
 
-	{line: "revoke add --identity " + newIdentity, check: "revoke ls", shows: "$N"},
-	{line: "revoke ls", setup: "revoke add --identity " + newIdentity, shows: "$N"},
-	{line: "revoke rm --identity " + newIdentity, setup: "revoke add --identity " + newIdentity, check: "revoke ls",
-		lacks: "$N"},
+	{line: "revoke add --identity " + newIdentity, setup: withToken, check: "revoke ls", shows: "$N"},
+	{line: "revoke ls", setup: withRevocation, shows: "$N"},
+	{line: "revoke rm --identity " + newIdentity, setup: withRevocation, check: "revoke ls", lacks: "$N"},
 	{line: "token create --identity $N", check: "token ls", shows: "$N"},
 	{line: "token ls", setup: "token create --identity $N", shows: "$N"},
 	{line: "token rm $ID", setup: "token create --identity $N", check: "token ls", lacks: "$N"},

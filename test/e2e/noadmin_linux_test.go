@@ -8,6 +8,7 @@ import (
 func TestNoAdminPage(t *testing.T) {
 	s := startForRunbook(t, 3)
 	s.admin.sh(`waxwing pub orders kept
+		waxwing token create --identity thief
 		waxwing revoke add --identity spiffe://example.org/client/thief
 		cp cluster/admin/policy.yaml new-policy.yaml
 		echo 'bindings: [{identity: spiffe://example.org/client/admin, allow: [{verbs: [observe]}]}]' >no-admin.yaml

@@ -93,7 +93,7 @@ func TestAdminGetsBackIn(t *testing.T) {
 	theft := time.Now().Format(time.RFC3339Nano)
 	s.admin.sh(`sed 's,client/\*$,client/alice,' cluster/admin/policy.yaml >evil.yaml`)
 	s.admin.sh("waxwing policy apply -f evil.yaml" + asAlice)
-	s.admin.sh("waxwing revoke add --identity spiffe://example.org/client/admin" + asAlice)
+	s.admin.sh("waxwing revoke add --identity spiffe://example.org/client/admin --keep-descendants" + asAlice)
 	awaitRevoked("")
 
 	s.follow(page, "If the thief has locked you out", "TIME", theft)

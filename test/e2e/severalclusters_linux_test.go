@@ -189,7 +189,7 @@ func (c twoClusters) checkDescendants() {
 	c.admin.sh(commandOf("child", "logs") + "policy show")
 
 	// Both lists have the child now, but neither has the grandchild.
-	c.admin.sh("waxwing cert revoke child/tls.crt --context logs")
+	c.admin.sh("waxwing cert revoke child/tls.crt --keep-descendants --context logs")
 	c.admin.sh(commandOf("grandchild", "logs") + "policy show")
 
 	for before, after := "", "?"; before != after; {

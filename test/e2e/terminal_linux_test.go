@@ -19,7 +19,7 @@ func TestListsKeepOneLineForEachRow(t *testing.T) {
 	p, _ := startWithJobs(t, 1)
 	long := strings.Repeat("long.", 20) + "name"
 	for _, command := range []string{"topic create LONG", "group create LONG --topic LONG", "pub LONG later --delay 1h",
-		"revoke add --identity cn:LONG --force --reason LONG"} {
+		"revoke add --serial 1f --issuer CN=LONG --force --reason LONG"} {
 		p.inPipe(strings.ReplaceAll(command, "LONG", long))
 	}
 

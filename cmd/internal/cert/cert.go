@@ -28,12 +28,13 @@ func NewCertCommand(a *cli.App) *cobra.Command {
 
 // issueFlags describe the certificate of cert issue or token create.
 type issueFlags struct {
-	pki, role, id string
-	dns, ips      []string
-	ttl, lastDay  string
-	noRenew       bool
-	groupReadable bool
-	to            destination
+	pki, role, id  string
+	dns, ips       []string
+	ttl, lastDay   string
+	renew, noRenew bool
+	hasTTL         bool // The user has set --ttl.
+	groupReadable  bool
+	to             destination
 }
 
 func (f *issueFlags) addRole(c *cobra.Command) {
@@ -50,7 +51,8 @@ func newCertIssue(a *cli.App) *cobra.Command {
 	var f issueFlags
 	c := &cobra.Command{Use: "issue NAME",
 		Short: "Issue a certificate for the identity spiffe://TRUST-DOMAIN/client/NAME or .../broker/NAME",
-		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
+		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(c *cobra.Command, args []string) error {
+			f.hasTTL = c.Flags().Changed("ttl")
 			return issueCert(a, args[0], &f)
 		}}
 
@@ -58,7 +60,9 @@ func newCertIssue(a *cli.App) *cobra.Command {
 	flags.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
 	flags.StringVar(&f.id, "id", "",
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
-	flags.StringVar(&f.ttl, "ttl", "30d", "lifetime, such as 24h or 30d")
+	flags.StringVar(&f.ttl, "ttl", "30d",
+		"lifetime, such as 24h or 30d; for a client, add --renew, --no-renew or --last-day")
+	flags.BoolVar(&f.renew, "renew", false, "the certificate can be renewed, each time for --ttl")
 	flags.BoolVar(&f.groupReadable, "group-readable", false,
 		"let the file's group read the key, for a service that runs as another user")
 	f.addRole(c)
@@ -126,6 +130,9 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+	if err := f.checkRenewalChoice(&r, authority.TrustDomain); err != nil {
+		return err
+	}
 
 	isNewFolder := missing(f.to.dir)
 	files, keep, err := f.to.prepare(name)
@@ -159,6 +166,23 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 		return err
 	}
 	return printFiles(a, files, f.to.roots())
+}
+
+// checkRenewalChoice makes the user say whether a client's --ttl ends its access, or only its first certificate.
+func (f *issueFlags) checkRenewalChoice(r *ca.Request, trustDomain string) error {
+	isNode := r.Role == identity.RoleBroker
+	if r.ID != "" { // The ID overrides the role.
+		isNode = strings.HasPrefix(r.ID, identity.BrokerID(trustDomain, ""))
+	}
+
+	switch {
+	case f.renew && f.noRenew:
+		return cli.UsageError("cert issue: --renew cannot be combined with --no-renew")
+	case f.hasTTL && !isNode && !f.renew && !f.noRenew && r.LastDay.IsZero():
+		return cli.UsageError("cert issue: --ttl alone does not end a client's access, because the client can renew its "+
+			"certificate; add --no-renew to end it after %s, --last-day to end it later, or --renew", f.ttl)
+	}
+	return nil
 }
 
 // shareKey applies --group-readable. Renewals keep the mode of a key.

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/dname"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -59,7 +61,8 @@ func newRevokeAdd(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return how.run(c.Context(), a, func(context.Context, *client.Client) (admin.Revocation, error) { return e, nil })
+		_, err = how.run(c.Context(), a, func(context.Context, *client.Client) (admin.Revocation, error) { return e, nil })
+		return err
 	}
 	return c
 }
@@ -67,8 +70,9 @@ func newRevokeAdd(a *cli.App) *cobra.Command {
 // revokeOptions are the flags that say how an entry is added.
 type revokeOptions struct {
 	admin.RevokeOptions
-	since string
-	leaf  *x509.Certificate // the certificate to revoke, if the user has named its file
+	since           string
+	keepDescendants bool
+	leaf            *x509.Certificate // the certificate to revoke, if the user has named its file
 }
 
 func addRevokeOptions(c *cobra.Command) *revokeOptions {
@@ -77,22 +81,27 @@ func addRevokeOptions(c *cobra.Command) *revokeOptions {
 		"revoke it even if that cuts off you or a majority of the nodes, or no node knows its issuer")
 	flags.BoolVar(&o.Descendants, "descendants", false,
 		"also list and revoke the tokens and certificates that it has authorised, and theirs in turn")
+	flags.BoolVar(&o.keepDescendants, "keep-descendants", false, "the certificates that it has authorized stay valid")
 	flags.StringVar(&o.since, "since", "", "with --descendants: only those authorised since "+units.Past.Help())
 	flags.BoolVar(&o.DryRun, "dry-run", false, "show who is affected, and revoke nothing")
 	return o
 }
 
-// run adds the revocation that find returns, and reports who is affected.
+// run adds the revocation that find returns, and reports who is affected. If the brokers have accepted the revocation,
+// it returns their response, even together with an error.
 func (o *revokeOptions) run(ctx context.Context, a *cli.App,
-	find func(context.Context, *client.Client) (admin.Revocation, error)) (err error) {
+	find func(context.Context, *client.Client) (admin.Revocation, error)) (accepted *admin.Revoked, err error) {
 	if o.since != "" && !o.Descendants {
-		return cli.UsageError("--since needs --descendants")
+		return nil, cli.UsageError("--since needs --descendants")
+	}
+	if o.Descendants && o.keepDescendants {
+		return nil, cli.UsageError("--descendants cannot be combined with --keep-descendants")
 	}
 	if o.Since, err = parseSince(o.since); err != nil {
-		return err
+		return nil, err
 	}
 
-	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+	err = a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		entry, err := find(ctx, c)
 		if err != nil {
 			return err
@@ -117,26 +126,58 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 			return err
 		}
 
+		accepted = &done
 		reportErr := o.report(a, a.NameCluster(c), &entry, &done)
-		if suspects, all := o.suspects(&entry, &done); (len(suspects) > 0 || !all) && !done.CutsCaller {
-			warnOfDelayed(ctx, a, c, suspects, all)
-		}
-		return errors.Join(reportErr, o.checkRenewalsFound(&entry, &done))
+		return errors.Join(reportErr, o.checkIdentityKnown(&entry, &done), o.checkRenewalsFound(&entry, &done),
+			o.checkDescendantsDecided(a, &done))
 	})
+	return accepted, err
 }
 
-// suspects returns the identities that a thief can have used, except one that is revoked as a whole. all is false
-// if nobody knows to which identity the revoked key or serial belongs.
-func (o *revokeOptions) suspects(entry *admin.Revocation, r *admin.Revoked) (identities []string, all bool) {
-	all = entry.Identity != "" || r.Identity != "" || o.leaf != nil
-	identities = append(identitiesOf(o.leaf), r.Identity)
-	if o.Descendants {
-		for _, c := range r.Certificates {
-			identities = append(identities, c.Identity)
+// checkIdentityKnown fails if the cluster knows nothing of a revoked identity. Any name can be revoked, so a typo would
+// otherwise look like success.
+func (o *revokeOptions) checkIdentityKnown(entry *admin.Revocation, r *admin.Revoked) error {
+	if o.DryRun || entry.Identity == "" || describeMatches(r) != "" {
+		return nil
+	}
+	return fmt.Errorf("the revocation is recorded, but no node or binding knows %s, so it may end nobody's access; check "+
+		"the spelling, and remove a wrong entry with 'waxwing revoke rm'", cli.Printable(entry.Identity))
+}
+
+// checkDescendantsDecided fails if certificates that the target has authorized keep their access, and no flag has asked
+// for that. A dry run only warns.
+func (o *revokeOptions) checkDescendantsDecided(a *cli.App, r *admin.Revoked) error {
+	if o.Descendants || o.keepDescendants {
+		return nil
+	}
+
+	var holders []string
+	for _, c := range r.Certificates {
+		if !c.Revoked && time.Since(c.NotAfter) < identity.RenewalGrace {
+			holders = append(holders, cli.Printable(c.Identity))
 		}
 	}
 
-	return slices.DeleteFunc(identities, func(who string) bool { return who == "" || who == entry.Identity }), all
+	// Tokens follow the certificates, so a response with a token has omitted no certificate.
+	hasUnlisted := r.Omitted > 0 && len(r.Tokens) == 0
+	if len(holders) == 0 && !hasUnlisted {
+		return nil
+	}
+
+	const namedMax = 3
+	slices.Sort(holders)
+	holders = slices.Compact(holders)
+	if len(holders) > namedMax || hasUnlisted {
+		holders = append(holders[:min(len(holders), namedMax)], "others that 'waxwing cert ls' shows")
+	}
+
+	problem := "it has authorized certificates that stay valid, for " + strings.Join(holders, ", ") +
+		"; repeat with --descendants to revoke them too, or with --keep-descendants"
+	if o.DryRun {
+		a.Warnf("%s", problem)
+		return nil
+	}
+	return errors.New("the revocation is in force, but " + problem)
 }
 
 // checkRenewalsFound fails if the descendants of a key cannot be known. The cluster forgets the keys of expired
@@ -160,14 +201,12 @@ func (o *revokeOptions) checkRenewalsFound(entry *admin.Revocation, r *admin.Rev
 // are the tokens and certificates that the revoked identity has authorised, directly or through others.
 func (o *revokeOptions) report(a *cli.App, cluster string, entry *admin.Revocation, r *admin.Revoked) error {
 	outcome := "revoked"
-	count := len(r.Certificates) + len(r.Tokens) + int(r.Omitted)
 	if o.DryRun {
 		outcome = "not revoked in this dry run"
 	}
 
-	// Any name can be revoked, so a typo would otherwise look like success.
 	result := cli.Printable(fmt.Sprintf("%s on %s: %s", outcome, cluster, describeTarget(entry)))
-	if matches := describeMatches(r, count); matches != "" {
+	if matches := describeMatches(r); matches != "" {
 		a.Infof("%s; it matches %s", result, cli.Printable(matches))
 	} else {
 		a.Warnf("%s, but no node has seen this identity or key since it started%s%s", result,
@@ -184,11 +223,6 @@ func (o *revokeOptions) report(a *cli.App, cluster string, entry *admin.Revocati
 	}
 
 	if !o.Descendants {
-		valid := slices.DeleteFunc(slices.Clone(r.Certificates), func(c admin.Certificate) bool { return c.Revoked })
-		if len(valid) > 0 {
-			a.Infof("it has authorised %s, which this does not revoke; if it was stolen, repeat with --descendants",
-				cli.Plural(len(valid), "certificate"))
-		}
 		return nil
 	}
 
@@ -204,7 +238,7 @@ func (o *revokeOptions) report(a *cli.App, cluster string, entry *admin.Revocati
 		t.Add("token", token.Identity, token.ID, token.By, cli.FormatTime(token.At))
 	}
 
-	a.Infof("%s, with %s", outcome, cli.Plural(count, "descendant"))
+	a.Infof("%s, with %s", outcome, cli.Plural(countDescendants(r), "descendant"))
 	if r.Omitted > 0 {
 		a.Infof("%d of them are not listed here; see: waxwing cert ls", r.Omitted)
 	}
