@@ -10,7 +10,7 @@ import (
 )
 
 // Readmission notes that a policy version allows certificates for OIDC tokens that the version before it refused.
-// Such a certificate from an earlier version has ended once, and stays ended. Package policy knows what the fields mean.
+// Such a certificate from an earlier version has ended once, and stays ended. Package policy defines the fields.
 type Readmission struct {
 	Key     string // "" stands for all certificates
 	AboveMs int64

@@ -230,8 +230,8 @@ func (p *Policy) Admits(id, tenant string) bool {
 	})
 }
 
-// tenantOf returns the value of Grant.Tenant. The identity alone does not tell whether a tenant was taken out of a rule,
-// because tenants may share one, and a claim such as sub is never part of it.
+// tenantOf returns the value of Grant.Tenant. The identity alone does not tell whether a tenant was taken out of a
+// rule, because tenants may share one, and a claim such as sub is never part of it.
 func (r *oidcRule) tenantOf(claims oidc.Claims) string {
 	conditions := r.tenantConditions()
 	i := slices.IndexFunc(conditions, func(claim string) bool { return len(r.conditions[claim]) > 1 })
