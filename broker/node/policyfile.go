@@ -68,7 +68,7 @@ func (n *Node) applyPolicyFile(ctx context.Context) {
 
 func (n *Node) proposeEditLocked(ctx context.Context, edit *policyEdit) error {
 	set := &state.SetPolicy{Expect: edit.replaces.Policy, Document: edit.document, By: byPolicyFile + n.options.ID}
-	r, index, err := n.store.Replica.SubmitAndWait(ctx, edit.replaces, state.Encode(set))
+	r, index, err := n.store.Replica.SubmitAndWait(ctx, edit.replaces, n.store.Replica.PolicyCommand(set))
 	if err != nil {
 		return err
 	}
