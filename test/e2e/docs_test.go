@@ -50,7 +50,7 @@ var testedCommands = []struct {
 	{"docs/operations/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/operations/vault.md", `^\$ `, "TestVaultPage"},
 	{"docs/operations/enrolment.md", `^\$ `, "TestEnrolmentPage"},
-	{oidcPage, `.`, "TestAJobOfGitHubPublishes"},
+	{oidcPage, `.`, "TestAJobOfGitHubPublishes and TestAJobOfGitLabPublishes"},
 	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks and TestAdminGetsBackIn"},
 	{"docs/runbooks/stolen-issuing-key.md", `^\$ `, "TestRunbooks"},

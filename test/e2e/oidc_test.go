@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"go.yaml.in/yaml/v4"
+
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/test/harness/oidctest"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
@@ -21,33 +23,41 @@ import (
 
 const oidcPage = "docs/operations/oidc.md"
 
-// gitHubSite is an issuing node with the page's rule for GitHub Actions, and a stand-in for GitHub.
-type gitHubSite struct {
+// siteAdmin are the flags of the admin of a tokenSite.
+const siteAdmin = " --cert admin/admin.crt --key admin/admin.key --ca roots.crt"
+
+// tokenSite is an issuing node with one of the page's rules, and a stand-in for the platform.
+type tokenSite struct {
 	*pageCommands
 	key    oidctest.Key
-	issuer string
+	issuer *oidctest.Issuer
 }
 
-func startGitHubSite(t *testing.T) *gitHubSite {
+func startGitHubSite(t *testing.T) *tokenSite {
+	return startTokenSite(t, "https://token.actions.githubusercontent.com")
+}
+
+// startTokenSite uses the page's policy for the platform with this URL.
+func startTokenSite(t *testing.T, platform string) *tokenSite {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	s := &gitHubSite{pageCommands: newPageCommands(t), key: oidctest.NewKey("github")}
+	s := &tokenSite{pageCommands: newPageCommands(t), key: oidctest.NewKey("platform")}
 	issuer := oidctest.Start(t, listener, strings.Replace(listener.Addr().String(), "127.0.0.1", "localhost", 1), s.key)
-	s.issuer = issuer.URL
+	s.issuer = issuer
 
-	// The node trusts the stand-in as it would GitHub: by the CAs of its system.
+	// The node trusts the stand-in as it would the platform: by the CAs of its system.
 	s.write("system.crt", string(issuer.RootsPEM))
 	t.Setenv("SSL_CERT_FILE", s.path("system.crt"))
 
 	s.write("policy.yaml", strings.NewReplacer(
-		"https://token.actions.githubusercontent.com", s.issuer,
+		platform, issuer.URL,
 		"bindings:\n", `auto_create: [{topics: deployments}]
 bindings:
-  - {identity: spiffe://example.org/client/admin, allow: [{verbs: [admin]}, {verbs: [subscribe], topics: [">"]}]}
-`).Replace(blockWith(t, oidcPage, "repository_id:").text))
+  - {identity: spiffe://example.org/client/admin, allow: [{verbs: [admin, observe]}, {verbs: [subscribe], topics: [">"]}]}
+`).Replace(blockWith(t, oidcPage, "issuer: "+platform).text))
 
 	s.write("waxwing.yaml", `node: {id: n1, data_dir: data}
 trust_domain: example.org
@@ -66,13 +76,13 @@ waxwing serve -c waxwing.yaml`) {
 	return s
 }
 
-func (s *gitHubSite) token(audience, ref string) string {
-	return s.key.Sign(oidctest.Claims{"iss": s.issuer, "aud": audience, "exp": time.Now().Add(5 * time.Minute).Unix(),
-		"repository_id": "123456789", "ref": ref, "run_id": "42"})
+func (s *tokenSite) token(audience, ref string) string {
+	return s.key.Sign(oidctest.Claims{"iss": s.issuer.URL, "aud": audience,
+		"exp": time.Now().Add(5 * time.Minute).Unix(), "repository_id": "123456789", "ref": ref, "run_id": "42"})
 }
 
 // want runs the program with arguments, and requires an exit code and a text in its output.
-func (s *gitHubSite) want(args string, code int, says string) {
+func (s *tokenSite) want(args string, code int, says string) {
 	s.t.Helper()
 	out, got := s.run(append(strings.Fields(args), "--server", s.broker.Ready.Client)...)
 	if got != code || !strings.Contains(out, says) || strings.Contains(out, "eyJ") {
@@ -95,8 +105,7 @@ func TestAJobOfGitHubPublishes(t *testing.T) {
 	steps := blockWith(t, oidcPage, "ACTIONS_ID_TOKEN").text
 	s.step(variables + strings.ReplaceAll(steps, "mq.example.org:7420", "localhost:7420"))
 
-	const asAdmin = " --cert admin/admin.crt --key admin/admin.key --ca roots.crt"
-	s.want("sub deployments --from earliest --stop-at-end"+asAdmin, cmdtest.ExitOK, "c0ffee")
+	s.want("sub deployments --from earliest --stop-at-end"+siteAdmin, cmdtest.ExitOK, "c0ffee")
 
 	s.write("branch", s.token("mq.example.org", "refs/heads/try"))
 	s.write("answer.json", `{"value": "`+s.token("mq.example.org", "refs/heads/main")+`"}`)
@@ -119,6 +128,44 @@ func TestAJobOfGitHubPublishes(t *testing.T) {
 	s.want("cert agent admin/admin.crt --token-file token --ca roots.crt", cmdtest.ExitUsage, "name another file")
 	s.want("cert agent new/tls.crt --token-file ./missing --ca roots.crt", cmdtest.ExitUsage, "no such file")
 	s.want("cert agent new/tls.crt --token-file token --ca roots.crt --pem new/tls.key", cmdtest.ExitUsage, "--pem")
+}
+
+// TestAJobOfGitLabPublishes runs the page's job with the claims that GitLab documents, whose values are all strings.
+func TestAJobOfGitLabPublishes(t *testing.T) {
+	suite.Need(t, suite.Full)
+	s := startTokenSite(t, "https://gitlab.com")
+
+	var pipeline struct {
+		Announce struct {
+			IDTokens map[string]struct{ Aud string } `yaml:"id_tokens"`
+			Script   []string
+		}
+	}
+	if err := yaml.Unmarshal([]byte(blockWith(t, oidcPage, "id_tokens:").text), &pipeline); err != nil {
+		t.Fatal(err)
+	}
+
+	job := pipeline.Announce
+	tokenFor := func(refType, protected string) string {
+		return s.key.Sign(oidctest.Claims{"iss": s.issuer.URL, "aud": job.IDTokens["MQ_ID_TOKEN"].Aud,
+			"exp": time.Now().Add(5 * time.Minute).Unix(), "sub": "project_path:acme/shop:ref_type:" + refType + ":ref:main",
+			"project_id": "20", "job_id": "302", "ref": "main", "ref_type": refType, "ref_protected": protected})
+	}
+
+	variables := "set -e; CI_COMMIT_SHA=c0ffee MQ_ID_TOKEN=" + tokenFor("branch", "true") + "\n"
+	s.write("job.sh", variables+strings.ReplaceAll(strings.Join(job.Script, "\n"), "mq.example.org:7420",
+		s.broker.Ready.Client))
+	s.step("bash job.sh")
+	s.want("sub deployments --from earliest --stop-at-end"+siteAdmin, cmdtest.ExitOK, "c0ffee")
+
+	for _, c := range []struct{ refType, protected, want string }{
+		{"tag", "false", `"ref_protected" is "false"`},
+		{"tag", "true", `"ref_type" is "tag"`},
+		{"branch", "false", `"ref_protected" is "false"`},
+	} {
+		s.write("token", tokenFor(c.refType, c.protected))
+		s.want("cert enroll --dir new --ca roots.crt --token-file token", cmdtest.ExitDenied, c.want)
+	}
 }
 
 // TestTheAgentWaitsForAGoodTokenAndReplacesARevokedCertificate also shows that the agent reads its files anew.
