@@ -87,7 +87,15 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 		return nil, err
 	}
 
-	source, err := opts.openSource(ctx)
+	if opts.TokenFile != "" {
+		return newTokenProvider(opts).dial(ctx, first)
+	}
+	return dialAs(ctx, opts, opts.Identity(), first)
+}
+
+// dialAs connects with checked options and the given credentials.
+func dialAs(ctx context.Context, opts Options, own identity.ClientOptions, first *firstRecord) (*Client, error) {
+	source, err := openSource(ctx, own)
 	if err != nil {
 		return nil, err
 	}
@@ -114,20 +122,11 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 }
 
 // openSource loads the client's certificate, key and roots. With a Provider it waits for the first certificate.
-func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error) {
-	own := o.Identity()
+func openSource(ctx context.Context, own identity.ClientOptions) (*identity.ClientSource, error) {
 	own.Sessions = true
-
-	// The first exchange comes first, because its errors are the brokers', and no mistake in the options.
-	if p, ok := own.Provider.(*tokenProvider); ok {
-		if _, _, err := p.refresh(ctx); err != nil {
-			return nil, err
-		}
-	}
-
 	source, err := identity.OpenClientContext(ctx, own)
-	if err != nil && o.Provider != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("%v: no certificate yet; check its log: %w", o.Provider, contextError(ctx))
+	if err != nil && own.Provider != nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("%v: no certificate yet; check its log: %w", own.Provider, contextError(ctx))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
@@ -157,7 +156,6 @@ func newClient(opts Options, source *identity.ClientSource) *Client {
 //	events.loop    OnEvent
 //	source.Run     certificate files, Options.Provider or Options.TokenFile
 //	renewLoop      Options.Renew
-//	watchCA        Options.Renew
 func (c *Client) run(s *session) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
@@ -169,7 +167,6 @@ func (c *Client) run(s *session) {
 	c.wg.Go(func() { c.watchFiles(ctx) })
 	if c.opts.Renew {
 		c.wg.Go(func() { c.renewLoop(ctx) })
-		c.wg.Go(func() { c.watchCA(ctx) })
 	}
 }
 
@@ -345,8 +342,7 @@ func (c *Client) watchFiles(ctx context.Context) {
 		switch {
 		case err == nil:
 		case c.opts.TokenFile != "":
-			c.log.Warn("the certificate or its roots may become outdated; trying again", "error", err)
-			c.events.put(&RenewFailedEvent{Err: err})
+			c.tokenFailed(err)
 		default:
 			c.log.Error("certificate files not reloaded, the old ones stay in use", "error", err)
 			c.events.put(&ReloadFailedEvent{Err: err})
@@ -356,6 +352,12 @@ func (c *Client) watchFiles(ctx context.Context) {
 		c.log.Error("certificate files are no longer watched; restart the program when they change", "error", err)
 		c.events.put(&ReloadFailedEvent{Err: err})
 	}
+}
+
+// tokenFailed reports a failure of Options.TokenFile that has left the client with a certificate.
+func (c *Client) tokenFailed(err error) {
+	c.log.Warn("the certificate or its roots may become outdated; trying again", "error", err)
+	c.events.put(&RenewFailedEvent{Err: err})
 }
 
 // onEvent handles an event of the connection.

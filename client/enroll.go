@@ -139,7 +139,7 @@ func (o Options) renewal(ctx context.Context) (*renew.Holder, error) {
 	if err != nil {
 		return nil, err
 	}
-	source, err := o.openSource(ctx)
+	source, err := openSource(ctx, o.Identity())
 	if err != nil {
 		return nil, err
 	}
@@ -186,23 +186,25 @@ func (c *Client) renewBeforeDial(ctx context.Context) error {
 	}
 }
 
+// renewLoop renews the certificate when it is due, and follows a change of the CA. watchFiles loads the new files.
 func (c *Client) renewLoop(ctx context.Context) {
-	renew.Run(ctx, c.opts.CertFile, c.renewCertificate, func(err error) {
+	loop := renew.Loop{Replace: c.renewCertificate, Interval: c.opts.CheckCAInterval}
+	loop.Due = func() (renew.Due, error) { return renew.FileDue(c.opts.CertFile) }
+	loop.ReplaceFailed = func(err error) {
 		c.log.Error("certificate not renewed; trying again", "error", err)
 		c.events.put(&RenewFailedEvent{Err: err})
-	})
-}
+	}
 
-// watchCA follows a change of the brokers' CA. watchFiles loads the new files.
-func (c *Client) watchCA(ctx context.Context) {
-	renew.Watch(ctx, c.opts.CheckCAInterval, nil, func(ctx context.Context) error {
+	loop.Check = func(ctx context.Context) error {
 		_, err := CheckCA(ctx, c.renewalOptions())
 		return err
-	}, func(err error) {
+	}
+	loop.CheckFailed = func(err error) {
 		if c.connectError() == nil { // an outage has its own warning
 			c.log.Warn("could not check for a new CA; trying again", "error", err)
 		}
-	})
+	}
+	loop.Run(ctx)
 }
 
 // certificateRequest is an enrolment, a renewal, or the exchange of an OIDC token.
@@ -227,6 +229,7 @@ func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 
 // send gets the answer to a request from any server, and remembers the addresses in it.
 func (r *certificateRequest) send(ctx context.Context, m *protocol.CertRequest) (*protocol.CertIssued, error) {
+	m.CheckIntervalMs = uint64(r.opts.CheckCAInterval.Milliseconds())
 	answer, err := r.askAny(ctx, m)
 	if err != nil {
 		return nil, withContextError(ctx, err)

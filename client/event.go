@@ -54,7 +54,8 @@ type PolicyEvent struct{ Version uint64 }
 // cannot be used. The client keeps the ones it has.
 type ReloadFailedEvent struct{ Err error }
 
-// RenewFailedEvent says that the certificate was not renewed (Options.Renew). The client keeps trying.
+// RenewFailedEvent says that the certificate was not renewed (Options.Renew or Options.TokenFile), or that a clock
+// is wrong. The client keeps trying.
 type RenewFailedEvent struct{ Err error }
 
 // AssignedEvent says that a topic or partition created after Subscribe was added to

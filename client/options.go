@@ -62,6 +62,9 @@ type Options struct {
 	// such as a projected token in Kubernetes. Dial verifies a broker by CAFile or CAPEM, and exchanges the token for a
 	// certificate, which stays in memory. The client reads the file anew for the next one, after two thirds of the
 	// lifetime. The policy needs an oidc rule for the token; see docs/operations/oidc.md.
+	//
+	// Clients of one process with the same token, roots and Servers share the certificate, also after Close. TokenFile
+	// and CAFile may be pipes, which are read once.
 	TokenFile string
 
 	// ServerName is the host name that the broker's certificate must have. Default:
@@ -151,7 +154,7 @@ type Options struct {
 // TokenFile, their Provider exchanges the token.
 func (o *Options) Identity() identity.ClientOptions {
 	if o.TokenFile != "" {
-		return identity.ClientOptions{Provider: newTokenProvider(*o), ServerName: o.ServerName, TrustDomain: o.TrustDomain}
+		return newTokenProvider(*o).identity()
 	}
 
 	return identity.ClientOptions{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile,

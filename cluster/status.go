@@ -70,7 +70,8 @@ type NodeInfo struct {
 	NeedsIssuer                                 bool
 	RenewalError, ReloadError, PolicyWarning    string
 	LimitedGroups                               string
-	CRLProblems, Settings                       []string
+	OldCAInUse                                  time.Duration
+	CRLProblems, OIDCProblems, Settings         []string
 }
 
 // nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
@@ -138,6 +139,8 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.PolicyWarning = facts.PolicyWarning
 		f.LimitedGroups = facts.LimitedGroups
 		f.CRLProblems = facts.CRLProblems
+		f.OIDCProblems = facts.OIDCProblems
+		f.OldCAMs = facts.OldCAInUse.Milliseconds()
 		f.Settings = facts.Settings
 	}
 

@@ -24,9 +24,14 @@ const RenewalGrace = 30 * 24 * time.Hour
 // behind accept it.
 const Backdate = 5 * time.Minute
 
+// IsFromWaxwing reports whether a certificate has the kind of serial number that Waxwing's CA issues.
+func IsFromWaxwing(c *x509.Certificate) bool {
+	return renewalchain.IsWaxwingSerial(SerialText(c.SerialNumber))
+}
+
 // Lifetime returns for how long a certificate was issued, without Backdate.
 func Lifetime(c *x509.Certificate) time.Duration {
-	if renewalchain.IsWaxwingSerial(SerialText(c.SerialNumber)) {
+	if IsFromWaxwing(c) {
 		return c.NotAfter.Sub(c.NotBefore) - Backdate
 	}
 	return c.NotAfter.Sub(c.NotBefore)

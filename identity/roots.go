@@ -25,6 +25,13 @@ func (s *snapshot) rootsOf(chain []*x509.Certificate) (roots []*x509.Certificate
 	return roots
 }
 
+// Roots returns the certificates in the node's CA file, unless their keys are revoked.
+func (s *Source) Roots() []*x509.Certificate {
+	snap := s.current.Load()
+	isRevoked := func(root *x509.Certificate) bool { return snap.keyRevoked(SPKIHash(root)) }
+	return slices.DeleteFunc(slices.Clone(snap.files.cas), isRevoked)
+}
+
 // KeyRevoked reports whether the replicated revocation list has the key with this SPKIHash.
 func (s *Source) KeyRevoked(key [32]byte) bool { return s.current.Load().keyRevoked(key) }
 

@@ -146,6 +146,8 @@ type CertRequest struct {
 	CSR    []byte   // RFC 2986, DER; only its key is used. Empty in a check for a new CA
 	Roots  []byte   // SHA-256 of the key of each root that the client trusts
 	JWT    []byte   // an OIDC token in place of Secret, in the compact form of RFC 7519
+
+	CheckIntervalMs uint64 // the longest time until the client's next check; 0 = about a minute
 }
 
 func (*CertRequest) Kind() Kind { return KindCertRequest }
@@ -154,9 +156,12 @@ func (m *CertRequest) fields(f *codec.Fields) {
 	f.Bin(&m.CSR, csrBytes)
 	f.Bin(&m.Roots, RootKeysBytesMax)
 
-	// Older clients do not send this field.
+	// Older clients do not send these fields.
 	if !f.Missing() {
 		f.Bin(&m.JWT, JWTBytesMax)
+	}
+	if !f.Missing() {
+		codec.Uint(f, &m.CheckIntervalMs)
 	}
 }
 

@@ -175,6 +175,10 @@ type NodeFigures struct {
 
 	CRLProblems []string `json:"crl_problems,omitempty" doc:"Why the revocations of a CA cannot reach it."`
 
+	OIDCProblems []string `json:"oidc_problems,omitempty" doc:"Why it lacks the current keys of an OIDC issuer."`
+
+	OldCAMs int64 `json:"old_ca_ms,omitempty" doc:"How long unrecorded certificates of an older CA may still be in use."`
+
 	LagMs int64 `json:"lag_ms,omitempty" doc:"How long its oldest committed entry has waited to be applied."`
 
 	Settings []string `json:"settings,omitempty" doc:"Its settings that all nodes should share, each as KEY: JSON."`

@@ -21,11 +21,13 @@ import (
 func (n *Node) startRenewal(ctx, background context.Context) error {
 	file := n.options.Identity.CertFile
 	if n.options.Issuer != nil {
-		n.issuing.Store(&issuer.Config{CA: n.options.Issuer, Hosts: n.options.IssuerHosts})
 		n.issuer = issuer.New(issuer.Options{Config: n.issuing.Load, Identity: n.identity, Replica: n.store.Replica,
 			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry,
 			OIDC:          n.options.OIDC,
 			ChangesPerDay: cmp.Or(n.options.Limits, DefaultLimits()).ChangesPerDay})
+
+		// This comes second, because other goroutines take it as the sign that n.issuer is set.
+		n.issuing.Store(&issuer.Config{CA: n.options.Issuer, Hosts: n.options.IssuerHosts})
 		n.run("issuer", func() error { return n.issuer.Run(background) })
 
 		if err := n.renewAtStart(ctx); err != nil {
@@ -34,16 +36,8 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 	}
 
 	if n.options.renews() {
-		n.work.Go(func() {
-			renew.Run(background, file, n.renewCertificate, func(err error) {
-				n.renewErr.set(err)
-				n.log.Error("the node's certificate was not renewed; trying again; if this repeats, "+
-					"fix the error before the certificate expires", "file", file, "error", err)
-			})
-		})
-
 		n.checkCA = make(chan struct{}, 1)
-		n.work.Go(func() { n.checkRenewalLoop(background) })
+		n.work.Go(func() { n.renewalLoop(background) })
 	}
 
 	if problem := n.renewalProblem(); problem != "" {
@@ -91,12 +85,14 @@ func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 		info.IssuingCA = config.CA.Issuer().Subject.String()
 		info.IssuerHosts = config.Allowed(leaf)
 		info.CAHosts = config.CA.Hosts()
+		info.OldCAInUse = n.issuer.OldCAInUse()
 	}
 
-	info.NeedsIssuer = n.options.renews() && n.options.Issuer == nil
+	info.NeedsIssuer = n.renews() && n.options.Issuer == nil
 	info.RenewalError = n.renewalProblem()
 	info.ReloadError = n.reloadErr.get()
 	info.CRLProblems = n.identity.ListProblems()
+	info.OIDCProblems = n.oidcProblems()
 	info.PolicyWarning = n.policyWarning.get()
 	if server := n.serving.Load(); server != nil {
 		info.LimitedGroups = server.LimitedGroups()
@@ -104,9 +100,21 @@ func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 	return info
 }
 
-func (o *Options) renews() bool {
-	return o.Identity.CertFile != "" && (o.Issuer != nil || len(o.IssuingNodes) > 0)
+// oidcProblems may be called before the issuer exists.
+func (n *Node) oidcProblems() []string {
+	if n.issuing.Load() == nil {
+		return nil
+	}
+	return n.issuer.OIDCProblems()
 }
+
+func (o *Options) renews() bool {
+	return o.Identity.CertFile != "" && !o.RenewedExternally && (o.Issuer != nil || len(o.IssuingNodes) > 0)
+}
+
+// renews reports whether the node may write its certificate, key and CA files now. Those of another CA belong to that
+// CA's tools, whatever the options say.
+func (n *Node) renews() bool { return n.options.renews() && identity.IsFromWaxwing(n.identity.Leaf()) }
 
 // renewCertificate replaces the node's certificate and key, and puts them in use.
 func (n *Node) renewCertificate(ctx context.Context) error {

@@ -27,7 +27,7 @@ const (
 func (n *Node) awaitCertificate(ctx context.Context) error {
 	var logged time.Time
 	for range tick.NowAndEvery(ctx, tick.StepInterval) {
-		renews := n.options.renews()
+		renews := n.renews()
 		err := n.identity.CheckPeriod(renews)
 		if err == nil {
 			return nil
@@ -119,7 +119,7 @@ func (n *Node) ownFiles() renew.Files {
 // renewAtStart renews a certificate that is due, before the node opens links. If the certificate is valid, a node of a
 // cluster leaves that to the background, where it can compare its clock with nodes that start at the same time.
 func (n *Node) renewAtStart(ctx context.Context) error {
-	if n.options.Peers != nil && n.certificateError() == nil {
+	if !n.renews() || n.options.Peers != nil && n.certificateError() == nil {
 		return nil
 	}
 

@@ -42,4 +42,7 @@ func (n *Node) registerMetrics(background context.Context) {
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_crl_problems",
 		Help: "Reasons why the revocations of a CA cannot arrive."},
 		func() float64 { return float64(len(n.identity.ListProblems())) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_oidc_problems",
+		Help: "OIDC issuers whose current keys the node cannot fetch."},
+		func() float64 { return float64(len(n.oidcProblems())) })
 }

@@ -40,11 +40,11 @@ type Options struct {
 	Kafka    api.Options          // settings for Kafka clients
 	Audit    *audit.Options       // nil = no audit log
 
-	// With either of these, the node renews its certificate files.
+	// With either of these, the node renews its certificate files, if they are from Waxwing's CA.
 	Issuer       *ca.Authority // If it is set, the node issues and renews certificates itself.
 	IssuingNodes []string      // Client addresses of issuing nodes, for a node without Issuer. It also asks the voters.
 
-	RenewedExternally bool // Another program renews the files, so the node does not report that nothing does.
+	RenewedExternally bool // Another program renews the files, so the node never writes them.
 
 	// IssuerHosts are the hosts that Issuer certifies, besides those in the node's own certificate. If the list is empty,
 	// a renewal may also keep the hosts that the log has recorded, and the host that the renewing node advertises to

@@ -18,8 +18,6 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/renew"
-	"github.com/waxwing-mq/waxwing/identity/renewalchain"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -46,10 +44,9 @@ func (n *Node) ReportReload(err error) { n.reloadErr.set(err) }
 // renewalProblem says why the node's certificate will not be renewed. It returns "" if no reason is known.
 func (n *Node) renewalProblem() string {
 	leaf := n.identity.Leaf()
-	if !n.options.renews() {
+	if !n.renews() {
 		// Another CA has tools of its own, which the node cannot see.
-		ownCA := renewalchain.IsWaxwingSerial(identity.SerialText(leaf.SerialNumber))
-		if !ownCA || n.options.RenewedExternally || n.options.Identity.CertFile == "" {
+		if !identity.IsFromWaxwing(leaf) || n.options.RenewedExternally || n.options.Identity.CertFile == "" {
 			return ""
 		}
 		return "set issuer.file or issuer.nodes; if another program renews it, set tls.renewal to external"
@@ -68,31 +65,39 @@ func (n *Node) renewalProblem() string {
 	return n.checkErr.get()
 }
 
-// checkRenewalLoop follows the CA until ctx ends. An issuer answers that check by the rules of a renewal, so a failure
-// shows long before the certificate is due.
-func (n *Node) checkRenewalLoop(ctx context.Context) {
-	files := renew.Files{Cert: n.options.Identity.CertFile, Key: n.options.Identity.KeyFile}
-	retry := time.Second
+// renewalLoop keeps the node's certificate and roots current until ctx ends. It idles while the certificate is from
+// another CA, because the operator may replace the files at any time.
+func (n *Node) renewalLoop(ctx context.Context) {
+	files := n.ownFiles()
+	loop := renew.Loop{Replace: n.renewCertificate, Interval: renew.WatchInterval, Wake: n.checkCA}
+	loop.Due = func() (renew.Due, error) {
+		if !n.renews() {
+			return renew.Due{In: renew.WatchInterval}, nil
+		}
+		return renew.FileDue(files.Cert)
+	}
+	loop.ReplaceFailed = func(err error) {
+		n.renewErr.set(err)
+		n.log.Error("the node's certificate was not renewed; trying again; if this repeats, "+
+			"fix the error before the certificate expires", "file", files.Cert, "error", err)
+	}
 
-	check := func(ctx context.Context) error {
+	// An issuer answers the check by the rules of a renewal, so a failure shows long before the certificate is due.
+	loop.Check = func(ctx context.Context) error {
+		if !n.renews() {
+			return nil
+		}
+
 		err := errors.Join(n.followCA(ctx), files.CheckWritable())
 		if !isInconclusive(err) {
 			n.checkErr.set(err)
 		}
-
-		// The first failures are retried soon, so that the restart of an issuing node is not reported for a whole minute.
-		if err == nil {
-			retry = time.Second
-		} else if retry < renew.WatchInterval {
-			time.AfterFunc(retry, func() { tick.Wake(n.checkCA) })
-			retry *= 2
-		}
 		return err
 	}
-
-	renew.Watch(ctx, renew.WatchInterval, n.checkCA, check, func(err error) {
+	loop.CheckFailed = func(err error) {
 		n.log.Warn("the node could not check for a new CA, and its renewal may fail too; trying again", "error", err)
-	})
+	}
+	loop.Run(ctx)
 }
 
 // isInconclusive reports whether the error of a check says nothing about a renewal. A check needs a quorum, but the

@@ -338,6 +338,17 @@ groups:
             expired list also locks clients out. `waxwing cluster status` and the node's log name the list. For
             Waxwing's own CA, `waxwing pki crl DIR` writes a new one.
 
+      - alert: WaxwingOIDCKeysCannotArrive
+        expr: waxwing_oidc_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot fetch the keys of an OIDC issuer"
+          description: >-
+            The node keeps the keys that it has, but has none after a restart, and then exchanges no token of that
+            issuer. `waxwing cluster status` and the node's log name the issuer and the cause. If the issuer has a
+            private CA, add that to `tls.ca`.
+
       - alert: WaxwingAuditLinesLost
         expr: increase(waxwing_audit_lines_total{result="lost"}[15m]) > 0
         labels: {severity: warning}

@@ -368,6 +368,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingRevocationsCannotArrive", job="waxwing", instance="a"}', value: 1}
 
+  - name: the keys of an OIDC issuer cannot arrive
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_oidc_problems{job="waxwing", instance="a"}', values: 1x10}
+      - {series: 'waxwing_oidc_problems{job="waxwing", instance="b"}', values: 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WaxwingOIDCKeysCannotArrive", job="waxwing", instance="a"}', value: 1}
+
   - name: audit lines are lost
     interval: 1m
     input_series:

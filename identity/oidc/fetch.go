@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,6 +40,9 @@ type Environment struct {
 	RootsPEM   []byte // verify the issuers that have a URL; default: the CAs of the system
 	AccountDir string // has the files token and ca.crt; default: AccountDir
 	APIServer  string // "host:port"; default: from the variables that Kubernetes sets
+
+	// NodeRoots returns the node's current roots, which also verify the issuers that have a URL. It may be nil.
+	NodeRoots func() []*x509.Certificate
 }
 
 // CheckURL returns an error unless an issuer's name is a URL at which discovery can begin.
@@ -68,6 +72,12 @@ func (e *Environment) fetch(ctx context.Context, issuer string) (Issuer, error) 
 func (e *Environment) discover(ctx context.Context, issuer string) (keySet, error) {
 	roots := publicroots.Pool()
 	roots.AppendCertsFromPEM(e.RootsPEM)
+	if e.NodeRoots != nil {
+		for _, root := range e.NodeRoots() {
+			roots.AddCert(root)
+		}
+	}
+
 	transport := e.transport(&tls.Config{RootCAs: roots})
 	transport.Proxy = http.ProxyFromEnvironment
 

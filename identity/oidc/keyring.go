@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -24,6 +25,9 @@ const (
 
 	// warningPause is the shortest time between two warnings about one outage.
 	warningPause = time.Minute
+
+	// problemBytesMax limits each of the Problems, because an issuer can choose parts of its text.
+	problemBytesMax = 800
 )
 
 // Issuer is what a node knows of an issuer.
@@ -53,10 +57,13 @@ type Keyring struct {
 type entry struct {
 	wanted chan struct{} // asks for an early fetch
 	known  Issuer        // Guarded by Keyring.mu.
+	err    error         // Guarded by Keyring.mu. Why the latest fetch has failed.
 }
 
+var errNotFetched = errors.New("the issuer has not responded yet")
+
 func newEntry(name string) *entry {
-	e := &entry{wanted: make(chan struct{}, 1)}
+	e := &entry{wanted: make(chan struct{}, 1), err: errNotFetched}
 	if name != Kubernetes {
 		e.known.Name = name
 	}
@@ -103,6 +110,29 @@ func (k *Keyring) Issuer(name string) Issuer {
 		return e.known
 	}
 	return Issuer{}
+}
+
+// Problems returns a sentence for the operator about each issuer whose current keys the node lacks. It does not wait.
+func (k *Keyring) Problems() (problems []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	for name, e := range k.entries {
+		if e.err == nil {
+			continue
+		}
+
+		effect := "its tokens cannot be exchanged at this node"
+		if len(e.known.Keys) > 0 {
+			effect = "new keys are refused and withdrawn ones accepted"
+		}
+		problem := fmt.Sprintf("fetching the keys of the OIDC issuer %s fails, so %s: %v; see docs/operations/oidc.md#keys",
+			name, effect, e.err)
+		problems = append(problems, identity.Printable(problem, problemBytesMax))
+	}
+
+	slices.Sort(problems)
+	return problems
 }
 
 // Refresh asks for an early fetch of an issuer's keys. It does not wait. An issuer that is not followed is ignored.
@@ -212,6 +242,7 @@ func (k *Keyring) store(e *entry, fetched Issuer, err error) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
+	e.err = err
 	if err != nil {
 		k.fetches.WithLabelValues("failed").Inc()
 

@@ -1,5 +1,6 @@
 // Package renew keeps a certificate file and its key file current. It decides when to renew, creates the new key, and
 // replaces both files together. Who signs the certificate is up to the caller. Holder also keeps the file of roots.
+// Loop schedules the renewals of nodes, agents and Go clients, and also their exchanges of OIDC tokens.
 //
 // Two files cannot be renamed at once, so a replacement has three steps:
 //

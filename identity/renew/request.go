@@ -9,7 +9,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"os"
 	"slices"
 	"time"
@@ -199,30 +198,6 @@ func WithRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []by
 		text = append(text, '\n')
 	}
 	return append(text, identity.CertificatesPEM(missing...)...)
-}
-
-// WatchInterval is the default time between two checks for a new CA.
-const WatchInterval = time.Minute
-
-// Watch calls check at each signal of wake, and after a random time of at most interval, until ctx ends. failed gets
-// each error that differs from the one before.
-func Watch(ctx context.Context, interval time.Duration, wake <-chan struct{}, check func(context.Context) error,
-	failed func(error)) {
-	for reported := ""; ; {
-		select {
-		case <-time.After(interval - mathrand.N(interval/4+1)): // jitter keeps holders from asking all at once
-		case <-wake:
-		case <-ctx.Done():
-			return
-		}
-
-		if err := check(ctx); err == nil {
-			reported = ""
-		} else if ctx.Err() == nil && err.Error() != reported && !errors.Is(err, ErrBusy) {
-			reported = err.Error()
-			failed(err)
-		}
-	}
 }
 
 // Combine writes the key and the chain into one file, with the owner and mode of the key's file.

@@ -66,15 +66,29 @@ func (h *Holder) roots() ([]*x509.Certificate, error) {
 func checkClocks(old, next *x509.Certificate) error {
 	now := time.Now()
 
-	// Certificates count whole seconds. This is the latest moment at which the issuer can have signed.
-	signed := next.NotAfter.Add(time.Second - identity.Lifetime(next))
-
 	// An old certificate that has expired counts, too, because it can still be renewed for a while.
 	worse := !now.Before(old.NotBefore) && !ValidAt(next, now) && next.NotAfter.Before(old.NotAfter)
-	canWait := !IsUrgent(old, signed) && bytes.Equal(old.RawIssuer, next.RawIssuer) // an old CA may be retired soon
+	canWait := !IsUrgent(old, signedAt(next)) && bytes.Equal(old.RawIssuer, next.RawIssuer) // an old CA may be retired
 	if worse || IsDue(next) && canWait {
-		return fmt.Errorf("the clocks of the broker and of this machine differ by %v: %w",
-			now.Sub(signed).Abs().Round(time.Minute), ErrClock)
+		return clockError(next)
 	}
 	return nil
+}
+
+// CheckClock returns ErrClock if a certificate that was issued a moment ago is due by this machine's clock.
+func CheckClock(issued *x509.Certificate) error {
+	if IsDue(issued) {
+		return clockError(issued)
+	}
+	return nil
+}
+
+func clockError(issued *x509.Certificate) error {
+	return fmt.Errorf("the clocks of the broker and of this machine differ by %v: %w",
+		time.Since(signedAt(issued)).Abs().Round(time.Minute), ErrClock)
+}
+
+// signedAt returns the latest moment at which the issuer can have signed. Certificates count whole seconds.
+func signedAt(c *x509.Certificate) time.Time {
+	return c.NotAfter.Add(time.Second - identity.Lifetime(c))
 }

@@ -168,6 +168,19 @@ func TestAJobOfGitLabPublishes(t *testing.T) {
 	}
 }
 
+func TestTheStatusWarnsOfANodeWithoutTheKeysOfAnIssuer(t *testing.T) {
+	suite.Need(t, suite.Full)
+	s := startGitHubSite(t)
+	s.issuer.Override(oidctest.Down)
+	if err := s.broker.Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	s.serve()
+	s.want("cluster status --check"+siteAdmin, cmdtest.ExitOK,
+		"warning: node n1: fetching the keys of the OIDC issuer "+s.issuer.URL+" fails, so its tokens cannot be exchanged")
+}
+
 // TestTheAgentWaitsForAGoodTokenAndReplacesARevokedCertificate also shows that the agent reads its files anew.
 func TestTheAgentWaitsForAGoodTokenAndReplacesARevokedCertificate(t *testing.T) {
 	suite.Need(t, suite.Full)

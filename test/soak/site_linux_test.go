@@ -91,7 +91,7 @@ func newSite(t *testing.T) *site {
 	public, err := exec.Command(s.binary, "archive", "keygen", dir+"/archive.key").Output()
 	s.must(err)
 	s.Cluster = processtest.New(t, processtest.Options{Nodes: len(voters), HTTPS: true, Kafka: true, Binary: s.binary,
-		Dir: dir, Policy: policy(true), Settings: map[string]string{
+		Env: []string{"WAXWING_TLS_RENEWAL=auto"}, Dir: dir, Policy: policy(true), Settings: map[string]string{
 			"encryption.key_file":            dir + "/data.keys",
 			"archive.url":                    "file://" + dir + "/bucket",
 			"archive.recipients":             regexp.MustCompile(`age1\w+`).FindString(string(public)),

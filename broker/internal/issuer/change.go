@@ -201,6 +201,12 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 	if fail == nil && renew.IsUrgent(presented[0], time.Now()) && i.checkClock(ctx) == nil {
 		answer.Renew = true
 	}
+
+	// A certificate of `cert issue` is not recorded until its first renewal.
+	_, recorded := i.options.Replica.View().Recorded(new(Describe(id.Principal, presented[0])))
+	if !recorded && id.Role != identity.RoleBroker {
+		i.noteHolder(presented[0], m, answer.Renew)
+	}
 	return answer, nil
 }
 

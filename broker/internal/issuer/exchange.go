@@ -31,7 +31,15 @@ const (
 )
 
 // FollowPolicy makes the issuer fetch the keys that a policy's oidc rules need. It does not wait.
-func (i *Issuer) FollowPolicy(p *policy.Policy) { i.keyring.Follow(p.OIDCIssuers()) }
+func (i *Issuer) FollowPolicy(p *policy.Policy) {
+	i.keyring.Follow(p.OIDCIssuers())
+	if p.NamesOIDC() {
+		i.firstRules.Do(i.assumeHolders)
+	}
+}
+
+// OIDCProblems says which OIDC issuers' current keys this node lacks, and why. It does not wait.
+func (i *Issuer) OIDCProblems() []string { return i.keyring.Problems() }
 
 // exchange is one request for a certificate in exchange for an OIDC token. Its fields are filled in step by step, so
 // that a refusal is logged with all that is known.
@@ -64,7 +72,19 @@ func (i *Issuer) serveExchange(ctx context.Context, e *exchange, conn policy.Con
 	i.requests.WithLabelValues("exchange", "ok").Inc()
 	i.options.Audit.Info(audit.Exchange, append(origin, "serial", c.Serial, "key", c.SPKI, "issuer", e.token.Issuer,
 		"workload", e.token.Workload(), "detail", "valid until "+signed.chain[0].NotAfter.UTC().Format(time.RFC3339))...)
-	return i.answer(m, signed.chain), nil
+	i.noteHolder(signed.chain[0], m, false)
+	return i.answerExchanged(m, signed.chain), nil
+}
+
+// answerExchanged is answer for the holder of an OIDC token. It needs roots only to verify brokers, and warns of any
+// that its CA file lacks. A node with a company's certificate never moves to the issuing CA, so that root is left out.
+func (i *Issuer) answerExchanged(m *protocol.CertRequest, chain []*x509.Certificate) *protocol.CertIssued {
+	source := i.options.Identity
+	answer := i.answer(m, chain)
+	if len(answer.Roots) > 0 && !identity.IsFromWaxwing(source.Leaf()) {
+		answer.Roots = identity.CertificatesPEM(source.RootsOf(source.Chain())...)
+	}
+	return answer
 }
 
 // exchange verifies a token, and signs the certificate that the policy gives for it. It writes nothing to the raft log.
@@ -196,7 +216,8 @@ func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.C
 	ruleIsGone := p.CheckMark(string(id.Principal), mark, lifetime) != nil
 	lastsTooLong := usableLifetime(p, string(id.Principal), lifetime) < lifetime
 
-	answer := i.answer(m, nil)
+	answer := i.answerExchanged(m, nil)
 	answer.Renew = hasNewCA || ruleIsGone || lastsTooLong
+	i.noteHolder(presented[0], m, answer.Renew)
 	return answer
 }

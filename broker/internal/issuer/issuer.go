@@ -51,6 +51,9 @@ type Issuer struct {
 	exchanges *identityLimiter
 	doubtful  chan struct{} // has an element for each exchange that waits although its token seems invalid
 
+	leases     caLeases
+	firstRules sync.Once // for the first policy with oidc rules
+
 	mu         sync.Mutex
 	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
 }
@@ -58,6 +61,7 @@ type Issuer struct {
 // New builds an issuer.
 func New(o Options) *Issuer {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
+	o.OIDC.NodeRoots = o.Identity.Roots
 	i := &Issuer{options: o,
 		addresses:  newRateLimiter(requestsPerSecond, requestsBurst),
 		identities: newRateLimiter(requestsPerSecond, requestsBurst),

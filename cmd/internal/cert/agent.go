@@ -72,11 +72,35 @@ func runAgentWithFile(ctx context.Context, a *cli.App, files []string, f agentFl
 			"excludes --pki, --cert and --key")
 	}
 
-	e, err := newExchanger(a, filesOf(files[0]), f.tokenFile)
+	e, err := newExchanger(a, filesOf(files[0]), f.tokenFile, f.interval)
 	if err != nil {
 		return err
 	}
-	return e.runAgent(ctx, f)
+	if err := e.prepareAgent(f); err != nil {
+		return err
+	}
+	e.keepRoots = !e.hasCertificate()
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+
+	// Some mistakes in the arguments show only at the first exchange. They end the agent.
+	var mistake error
+	replace := func(ctx context.Context) error {
+		err := e.replace(ctx)
+		switch {
+		case errors.Is(err, errOtherRoots):
+			mistake = cli.UsageError("cert agent: %w; choose another folder, or delete it", err)
+			stop()
+		case errors.Is(err, client.ErrOptions) && e.tokens.Credentials() == nil:
+			mistake = err
+			stop()
+		}
+		return err
+	}
+
+	f.keep(ctx, a, keptCertificate{files: e.files, roots: e.roots, due: e.tokens.Due, replace: replace, check: e.check})
+	return mistake
 }
 
 // overwrites reports whether --pem names one of the agent's other files.
@@ -90,8 +114,7 @@ func (f *agentFlags) overwrites(others ...string) bool {
 
 var errPEMFile = cli.UsageError("cert agent: --pem needs a file of its own, and works for one certificate")
 
-// runAgent keeps certificates current until ctx ends. Each certificate has two loops: one renews it when it is due, and
-// the other checks whether the brokers have a new CA.
+// runAgent renews certificates until ctx ends.
 func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) error {
 	list, err := renewals(a, files, f.pki, 0)
 	if err != nil {
@@ -108,26 +131,53 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 		}
 	}
 
-	// Only one step runs at a time, because all renewals share the output, and may share a folder.
+	var kept []keptCertificate
+	for _, r := range list {
+		r.brokers.CheckCAInterval = f.interval
+		kept = append(kept, keptCertificate{
+			files:   r.files,
+			roots:   r.brokers.CAFile,
+			due:     func() (renew.Due, error) { return renew.FileDue(r.files.Cert) },
+			replace: func(ctx context.Context) error { return r.run(ctx, a) },
+			check:   func(ctx context.Context) error { return r.check(ctx, a) },
+		})
+	}
+
+	f.keep(ctx, a, kept...)
+	return nil
+}
+
+// keptCertificate is a certificate of the agent, with the way in which it gets the next one: a renewal, or the exchange
+// of a token. The functions are those of renew.Loop.
+type keptCertificate struct {
+	files          renew.Files
+	roots          string
+	due            func() (renew.Due, error)
+	replace, check func(context.Context) error
+}
+
+// keep keeps certificates current until ctx ends.
+func (f *agentFlags) keep(ctx context.Context, a *cli.App, list ...keptCertificate) {
+	// Only one step runs at a time, because all certificates share the output, and may share a folder.
 	lock := make(chan struct{}, 1)
 	var loops sync.WaitGroup
-	for _, r := range list {
-		announced := r.contents()
+	for _, c := range list {
+		announced := c.contents()
 
 		// serialized wraps a step, so that it runs under the lock and announces any change of the files. To announce is to
 		// rewrite the file of --pem and to run the command of --exec.
-		serialized := func(step func(context.Context, *cli.App) error) func(context.Context) error {
+		serialized := func(step func(context.Context) error) func(context.Context) error {
 			return func(ctx context.Context) error {
 				lock <- struct{}{}
 				defer func() { <-lock }()
 
-				err := step(ctx, a)
+				err := step(ctx)
 
 				// Even a step that fails may have changed a file. If the announcement fails, announced keeps its old value, so the
 				// next step tries again.
-				if now := r.contents(); !bytes.Equal(now, announced) {
-					if err := f.announce(ctx, a, r.files); err != nil {
-						a.Warnf("%s has changed, but %v", r.files.Cert, err)
+				if now := c.contents(); !bytes.Equal(now, announced) {
+					if err := f.announce(ctx, a, c.files); err != nil {
+						a.Warnf("%s has changed, but %v", c.files.Cert, err)
 					} else {
 						announced = now
 					}
@@ -140,19 +190,20 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 			return func(err error) {
 				lock <- struct{}{}
 				defer func() { <-lock }()
-				a.Warnf("%s %s: %v", r.files.Cert, what, err)
+				a.Warnf("%s %s: %v", c.files.Cert, what, err)
 			}
 		}
 
 		// Check for a new CA at once, not only after the first interval.
 		atStart := make(chan struct{}, 1)
 		atStart <- struct{}{}
-		loops.Go(func() { renew.Run(ctx, r.files.Cert, serialized(r.run), failed("was not renewed")) })
-		loops.Go(func() { renew.Watch(ctx, f.interval, atStart, serialized(r.check), failed("was not checked")) })
+
+		loop := renew.Loop{Due: c.due, Replace: serialized(c.replace), ReplaceFailed: failed("was not renewed"),
+			Check: serialized(c.check), CheckFailed: failed("was not checked"), Interval: f.interval, Wake: atStart}
+		loops.Go(func() { loop.Run(ctx) })
 	}
 
 	loops.Wait()
-	return nil
 }
 
 // check stores the brokers' current roots, and renews the certificate if they have a new CA. With --pki it does
@@ -168,10 +219,14 @@ func (r *renewal) check(ctx context.Context, a *cli.App) error {
 	return err
 }
 
-// contents returns the certificate and the roots, to notice a change.
-func (r *renewal) contents() []byte {
-	chain, _ := safefile.ReadFile(r.files.Cert)
-	roots, _ := safefile.ReadFile(r.brokers.CAFile)
+// contents returns the certificate and the roots, to notice a change. Roots without a certificate are of no use yet.
+func (c *keptCertificate) contents() []byte {
+	chain, _ := safefile.ReadFile(c.files.Cert)
+	if len(chain) == 0 {
+		return nil
+	}
+
+	roots, _ := safefile.ReadFile(c.roots)
 	return append(chain, roots...)
 }
 

@@ -69,14 +69,22 @@ func enrollWithFile(ctx context.Context, a *cli.App, name, tokenFile string, to 
 		return err
 	}
 
-	e, err := newExchanger(a, files, tokenFile)
+	e, err := newExchanger(a, files, tokenFile, noCheck)
 	if err != nil {
 		return err
 	}
 
 	// If --if-missing replaces an expired certificate, the folder's roots are those of that one, and may be out of date.
-	keepRoots := !to.force && missing(files.Cert)
-	return e.enroll(ctx, keepRoots)
+	e.keepRoots = !to.force && missing(files.Cert)
+
+	ctx, cancel := a.SlowRequest(ctx)
+	defer cancel()
+
+	err = e.replace(ctx)
+	if errors.Is(err, errOtherRoots) {
+		return cli.UsageError("%w; choose another --dir, or use --force to replace it", err)
+	}
+	return err
 }
 
 // enroll exchanges a token for a certificate, and writes it with its key, the roots and a context. With --if-missing it

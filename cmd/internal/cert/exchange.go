@@ -6,10 +6,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -29,9 +31,18 @@ type exchanger struct {
 	roots string // the copy of the CA file
 
 	brokers client.Options // how to reach them with the token
+	tokens  renew.Exchanger
+
+	keepRoots bool // the folder's roots may belong to other certificates, so the first exchange must remove none
 }
 
-func newExchanger(a *cli.App, files renew.Files, tokenFile string) (*exchanger, error) {
+var errOtherRoots = errors.New("has other roots than --ca")
+
+// noCheck is the check interval of a certificate that nothing replaces. It is longer than any lifetime, so the brokers
+// count the certificate's CA as in use until it expires.
+const noCheck = time.Duration(math.MaxInt64)
+
+func newExchanger(a *cli.App, files renew.Files, tokenFile string, checkInterval time.Duration) (*exchanger, error) {
 	o, err := optionsFor(a, files, "")
 	if err != nil {
 		return nil, err
@@ -39,7 +50,9 @@ func newExchanger(a *cli.App, files renew.Files, tokenFile string) (*exchanger, 
 
 	o.CertFile, o.KeyFile = "", ""
 	o.TokenFile = tokenFile
-	return &exchanger{app: a, files: files, roots: filepath.Join(filepath.Dir(files.Cert), ca.RootsFile), brokers: o}, nil
+	o.CheckCAInterval = checkInterval
+	return &exchanger{app: a, files: files, roots: filepath.Join(filepath.Dir(files.Cert), ca.RootsFile), brokers: o,
+		tokens: o.Identity().Provider.(renew.Exchanger)}, nil
 }
 
 // dropsRoots reports whether the folder has a root that the credentials lack. Other certificates may need it. The CA
@@ -59,72 +72,30 @@ func (e *exchanger) hasCertificate() bool {
 	return err == nil && identity.ExchangeMark(chain[0]) != ""
 }
 
-// enroll gets one certificate. With keepRoots, it fails rather than remove a root from the folder.
-func (e *exchanger) enroll(ctx context.Context, keepRoots bool) (err error) {
-	ctx, cancel := e.app.SlowRequest(ctx)
-	defer cancel()
+// replace gets a certificate for the token, and stores it.
+func (e *exchanger) replace(ctx context.Context) error { return e.afterStep(e.tokens.Replace(ctx)) }
 
-	// The provider's first report, good or bad, ends the watch.
-	e.brokers.Identity().Provider.Watch(ctx, func(c *identity.Credentials, failure error) {
-		cancel()
+// check follows the brokers' CA and the CA file. It also repeats a write that has failed.
+func (e *exchanger) check(ctx context.Context) error { return e.afterStep(e.tokens.Check(ctx)) }
 
-		switch {
-		case failure != nil:
-			err = failure
-		case keepRoots && e.dropsRoots(c):
-			err = cli.UsageError("%s has other roots than --ca; choose another --dir, or use --force to replace it", e.roots)
-		default:
-			_, err = e.store(c)
-		}
-	})
-	return err
-}
-
-// runAgent keeps the files current until ctx ends. It returns early only for a mistake in its arguments.
-func (e *exchanger) runAgent(ctx context.Context, f agentFlags) (err error) {
-	if err := e.prepareAgent(f); err != nil {
-		return err
+// afterStep stores the newest credentials, which may have changed even if the step has failed.
+func (e *exchanger) afterStep(stepErr error) error {
+	c := e.tokens.Credentials()
+	if c == nil {
+		return stepErr
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	if e.keepRoots && e.dropsRoots(c) {
+		return fmt.Errorf("%s %w", e.roots, errOtherRoots)
+	}
+	e.keepRoots = false
 
-	started := false   // there was a certificate
-	announced := false // --pem and --exec have been done for the present files
-	e.brokers.CheckCAInterval = f.interval
-
-	// The provider repeats its credentials after each check, so a step that has failed is tried again.
-	e.brokers.Identity().Provider.Watch(ctx, func(c *identity.Credentials, failure error) {
-		if !started && errors.Is(failure, client.ErrOptions) {
-			err = failure
-			cancel()
-			return
-		}
-		if failure != nil {
-			if ctx.Err() == nil {
-				e.app.Warnf("%s: %v; trying again", e.files.Cert, failure)
-			}
-			return
-		}
-
-		if !started && !e.hasCertificate() && e.dropsRoots(c) {
-			err = cli.UsageError("cert agent: %s has other roots than --ca; choose another folder, or delete it", e.roots)
-			cancel()
-			return
-		}
-
-		started = true
-		changed, failure := e.store(c)
-		announced = announced && !changed
-		if failure == nil && !announced {
-			failure = f.announce(ctx, e.app, e.files)
-			announced = failure == nil
-		}
-		if failure != nil {
-			e.app.Warnf("%s: %v; trying again", e.files.Cert, failure)
-		}
-	})
-	return err
+	// The brokers judge the certificate by their own clocks, so it works.
+	if errors.Is(stepErr, renew.ErrClock) {
+		e.app.Warnf("warning: %s: %v", e.files.Cert, stepErr)
+		stepErr = nil
+	}
+	return errors.Join(e.store(c), stepErr)
 }
 
 // prepareAgent checks the agent's flags, and creates the folder.
@@ -163,7 +134,7 @@ func (e *exchanger) checkReplaceable() error {
 
 // store writes the files that differ from the credentials. The certificate comes last, so a program that waits for it
 // finds all the others.
-func (e *exchanger) store(c *identity.Credentials) (changed bool, err error) {
+func (e *exchanger) store(c *identity.Credentials) error {
 	differs := func(file string, text []byte) bool {
 		old, err := safefile.ReadFile(file)
 		return err != nil || !bytes.Equal(old, text)
@@ -172,24 +143,23 @@ func (e *exchanger) store(c *identity.Credentials) (changed bool, err error) {
 	// If the folder has the CA file itself, somebody else writes it.
 	if differs(e.roots, c.CAPEM) && !cli.SameFile(e.roots, e.brokers.CAFile) {
 		if err := renew.ReplaceRoots(e.roots, c.CAPEM); err != nil {
-			return false, err
+			return err
 		}
-		changed = true
 	}
 
 	if !differs(e.files.Cert, c.CertPEM) && e.files.HasKeyOf(c.CertPEM) {
-		return changed, nil
+		return nil
 	}
 
 	saved := e.brokers
 	saved.CertFile, saved.KeyFile, saved.CAFile = e.files.Cert, e.files.Key, e.roots
 	name := strings.TrimSuffix(filepath.Base(e.files.Key), ".key")
 	if err := saveContext(filepath.Dir(e.files.Cert), name, saved); err != nil {
-		return changed, fmt.Errorf("save the connection settings (the context): %w", err)
+		return fmt.Errorf("save the connection settings (the context): %w", err)
 	}
 
 	if err := e.files.Write(c.CertPEM, c.KeyPEM); err != nil {
-		return true, err
+		return err
 	}
-	return true, printFiles(e.app, e.files, e.roots)
+	return printFiles(e.app, e.files, e.roots)
 }

@@ -112,8 +112,9 @@ func newPKIStatus(a *cli.App) *cobra.Command {
 	var wait time.Duration
 	c := &cobra.Command{Use: "status DIR", Short: "Show who still uses an older CA than the one in a folder",
 		Long: `Show who still uses an older CA than the one in a folder: nodes, open connections to any node, and
-valid certificates of 'waxwing cert ls' that were not renewed since. A certificate of 'waxwing cert
-issue' that was never renewed shows only while it is connected.
+valid certificates of 'waxwing cert ls' that were not renewed since. An issuing node is also listed
+until idle agents and the holders of OIDC tokens have replaced their certificates. A certificate of
+'waxwing cert issue' that nothing renews shows only while it is connected.
 
 The command needs the permissions 'admin' and 'observe', and reads no key from DIR.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
@@ -244,6 +245,10 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 			detail = "its certificate is from " + m.CertIssuer
 		case m.CertIssuer == current && m.CertRoot != authority.Root().Subject.String():
 			detail = "its tls.ca lacks " + authority.Root().Subject.String()
+		case m.OldCAMs > 0:
+			left := time.Duration(m.OldCAMs)*time.Millisecond + time.Second
+			detail = fmt.Sprintf("idle agents or holders of OIDC tokens may use an old CA for another %v",
+				left.Truncate(time.Second))
 		default:
 			continue
 		}

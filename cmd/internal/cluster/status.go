@@ -109,7 +109,7 @@ func clusterWarnings(info *admin.ClusterInfo) (warnings []string) {
 		if m.PolicyWarning != "" {
 			warnings = append(warnings, "node "+m.ID+": "+m.PolicyWarning)
 		}
-		for _, problem := range m.CRLProblems {
+		for _, problem := range slices.Concat(m.CRLProblems, m.OIDCProblems) {
 			warnings = append(warnings, "node "+m.ID+": "+problem)
 		}
 		if m.LimitedGroups != "" {

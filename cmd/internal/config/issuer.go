@@ -15,7 +15,7 @@ import (
 func (c *configChecker) issuer() {
 	config := c.config
 	switch {
-	case config.WorkloadAPI != "" && config.renews():
+	case config.WorkloadAPI != "" && config.hasIssuer():
 		c.problem("tls.workload_api", "its agent issues and renews certificates; remove the issuer.* settings")
 	case config.IssuerFile == "" && config.IssuerPassphrase != "":
 		c.problem("issuer.passphrase_file", "issuer.file is missing")
@@ -42,8 +42,11 @@ func (c *configChecker) issuer() {
 	}
 }
 
+// hasIssuer reports whether the node issues certificates, or knows nodes that do.
+func (c *Config) hasIssuer() bool { return c.IssuerFile != "" || len(c.IssuingNodes) > 0 }
+
 // renews reports whether the node renews its own certificate, by itself or at an issuing node.
-func (c *Config) renews() bool { return c.IssuerFile != "" || len(c.IssuingNodes) > 0 }
+func (c *Config) renews() bool { return c.hasIssuer() && c.Renewal != RenewalExternal }
 
 // inside reports whether file is in or below dir, after following symbolic links.
 func inside(dir, file string) bool {

@@ -106,8 +106,8 @@ func (c *Config) securitySettings() []setting {
 			doc: "private: only the owner and group may be able to read the key file. any: all users may, as containers " +
 				"often mount it."},
 		{key: "tls.renewal", text: &c.Renewal, defaultText: RenewalAuto,
-			doc: "auto: a node without issuer.file and issuer.nodes reports that nothing renews its certificate, if that is " +
-				"from Waxwing's CA. external: another program renews it, such as 'waxwing cert agent'."},
+			doc: "auto: the node renews a certificate of Waxwing's CA with issuer.file or issuer.nodes, or reports that " +
+				"nothing does. external: another program renews it, and the node never writes tls.cert, tls.key or tls.ca."},
 		{key: "tls.ca", text: &c.TLSCA, required: true, example: "/etc/waxwing/roots.crt",
 			doc: "Root certificates that the certificates of clients and nodes must chain to, PEM."},
 		{key: "tls.workload_api", text: &c.WorkloadAPI, example: "unix:///run/spire/agent.sock",
@@ -123,7 +123,7 @@ func (c *Config) securitySettings() []setting {
 				"next update)."},
 		{key: "issuer.file", text: &c.IssuerFile, example: "/etc/waxwing/issuer.pem",
 			doc: "Encrypted issuing key from 'waxwing pki export'. With it, this node enrols clients and nodes, and renews " +
-				"their certificates and its own."},
+				"their certificates, and its own as tls.renewal says."},
 		{key: "issuer.passphrase_file", text: &c.IssuerPassphrase, example: "/run/secrets/issuer-passphrase",
 			doc: "File with the passphrase of issuer.file. It must be outside node.data_dir."},
 		{key: "issuer.hosts", list: &c.IssuerHosts, example: `["*.brokers.example.org", 10.0.0.0/8]`,

@@ -176,6 +176,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "Reload failed"
 	case len(f.CRLProblems) > 0:
 		return "CRL problem"
+	case len(f.OIDCProblems) > 0:
+		return "OIDC problem"
 	case f.PolicyWarning != "":
 		return "Policy not applied"
 	case f.Tier != nil && f.Tier.Error != "":
