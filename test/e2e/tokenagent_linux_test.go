@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"net"
 	"os"
@@ -125,10 +127,11 @@ type skewedBroker struct {
 
 func startSkewedBroker(t *testing.T, ahead time.Duration) *skewedBroker {
 	b := &skewedBroker{ahead: ahead}
-	b.root = identitytest.Mint(t, identitytest.Odd{DNS: []string{"localhost"}, IsCA: true,
-		Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	b.root = identitytest.Mint(t, identitytest.Odd{Subject: pkix.Name{CommonName: "root"}, IsCA: true, NoUsages: true})
+	own := identitytest.Mint(t, identitytest.Odd{DNS: []string{"localhost"}, Parent: b.root.Leaf,
+		ParentKey: b.root.PrivateKey.(crypto.Signer), Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{b.root},
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{own},
 		NextProtos: []string{identity.ALPNEnroll, identity.ALPNRenew}})
 	if err != nil {
 		t.Fatal(err)
@@ -203,6 +206,7 @@ func TestAnAgentWithAWrongClockKeepsItsCertificate(t *testing.T) {
 
 			flags := " --token-file token --ca ca.crt --server " + b.address
 			c.startAgent("certs/tls.crt --check-interval 1s --exec 'echo >>changes'" + flags)
+			c.awaitText("changes", "\n")
 			poll.Until(t, "four requests", 50*time.Millisecond, poll.Timeout, poll.True(func() bool {
 				return b.exchanges.Load()+b.checks.Load() >= 4
 			}))
