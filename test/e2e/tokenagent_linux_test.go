@@ -69,11 +69,11 @@ func TestRetiringARootWaitsForIdleAgents(t *testing.T) {
 	suite.Need(t, suite.Full)
 	s := startGitHubSite(t)
 	s.write("token", s.token("mq.example.org", "refs/heads/main"))
-	s.step("waxwing cert issue spare --pki pki -o spare")
+	s.step("waxwing cert issue admin --pki pki -o spare")
 
-	// The agents do not check again by themselves before the CA has changed.
+	// The cluster has recorded neither certificate, and the CA changes between two checks.
 	flags := " --check-interval 15s --server " + s.broker.Ready.Client
-	s.startAgent("spare/spare.crt" + flags)
+	s.startAgent("spare/admin.crt" + flags)
 	s.startAgent("certs/tls.crt --token-file token --ca roots.crt --exec 'echo >>changes'" + flags)
 	s.awaitText("changes", "\n")
 
@@ -82,7 +82,7 @@ func TestRetiringARootWaitsForIdleAgents(t *testing.T) {
 	s.step("waxwing pki retire pki" + rotatedAdmin)
 
 	s.step("WAXWING_CONFIG_DIR=certs waxwing pub deployments 1")
-	s.step("waxwing cert renew spare/spare.crt")
+	s.step("waxwing cert renew spare/admin.crt")
 }
 
 // Nothing replaces the certificate of `cert enroll --token-file`, so the old CA is in use until that expires.
@@ -93,7 +93,7 @@ func TestRetiringARootWaitsForARunningJob(t *testing.T) {
 	s.step("waxwing cert enroll --token-file token --ca roots.crt --dir job")
 
 	s.rotateRoot()
-	s.want("pki retire pki"+rotatedAdmin, cmdtest.ExitFailure, "for another 15m")
+	s.want("pki retire pki"+rotatedAdmin, cmdtest.ExitFailure, "may use an old CA for another 14m")
 	s.step("WAXWING_CONFIG_DIR=job waxwing pub deployments 1")
 }
 

@@ -202,9 +202,11 @@ func (i *Issuer) check(ctx context.Context, presented []*x509.Certificate,
 		answer.Renew = true
 	}
 
-	// A certificate of `cert issue` is not recorded until its first renewal.
+	// A certificate of `cert issue` is not recorded until its first renewal. One without a permission cannot be
+	// renewed, and would hold up the retirement of its CA for nothing.
 	_, recorded := i.options.Replica.View().Recorded(new(Describe(id.Principal, presented[0])))
-	if !recorded && id.Role != identity.RoleBroker {
+	mayWork := i.options.Authority().Policy().For(string(id.Principal)).HasAnyRight()
+	if !recorded && mayWork && id.Role != identity.RoleBroker {
 		i.noteHolder(presented[0], m, answer.Renew)
 	}
 	return answer, nil

@@ -218,6 +218,8 @@ func (i *Issuer) checkExchanged(id identity.ID, mark string, presented []*x509.C
 
 	answer := i.answerExchanged(m, nil)
 	answer.Renew = hasNewCA || ruleIsGone || lastsTooLong
-	i.noteHolder(presented[0], m, answer.Renew)
+	if !ruleIsGone {
+		i.noteHolder(presented[0], m, answer.Renew)
+	}
 	return answer
 }

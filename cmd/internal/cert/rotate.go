@@ -246,7 +246,7 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 		case m.CertIssuer == current && m.CertRoot != authority.Root().Subject.String():
 			detail = "its tls.ca lacks " + authority.Root().Subject.String()
 		case m.OldCAMs > 0:
-			left := time.Duration(m.OldCAMs)*time.Millisecond + time.Second
+			left := time.Duration(m.OldCAMs) * time.Millisecond
 			detail = fmt.Sprintf("idle agents or holders of OIDC tokens may use an old CA for another %v",
 				left.Truncate(time.Second))
 		default:
