@@ -56,7 +56,8 @@ func startTokenSite(t *testing.T, platform string) *tokenSite {
 		platform, issuer.URL,
 		"bindings:\n", `auto_create: [{topics: deployments}]
 bindings:
-  - {identity: spiffe://example.org/client/admin, allow: [{verbs: [admin, observe]}, {verbs: [subscribe], topics: [">"]}]}
+  - identity: spiffe://example.org/client/admin
+    allow: [{verbs: [admin, observe]}, {verbs: [subscribe], topics: [">"]}]
 `).Replace(blockWith(t, oidcPage, "issuer: "+platform).text))
 
 	s.write("waxwing.yaml", `node: {id: n1, data_dir: data}
