@@ -106,7 +106,7 @@ func printStatus(a *cli.App, info *admin.ClusterInfo, problems []string) error {
 // that check, also while the nodes get their zones.
 func clusterWarnings(info *admin.ClusterInfo) (warnings []string) {
 	for _, m := range info.Members {
-		for _, problem := range m.CRLProblems {
+		for _, problem := range slices.Concat(m.CRLProblems, m.OIDCProblems) {
 			warnings = append(warnings, "node "+m.ID+": "+problem)
 		}
 		if m.LimitedGroups != "" {
