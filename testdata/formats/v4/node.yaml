@@ -54,7 +54,7 @@ cluster:
   # join: [node-1@node-1.example.org:7421, node-2@node-2.example.org:7421, node-3@node-3.example.org:7421]
   # true: a member that comes back with an empty data folder is replaced without 'waxwing cluster replace'. It must be the same on every node. (WAXWING_CLUSTER_REPLACE_LOST_NODES)
   # replace_lost_nodes: false
-  # true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', even if its name was removed before. It must be the same on every node. (WAXWING_CLUSTER_ACCEPT_NEW_NODES)
+  # true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', unless its name was removed before. It must be the same on every node. (WAXWING_CLUSTER_ACCEPT_NEW_NODES)
   # accept_new_nodes: false
   # Nodes elect a new leader when they have not heard from the leader for this long, or for 80% of it if the leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart. (WAXWING_CLUSTER_ELECTION_TIMEOUT)
   # election_timeout: 1s
@@ -72,7 +72,7 @@ tls:
   # client_usage: required
   # private: only the owner and group may be able to read the key file. any: all users may, as containers often mount it. (WAXWING_TLS_KEY_MODE)
   # key_mode: private
-  # auto: a node without issuer.file and issuer.nodes reports that nothing renews its certificate, if that is from Waxwing's CA. external: another program renews it, such as 'waxwing cert agent'. (WAXWING_TLS_RENEWAL)
+  # auto: the node renews a certificate of Waxwing's CA with issuer.file or issuer.nodes, or reports that nothing does. external: another program renews it, and the node never writes tls.cert, tls.key or tls.ca. (WAXWING_TLS_RENEWAL)
   # renewal: auto
   # Root certificates that the certificates of clients and nodes must chain to, PEM. (WAXWING_TLS_CA)
   ca: /etc/waxwing/roots.crt
@@ -80,13 +80,13 @@ tls:
   # workload_api: unix:///run/spire/agent.sock
   # Revocation lists of the roots and of the issuers below them, PEM or DER. Like the certificates, they are reloaded when the file changes. (WAXWING_TLS_CRL)
   # crl: /etc/waxwing/crl.pem
-  # URLs of further revocation lists, which the node fetches every 30 s. It keeps the newest list of each issuer in the folder crl of its data folder. (WAXWING_TLS_CRL_URLS)
+  # URLs of further revocation lists, which the node fetches every 30 s. It keeps the newest list of each issuer and URL in the folder crl of its data folder. (WAXWING_TLS_CRL_URLS)
   # crl_urls: [http://vault.example.org:8200/v1/pki/issuer/first/crl/der]
   # Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its next update). (WAXWING_TLS_CRL_EXPIRED)
   # crl_expired: accept
 
 issuer:
-  # Encrypted issuing key from 'waxwing pki export'. With it, this node enrols clients and nodes, and renews their certificates and its own. (WAXWING_ISSUER_FILE)
+  # Encrypted issuing key from 'waxwing pki export'. With it, this node enrols clients and nodes, and renews their certificates, and its own as tls.renewal says. (WAXWING_ISSUER_FILE)
   # file: /etc/waxwing/issuer.pem
   # File with the passphrase of issuer.file. It must be outside node.data_dir. (WAXWING_ISSUER_PASSPHRASE_FILE)
   # passphrase_file: /run/secrets/issuer-passphrase
@@ -96,8 +96,10 @@ issuer:
   # nodes: [node-1.example.org:7420, node-2.example.org:7420]
 
 policy:
-  # Policy for the first start. Change it later with waxwing policy apply. Without a policy, everything is denied. (WAXWING_POLICY_FILE)
+  # The policy of a new cluster. An edit takes effect when a voter starts or gets SIGHUP, unless the policy was changed in another way. Without a policy, everything is denied. (WAXWING_POLICY_FILE)
   # file: /etc/waxwing/policy.yaml
+  # false: policy.file is only for the first start, and its edits are ignored. (WAXWING_POLICY_RELOAD)
+  # reload: true
 
 limits:
   # Maximum size of an encoded record, with its key and headers. The default is lowered to limits.batch_bytes. (WAXWING_LIMITS_RECORD_BYTES)
