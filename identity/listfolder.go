@@ -24,7 +24,6 @@ import (
 //	Issued: 2027-01-02T10:00:00Z
 //	Source: "http://vault:8200/..."        These are read again: keptList.source,
 //	Fetched: "http://vault:8200/..."       and a line for each of keptList.fetchedFrom.
-//	Mirrors: yes                           With several of those lines; see keptList.unattributed.
 //	-----BEGIN X509 CRL----- ...
 //	-----BEGIN CERTIFICATE----- ...        The signer, once it is known.
 //
@@ -111,8 +110,6 @@ var (
 	fetchedLine = regexp.MustCompile(`(?m)^Fetched: (".*")$`)
 )
 
-const mirrorsLine = "Mirrors: yes\n"
-
 func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 	// The file is larger than its source, so the limit of readFile does not apply.
 	path := filepath.Join(string(f), file.Name())
@@ -138,8 +135,6 @@ func (f listFolder) read(file fs.FileInfo) (*keptList, error) {
 			l.fetchedFrom = append(l.fetchedFrom, source)
 		}
 	}
-
-	l.unattributed = len(l.fetchedFrom) > 1 && !strings.Contains(string(text), "\n"+mirrorsLine)
 
 	if !strings.Contains(string(text), "\n-----BEGIN CERTIFICATE-----") {
 		return l, nil
@@ -199,9 +194,6 @@ func (f listFolder) write(l *keptList) error {
 		l.ThisUpdate.UTC().Format(time.RFC3339), l.source)
 	for _, source := range l.fetchedFrom {
 		text = fmt.Appendf(text, "Fetched: %q\n", source)
-	}
-	if len(l.knownSources()) > 1 {
-		text = append(text, mirrorsLine...)
 	}
 
 	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: l.Raw})...)

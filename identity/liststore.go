@@ -21,8 +21,8 @@ const (
 
 // listStore decides which revocation lists are in force. Whoever controls a file or a URL can withhold a list, or offer
 // an old one. So the store keeps the newest verified list of each listScope and source, until the operator removes its
-// file. One CA may number its lists separately at each source, as the clusters of a replicated Vault do. Sources that
-// have delivered the same list are mirrors, and count as one.
+// file. One CA may number its lists separately at each source, as the clusters of a replicated Vault do. So an older
+// list counts too, while a source offers it.
 //
 // Source.loading guards it.
 type listStore struct {
@@ -53,12 +53,9 @@ type keptList struct {
 	*revocationList
 	source string // one of fetchedFrom that offers its scope; "" if none does any more
 
-	// fetchedFrom has each source that has delivered this list, or one that it has replaced. It is saved with the list,
-	// so a node that loses the list also forgets that it has fetched it.
+	// fetchedFrom has each source that has delivered this list. It is saved with the list, so a node that loses the list
+	// also forgets that it has fetched it.
 	fetchedFrom []string
-
-	// unattributed says that its file names several sources, but not that they are mirrors. Any of them may be its own.
-	unattributed bool
 
 	file  fs.FileInfo // its file in the folder, as it was read or written; nil until then
 	dirty bool        // source or fetchedFrom has changed since
@@ -69,7 +66,7 @@ type keptList struct {
 // activeList is a list in one snapshot.
 type activeList struct {
 	*revocationList
-	gone bool // No source offers a list of its scope any more, so no newer one will come.
+	gone bool // A newer list has come, or none will, because its sources offer no list of its scope any more.
 }
 
 func newListStore(o *Options) *listStore {
@@ -166,38 +163,27 @@ func (s *listStore) addOffered() {
 				continue
 			}
 
-			kept := s.kept[same]
-			lists[i] = kept.revocationList // That one may know its signer already.
-			if kept.unattributed {
-				kept.fetchedFrom = nil
-				kept.unattributed = false
-			}
-			kept.addFetchedFrom(name)
+			lists[i] = s.kept[same].revocationList // That one may know its signer already.
+			s.kept[same].addFetchedFrom(name)
 		}
 	}
 }
 
-// knownSources returns the sources whose older lists this one replaces.
-func (l *keptList) knownSources() []string {
-	if l.unattributed {
-		return nil
+func (l *keptList) addFetchedFrom(source string) {
+	if !slices.Contains(l.fetchedFrom, source) {
+		l.fetchedFrom = append(l.fetchedFrom, source)
+		l.dirty = true
 	}
-	return l.fetchedFrom
 }
 
-// yieldsTo reports whether a newer list of the same scope replaces this one.
-func (l *keptList) yieldsTo(newer *keptList) bool {
-	isShared := func(source string) bool { return slices.Contains(newer.knownSources(), source) }
-	return len(l.knownSources()) == 0 || slices.ContainsFunc(l.knownSources(), isShared)
-}
-
-func (l *keptList) addFetchedFrom(sources ...string) {
-	for _, name := range sources {
-		if !slices.Contains(l.fetchedFrom, name) {
-			l.fetchedFrom = append(l.fetchedFrom, name)
-			l.dirty = true
+// newerFrom returns a kept list of the same scope that is newer than l, and that a source has delivered, or nil.
+func (s *listStore) newerFrom(source string, l *revocationList) *keptList {
+	for _, k := range s.kept {
+		if slices.Contains(k.fetchedFrom, source) && compareLists(k.revocationList, l) > 0 && k.sameScope(l) {
+			return k
 		}
 	}
+	return nil
 }
 
 // isFetched reports whether the store keeps a list from a source. A list that can never count is as good as none.
@@ -207,31 +193,20 @@ func (s *listStore) isFetched(source string) bool {
 	})
 }
 
-// dropReplaced leaves only the newest verified list of each scope and source. A list that is not verified replaces
-// nothing.
+// dropReplaced leaves only the verified lists that are offered, or are the newest of their scope from some source. A
+// list that is not verified replaces nothing.
 func (s *listStore) dropReplaced() {
-	newestFirst := slices.SortedStableFunc(slices.Values(s.kept), func(a, b *keptList) int {
-		return compareLists(b.revocationList, a.revocationList)
-	})
+	var needed []*keptList
+	for _, l := range s.kept {
+		isNewestFrom := func(source string) bool { return s.newerFrom(source, l.revocationList) == nil }
+		isCopy := slices.ContainsFunc(needed, func(k *keptList) bool { return k.hash == l.hash })
 
-	current := map[listScope][]*keptList{}
-	replaced := map[*keptList]bool{}
-	for _, l := range newestFirst {
-		scope, verified := l.scope()
-		if !verified {
-			continue
+		// A list that the operator has put into the folder has no source, and stays until it is removed.
+		if !isCopy && (len(l.fetchedFrom) == 0 || slices.ContainsFunc(l.fetchedFrom, isNewestFrom) || s.mayOffer(l)) {
+			needed = append(needed, l)
 		}
-
-		newer := slices.IndexFunc(current[scope], l.yieldsTo)
-		if newer < 0 {
-			current[scope] = append(current[scope], l)
-			continue
-		}
-		current[scope][newer].addFetchedFrom(l.knownSources()...)
-		replaced[l] = true
 	}
-
-	s.kept = slices.DeleteFunc(s.kept, func(l *keptList) bool { return replaced[l] })
+	s.kept = needed
 }
 
 // noteSources finds the source of each list. A list keeps a source that fails, because it may return. But once it has
@@ -337,7 +312,11 @@ func nextToDrop(waiting []*keptList, outdated map[*keptList]bool) int {
 // active returns the lists in force.
 func (s *listStore) active() (lists []activeList) {
 	for _, l := range s.kept {
-		lists = append(lists, activeList{l.revocationList, l.source == ""})
+		// A mirror that is behind must not lock clients out when its list expires.
+		isOutdated := slices.ContainsFunc(l.fetchedFrom, func(source string) bool {
+			return s.newerFrom(source, l.revocationList) != nil
+		})
+		lists = append(lists, activeList{l.revocationList, l.source == "" || isOutdated})
 	}
 	return lists
 }
@@ -367,12 +346,10 @@ func (s *listStore) sourceProblems() (problems []string) {
 		}
 
 		for _, l := range s.sources[name].lists {
-			isNewer := func(k *keptList) bool {
-				return slices.Contains(k.knownSources(), name) && k.sameScope(l) && compareLists(k.revocationList, l) > 0
-			}
-			if i := slices.IndexFunc(s.kept, isNewer); i >= 0 {
-				problems = append(problems, fmt.Sprintf("%s has an older revocation list of %s than the node, which "+
-					"ignores it; get a current list, or remove %s to go back", name, l.Issuer, s.folder.path(s.kept[i].revocationList)))
+			newer := s.newerFrom(name, l)
+			if newer != nil && !slices.Contains(s.sources[name].lists, newer.revocationList) {
+				problems = append(problems, fmt.Sprintf("%s has an older revocation list of %s than before, so the node "+
+					"uses both; get a current list, or remove %s to go back", name, l.Issuer, s.folder.path(newer.revocationList)))
 			}
 		}
 	}

@@ -142,8 +142,8 @@ func TestEachURLOfOneCAHasItsOwnLists(t *testing.T) {
 	})
 }
 
-// TestMirrorsShareTheirLists: a mirror that is behind locks nobody out when its list expires.
-func TestMirrorsShareTheirLists(t *testing.T) {
+// TestMirrorThatIsBehindLocksNobodyOut lets the list of a mirror expire.
+func TestMirrorThatIsBehindLocksNobodyOut(t *testing.T) {
 	const mirrorURL = "http://mirror.example/crl"
 	withEachSource(t, func(s *listScene) {
 		s.options.CRLURLs = append(s.options.CRLURLs, mirrorURL)
@@ -159,7 +159,24 @@ func TestMirrorsShareTheirLists(t *testing.T) {
 		presentTo(s.source, &s.good) // The node learns the signer.
 		s.source.Reload()
 		s.want("with a mirror that is behind", "", identity.ReasonRevoked)
-		s.wantProblem(mirrorURL + " has an older revocation list")
+		s.wantProblem("")
+	})
+}
+
+// TestListOfOneURLAtAnotherHidesNothing: after a mistake of a proxy, and in a file that has the lists of both URLs.
+func TestListOfOneURLAtAnotherHidesNothing(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		revoking := s.issuing.list(time.Hour, s.bad.Leaf)
+		higher := s.issuing.list(time.Hour)
+
+		s.offer(slices.Concat(higher, revoking))
+		s.want("with both lists", "", identity.ReasonRevoked)
+		s.want("once the signer is known", "", identity.ReasonRevoked)
+		s.wantProblem("")
+
+		s.offer(higher)
+		s.offer(revoking)
+		s.want("with its own list again", "", identity.ReasonRevoked)
 	})
 }
 
