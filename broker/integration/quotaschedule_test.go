@@ -3,6 +3,7 @@ package integration
 import (
 	"crypto/rand"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +45,21 @@ func TestScheduledRecordsCountAgainstTheStorageQuota(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		fillTopic(t, c, "team", 1, 1)
+	})
+}
+
+func TestRepeatsOfAScheduleUseNoStorageQuota(t *testing.T) {
+	document := withQuota(`{topics: team, storage: 100KiB}`)
+	withAllPorts(t, brokertest.Options{Policy: document}, func(t *testing.T, n *brokertest.Node) {
+		h := webtest.Dial(t, n, "other")
+		const path = "/v1/topics/team/scheduled?due=1h"
+		record := func(letter string) string { return `{"body":"` + strings.Repeat(letter, 30<<10) + `"}` }
+
+		for range 6 {
+			h.Do("POST", path, record("x"), "Idempotency-Key", "a").Want(200)
+			h.Do("POST", path, record("y"), "Idempotency-Key", "a").Want(409)
+		}
+		h.Do("POST", "/v1/topics/team/records", "x").Want(200)
 	})
 }
 

@@ -52,16 +52,24 @@ func (s *Storage) Admit(p *policy.Policy, name topic.Name, bytes int) (_ policy.
 }
 
 // NoteScheduled notes that bytes for a topic are about to be stored in the schedule.
-func (s *Storage) NoteScheduled(p *policy.Policy, name topic.Name, bytes int) {
+// Call undo, at most once, if the record is not stored.
+func (s *Storage) NoteScheduled(p *policy.Policy, name topic.Name, bytes int) (undo func()) {
 	view := s.View()
 	schedule, _ := view.Partition(view.SchedulePartition())
 
 	var room [4]*policy.StorageQuota
+	var spans []*scheduledSpan
 	for _, q := range p.StorageQuotas(room[:0], name) {
 		u := s.usageOf(p, q)
 		u.mu.Lock()
-		u.scheduled.add(schedule.Next, bytes)
+		spans = append(spans, u.scheduled.add(schedule.Next, bytes))
 		u.mu.Unlock()
+	}
+
+	return func() {
+		for _, span := range spans {
+			span.bytes.Add(-int64(bytes))
+		}
 	}
 }
 

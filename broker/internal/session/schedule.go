@@ -21,9 +21,20 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
 			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}
 
+	// A finished record counts against the storage quota for a while. One that was never stored must not.
+	uncount := func() {}
 	return pub.propose(id, publish, size, n.bytes, func(auth cluster.AuthVersion) ([]byte, *apierror.Error) {
-		return pub.scheduleCommand(auth, p, publish, credential, c.Node.Replica.LogTimeMs())
+		cmd, fail := pub.scheduleCommand(auth, p, publish, credential, c.Node.Replica.LogTimeMs())
+		if fail == nil {
+			uncount() // an earlier attempt
+			record := state.Scheduled{By: string(c.Peer.Principal), Bytes: n.bytes}
+			uncount = c.Node.Storage.NoteScheduled(c.Node.Authority.Policy(), pub.targets[0].topic.Name, record.StoredBytes())
+		}
+		return cmd, fail
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
+		if fail != nil || r.Status == state.StatusDuplicate {
+			uncount()
+		}
 		if fail != nil {
 			return nil, fail
 		}
@@ -69,10 +80,6 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 	if fail != nil {
 		return nil, fail
 	}
-
-	node := p.caller.Node
-	record := state.Scheduled{By: cmd.Principal, Bytes: len(cmd.Batches[0].Records)}
-	node.Storage.NoteScheduled(node.Authority.Policy(), p.targets[0].topic.Name, record.StoredBytes())
 
 	schedule := &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key, Digest: m.Digest,
 		Credential: credential}
