@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,14 +22,20 @@ type policyFiles struct {
 	t       *testing.T
 	dir     string
 	version format.ClusterVersion // the highest that a starting node supports
+
+	mu       sync.Mutex
+	dataDirs map[string]string // by node; guarded by mu while nodes start
 }
 
 func withPolicyFiles(t *testing.T, version format.ClusterVersion, test func(*policyFiles)) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
-		f := &policyFiles{t: t, dir: t.TempDir(), version: version}
+		f := &policyFiles{t: t, dir: t.TempDir(), version: version, dataDirs: map[string]string{}}
 		f.Cluster = brokertest.NewCluster(t, brokertest.Options{Nodes: 3, Memory: true, Change: func(o *node.Options) {
 			o.PolicyFile = filepath.Join(f.dir, o.ID)
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.dataDirs[o.ID] = o.DataDir
 			*brokertest.Field[format.ClusterVersion](o.Peers, "versionMax") = f.version
 		}})
 
@@ -103,6 +110,19 @@ func TestEditedPolicyFileTakesEffect(t *testing.T) {
 		f.write(other, policyCreating("d"))
 		f.restart(other)
 		f.want(other, policyCreating("applied"), "waxwing policy apply")
+	})
+}
+
+// A restore leaves a data folder without the hash of the file.
+func TestEditedPolicyFileIsReportedWithoutItsEarlierHash(t *testing.T) {
+	withPolicyFiles(t, 4, func(f *policyFiles) {
+		f.reload("n1", policyCreating("a"))
+		f.Stop("n1")
+		noError(f.t, os.Remove(filepath.Join(f.dataDirs["n1"], "policy-file.sha256")))
+
+		f.write("n1", policyCreating("b"))
+		f.Start("n1")
+		f.want("n1", policyCreating("a"), "waxwing policy apply")
 	})
 }
 

@@ -153,8 +153,10 @@ func (n *Node) reviewPolicyFileLocked() (_ *policyEdit, problem error) {
 		return nil, nil
 	}
 
-	// A node that is new, or comes from release 0.1.0, can tell an edit only while the first policy is in force.
-	canTell := baseline.Hash != "" || current.Version == 1 && strings.HasPrefix(current.By, byPolicyFile)
+	// A new or restored data folder has no baseline. The node can then tell an edit only if the policy in force is the
+	// first one, or came from its own file.
+	isFirst := current.Version == 1 && strings.HasPrefix(current.By, byPolicyFile)
+	canTell := baseline.Hash != "" || isFirst || current.By == byPolicyFile+n.options.ID
 	if !canTell || seen.Hash == baseline.Hash || seen.Hash == policy.Digest(current.Document) {
 		if err := datadir.SetPolicyBaseline(n.options.DataDir, seen); err != nil {
 			return nil, fmt.Errorf("store the hash of policy.file: %w", err)
