@@ -27,18 +27,18 @@ func CheckVariables(environment []string) error {
 	for _, variable := range environment {
 		name, value, _ := strings.Cut(variable, "=")
 		inSection := slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-		if value != "" && inSection && !slices.Contains(known, name) && !serviceVariable.MatchString(name) {
-			errs = append(errs, fmt.Errorf("the variable %s is not a setting; %s", name, suggestVariable(name, known)))
+		similar := slices.IndexFunc(known, func(setting string) bool { return lettersOf(setting) == lettersOf(name) })
+
+		switch {
+		case value == "" || slices.Contains(known, name) || serviceVariable.MatchString(name):
+		case similar >= 0:
+			errs = append(errs, fmt.Errorf("the variable %s is not a setting; did you mean %s?", name, known[similar]))
+		case inSection:
+			errs = append(errs, fmt.Errorf("the variable %s is not a setting; correct or unset it; to list the settings, "+
+				"run: waxwing config init", name))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func suggestVariable(name string, known []string) string {
-	for _, candidate := range known {
-		if strings.ReplaceAll(candidate, "_", "") == strings.ReplaceAll(name, "_", "") {
-			return "did you mean " + candidate + "?"
-		}
-	}
-	return "correct or unset it; to list the settings, run: waxwing config init"
-}
+func lettersOf(name string) string { return strings.ToUpper(strings.ReplaceAll(name, "_", "")) }

@@ -75,8 +75,10 @@ Exit codes:
 			if err := clientconfig.CheckVariables(a.Environ, protectingVariables...); err != nil {
 				return cli.UsageError("%w", err)
 			}
-			if err := config.CheckVariables(a.Environ); err != nil && readsNodeSettings(c) {
-				return cli.UsageError("%w", err)
+			if readsNodeSettings(c) {
+				if err := config.CheckVariables(a.Environ); err != nil {
+					return cli.UsageError("%w", err)
+				}
 			}
 			if err := a.CheckFlags(); err != nil {
 				return err
