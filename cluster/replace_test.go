@@ -220,8 +220,8 @@ func TestLostDisksOfFive(t *testing.T) {
 	})
 }
 
-// TestRemovedNamesReturn shrinks and grows: old disks stay out, and so do empty ones until an admin joins them. A member
-// that has missed all of it follows a leader whose disk it has never seen.
+// TestRemovedNamesReturn shrinks and grows: old disks stay out, and so do empty ones until an admin joins them. A
+// member that has missed all of it follows a leader whose disk it has never seen.
 func TestRemovedNamesReturn(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inPods(t, fiveIDs, func(t *testing.T, s *pods) {

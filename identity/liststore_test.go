@@ -156,8 +156,10 @@ func TestMirrorThatIsBehindLocksNobodyOut(t *testing.T) {
 		s.restart()
 		s.source.OfferLists(mirrorURL, expired, nil)
 		s.offer(s.issuing.list(time.Hour, s.bad.Leaf))
-		presentTo(s.source, &s.good) // The node learns the signer.
-		s.source.Reload()
+		_, _ = presentTo(s.source, &s.good) // The node learns the signer.
+		if err := s.source.Reload(); err != nil {
+			s.Fatal(err)
+		}
 		s.want("with a mirror that is behind", "", identity.ReasonRevoked)
 		s.wantProblem("")
 	})

@@ -80,6 +80,12 @@ func (p *Peer) Chain() (der []byte) {
 	return der
 }
 
+// ParseChain returns the certificates of a result of Peer.Chain.
+func ParseChain(der []byte) []*x509.Certificate {
+	presented, _ := x509.ParseCertificates(der) // The handshake has parsed them before.
+	return presented
+}
+
 // Who returns the attributes of the peer for log lines.
 func (p *Peer) Who() []any {
 	list := []any{"identity", string(p.Principal), "serial", p.Serial}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,8 +40,8 @@ type Environment struct {
 	AccountDir string // has the files token and ca.crt; default: AccountDir
 	APIServer  string // "host:port"; default: from the variables that Kubernetes sets
 
-	// NodeRoots returns the node's current roots, which also verify the issuers that have a URL. It may be nil.
-	NodeRoots func() []*x509.Certificate
+	// Node has the node's current roots, which also verify the issuers that have a URL. It may be nil.
+	Node *identity.Source
 }
 
 // CheckURL returns an error unless an issuer's name is a URL at which discovery can begin.
@@ -72,8 +71,8 @@ func (e *Environment) fetch(ctx context.Context, issuer string) (Issuer, error) 
 func (e *Environment) discover(ctx context.Context, issuer string) (keySet, error) {
 	roots := publicroots.Pool()
 	roots.AppendCertsFromPEM(e.RootsPEM)
-	if e.NodeRoots != nil {
-		for _, root := range e.NodeRoots() {
+	if e.Node != nil {
+		for _, root := range e.Node.Roots() {
 			roots.AddCert(root)
 		}
 	}

@@ -61,7 +61,7 @@ type Issuer struct {
 // New builds an issuer.
 func New(o Options) *Issuer {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
-	o.OIDC.NodeRoots = o.Identity.Roots
+	o.OIDC.Node = o.Identity
 	i := &Issuer{options: o,
 		addresses:  newRateLimiter(requestsPerSecond, requestsBurst),
 		identities: newRateLimiter(requestsPerSecond, requestsBurst),

@@ -3,7 +3,6 @@ package kafkasession
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"iter"
 	"net"
 	"slices"
@@ -68,8 +67,7 @@ func MayStayMember(n *session.Node) kafkagroup.Allowed {
 			}
 		}
 
-		presented, _ := x509.ParseCertificates(chain) // The handshake has parsed them before.
-		credential := n.Authority.CredentialOf(identity.Principal(principal), presented)
+		credential := n.Authority.CredentialOf(identity.Principal(principal), identity.ParseChain(chain))
 		return subject.DecideGroup(group).Allow && n.Authority.CheckCredential(credential) == nil
 	}
 }
