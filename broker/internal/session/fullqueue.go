@@ -106,10 +106,12 @@ func (c *Caller) worksFor(queue *state.Topic) func(group topic.Name) bool {
 // bytes is the size of its records. The caller must call endTickets once the publish has its outcome.
 func (p *publication) admit(t *state.Topic, b *state.PublishBatch, bytes int) *apierror.Error {
 	fail := p.caller.Node.checkStorage(t.Name, bytes)
+	if !t.Spec.Queue {
+		return fail
+	}
 
 	view := p.caller.Node.Replica.View()
 	switch {
-	case !t.Spec.Queue:
 	case fail != nil && p.dependenceOn(view, t) != drains:
 		// Workers make room in the quota, too.
 		fail = apierror.Rejected(protocol.CodeOverloaded, fail.Text()).WithLimit(fail.Limit()).WithDecision(fail.Decision())
@@ -118,7 +120,7 @@ func (p *publication) admit(t *state.Topic, b *state.PublishBatch, bytes int) *a
 		fail = p.takeRoom(view, t, b.Partition, backlog.Size{Records: uint64(b.Info.Count), Bytes: uint64(bytes)})
 	}
 
-	// A client that has lost the response must learn that its batch is stored, even if that batch has filled the limit.
+	// A client that has lost the response must learn that its batch is stored, even if that batch has filled the queue.
 	if fail != nil && p.isRepeat(view, b) {
 		return nil
 	}
