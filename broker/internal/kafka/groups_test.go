@@ -228,12 +228,11 @@ func rightLostWhileJoining(t *testing.T, c *brokertest.Cluster, ops *client.Clie
 	_, err := admin.New(ops).Policy().Apply(t.Context(),
 		admin.PolicyChange{Expect: 1, Document: []byte(strings.Replace(rights, "billing", "other", 1))})
 	want(t, err, nil)
+	synctest.Wait() // The coordinator removes the member.
 	want(t, m.join("orders"), 0)
 	a, err := app.Receive(q)
 	want(t, err, nil)
 	want(t, a.(*kmsg.JoinGroupResponse).ErrorCode, api.GroupAuthorizationFailed)
-	want(t, len(m.describe().Members), 2)
-	time.Sleep(6 * time.Second)
 	want(t, len(m.describe().Members), 1)
 }
 
