@@ -31,7 +31,7 @@ func (s *Source) listProblemsLocked() []string {
 
 	// The list of an unrelated CA looks like that of an issuer whose first client is still to come. That is normal beside
 	// a list that counts, as when an intermediate is replaced.
-	counts := func(l activeList) bool { return !l.gone && l.knownSigner() != nil }
+	counts := func(l activeList) bool { return !l.superseded && l.knownSigner() != nil }
 	waiting := offeredUnverified(files.lists)
 	if len(waiting) > 0 && !slices.ContainsFunc(files.lists, counts) {
 		problems = append(problems, fmt.Sprintf("no revocation list from tls.crl or tls.crl_urls can be verified yet: "+
@@ -108,7 +108,7 @@ func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems [
 		}
 
 		covers := func(l activeList) bool { return l.isAt(point.urls) && l.signedBy(point.issuer) }
-		isRenewed := func(l activeList) bool { return covers(l) && !l.gone }
+		isRenewed := func(l activeList) bool { return covers(l) && !l.superseded }
 
 		switch {
 		case slices.ContainsFunc(lists, isRenewed):
@@ -130,7 +130,7 @@ func (n *namedPoints) withoutList(lists []activeList, now time.Time) (problems [
 // hasOnlyListsOfOtherKeys reports whether the sources offer lists under the name of a CA, but none that it has signed.
 // That happens if a CA gets a new key, and its operator expects the new lists to cover the old certificates.
 func hasOnlyListsOfOtherKeys(issuer *x509.Certificate, lists []activeList) bool {
-	hasName := func(l activeList) bool { return !l.gone && l.names(issuer) }
-	isSigned := func(l activeList) bool { return !l.gone && l.signedBy(issuer) }
+	hasName := func(l activeList) bool { return !l.superseded && l.names(issuer) }
+	isSigned := func(l activeList) bool { return !l.superseded && l.signedBy(issuer) }
 	return slices.ContainsFunc(lists, hasName) && !slices.ContainsFunc(lists, isSigned)
 }

@@ -66,7 +66,7 @@ type keptList struct {
 // activeList is a list in one snapshot.
 type activeList struct {
 	*revocationList
-	gone bool // A newer list has come, or none will, because its sources offer no list of its scope any more.
+	superseded bool // A newer list has come, or none will, because its sources offer no list of its scope any more.
 }
 
 func newListStore(o *Options) *listStore {
@@ -376,7 +376,7 @@ func (s *listStore) errorOf(name string) error {
 // offeredUnverified returns the lists that have a source, but whose signer is unknown.
 func offeredUnverified(lists []activeList) (waiting []activeList) {
 	for _, l := range lists {
-		if !l.gone && l.knownSigner() == nil {
+		if !l.superseded && l.knownSigner() == nil {
 			waiting = append(waiting, l)
 		}
 	}
@@ -396,8 +396,8 @@ func stale(lists []activeList, now time.Time) (old []*revocationList) {
 // isRetired reports whether nobody needs a newer list in place of this one. Its revocations still count.
 func (l activeList) isRetired(all []activeList, now time.Time) bool {
 	signer := l.knownSigner()
-	if !l.gone || signer == nil || now.After(signer.NotAfter) {
-		return l.gone
+	if !l.superseded || signer == nil || now.After(signer.NotAfter) {
+		return l.superseded
 	}
 
 	return slices.ContainsFunc(all, func(other activeList) bool {

@@ -188,7 +188,7 @@ func lookUp(lists []activeList, c, issuer *x509.Certificate) (listed bool, end t
 		_, on := l.serials[renewalchain.ID(SerialText(c.SerialNumber))]
 		listed = listed || on
 
-		if l.gone {
+		if l.superseded {
 			endsOfGone = append(endsOfGone, l.NextUpdate)
 		} else {
 			ends = append(ends, l.NextUpdate)

@@ -32,16 +32,18 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 		}
 		return cmd, fail
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
-		if fail != nil || r.Status == state.StatusDuplicate {
-			uncount()
-		}
 		if fail != nil {
+			if fail.Outcome() != protocol.OutcomeUnknown {
+				uncount()
+			}
 			return nil, fail
 		}
 		n.countPublished(c.Node.Metrics)
 
 		// The record is written a second time at its delivery. If it is canceled, as many bytes of others may be requeued.
-		if r.Status != state.StatusDuplicate {
+		if r.Status == state.StatusDuplicate {
+			uncount()
+		} else {
 			c.chargePublish(n.bytes)
 		}
 		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: r.DueMs,

@@ -181,6 +181,8 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	see(t, submit("tests:", pagetest.Attack, ""), 200, "cannot be applied", "!Apply to")
 	see(t, submit("[publish]", "[manage]", "x"), 200, "test fails", "!Apply to")
 	see(t, submit("observe, admin", "observe", ""), 200, "lock out", "!Apply to")
+	see(t, submit("[publish]", "[publish, consume, manage], groups: [other]", ""), 200, "Warning: ",
+		"give manage a rule of its own")
 	checked := find(see(t, submit("secret", "us", ""), 200, "Changes for 1 of 3", "− deny subscribe orders.secret",
 		"+ deny subscribe orders.us"), `name="apply" value="(.*?)"`)[0]
 	see(t, submit("secret", "other", checked), 200, "Not applied")
