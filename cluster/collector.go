@@ -10,7 +10,9 @@ import (
 type collector struct {
 	replica *Replica
 
-	leads, term, applyLag, lag, leaderContact, peerContact, peerLag, clockAhead, unerased, full, slow *prometheus.Desc
+	leads, term, applyLag, lag, uncommitted, leaderContact, peerContact, peerLag *prometheus.Desc
+
+	clockAhead, unerased, full, slow *prometheus.Desc
 
 	archiveAge, archiveGap, archiveFailing, oldKeys, removedKeys, unfenced *prometheus.Desc
 
@@ -32,6 +34,8 @@ func newCollector(replica *Replica) *collector {
 			"On the leader: time since a node has answered, or since the election.", []string{"peer"}, nil),
 		peerLag: prometheus.NewDesc("waxwing_raft_peer_lag_entries",
 			"On the leader: entries that a node did not have in its log when it last answered.", []string{"peer"}, nil),
+		uncommitted: prometheus.NewDesc("waxwing_raft_uncommitted_entries",
+			"On the leader: entries that a majority has not stored yet.", nil, nil),
 		clockAhead: prometheus.NewDesc("waxwing_clock_ahead_seconds",
 			"How far this node's clock is ahead of log time, on which the nodes agree; below 0 = behind.", nil, nil),
 		full: prometheus.NewDesc("waxwing_storage_full", "1 while the disk is below its guard, and no more can be freed: "+
@@ -70,8 +74,9 @@ func newCollector(replica *Replica) *collector {
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{c.leads, c.term, c.applyLag, c.lag, c.leaderContact, c.peerContact, c.peerLag,
-		c.clockAhead, c.unerased, c.full, c.archiveAge, c.archiveGap, c.archiveFailing, c.oldKeys, c.removedKeys,
-		c.slow, c.unfenced, c.tierBytes, c.tierLocal, c.tierBacklog, c.tierFailing, c.tierFailures, c.tierDown, c.tierUp} {
+		c.uncommitted, c.clockAhead, c.unerased, c.full, c.archiveAge, c.archiveGap, c.archiveFailing, c.oldKeys,
+		c.removedKeys, c.slow, c.unfenced, c.tierBytes, c.tierLocal, c.tierBacklog, c.tierFailing, c.tierFailures,
+		c.tierDown, c.tierUp} {
 		ch <- d
 	}
 }
@@ -110,6 +115,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 
 	if status.Ready && status.Leader != "" {
 		gauge(c.unfenced, float64(len(unfenced(replica.View()))))
+	}
+
+	if leads {
+		gauge(c.uncommitted, float64(status.Last-min(replica.node.CommitIndex(), status.Last)))
 	}
 
 	if status.Leader != "" {

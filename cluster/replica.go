@@ -361,7 +361,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		directory: r.network.directory, resetPolicy: r.resetPolicy, resetRevocations: r.resetRevocations,
 		reads: r.reads, awaitsVersion: &r.awaitsVersion}
 	wg.Go(func() {
-		if err := r.node.Run(ctx, start.onBarrierError); err != nil {
+		if err := r.node.Run(ctx, r.catchUpLogTime, start.onBarrierError); err != nil {
 			r.fail(err)
 		}
 	})

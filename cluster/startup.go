@@ -53,7 +53,7 @@ func (s *startup) run(ctx context.Context) error {
 	defer tick.Stop()
 
 	// The steps run in order. Each is repeated until it is done, at every tick and every change of the leader.
-	steps := []func(context.Context) (bool, error){s.isReplayed, s.checkCoverage, s.ensureClusterID, s.catchUpLogTime,
+	steps := []func(context.Context) (bool, error){s.isReplayed, s.checkCoverage, s.ensureClusterID,
 		s.ensureServedVersion, s.resetRevocations, s.resetPolicy}
 	for _, step := range steps {
 		for {
@@ -169,18 +169,6 @@ func (s *startup) ensureClusterID(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("name the cluster: %w", err)
 	}
 	return err == nil, nil
-}
-
-// catchUpLogTime advances the log time of a single node by its downtime, before any client sees the time. In a cluster,
-// the other nodes have kept log time running.
-func (s *startup) catchUpLogTime(ctx context.Context) (bool, error) {
-	if s.options.Peers == nil && !s.options.Recovering {
-		if err := s.timeSync.Synchronize(ctx); err != nil {
-			s.options.Logger.Warn(
-				"log time (the cluster's own clock) was not advanced by the downtime; see docs/runbooks/clocks.md", "error", err)
-		}
-	}
-	return true, nil
 }
 
 // ensureServedVersion reports whether the cluster version allows serving clients. If it does not and this node leads,

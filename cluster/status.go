@@ -69,7 +69,7 @@ type NodeInfo struct {
 	IssuerHosts, CAHosts                        []string
 	NeedsIssuer                                 bool
 	RenewalError, ReloadError, PolicyWarning    string
-	LimitedGroups                               string
+	LimitedGroups, NotReady                     string
 	OldCAInUse                                  time.Duration
 	CRLProblems, OIDCProblems, Settings         []string
 }
@@ -138,6 +138,7 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 		f.ReloadError = facts.ReloadError
 		f.PolicyWarning = facts.PolicyWarning
 		f.LimitedGroups = facts.LimitedGroups
+		f.NotReady = facts.NotReady
 		f.CRLProblems = facts.CRLProblems
 		f.OIDCProblems = facts.OIDCProblems
 		f.OldCAMs = facts.OldCAInUse.Milliseconds()
@@ -146,10 +147,6 @@ func (r *Replica) nodeFigures() protocol.NodeFigures {
 
 	return f
 }
-
-// CheckClock returns an error if this node's wall clock disagrees with the majority of the voters. It may ask them. A
-// node that reaches no majority passes.
-func (r *Replica) CheckClock(ctx context.Context) error { return r.clocks.Check(ctx) }
 
 // Status is the state of a replica.
 type Status struct {

@@ -182,6 +182,8 @@ type NodeFigures struct {
 	LagMs int64 `json:"lag_ms,omitempty" doc:"How long its oldest committed entry has waited to be applied."`
 
 	Settings []string `json:"settings,omitempty" doc:"Its settings that all nodes should share, each as KEY: JSON."`
+
+	NotReady string `json:"not_ready,omitempty" doc:"Why it fails its readiness check; empty if it passes."`
 }
 
 // NodeLagMax is the NodeFigures.LagMs from which a node counts as behind.

@@ -37,6 +37,16 @@ func (n *Node) checks() []web.Check {
 	}
 }
 
+// readinessError returns the error of the first check that fails.
+func (n *Node) readinessError() error {
+	for _, c := range n.checks() {
+		if err := c.Func(context.Background()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // replicaError says what the replica waits for, and what the operator can do. It returns nil if the replica is ready.
 func (n *Node) replicaError() error {
 	store := n.opened.Load()

@@ -20,10 +20,8 @@ func (n *Node) registerMetrics(background context.Context) {
 		ConstLabels: prometheus.Labels{"version": n.options.Version, "goversion": runtime.Version()}}).Set(1)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_ready", Help: "1 while every check of /readyz passes."},
 		func() float64 {
-			for _, c := range n.checks() {
-				if c.Func(background) != nil {
-					return 0
-				}
+			if n.readinessError() != nil {
+				return 0
 			}
 			return 1
 		})

@@ -386,6 +386,9 @@ func (n *Node) info() cluster.NodeInfo {
 	if n.options.SharedSettings != nil {
 		info.Settings = n.options.SharedSettings()
 	}
+	if err := n.readinessError(); err != nil {
+		info.NotReady = err.Error()
+	}
 	return n.withCA(info)
 }
 

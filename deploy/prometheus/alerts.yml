@@ -26,16 +26,35 @@ groups:
             has no contact with a majority, has damaged data, cannot use the policy, or its certificate has expired. A
             restart cures none of these.
 
+      # In Kubernetes, a pod that is gone has no series `up`. So a cluster counts for a day after its last scrape.
       - alert: WaxwingNoLeader
-        expr: min by (namespace, job) (waxwing_raft_leader_contact_seconds) > 10
+        expr: |-
+          (
+            group by (namespace, job) (last_over_time(waxwing_raft_leader_contact_seconds[1d]))
+            or max by (namespace, job) (up{job=~".*waxwing.*"}) == 0
+          )
+          unless min by (namespace, job) (waxwing_raft_leader_contact_seconds) <= 10
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster {{ $labels.job }} has no leader and acknowledges nothing"
+          summary: "No node of the cluster {{ $labels.job }} reports a leader"
           description: >-
-            A majority of the nodes is down, or they cannot reach each other's peer port. `waxwing cluster status` shows
-            which nodes answer, also without a leader. Bring them back with their disks; then nothing is lost. Only if
-            their disks are gone, follow docs/runbooks/lost-majority.md.
+            A majority of the nodes is down, or they cannot reach each other's peer port, so nothing is acknowledged.
+            `waxwing cluster status` shows which nodes answer, also without a leader. Bring them back with their disks;
+            then nothing is lost. Only if their disks are gone, follow docs/runbooks/lost-majority.md. If the status is
+            ok, Prometheus cannot scrape any node. If you have removed the cluster, silence this alert for a day.
+
+      - alert: WaxwingNoCommits
+        expr: |-
+          max by (namespace, job) (waxwing_raft_uncommitted_entries) > 0
+          unless sum by (namespace, job) (increase(waxwing_raft_commit_seconds_count[2m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster {{ $labels.job }} has a leader, but commits nothing"
+          description: >-
+            A majority of the nodes responds to the leader, but does not store its entries, so writes wait. `waxwing
+            cluster status` names a full disk or a missing encryption key. Otherwise check the network from the leader.
 
       - alert: WaxwingPeerLinkBreaks
         expr: increase(waxwing_peer_link_breaks_total[5m]) >= 5

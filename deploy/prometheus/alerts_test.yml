@@ -10,6 +10,7 @@ tests:
     input_series:
       - {series: 'up{job="waxwing", instance="a"}', values: 0x10}
       - {series: 'up{job="waxwing", instance="b"}', values: 1 1 1 0 0 1x5}
+      - {series: 'up{job="waxwing", instance="d"}', values: 1x10}
       - {series: 'up{job="postgres", instance="c"}', values: 0x10}
     promql_expr_test:
       - expr: &firing count by (alertname, job, instance, peer, group, limit) (ALERTS{alertstate="firing"})
@@ -43,6 +44,36 @@ tests:
         eval_time: 3m
         exp_samples:
           - {labels: '{alertname="WaxwingNoLeader", job="waxwing"}', value: 1}
+
+  - name: the last node dies or its pod is deleted, beside a healthy cluster and another program
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_leader_contact_seconds{job="waxwing"}', values: 0 60 120 stale}
+      - {series: 'waxwing_raft_leader_contact_seconds{job="waxwing-2"}', values: 0x60}
+      - {series: 'up{job="waxwing-3"}', values: 0x60}
+      - {series: 'up{job="waxwing-exporter"}', values: 1x60}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{alertname="WaxwingNoLeader", job="waxwing"}', value: 1}
+          - {labels: '{alertname="WaxwingNoLeader", job="waxwing-3"}', value: 1}
+          - {labels: '{alertname="WaxwingNodeDown", job="waxwing-3"}', value: 1}
+
+  - name: a leader commits nothing; a busy one and an idle one do not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_uncommitted_entries{job="waxwing"}', values: 4x10}
+      - {series: 'waxwing_raft_commit_seconds_count{job="waxwing"}', values: 9x10}
+      - {series: 'waxwing_raft_uncommitted_entries{job="waxwing-2"}', values: 4x10}
+      - {series: 'waxwing_raft_commit_seconds_count{job="waxwing-2"}', values: 0+9x10}
+      - {series: 'waxwing_raft_uncommitted_entries{job="waxwing-3"}', values: 0x10}
+      - {series: 'waxwing_raft_commit_seconds_count{job="waxwing-3"}', values: 9x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingNoCommits", job="waxwing"}', value: 1}
 
   - name: a follower does not answer
     interval: 1m

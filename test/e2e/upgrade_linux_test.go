@@ -127,6 +127,7 @@ func (u *upgrade) restart(program string, names ...string) {
 		u.load.some()
 		u.start(program, name)
 		u.Await(name)
+		u.expect(cmdtest.ExitOK, "can be stopped", u.next, "cluster", "status", "--ok-to-stop")
 		u.expect(cmdtest.ExitOK, "", program, "cluster", "transfer-leader", name)
 		u.work(name)
 	}

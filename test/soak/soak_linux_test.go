@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client/admin"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -57,6 +58,7 @@ func soak(t *testing.T, seed uint64, e ending) {
 	old.awaitCaughtUp(nodes)
 	maintain(old, seed)
 	disturb(old, seed)
+	coldStart(old)
 
 	s.logf("the site is lost; the way back is a %s", e.name)
 	durable, index := old.history(), old.committed()
@@ -69,10 +71,12 @@ func soak(t *testing.T, seed uint64, e ending) {
 	s.configureStandby(s.issuerSettings())
 	s.linkTier("frozen", "bucket")
 	e.recover(s, index)
+	tick.Pause(s.ctx, 2*clockError)
 	s.spawn(standby)
 	recovered := newLoad(s, []string{standby})
 	defer recovered.close()
 	defer s.cancel()
+	recovered.checkLogTime()
 	h, violations := h.Recover(recovered.kept(durable))
 	recovered.start(h.agreed())
 	recovered.awaitProgress()

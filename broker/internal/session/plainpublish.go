@@ -66,6 +66,6 @@ func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *apierror.Error {
 	if r.Key != nil {
 		info.Keys = 1
 	}
-	return cmp.Or(checkCompacted(t, info),
+	return cmp.Or(checkCompacted(t, info), a.caller.Node.checkTTL(info),
 		checkEachRecord(t, limits, func(l batch.Limits) error { return batch.Check(r, &l) }))
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -187,7 +188,7 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	if err != nil {
 		return b, apierror.From(n.Logger, err)
 	}
-	if fail := checkCompacted(t, info); fail != nil {
+	if fail := cmp.Or(checkCompacted(t, info), n.checkTTL(info)); fail != nil {
 		return b, fail
 	}
 	if info.Count != m.Count {

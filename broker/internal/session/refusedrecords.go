@@ -19,7 +19,8 @@ type recordRule struct {
 }
 
 // recordRules returns what checkBatch and checkBlob demand of each record for a topic.
-func recordRules(t *state.Topic, limits batch.Limits) []recordRule {
+func recordRules(n *Node, t *state.Topic, limits batch.Limits) []recordRule {
+	awaitsClock := n.Replica.AwaitsClockAcceptance()
 	topicBytes := t.Spec.MaxMessageBytes
 	return []recordRule{
 		{func(r batch.Traits) bool { return r.Headers > limits.Headers() }, protocol.CodeTooLarge,
@@ -32,6 +33,7 @@ func recordRules(t *state.Topic, limits batch.Limits) []recordRule {
 			"event time: " + batch.ErrEventAhead.Error()},
 		{func(r batch.Traits) bool { return t.Spec.Compact && !r.HasKey }, protocol.CodeInvalid, needsKeyText(t)},
 		{func(r batch.Traits) bool { return t.Spec.Compact && r.HasTTL }, protocol.CodeInvalid, noTTLText(t)},
+		{func(r batch.Traits) bool { return awaitsClock && r.HasTTL }, protocol.CodeInvalid, awaitsClockText},
 		{func(r batch.Traits) bool { return topicBytes > 0 && uint64(r.Bytes) > topicBytes }, protocol.CodeTooLarge,
 			fmt.Sprintf("the record is too large: max_message_bytes (max.message.bytes) of topic %s is %d; send less, or "+
 				"raise it", t.Name, topicBytes)},
@@ -46,7 +48,7 @@ func nameRefusedRecords(n *Node, t *state.Topic, m *protocol.PublishBatch, fail 
 	}
 
 	limits := n.batchLimits(t)
-	rules := recordRules(t, limits)
+	rules := recordRules(n, t, limits)
 	refused := make([]protocol.RefusedRecords, len(rules))
 	for i, rule := range rules {
 		refused[i] = protocol.RefusedRecords{Code: rule.code, Text: rule.text}

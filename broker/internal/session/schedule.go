@@ -69,6 +69,9 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 	if batch.IsCompressed(m.Records) {
 		return nil, apierror.Invalid("a scheduled record cannot be compressed")
 	}
+	if p.caller.Node.Replica.AwaitsClockAcceptance() {
+		return nil, apierror.Invalid("%s", awaitsClockText)
+	}
 	if m.DueMs < 0 || m.DueMs-nowMs > state.ScheduleAheadMax {
 		return nil, apierror.Invalid("the record is due %s, but records can be delayed by at most a year",
 			time.UnixMilli(m.DueMs).UTC().Format(time.RFC3339))

@@ -18,8 +18,7 @@ const (
 	// tolerance is how far two clocks may differ and still agree. It is well below identity.Backdate.
 	tolerance = time.Minute
 
-	compareInterval = 3 * time.Second        // how long the clocks of other nodes count as known
-	lastAnswerWait  = 500 * time.Millisecond // for the other voters, once a majority agrees
+	compareInterval = 3 * time.Second // how long the clocks of other nodes count as known
 )
 
 // Comparer tells whether this node's wall clock agrees with those of the voters. Log time alone cannot tell: it is
@@ -27,6 +26,7 @@ const (
 type Comparer struct {
 	options Options
 	isolate atomic.Bool // see Isolates
+	isWrong atomic.Bool // in the last round of Run, this node's clock differed from the majority's
 
 	turn   chan struct{} // Held while the voters are asked, so that many renewals share one round.
 	latest round         // Guarded by turn.
@@ -64,16 +64,25 @@ func (c *Comparer) Check(ctx context.Context) error {
 // Isolates reports whether this node's wrong clock makes it refuse a voter's certificate. Then it should not lead.
 func (c *Comparer) Isolates() bool { return c.isolate.Load() }
 
+// AwaitsAcceptance reports whether the clocks are so far ahead of log time that only AcceptClocks advances it.
+func (c *Comparer) AwaitsAcceptance(ctx context.Context) bool {
+	ahead := duration(c.options.WallClock().UnixMilli() - c.options.Clock.NowMs())
+	return ahead > StepMax && !c.isWrong.Load() && c.Check(ctx) == nil
+}
+
 // Run keeps Isolates current until ctx ends. It asks no other node while the wall clock is near log time.
 func (c *Comparer) Run(ctx context.Context) {
 	for range tick.Every(ctx, compareInterval) {
 		if c.aheadOfLogTime().Abs() <= tolerance {
+			c.isWrong.Store(false)
 			c.isolate.Store(false)
 			continue
 		}
 
 		r, err := c.recentRound(ctx)
-		c.isolate.Store(err == nil && r.untimely && c.judge(&r) != nil)
+		isWrong := err == nil && c.judge(&r) != nil
+		c.isWrong.Store(isWrong)
+		c.isolate.Store(isWrong && r.untimely)
 	}
 }
 
@@ -157,38 +166,22 @@ func (c *Comparer) ask(ctx context.Context) round {
 	others := raftnode.Without(voters, c.options.Node.ID())
 	r := round{voters: len(voters), votes: len(others) < len(voters)}
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
 	var mu sync.Mutex
-	var giveUp *time.Timer
-	read := func(voter raft.ServerAddress) {
-		clock, err := c.options.ClockOf(ctx, voter)
+	askEach(ctx, others, lastAnswerWait, func(ctx context.Context, voter raft.Server) bool {
+		clock, err := c.options.ClockOf(ctx, voter.Address)
 
 		mu.Lock()
 		defer mu.Unlock()
 
 		if err != nil {
 			r.untimely = r.untimely || identity.IsUntimely(err)
-			return
+			return false
 		}
 
-		// A dead voter must not delay renewals. A living one gets a moment, because it would log a broken handshake.
 		r.others = append(r.others, reading{clock: clock, at: time.Now()})
-		if giveUp == nil && r.confirms(c.options.WallClock()) {
-			giveUp = time.AfterFunc(lastAnswerWait, cancel)
-		}
-	}
+		return r.confirms(c.options.WallClock())
+	})
 
-	var requests sync.WaitGroup
-	for _, voter := range others {
-		requests.Go(func() { read(voter.Address) })
-	}
-	requests.Wait()
-
-	if giveUp != nil {
-		giveUp.Stop()
-	}
 	r.ended = time.Now()
 	return r
 }

@@ -20,10 +20,10 @@ const (
 	syncInterval = 30 * time.Second // between two comparisons with the wall clocks
 
 	// Log time runs faster or slower to remove a difference of up to stepMin. If the wall clocks are further ahead, the
-	// cluster was stopped or its machines slept. Then log time is set, by up to stepMax at once; an admin can allow
+	// cluster was stopped or its machines slept. Then log time is set, by up to StepMax at once; an admin can allow
 	// more.
 	stepMin = 2 * time.Second
-	stepMax = 7 * 24 * time.Hour
+	StepMax = 7 * 24 * time.Hour
 
 	warnAbove = 5 * time.Second // a node logs a warning if its wall clock is further from log time
 )
@@ -61,7 +61,7 @@ func (s *Synchronizer) Run(ctx context.Context) {
 	logged := ""
 	s.options.Node.Leader().Lead(ctx, func(ctx context.Context) {
 		for pause := time.Second; tick.Pause(ctx, pause); pause = syncInterval {
-			err := s.Synchronize(ctx)
+			err := s.synchronize(ctx)
 			if err != nil && ctx.Err() == nil && err.Error() != logged {
 				s.options.Logger.Warn("log time (the cluster's own clock) keeps running, but was not adjusted to the clocks of "+
 					"the nodes; the leader tries again", "error", err)
@@ -71,24 +71,41 @@ func (s *Synchronizer) Run(ctx context.Context) {
 	})
 }
 
-// Synchronize moves log time towards the wall clocks of a majority of the voters. It jumps only forward; otherwise it
+// CatchUp makes the jump that is due after a stop of the cluster. A new leader calls it before it takes writes, which
+// would otherwise begin their delays and times to live in the past. It asks the voters only if this node's clock differs
+// from log time, or if the node is starting, so an ordinary election does not wait. It returns only errors of commit.
+func (s *Synchronizer) CatchUp(ctx context.Context, starting bool, commit func(context.Context, []byte) error) error {
+	isCurrent := !starting && duration(s.OwnAheadMs()).Abs() <= stepMin
+	if isCurrent || s.options.Clock.NowMs() == 0 {
+		return nil
+	}
+
+	// A leader whose clock is wrong may be unable to ask anybody. Run tries again, and reports what fails.
+	aheadMs, err := s.majorityAheadMs(ctx, lastAnswerWait)
+	if ahead := duration(aheadMs); err != nil || ahead <= stepMin || ahead > StepMax {
+		return nil
+	}
+	return s.step(ctx, aheadMs, commit)
+}
+
+// synchronize moves log time towards the wall clocks of a majority of the voters. It jumps only forward; otherwise it
 // lets log time run faster or slower.
-func (s *Synchronizer) Synchronize(ctx context.Context) error {
-	aheadMs, err := s.majorityAheadMs(ctx)
+func (s *Synchronizer) synchronize(ctx context.Context) error {
+	aheadMs, err := s.majorityAheadMs(ctx, syncInterval)
 	if err != nil {
 		return err
 	}
 
 	s.checkWallClock()
 	switch ahead := duration(aheadMs); {
-	case ahead > stepMax:
+	case ahead > StepMax:
 		s.options.Clock.slew(0, syncInterval)
 		return fmt.Errorf("the clocks are %v ahead of log time (the cluster's own clock), and may be wrong: check them, "+
 			"then run: waxwing cluster accept-clock", ahead.Round(time.Second))
 	case ahead > stepMin:
-		_, err = s.step(ctx, aheadMs)
+		_, err = s.proposeStep(ctx, aheadMs)
 		return err
-	case ahead < -stepMax: // running slower for years would not help
+	case ahead < -StepMax: // running slower for years would not help
 		aheadMs = 0
 	}
 
@@ -97,20 +114,29 @@ func (s *Synchronizer) Synchronize(ctx context.Context) error {
 }
 
 // step sets log time forward, on all nodes.
-func (s *Synchronizer) step(ctx context.Context, byMs int64) (index uint64, err error) {
+func (s *Synchronizer) step(ctx context.Context, byMs int64, commit func(context.Context, []byte) error) error {
 	from := s.options.Clock.NowMs()
-	_, index, err = s.options.Propose(ctx, state.Encode(&state.AdvanceTime{ToMs: from + byMs}))
+	err := commit(ctx, state.Encode(&state.AdvanceTime{ToMs: from + byMs}))
 	if err == nil {
 		s.options.Logger.Info("log time jumped forward to match the clocks of the nodes", "from",
 			time.UnixMilli(from).UTC(), "by", time.Duration(byMs)*time.Millisecond)
 	}
+	return err
+}
+
+// proposeStep is step for a leader that takes writes. It returns the index of the entry.
+func (s *Synchronizer) proposeStep(ctx context.Context, byMs int64) (index uint64, err error) {
+	err = s.step(ctx, byMs, func(ctx context.Context, cmd []byte) (err error) {
+		_, index, err = s.options.Propose(ctx, cmd)
+		return err
+	})
 	return index, err
 }
 
 // AcceptClocks sets log time to the wall clocks however far they are ahead: an admin says that they are right. It
 // returns the index of the entry. Errors of the proposal are *propose.OutcomeError; after others nothing was proposed.
 func (s *Synchronizer) AcceptClocks(ctx context.Context) (uint64, error) {
-	ahead, err := s.majorityAheadMs(ctx)
+	ahead, err := s.majorityAheadMs(ctx, lastAnswerWait)
 	if err != nil {
 		return 0, fmt.Errorf("log time stays as it is: %w", err)
 	}
@@ -118,7 +144,7 @@ func (s *Synchronizer) AcceptClocks(ctx context.Context) (uint64, error) {
 		return 0, errors.New("the clocks are not ahead of log time, which never goes back; compare them: waxwing " +
 			"cluster status")
 	}
-	return s.step(ctx, ahead)
+	return s.proposeStep(ctx, ahead)
 }
 
 // Begin lets log time begin in a new cluster, at the time that a majority of the voters' clocks have reached.
@@ -128,7 +154,7 @@ func (s *Synchronizer) Begin(ctx context.Context) error {
 	}
 
 	// Log time is still 0, so the distance of the clocks from it is their Unix time.
-	ms, err := s.majorityAheadMs(ctx)
+	ms, err := s.majorityAheadMs(ctx, syncInterval)
 	if err == nil {
 		s.options.Clock.Set(ms)
 	}
@@ -137,33 +163,28 @@ func (s *Synchronizer) Begin(ctx context.Context) error {
 
 // majorityAheadMs returns how far a majority of the voters' clocks is ahead of log time. The result is negative if a
 // majority is behind, and 0 if neither side has a majority. So a minority of wrong clocks cannot move log time.
-func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
+// Once a majority has answered, the other nodes get at most grace.
+func (s *Synchronizer) majorityAheadMs(ctx context.Context, grace time.Duration) (int64, error) {
 	if s.options.AheadMs == nil {
 		return s.OwnAheadMs(), nil
 	}
 
-	var requests sync.WaitGroup
 	var mu sync.Mutex
 	var answers []int64
-	voters := 0
-	for _, server := range s.options.Node.Servers() {
-		votes := server.Suffrage == raft.Voter
-		if votes {
-			voters++
+	voters := len(s.options.Node.Voters())
+
+	// Nodes without a vote are asked too, because the request tells them log time.
+	askEach(ctx, s.options.Node.Servers(), grace, func(ctx context.Context, server raft.Server) bool {
+		ahead, err := s.aheadMs(ctx, server)
+
+		mu.Lock()
+		defer mu.Unlock()
+		if server.Suffrage == raft.Voter && err == nil {
+			answers = append(answers, ahead)
 		}
+		return len(answers) > voters/2
+	})
 
-		// Nodes without a vote are asked too, because the request tells them log time.
-		requests.Go(func() {
-			ahead, err := s.aheadMs(ctx, server)
-			mu.Lock()
-			defer mu.Unlock()
-			if votes && err == nil {
-				answers = append(answers, ahead)
-			}
-		})
-	}
-
-	requests.Wait()
 	if len(answers) <= voters/2 {
 		return 0, fmt.Errorf("%d of %d voters reported their time", len(answers), voters)
 	}
@@ -210,7 +231,7 @@ func (s *Synchronizer) checkWallClock() {
 		return
 	}
 
-	if wrong && ahead > stepMax {
+	if wrong && ahead > StepMax {
 		s.options.Logger.Warn("log time is far behind the clock of this node; if the cluster was stopped for that long, "+
 			"run: waxwing cluster accept-clock; otherwise set the clock", "ahead", ahead)
 	} else if wrong {

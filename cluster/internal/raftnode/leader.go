@@ -86,13 +86,18 @@ func (n *Node) announce() {
 }
 
 // Run makes this node Ready after each election that it wins, until ctx ends. For that it waits for a barrier, an entry
-// that is applied after all earlier ones. A barrier that fails is reported to failed, and repeated. Run returns nil or
-// ErrStuckTransfer.
-func (n *Node) Run(ctx context.Context, failed func(error)) error {
+// that is applied after all earlier ones, and then for prepare. If either fails, that is reported to failed, and both
+// are repeated. Run returns nil or ErrStuckTransfer.
+func (n *Node) Run(ctx context.Context, prepare func(context.Context) error, failed func(error)) error {
 	for l := range n.leader.Changes(ctx) {
 		elected := time.Now()
 		for l.Self && !l.Ready && n.leader.Get() == l && ctx.Err() == nil {
-			if err := Await(ctx, n.Raft().Barrier(0)); err == nil {
+			err := Await(ctx, n.Raft().Barrier(0))
+			if err == nil {
+				err = prepare(ctx)
+			}
+
+			if err == nil {
 				n.readyTerm.Store(l.Term)
 				n.announce()
 			} else if errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(elected) > transferTimeMax {

@@ -158,7 +158,7 @@ func printCluster(ctx context.Context, a *cli.App, show func(*admin.ClusterInfo)
 
 	return a.WithDial(ctx, dial,
 		func(ctx context.Context, c *client.Client) error {
-			info, err := admin.New(c).Cluster().Status(ctx)
+			info, err := probeStatus(ctx, admin.New(c).Cluster().Status)
 			if err != nil {
 				return err
 			}
@@ -506,9 +506,9 @@ needed after the whole cluster was stopped for more than 7 days; after shorter s
 automatically. If the clocks are more than 7 days ahead, they may be wrong, so an administrator must
 confirm them. Check them first (CLOCK_MS in 'waxwing cluster status'): log time never goes back.
 
-Until you run this command, everything works, but new records get a time from before the stop.
-Records do not age while the cluster is stopped, so retention by age does not delete records because
-of the stop.`,
+Until you run this command, records with a TTL or a delay are refused, and other records get a time
+from before the stop. The same holds after the restore of a backup that is older than 7 days.
+Retention by age does not count the time of a stop, so this command deletes no records by their age.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Set log time to the time of the nodes' clocks? This cannot be undone."

@@ -16,14 +16,14 @@ const (
 )
 
 func newClusterStatus(a *cli.App) *cobra.Command {
-	var check bool
+	var check, okToStop bool
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether all is well, and the state of each node",
 		Long: `Show whether all is well, and the state of each node. The connected node asks the others, for at most
 2 s. The first line begins with "ok" or "NOT OK". Each problem follows the table: no leader, a node
-that is unreachable, stuck or catching up, a wrong clock, a full disk, trouble with a certificate, a
-key or a link, a fence, and a failing archive or tier.
+that is unreachable, stuck, catching up or not ready, a wrong clock, a full disk, trouble with a
+certificate, a key or a link, a fence, and a failing archive or tier.
 
 LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
 last entry that it has applied to the newest one. CLOCK_MS is how far its clock is ahead of log time,
@@ -44,23 +44,37 @@ ago that was current, and whether it has a gap or fails. With tiered topics, the
 how much of them is in the bucket, on a disk, and due to move, and why the tier fails on any node.
 
 Exit code 7 means that the connected node knows no leader. The table is printed nevertheless. With
---check, any other problem gives exit code 1.`,
+--check, any other problem gives exit code 1.
+
+--ok-to-stop answers only whether you may stop a node now. It exits with code 1 unless the cluster
+could lose any one voter and go on at once. That takes at least three voters. A voter counts if it is
+ready, has room on its disk, and catches up with the leader within 2 s.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			var problems []string
+			var stopErr error
 			err := printCluster(c.Context(), a, func(info *admin.ClusterInfo) error {
 				problems = clusterProblems(info)
+				stopErr = checkRedundancy(info)
 				return printStatus(a, info, problems)
 			})
 
-			if err == nil && check && len(problems) > 0 {
+			switch {
+			case err != nil:
+				return err
+			case okToStop && stopErr != nil:
+				return &cli.ExitError{Code: cli.ExitFailure, Err: stopErr}
+			case check && len(problems) > 0:
 				return &cli.ExitError{Code: cli.ExitFailure}
+			case okToStop:
+				a.Infof("any one node can be stopped")
 			}
-			return err
+			return nil
 		},
 	}
 
 	c.Flags().BoolVar(&check, "check", false, "exit with code 1 unless all is well")
+	c.Flags().BoolVar(&okToStop, "ok-to-stop", false, "exit with code 1 unless any one node can be stopped now")
 	return c
 }
 
@@ -69,10 +83,11 @@ func printStatus(a *cli.App, info *admin.ClusterInfo, problems []string) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(struct {
 			OK       bool     `json:"ok"`
+			OKToStop bool     `json:"ok_to_stop"`
 			Problems []string `json:"problems"`
 			Warnings []string `json:"warnings,omitempty"`
 			*admin.ClusterInfo
-		}{len(problems) == 0, problems, clusterWarnings(info), info})
+		}{len(problems) == 0, checkRedundancy(info) == nil, problems, clusterWarnings(info), info})
 	}
 
 	table, out := shortTable(info), a.Stdout

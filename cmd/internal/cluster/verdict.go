@@ -51,9 +51,21 @@ func clusterProblems(info *admin.ClusterInfo) []string {
 	leadMs := logTimeLeadMs(info.Members)
 	for _, m := range info.Members {
 		m.AheadMs += leadMs
-		for _, problem := range nodeProblems(&m, info.Leader != "") {
+		own := nodeProblems(&m, info.Leader != "")
+
+		// Another problem of the node, a fence or a missing leader usually says better why it is not ready.
+		if len(own) == 0 && m.NotReady != "" && info.Leader != "" && info.ReplacedBy == "" {
+			own = []string{"it is not ready: " + m.NotReady}
+		}
+		for _, problem := range own {
 			problems = append(problems, "node "+m.ID+": "+problem)
 		}
+	}
+
+	// Nodes may disagree on the leader for a moment, which is no problem of any one of them.
+	err := checkRedundancy(info)
+	if err != nil && len(problems) == 0 && info.ReplacedBy == "" && len(votersOf(info)) >= redundantVotersMin {
+		problems = append(problems, err.Error())
 	}
 
 	problems = append(problems, slices.Concat(keyProblems(info.Members), fenceProblems(info))...)

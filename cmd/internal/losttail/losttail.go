@@ -3,9 +3,11 @@ package losttail
 import (
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -48,6 +50,10 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
 
 	a.Infof(`- Check 'waxwing revoke ls' and the policy before clients connect, and repeat the changes after %s that are
   missing. Until then, a certificate or a permission that you had withdrawn works again.`, cli.FormatTime(d.Time))
+	if time.Since(d.Time) > cluster.ClockStepMax {
+		a.Infof(`- The last entry is more than 7 days old. Once the node runs, check the clocks, and run 'waxwing cluster
+  accept-clock'. Until then, records with a TTL or a delay are refused.`)
+	}
 	a.Infof("See docs/runbooks/lost-tail.md.")
 	if d.Tiered == nil {
 		return

@@ -92,13 +92,14 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata: {{- include "waxwing.metadata" (list . "" dict .Values.serviceMonitor.labels) | nindent 2 }}
 spec:
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: {{- include "waxwing.brokerLabels" . | nindent 6 }}
   endpoints:
     - port: https
       scheme: https
       interval: {{ .Values.serviceMonitor.interval }}
+      relabelings: # The alerts need a job for each cluster, with "waxwing" in its name.
+        - {targetLabel: job, replacement: {{ ternary $name (print $name "-waxwing") (contains "waxwing" $name) | quote }}}
       tlsConfig:
         serverName: {{ include "waxwing.service" . }}
         ca: {secret: {name: {{ $secret }}, key: ca.crt}}

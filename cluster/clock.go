@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/state"
+)
+
+// ClockStepMax is how far log time jumps without an admin's consent.
+const ClockStepMax = logtime.StepMax
+
+// CheckClock returns an error if this node's wall clock disagrees with the majority of the voters. It may ask them. A
+// node that reaches no majority passes.
+func (r *Replica) CheckClock(ctx context.Context) error { return r.clocks.Check(ctx) }
+
+// AwaitsClockAcceptance reports whether log time is so far behind the clocks that only an admin may advance it. That
+// jump would end every time to live and every delay that began before it. The call returns at once unless this node's
+// clock is that far ahead; then it may ask the voters, for up to 2 s.
+func (r *Replica) AwaitsClockAcceptance() bool { return r.clocks.AwaitsAcceptance(r.node.Context()) }
+
+// catchUpLogTime advances log time by the cluster's downtime. It runs after an election, before the leader takes writes.
+func (r *Replica) catchUpLogTime(ctx context.Context) error {
+	// A recovery must remain the last command in the log.
+	if r.options.Recovering {
+		return nil
+	}
+
+	// The queue takes no command until the leader is ready.
+	appendNow := func(ctx context.Context, cmd []byte) error {
+		entry := state.AppendCommand(r.View().AppendEntryHeader(nil, r.clock.NowMs()), cmd)
+		return raftnode.Await(ctx, r.node.Raft().Apply(entry, enqueueTimeout))
+	}
+	return r.timeSync.CatchUp(ctx, !r.Status().Ready, appendNow)
+}

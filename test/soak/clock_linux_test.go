@@ -1,0 +1,41 @@
+package soak
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// outage is how long no node runs. It is far more than clockError.
+const outage = 20 * time.Second
+
+// clockError is how far log time may be behind without a jump.
+const clockError = 3 * time.Second
+
+// coldStart stops all nodes under load. It restarts the elder, so the levels must have been checked.
+func coldStart(l *load) {
+	l.logf("all nodes stop")
+	l.kill(nodes...)
+	tick.Pause(l.ctx, outage)
+	l.spawn(nodes...)
+	l.checkLogTime()
+	l.awaitCaughtUp(nodes)
+}
+
+// checkLogTime publishes a job as early as it can. Its TTL would count from its append time, which must not be past.
+func (l *load) checkLogTime() {
+	var sent time.Time
+	var ack client.Ack
+	l.await("the first publish", func(ctx context.Context) (err error) {
+		sent = time.Now()
+		ack, err = l.native["native"].Publish(ctx, jobs, client.Record{Body: []byte("10ms")})
+		return err
+	})
+
+	if early := sent.Sub(ack.Time); early > clockError {
+		l.must(fmt.Errorf("a record was appended %v before it was sent", early))
+	}
+}
