@@ -126,6 +126,12 @@ func TestAddresses(t *testing.T) {
 	check("s3://a.logs/x/y/?region=cn-north-1", "https://s3.cn-north-1.amazonaws.com.cn/a.logs/x/y/")
 	t.Setenv("AWS_REGION", "eu-west-1")
 	check("s3://logs/x", "https://logs.s3.eu-west-1.amazonaws.com/x/")
+	check("s3://logs?endpoint=https://s3.amazonaws.com", "https://logs.s3.eu-west-1.amazonaws.com/")
+	for _, host := range []string{"s3.dualstack.eu-west-1", "s3.us-west-2", "s3.xx-new-1", "s3-accelerate"} {
+		check("s3://logs?endpoint=https://"+host+".amazonaws.com", "https://logs."+host+".amazonaws.com/")
+	}
+	check("s3://a.logs?endpoint=https://s3.dualstack.us-west-2.amazonaws.com",
+		"https://s3.dualstack.us-west-2.amazonaws.com/a.logs/")
 	t.Setenv("AWS_ENDPOINT_URL", "http://store:9000/")
 	check("s3://logs/x", "http://store:9000/logs/x/")
 	check("s3://logs/x?endpoint=https://other&style=host", "https://logs.other/x/")

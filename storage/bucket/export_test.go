@@ -2,8 +2,11 @@ package bucket
 
 import (
 	"context"
+	"net/http"
 	"strings"
 	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 // Address returns the URL below which an S3 bucket has its objects. It needs credentials.
@@ -15,4 +18,11 @@ func Address(b Bucket) string {
 	}
 	address, _, _ := strings.Cut(u.String(), "NAME")
 	return address
+}
+
+// AccessKey looks for credentials as a bucket does, but gives all requests to transport.
+func AccessKey(transport http.RoundTripper) (string, error) {
+	chain := &credentialChain{}
+	v, err := chain.RetrieveWithCredContext(&credentials.CredContext{Client: &http.Client{Transport: transport}})
+	return v.AccessKeyID, err
 }

@@ -86,6 +86,10 @@ func (c *cluster) checkValues() {
 	const render = "helm template x dist/waxwing-0*.tgz "
 	c.run("cat >archive.yaml <<'END'\n" + block(c.t, "waxwing-keys") + "\nEND")
 	c.run(render + "-f archive.yaml --set-literal archive.url=s3://logs?endpoint=http://s3:9000 | grep 'port: 9000'")
+	c.run(render + `-f archive.yaml --set 'archive.secret=,networkPolicy.egress[0].ports[0].port=8443' >egress.yaml
+		grep '"port":8443' egress.yaml; grep 'port: 443' egress.yaml; grep fd00:ec2::23/128 egress.yaml`)
+	c.run(render + `-f archive.yaml --set networkPolicy.defaultEgress=false >egress.yaml
+		if grep 'port: 443' egress.yaml; then exit 1; fi`)
 	for _, values := range []string{
 		"--set certificates.source=cert-manager,certificates.issuerRef.name=ca,certificates.clients={a},replicas=7",
 		"--set serviceMonitor.enabled=true,serviceMonitor.labels.release=p,networkPolicy.from[0].ipBlock.cidr=10.0.0.0/8",
