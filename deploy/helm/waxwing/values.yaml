@@ -118,7 +118,8 @@ podSecurityContext:
 networkPolicy:
   enabled: true
   from: [] # peers of a NetworkPolicy that may reach the ports for clients; default: everybody
-  egress: [] # rules of a NetworkPolicy that lead to the bucket and the KMS; default: their ports at any address
+  egress: [] # more rules of a NetworkPolicy, such as for an OIDC issuer
+  defaultEgress: true # allows the ports of the bucket and the KMS at any address; turn it off if egress has narrower rules
 
 serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-client-prometheus
   enabled: false

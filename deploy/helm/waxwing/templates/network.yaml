@@ -75,15 +75,20 @@ spec:
     {{- end }}
     {{- range .Values.networkPolicy.egress }}
     - {{ toJson . }}
-    {{- else }}{{ if or .Values.archive.url .Values.encryption.keyCommand }}
+    {{- end }}
+    {{- /* With --reuse-values, the values of an earlier release lack defaultEgress. */}}
+    {{- if and (dig "defaultEgress" true .Values.networkPolicy) (or .Values.archive.url .Values.encryption.keyCommand) }}
     {{- $endpoint := regexFind "endpoint=[^&]*" .Values.archive.url | replace "%3A" ":" }}
     {{- $port := regexFind ":[0-9]+/?$" $endpoint | trimAll ":/" | default (ternary 80 443 (contains "http:" $endpoint)) }}
     - ports: [{{ range list 443 (int $port) | uniq }}{port: {{ . }}}, {{ end }}]
     {{- if not .Values.archive.secret }}
-    - to: [{ipBlock: {cidr: 169.254.169.254/32}}, {ipBlock: {cidr: 169.254.170.23/32}}] # the role of the machine or pod
+    - to: # the role of the machine or pod
+        {{- range list "169.254.169.254/32" "169.254.170.23/32" "fd00:ec2::254/128" "fd00:ec2::23/128" }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
       ports: [{port: 80}]
     {{- end }}
-    {{- end }}{{ end }}
+    {{- end }}
 {{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 {{- $secret := print $name "-client-prometheus" }}
