@@ -39,6 +39,7 @@ func (s *Source) listProblemsLocked() []string {
 			"tls.crl or tls.crl_urls", waiting[0].Issuer))
 	}
 
+	problems = append(problems, withoutDeltas(files.lists)...)
 	problems = append(problems, s.options.named.withoutList(files.lists, now)...)
 
 	// Anybody on the way to a URL can choose the names in a list, and their number.

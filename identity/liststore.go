@@ -106,6 +106,7 @@ func (s *listStore) offer(name string, text []byte, err error) (changed bool) {
 	}
 
 	next.lists, next.err = parseLists(name, text)
+	next.refuseUnsupported(name)
 	next.complete = next.err == nil
 	s.sources[name] = next
 	return true
@@ -189,7 +190,7 @@ func (s *listStore) newerFrom(source string, l *revocationList) *keptList {
 // isFetched reports whether the store keeps a list from a source. A list that can never count is as good as none.
 func (s *listStore) isFetched(source string) bool {
 	return slices.ContainsFunc(s.kept, func(l *keptList) bool {
-		return slices.Contains(l.fetchedFrom, source) && l.knownFlaw() == nil
+		return slices.Contains(l.fetchedFrom, source) && l.knownFlaw() == nil && !s.lacksBase(l.revocationList)
 	})
 }
 
@@ -199,10 +200,11 @@ func (s *listStore) dropReplaced() {
 	var needed []*keptList
 	for _, l := range s.kept {
 		isNewestFrom := func(source string) bool { return s.newerFrom(source, l.revocationList) == nil }
+		isNewest := slices.ContainsFunc(l.fetchedFrom, isNewestFrom) && !s.isAbsorbed(l.revocationList)
 		isCopy := slices.ContainsFunc(needed, func(k *keptList) bool { return k.hash == l.hash })
 
 		// A list that the operator has put into the folder has no source, and stays until it is removed.
-		if !isCopy && (len(l.fetchedFrom) == 0 || slices.ContainsFunc(l.fetchedFrom, isNewestFrom) || s.mayOffer(l)) {
+		if !isCopy && (len(l.fetchedFrom) == 0 || isNewest || s.mayOffer(l)) {
 			needed = append(needed, l)
 		}
 	}
@@ -273,12 +275,12 @@ func (s *listStore) mayOffer(l *keptList) bool {
 
 // outdatedAmong returns the unverified lists for which another one claims to be newer, and to have the same scope.
 func outdatedAmong(lists []*keptList) map[*keptList]bool {
-	type claim struct{ issuer, keyID, point string }
+	type claim struct{ issuer, keyID, point, base string }
 	newest := map[claim]*keptList{}
 	outdated := map[*keptList]bool{}
 
 	for _, l := range lists {
-		scope := claim{string(l.RawIssuer), string(l.AuthorityKeyId), string(l.point)}
+		scope := claim{string(l.RawIssuer), string(l.AuthorityKeyId), string(l.point), l.base.String()}
 
 		switch other := newest[scope]; {
 		case other == nil:
@@ -364,10 +366,17 @@ func (s *listStore) errorOf(name string) error {
 		return nil
 	}
 
+	// The base of a delta CRL may be at a URL whose first response is still to come.
+	awaitsURL := slices.ContainsFunc(slices.Collect(maps.Values(s.sources)), (*listSource).isUnread)
+
 	errs := []error{source.err}
 	for _, l := range source.lists {
 		if flaw := l.knownFlaw(); flaw != nil {
 			errs = append(errs, fmt.Errorf("%s: the revocation list of %s: %w", name, l.Issuer, flaw))
+		}
+		if s.lacksBase(l) && !awaitsURL {
+			errs = append(errs, fmt.Errorf("%s: the delta CRL of %s needs the complete list number %v or later; add that "+
+				"to tls.crl or tls.crl_urls", name, l.Issuer, l.base))
 		}
 	}
 	return errors.Join(errs...)

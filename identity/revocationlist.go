@@ -8,6 +8,7 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
+	"math/big"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,13 @@ type revocationList struct {
 	urls    []string // the names in point
 	entries int      // how many certificates it revokes
 
+	base      *big.Int // for a delta CRL, the number of the complete list that it adds to; otherwise nil
+	hasDeltas bool     // the issuer says that it also publishes delta CRLs
+
+	// unsupported is a critical extension that the node cannot process, or nil. A source's list that has one is refused.
+	// One in the folder stays in force, because an upgrade must not lift revocations.
+	unsupported asn1.ObjectIdentifier
+
 	mu         sync.Mutex
 	signer     *x509.Certificate     // Guarded by mu. The CA that signed the list; nil = not seen yet.
 	notSigners map[[32]byte]struct{} // Guarded by mu. Hashes of CAs that have the issuer's name, but did not sign it.
@@ -44,6 +52,7 @@ type revocationList struct {
 type listScope struct {
 	key   [32]byte // of the signer
 	point string
+	base  string // A delta CRL lacks the revocations in its base, so it replaces only those with the same base.
 }
 
 // scope returns the scope of a list, if its signer is known.
@@ -54,7 +63,7 @@ func (l *revocationList) scope() (_ listScope, verified bool) {
 	}
 
 	// A CA that gets another name for the same key has other certificates under each name.
-	return listScope{SPKIHash(signer), string(l.RawIssuer) + string(l.point)}, true
+	return listScope{SPKIHash(signer), string(l.RawIssuer) + string(l.point), l.base.String()}, true
 }
 
 // sameScope reports whether two lists are the same, or are known to cover the same certificates.
@@ -234,12 +243,6 @@ func parseLists(where string, text []byte) (lists []*revocationList, err error) 
 	return lists, errors.Join(errs...)
 }
 
-// Extensions of a list (RFC 5280, section 5.2).
-var (
-	oidDelta        = asn1.ObjectIdentifier{2, 5, 29, 27} // marks a list that only has the changes since another one
-	oidIssuingPoint = asn1.ObjectIdentifier{2, 5, 29, 28}
-)
-
 // Limits of the fields that are printed, which takes long for a large number.
 const (
 	listNumberBitsMax  = 160 // RFC 5280, section 5.2.3
@@ -264,14 +267,8 @@ func parseList(der []byte) (*revocationList, error) {
 
 	l := &revocationList{RevocationList: parsed, hash: sha256.Sum256(parsed.Raw),
 		entries: len(parsed.RevokedCertificateEntries)}
-	for _, e := range parsed.Extensions {
-		switch {
-		case e.Id.Equal(oidDelta): // Taking it for a complete list would forget the earlier revocations.
-			return nil, fmt.Errorf("from %s: it is a delta CRL; provide the complete list", parsed.Issuer)
-		case e.Id.Equal(oidIssuingPoint):
-			l.point = e.Value
-			l.urls = urlsOfPoint(e.Value)
-		}
+	if err := l.readExtensions(); err != nil {
+		return nil, fmt.Errorf("from %s: %w", parsed.Issuer, err)
 	}
 
 	// This frees memory; serialsOf reads the entries again.
@@ -286,7 +283,9 @@ func serialsOf(der []byte) map[string]struct{} {
 
 	serials := make(map[string]struct{}, len(parsed.RevokedCertificateEntries))
 	for _, e := range parsed.RevokedCertificateEntries {
-		serials[renewalchain.ID(SerialText(e.SerialNumber))] = struct{}{}
+		if e.ReasonCode != reasonRemoveFromCRL {
+			serials[renewalchain.ID(SerialText(e.SerialNumber))] = struct{}{}
+		}
 	}
 	return serials
 }
