@@ -166,6 +166,7 @@ linters:
         minio:
           deny:
             - pkg: github.com/minio/minio-go
+            - pkg: gopkg.in/ini.v1
           files:
             - "!${config-path}/storage/bucket/**"
         lz4:

@@ -400,7 +400,7 @@ func TestEntriesComeOnceDespiteOverlapsAndBrokenDownloads(t *testing.T) {
 	}
 
 	w := &watched{Bucket: s.reader.Bucket, bytes: 300}
-	s.reader.Bucket = w
+	s.reader.Bucket = bucket.Retrying(w, 0, nil)
 	if got, err := s.indexes(1); err != nil || len(got) != 17 || got[0] != 2 || !slices.IsSorted(got) {
 		t.Errorf("entries %v, %v; want 2 to 18", got, err)
 	}

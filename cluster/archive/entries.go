@@ -141,8 +141,8 @@ func (d *download) failure(err error) error {
 
 // download opens an object, verifies its head and begins to decrypt it. A nil trust accepts any signer.
 func (c *Catalog) download(ctx context.Context, name string, trust *identity.SignerTrust) (_ *download, err error) {
-	body := &resumingBody{get: func(offset int64) (io.ReadCloser, error) { return c.Bucket.Get(ctx, name, offset, -1) }}
-	if body.ReadCloser, err = body.get(0); err != nil {
+	body, err := c.Bucket.Get(ctx, name, 0, -1)
+	if err != nil {
 		return nil, err
 	}
 
@@ -156,30 +156,4 @@ func (c *Catalog) download(ctx context.Context, name string, trust *identity.Sig
 		return nil, &ObjectError{name, c.withTrustHint(err)}
 	}
 	return d, nil
-}
-
-// resumingBody reads an object from the bucket. If a request breaks off, it requests the rest. It gives up when a
-// request fails without delivering a byte, so it cannot retry for ever.
-type resumingBody struct {
-	io.ReadCloser
-	get           func(offset int64) (io.ReadCloser, error)
-	began, offset int64 // offsets at which the current request began, and of the next byte
-}
-
-func (b *resumingBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	b.offset += int64(n)
-	if err == nil || err == io.EOF || b.offset == b.began {
-		return n, err
-	}
-
-	rest, getErr := b.get(b.offset)
-	if getErr != nil {
-		return n, err
-	}
-
-	_ = b.ReadCloser.Close()
-	b.ReadCloser = rest
-	b.began = b.offset
-	return n, nil
 }

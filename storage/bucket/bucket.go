@@ -55,7 +55,8 @@ type Bucket interface {
 // Locker is a Bucket that may have object lock.
 type Locker interface {
 	// ExtendLocks makes sure that the objects stay locked for at least the bucket's default retention plus spare, from now
-	// on. It does nothing if the bucket has no default retention, and skips missing objects.
+	// on. A new lock ends less than twice spare beyond the default retention. It does nothing if the bucket has no default
+	// retention, and skips missing objects.
 	ExtendLocks(ctx context.Context, names []string, spare time.Duration) error
 }
 
@@ -65,12 +66,12 @@ type Locker interface {
 // An S3 URL takes these parameters:
 //
 //	endpoint  such as https://s3.example.org; default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon
-//	region    default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1
+//	region    default: that of an Amazon endpoint, AWS_REGION, AWS_DEFAULT_REGION, or us-east-1
 //	style     whether the bucket's name is in the path or the host; default: path, but host for Amazon
 //	checksum  crc32c, or md5 for a store that does not know it
 //	timeout   after which a request fails that makes no progress; default: 10s. It is tried three times
 //
-// Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else from Amazon's credentials file, or else
+// Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else from a profile in Amazon's files, or else
 // from a web identity or the role of the container or machine.
 func Open(address string) (Bucket, error) {
 	u, err := url.Parse(address)

@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -25,6 +24,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
+// globalHost stands for Amazon's endpoint in the bucket's region, with which minio-go replaces it.
+const globalHost = "s3.amazonaws.com"
+
 // openS3 makes a client from an s3:// URL, whose parameters Open describes. It replaces the errors of the parsers with
 // its own, because those could quote a secret in the URL.
 func openS3(u *url.URL) (*s3, error) {
@@ -36,10 +38,9 @@ func openS3(u *url.URL) (*s3, error) {
 		return cmp.Or(query.Get(key), cmp.Or(defaults...))
 	}
 
-	s := &s3{bucket: u.Host, prefix: strings.Trim(u.Path, "/"),
-		region: take("region", os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")}
+	s := &s3{bucket: u.Host, prefix: strings.Trim(u.Path, "/"), region: take("region")}
 	endpoint := take("endpoint", os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
-		"https://s3.amazonaws.com") // minio-go replaces this with the endpoint of the region
+		"https://"+globalHost)
 	styles := map[string]minio.BucketLookupType{"": minio.BucketLookupAuto, "path": minio.BucketLookupPath,
 		"host": minio.BucketLookupDNS}
 	style, styleOK := styles[take("style")]
@@ -72,34 +73,27 @@ func openS3(u *url.URL) (*s3, error) {
 		s.prefix += "/"
 	}
 
+	// minio-go takes the name of Amazon's accelerated endpoint for a region.
+	if s.region == "" && !strings.HasPrefix(base.Host, "s3-accelerate.") {
+		s.region = s3utils.GetRegionFromURL(*base)
+	}
+	s.region = cmp.Or(s.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
+
 	s.md5 = checksum == "md5"
 	s.client, err = minio.NewCore(base.Host, &minio.Options{Secure: base.Scheme == "https", Region: s.region,
-		BucketLookup: style, Creds: credentials.New(&credentialChain{}), MaxRetries: 3,
+		BucketLookup: style, Creds: credentials.New(&credentialChain{region: s.region}), MaxRetries: 3,
 		Transport: listValidator{retentionRewriter{newTransport(timeout)}}})
 	if err != nil {
 		return nil, errors.New("the endpoint's host is neither a name nor an address; write https://HOST:PORT")
 	}
 
-	s.client.SetS3EnableDualstack(false) // private networks often cannot reach Amazon's dual-stack endpoints
-	return s, nil
-}
-
-// credentialChain uses the first source that has credentials: the environment, Amazon's file, or a role. Unlike the
-// chain of minio-go, it fails if none has any, and says why.
-type credentialChain struct{ credentials.Provider }
-
-func (c *credentialChain) IsExpired() bool { return c.Provider == nil || c.Provider.IsExpired() }
-
-func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (v credentials.Value, err error) {
-	for _, p := range []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{},
-		&credentials.IAM{}} {
-		if v, err = p.RetrieveWithCredContext(cc); err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
-			c.Provider = p
-			return v, nil
-		}
+	// minio-go replaces each of Amazon's hosts with one from its own table, unless it is given as the accelerated one.
+	// That is refused for a bucket with dots, which then at least gets the right kind of host.
+	s.client.SetS3EnableDualstack(strings.Contains(base.Host, ".dualstack."))
+	if base.Hostname() != globalHost && !strings.Contains(s.bucket, ".") {
+		s.client.SetS3TransferAccelerate(base.Host)
 	}
-	return v, fmt.Errorf("no credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in a file, or from a role: %w",
-		cmp.Or(err, errors.New("they are empty")))
+	return s, nil
 }
 
 // newTransport returns a transport whose requests fail when no byte has moved for timeout.
@@ -129,7 +123,11 @@ func (v listValidator) RoundTrip(request *http.Request) (*http.Response, error) 
 	}
 
 	body := bufio.NewReader(answer.Body)
-	if head, _ := body.Peek(512); !bytes.Contains(head, []byte("ListBucketResult")) {
+	head, err := body.Peek(512)
+	if err != nil && err != io.EOF {
+		return nil, errors.Join(err, answer.Body.Close())
+	}
+	if !bytes.Contains(head, []byte("ListBucketResult")) {
 		return nil, errors.Join(errors.New("the response is not that of an S3 store"), answer.Body.Close())
 	}
 	answer.Body = readCloser{body, answer.Body}

@@ -22,7 +22,7 @@ func Address(b Bucket) string {
 
 // AccessKey looks for credentials as a bucket does, but gives all requests to transport.
 func AccessKey(transport http.RoundTripper) (string, error) {
-	chain := &credentialChain{}
+	chain := &credentialChain{region: "us-east-1"}
 	v, err := chain.RetrieveWithCredContext(&credentials.CredContext{Client: &http.Client{Transport: transport}})
 	return v.AccessKeyID, err
 }

@@ -46,7 +46,14 @@ func (s *s3) explain(err error) error {
 	} else if r.Region != "" && r.Region != s.region {
 		r.Message = "the bucket is in another region; add region=" + r.Region + " to its URL"
 	}
-	return fmt.Errorf("the store answers %d %.60s: %.300q", r.StatusCode, r.Code, r.Message)
+	return &storeError{r}
+}
+
+// storeError is an error with which the store has responded.
+type storeError struct{ minio.ErrorResponse }
+
+func (e *storeError) Error() string {
+	return fmt.Sprintf("the store answers %d %.60s: %.300q", e.StatusCode, e.Code, e.Message)
 }
 
 // Put uploads an object below partBytes in one request, and any other as a multipart upload.
@@ -291,94 +298,4 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 			return s.explain(err)
 		}
 	}
-}
-
-// isLocked reports whether a version has a retention or a legal hold. S3 has no error code for a deletion that object
-// lock refuses, and each store has its own words for it.
-func (s *s3) isLocked(ctx context.Context, key, version string, stored time.Time) bool {
-	// S3 takes requests from a client whose clock differs by up to 15 minutes.
-	const clockSkewMax = 15 * time.Minute
-
-	_, until, err := s.client.GetObjectRetention(ctx, s.bucket, key, version)
-	noRetention := err == nil && until == nil || status(err) == http.StatusNotFound || status(err) == http.StatusBadRequest
-	if noRetention {
-		// Some stores, such as versitygw, enforce the bucket's default retention without noting it at the object.
-		until = s.endOfDefaultRetention(ctx, stored)
-	}
-	if until != nil && time.Since(*until) < clockSkewMax {
-		return true
-	}
-
-	hold, err := s.client.GetObjectLegalHold(ctx, s.bucket, key, minio.GetObjectLegalHoldOptions{VersionID: version})
-	return err == nil && hold != nil && *hold == minio.LegalHoldEnabled
-}
-
-// endOfDefaultRetention returns until when the bucket locks an object that was stored at a time. It returns nil if the
-// bucket has no default retention, or does not tell.
-func (s *s3) endOfDefaultRetention(ctx context.Context, stored time.Time) *time.Time {
-	_, _, validity, unit, err := s.client.GetObjectLockConfig(ctx, s.bucket)
-	if err != nil || validity == nil {
-		return nil
-	}
-
-	return new(addValidity(stored, *validity, *unit))
-}
-
-func addValidity(t time.Time, validity uint, unit minio.ValidityUnit) time.Time {
-	if unit == minio.Years {
-		return t.AddDate(int(validity), 0, 0)
-	}
-
-	return t.AddDate(0, 0, int(validity))
-}
-
-// ExtendLocks implements Locker. It extends a lock that is too short by twice the spare time, so that most later calls
-// only have to read it.
-func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duration) error {
-	return orInterruption(ctx, s.extendLocks(ctx, names, spare))
-}
-
-func (s *s3) extendLocks(ctx context.Context, names []string, spare time.Duration) error {
-	_, mode, validity, unit, err := s.client.GetObjectLockConfig(ctx, s.bucket)
-	switch code := status(err); {
-	case code == http.StatusBadRequest, code == http.StatusNotFound, code == http.StatusMethodNotAllowed,
-		code == http.StatusNotImplemented, err == nil && (mode == nil || validity == nil):
-		return nil // the store has no object lock, or the bucket has no default retention
-	case err != nil:
-		return fmt.Errorf("ask for object lock, which needs s3:GetBucketObjectLockConfiguration: %w", s.explain(err))
-	}
-
-	needed := addValidity(time.Now().Add(spare), *validity, *unit)
-	for _, name := range names {
-		objectMode, until, err := s.client.GetObjectRetention(ctx, s.bucket, s.prefix+name, "")
-		noLock := status(err) == http.StatusNotFound || status(err) == http.StatusBadRequest
-		tooShort := err == nil && (until == nil || until.Before(needed))
-		if noLock || tooShort {
-			// An object keeps its own mode (governance or compliance), if it has one.
-			if objectMode == nil || !objectMode.IsValid() {
-				objectMode = mode
-			}
-			extended := needed.Add(spare).UTC().Truncate(time.Second)
-			err = s.client.PutObjectRetention(ctx, s.bucket, s.prefix+name,
-				minio.PutObjectRetentionOptions{Mode: objectMode, RetainUntilDate: &extended})
-		}
-
-		if err != nil && !s.isMissing(ctx, s.prefix+name, err) {
-			return fmt.Errorf("extend the lock of %s, which needs s3:GetObjectRetention and s3:PutObjectRetention: %w", name,
-				s.explain(err))
-		}
-	}
-
-	return nil
-}
-
-// isMissing reports whether a request has failed because its object does not exist. The error alone does not always
-// tell: SeaweedFS lets a request for the lock of a missing object time out.
-func (s *s3) isMissing(ctx context.Context, key string, failure error) bool {
-	if minio.ToErrorResponse(failure).Code == minio.NoSuchKey {
-		return true
-	}
-
-	_, err := s.stat(ctx, key)
-	return status(err) == http.StatusNotFound
 }

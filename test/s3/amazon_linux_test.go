@@ -58,7 +58,7 @@ func TestCommandsOutlastAnOverloadedStore(t *testing.T) {
 	s.destroy()
 	want := s.archive("verify")
 
-	// The first download of each object and each listing breaks off halfway.
+	// The first download of each object and each listing breaks off.
 	var seen sync.Map
 	breakOff := func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		if _, again := seen.LoadOrStore(r.URL.String(), true); again {
@@ -70,7 +70,13 @@ func TestCommandsOutlastAnOverloadedStore(t *testing.T) {
 		next.ServeHTTP(whole, r)
 		maps.Copy(w.Header(), whole.Header())
 		w.WriteHeader(whole.Code)
-		w.Write(whole.Body.Bytes()[:min(whole.Body.Len()/2, 100)])
+
+		// An object breaks off in its head, because a command may read no further.
+		sent := whole.Body.Len() * 9 / 10
+		if !r.URL.Query().Has("list-type") {
+			sent = min(sent, 100)
+		}
+		w.Write(whole.Body.Bytes()[:sent])
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	}

@@ -203,9 +203,12 @@ func (r *removal) checkAge(object bucket.Object) error {
 
 // deleteFolder deletes the objects with a prefix. more reports that the call's time ran out before all were deleted.
 func (r *removal) deleteFolder(ctx context.Context, prefix string) (more bool, _ error) {
+	// Many deletions at once are what makes S3 ask for a pause.
+	store := bucket.Retrying(r.Log.Store.Bucket, removeFor, nil)
+
 	var stopped error
 	objects := func(yield func(string) bool) {
-		for object, err := range r.Log.Store.Bucket.List(ctx, prefix, "") {
+		for object, err := range store.List(ctx, prefix, "") {
 			// Stop at a recent object, in case the cluster runs after all. Stop for time only after the first deletion, so that
 			// each call makes progress.
 			stopped = cmp.Or(err, r.checkAge(object))
@@ -217,7 +220,7 @@ func (r *removal) deleteFolder(ctx context.Context, prefix string) (more bool, _
 	}
 
 	err := forEachParallel(ctx, r.Uploads, objects, func(name string) error {
-		err := r.Log.Store.Bucket.Delete(ctx, name)
+		err := store.Delete(ctx, name)
 		if err == nil {
 			r.deleted.Add(1)
 		}

@@ -134,7 +134,7 @@ type sweep struct {
 // once no restore needs them. If stopped is not nil, it deletes nothing, and returns that error.
 func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (err error) {
 	s := &sweep{Offloader: o, view: o.View(), own: own}
-	bytes, _ := s.view.TierBytes()
+	bytes, partitions := s.view.TierBytes()
 
 	// Sweeps that are more frequent than daily each read a smaller sample.
 	s.chance = scrubBytes * float64(o.gcSnapshotEvery()) / float64(gcSnapshotEveryMax) / float64(bytes)
@@ -148,11 +148,15 @@ func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (er
 		done.Forget, stopped = s.loadGCSnapshot(ctx)
 	}
 
-	var listErr error
+	var markerErr, listErr error
+	if partitions > 0 {
+		markerErr = s.extendLocks(ctx, tier.MarkerName(s.view.Tiering().ID))
+	}
+
 	err = forEachParallel(ctx, o.Uploads, s.listing(ctx, &listErr), func(objects partitionObjects) error {
 		return s.partition(ctx, objects)
 	})
-	if err = cmp.Or(listErr, err, stopped); err != nil {
+	if err = cmp.Or(listErr, err, markerErr, stopped); err != nil {
 		return err
 	}
 	if s.metLoss.Load() {
@@ -397,22 +401,27 @@ func (s *sweep) check(ctx context.Context, p *state.Partition, objects partition
 	hasLoss, err := s.Log.Losses.Check(ctx, p, tier.CheckOptions{Sizes: objects.sizes, Listed: s.ancestorsAndSelf(),
 		Needed: needed, Reads: s.sample, Done: func(state.OffsetRange, uint64, bool) { task.Yield() }})
 
-	locker, ok := s.Log.Store.Bucket.(bucket.Locker)
-	if !ok {
-		return hasLoss, err
-	}
-
 	// A missing object may hide others, whose locks must not run out while it is away.
 	all := hasLoss || err != nil
-	names := []string{tier.MarkerName(s.view.Tiering().ID)}
+	var names []string
 	for o := range objects.sizes {
 		if (all || needed[o]) && slices.Contains(s.own.claimed, o.Cluster) {
 			names = append(names, tier.Name(p.ID, o))
 		}
 	}
 
-	// A sweep runs at least daily, so the locks outlast one that is missed.
-	return hasLoss, cmp.Or(err, locker.ExtendLocks(ctx, names, 2*gcSnapshotEveryMax))
+	return hasLoss, cmp.Or(err, s.extendLocks(ctx, names...))
+}
+
+// extendLocks keeps objects locked for the bucket's default retention, counted from the next sweep. The locks end less
+// than two days beyond that retention, which is the limit of the policy in docs/operations/backup.md.
+func (s *sweep) extendLocks(ctx context.Context, names ...string) error {
+	locker, ok := s.Log.Store.Bucket.(bucket.Locker)
+	if !ok {
+		return nil
+	}
+
+	return locker.ExtendLocks(ctx, names, gcSnapshotEveryMax)
 }
 
 // sample is the tier.CheckOptions.Reads that selects whole objects at random.

@@ -72,7 +72,7 @@ func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (li
 	if r.Bucket, err = bucket.Open(url); err != nil {
 		return nil, cli.UsageError("%w", err)
 	}
-	r.Bucket = callersBucket{r.Bucket}
+	r.Bucket = forCommand(a, r.Bucket)
 
 	if len(f.files) > 0 {
 		if r.Keys, r.Trust, err = f.load(a); err != nil {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/owner"
@@ -17,6 +18,16 @@ func adviseOnOwner(a *cli.App, dir string) {
 		a.Infof("%[1]s belongs to root; if the broker runs as another user, such as waxwing, first run: "+
 			"chown -R waxwing: %[1]s", dir)
 	}
+}
+
+// bucketPatience is how long a command retries without progress. S3 responds with 503 while it scales up.
+const bucketPatience = 2 * time.Minute
+
+// forCommand returns a bucket as commands read it: with the caller's permissions, and with retries.
+func forCommand(a *cli.App, b bucket.Bucket) bucket.Bucket {
+	return bucket.Retrying(callersBucket{b}, bucketPatience, func(err error) {
+		a.Infof("retrying a request to the bucket: %v", err)
+	})
 }
 
 // callersBucket reads a bucket with the rights of the user who runs the command. A restore acts as the owner of the

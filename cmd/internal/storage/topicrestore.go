@@ -182,7 +182,7 @@ func (r *topicRestore) fromSnapshot(ctx context.Context, c *client.Client, name 
 		if err != nil {
 			return cli.UsageError("--bucket: %w", err)
 		}
-		r.options.Bucket = callersBucket{b}
+		r.options.Bucket = forCommand(r.a, b)
 	}
 
 	file, err := safefile.Open(name)
