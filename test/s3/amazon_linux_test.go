@@ -22,6 +22,8 @@ const policyPage = "../../docs/operations/backup.md"
 func startTiered(t *testing.T, url, keep string) *site {
 	s := startSite(t, processtest.Build(t), 1, url, map[string]string{"archive.keep": keep})
 	c := s.dial(0)
+	defer c.Close(t.Context())
+
 	s.createTopic(c, oldTopic, client.TopicSpec{Tiered: true, LocalAge: time.Second})
 	s.fill(c, 0, 100)
 	s.awaitTiered(c, oldTopic, 0)

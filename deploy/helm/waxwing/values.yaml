@@ -119,7 +119,7 @@ networkPolicy:
   enabled: true
   from: [] # peers of a NetworkPolicy that may reach the ports for clients; default: everybody
   egress: [] # more rules of a NetworkPolicy, such as for an OIDC issuer
-  defaultEgress: true # allows the ports of the bucket and the KMS at any address; turn it off if egress has narrower rules
+  defaultEgress: true # allows the ports of the bucket and the KMS at any address; turn it off for narrower rules
 
 serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-client-prometheus
   enabled: false
