@@ -107,18 +107,20 @@ func TestInstallMovingTarget(t *testing.T) {
 	}
 }
 
-// TestInstallShortDisk: a leader whose disk is nearly full keeps no log for a node that fetches segments.
+// TestInstallShortDisk: a leader whose disk is nearly full keeps no log for a node that fetches segments. One that is
+// only short of space does.
 func TestInstallShortDisk(t *testing.T) {
 	suite.Need(t, suite.Full)
 	logtest.Expect(t, "less free space than storage.guard_bytes")
-	for name, short := range map[string]bool{"enough": false, "short": true} {
+	for name, guardPercent := range map[string]uint64{"enough": 0, "short": 73, "nearly full": 88} {
+		nearlyFull := name == "nearly full"
 		t.Run(name, func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 				p := createTopic(t, c.leader().Replica, "orders")
 				to := c.followers()[0].id
 				c.settle(c.nodes[to])
-				if short {
-					c.guard = c.leader().Log.Space().Free / 5 * 4
+				if guardPercent > 0 {
+					c.guard = c.leader().Log.Space().Free / 100 * guardPercent
 				}
 
 				for _, id := range c.ids {
@@ -144,7 +146,7 @@ func TestInstallShortDisk(t *testing.T) {
 				}
 
 				c.seal(c.followers()...)
-				if first, _ := bounds(t, c.leader().Replica.Store()); (first > offered.Point.Index) != short {
+				if first, _ := bounds(t, c.leader().Replica.Store()); (first > offered.Point.Index) != nearlyFull {
 					t.Errorf("the log begins at entry %d, segments up to entry %d are on offer", first,
 						offered.Point.Index)
 				}

@@ -9,12 +9,14 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -268,6 +270,29 @@ func TestHangingRequestsFail(t *testing.T) {
 		if err == nil {
 			t.Errorf("request %d succeeded", i)
 		}
+	}
+}
+
+// The kernel takes megabytes of an upload at once, so they travel while the client already waits for the response.
+func TestSlowUploadSucceeds(t *testing.T) {
+	suite.Need(t, suite.Check)
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux reports acknowledged bytes")
+	}
+
+	var uploads atomic.Int32
+	b := serve(t, "&timeout=1s", func(_ http.ResponseWriter, r *http.Request) {
+		uploads.Add(1)
+		for range tick.Every(r.Context(), 25*time.Millisecond) {
+			if _, err := io.CopyN(io.Discard, r.Body, 32<<10); err != nil {
+				return
+			}
+		}
+	})
+
+	err := b.Put(t.Context(), "x", strings.NewReader(strings.Repeat("x", 4<<20)))
+	if err != nil || uploads.Load() != 1 {
+		t.Errorf("got %v after %d uploads, want one that succeeds", err, uploads.Load())
 	}
 }
 
