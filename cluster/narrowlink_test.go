@@ -131,21 +131,22 @@ func burst(t *testing.T, through *member, p topic.PartitionID, records, recordBy
 // A burst crosses the narrow link once for each node that needs it, wherever the link is and whatever its size.
 func TestBurstCrossesANarrowLinkOnce(t *testing.T) {
 	suite.Need(t, suite.Full)
-	const burstBytes = 12_000_000
+	const small, large = 1_000_000, 8_000_000
 	for name, test := range map[string]struct {
 		narrowLeader, forwarded bool
-		records                 int
+		records, recordBytes    int
 		bufferBytes             int
 		roundTrip               time.Duration
-		crossings               int64
+		crossings               int
 	}{
-		"follower":                  {records: 12, crossings: 1},
-		"one record":                {records: 1, crossings: 1},
-		"far follower":              {records: 1, crossings: 1, roundTrip: 20 * time.Millisecond},
-		"follower behind a proxy":   {records: 1, crossings: 1, bufferBytes: 16 << 20},
-		"forwarded by the follower": {records: 1, crossings: 2, forwarded: true},
-		"leader":                    {records: 12, crossings: 2, narrowLeader: true},
-		"forwarded to the leader":   {records: 2, crossings: 3, narrowLeader: true, forwarded: true},
+		"follower":                  {records: 12, recordBytes: small, crossings: 1},
+		"one record":                {records: 1, recordBytes: large, crossings: 1},
+		"far follower":              {records: 1, recordBytes: large, crossings: 1, roundTrip: 20 * time.Millisecond},
+		"follower behind a proxy":   {records: 1, recordBytes: large, crossings: 1, bufferBytes: 16 << 20},
+		"forwarded by the follower": {records: 1, recordBytes: large, crossings: 2, forwarded: true},
+		"leader":                    {records: 12, recordBytes: small, crossings: 2, narrowLeader: true},
+		"forwarded to the leader": {records: 2, recordBytes: large, crossings: 3, narrowLeader: true,
+			forwarded: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -166,16 +167,17 @@ func TestBurstCrossesANarrowLinkOnce(t *testing.T) {
 				done := make(chan struct{})
 				go func() {
 					defer close(done)
-					burst(t, through, p, test.records, burstBytes/test.records)
+					burst(t, through, p, test.records, test.recordBytes)
 				}()
-				time.Sleep(time.Duration(test.crossings) * 23 * time.Second)
+				needed := test.crossings * test.records * test.recordBytes
+				time.Sleep(time.Duration(needed/fiveMbit+3) * time.Second)
 
 				for id, m := range f.nodes {
 					if got, _ := m.Replica.View().Partition(p); got.Next != topic.Offset(test.records) {
 						t.Errorf("%s has %d of %d records", id, got.Next, test.records)
 					}
 				}
-				if got, limit := link.carried.Load(), test.crossings*burstBytes*11/10; got > limit {
+				if got, limit := link.carried.Load(), int64(needed*11/10); got > limit {
 					t.Errorf("the link carried %d bytes, want at most %d", got, limit)
 				}
 				if got := leader.Replica.Raft().CurrentTerm(); got != term {

@@ -292,7 +292,7 @@ func linkHandlers(r *Replica) map[peer.Key]func(*peer.Conn) {
 		transport.RaftLink:   func(c *peer.Conn) { n.transport.Handle(c) },
 		transport.CommitLink: func(c *peer.Conn) { n.transport.HandleCommitLink(c) },
 		propose.ForwardLink:  func(c *peer.Conn) { r.forwarded.Handle(c) },
-		segmentsync.LinkKey:  func(c *peer.Conn) { r.segments.Handle(c.Node(), c) },
+		segmentsync.LinkKey:  func(c *peer.Conn) { r.segments.HandleLink(c) },
 		readindex.LinkKey:    func(c *peer.Conn) { r.reads.Handle(c) },
 		divergence.LinkKey:   func(c *peer.Conn) { n.divergence.Handle(c) },
 		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, r.options.Logger, r.handleControl) },

@@ -238,6 +238,9 @@ func (r *Replica) startRaft() (err error) {
 		Metrics: forwarding, Distance: distance})
 	r.forwarded = propose.ForwardServer{Propose: r.Propose, AwaitReady: r.node.Leader().AwaitReady,
 		CurrentAuth: r.fsm.authVersion, CheckSpace: r.CheckSpace, MayForward: r.mayForward, Logger: log, Metrics: forwarding}
+	if n.transport != nil {
+		r.forwarded.IsReplicating = n.transport.IsReplicating
+	}
 
 	// The stall monitor needs the queue, the queue needs the appender, and the appender needs both. So the appender is
 	// completed last.

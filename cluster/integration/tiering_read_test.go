@@ -253,6 +253,22 @@ func TestFetchesOutlastASlowBucket(t *testing.T) {
 	})
 }
 
+func TestADownloadMayTakeMinutesWhileItMakesProgress(t *testing.T) {
+	withSite(t, brokertest.Options{}, 0, func(s *tierSite) {
+		s.create("events", client.TopicSpec{})
+		s.publish("events", 0, 10, 100)
+		s.awaitTiered("events")
+
+		s.bucket.trickle.Store(true)
+		for began := time.Now(); len(s.fetch(0, "events")[0].records) == 0; {
+			if time.Since(began) > 10*time.Minute {
+				s.t.Fatalf("no records after %d requests", s.bucket.reads.Load())
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestADamagedObjectIsCorruptAndAnotherBucketIsNot(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for name, damage := range map[string]func(path string, b []byte) error{

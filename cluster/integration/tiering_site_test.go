@@ -41,6 +41,8 @@ type farBucket struct {
 	down  atomic.Bool
 	stall atomic.Bool // A read of the tier begins, but gets no byte until its caller gives up.
 
+	trickle atomic.Bool // A read of the tier takes a minute or two, in small steps.
+
 	reads, bytes atomic.Int64 // of the tier's objects
 }
 
@@ -60,7 +62,20 @@ func (b *farBucket) Get(ctx context.Context, name string, offset, length int64) 
 	if inTier && b.stall.Load() {
 		<-ctx.Done()
 	}
+	if inTier && err == nil && b.trickle.Load() {
+		return tricklingBody{body, int(length/100 + 1)}, nil
+	}
 	return body, err
+}
+
+type tricklingBody struct {
+	io.ReadCloser
+	bytesPerSecond int
+}
+
+func (b tricklingBody) Read(p []byte) (int, error) {
+	time.Sleep(time.Second)
+	return b.ReadCloser.Read(p[:min(len(p), b.bytesPerSecond)])
 }
 
 func (b *farBucket) Put(ctx context.Context, name string, body io.Reader) error {

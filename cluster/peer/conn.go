@@ -9,12 +9,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/coalesce"
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Conn is an open link whose ends have authenticated each other. It ends when the other node's certificate expires.
 type Conn struct {
 	net.Conn
+	wire     *progress.Conn // the connection below TLS
 	links    *Links
 	peer     identity.Peer
 	hello    *protocol.PeerHello // the other node's hello
@@ -27,9 +29,9 @@ type Conn struct {
 	closeErr error
 }
 
-func newConn(l *Links, t *tls.Conn, peer identity.Peer, hello *protocol.PeerHello) *Conn {
+func newConn(l *Links, t *tls.Conn, wire *progress.Conn, peer identity.Peer, hello *protocol.PeerHello) *Conn {
 	left := min(time.Until(peer.NotAfter), time.Until(l.options.Identity.Leaf().NotAfter))
-	return &Conn{Conn: t, links: l, peer: peer, hello: hello, key: Key{hello.Group, hello.Purpose},
+	return &Conn{Conn: t, wire: wire, links: l, peer: peer, hello: hello, key: Key{hello.Group, hello.Purpose},
 		ends: time.Now().Add(left)}
 }
 
@@ -47,6 +49,12 @@ func (c *Conn) Key() Key { return c.key }
 
 // Hello returns the other node's hello, with From and To checked. It is read-only.
 func (c *Conn) Hello() *protocol.PeerHello { return c.hello }
+
+// SetProgressTimeout makes reads and writes fail after d without progress, in place of any deadline.
+func (c *Conn) SetProgressTimeout(d time.Duration) {
+	c.wire.SetReadTimeout(d)
+	c.wire.SetWriteTimeout(d)
+}
 
 // Write sends bytes to the other node. One goroutine at a time may call it.
 func (c *Conn) Write(p []byte) (int, error) { return coalesce.Write(c.Conn.(*tls.Conn), p) }

@@ -3,6 +3,7 @@ package peer_test
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -151,6 +153,33 @@ func TestSlowFrameEndsNoLink(t *testing.T) {
 		frames := protocol.NewFrameReader(conn, 1<<10)
 		for kind := protocol.KindPong; kind != protocol.KindOK; kind = nextKind(t, frames) {
 			conn.SetReadDeadline(time.Now().Add(6 * time.Second)) // A dialing node waits no longer.
+		}
+	})
+}
+
+func TestCallWaitsWhileItsResponseArrives(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1 := w.start("n1", nil)
+		w.start("n2", func(o *peer.Options) {
+			o.Handlers[groupLinks] = func(c *peer.Conn) {
+				frame := protocol.AppendFrame(nil, &protocol.Settled{Stale: make([]uint64, 1000)}, 1)
+				for piece := range slices.Chunk(frame, 50) {
+					time.Sleep(time.Second)
+					c.Write(piece)
+				}
+				_, _ = io.Copy(io.Discard, c)
+			}
+		})
+		link, _ := w.runGroupLink(n1, peer.LinkOptions{FrameBytesMax: 1 << 20})
+		stuck := errors.New("stuck")
+
+		// Only the first call gets a response.
+		for _, want := range []error{nil, stuck} {
+			ctx, cancel := progress.WithTimeout(t.Context(), 2*time.Second, stuck)
+			defer cancel()
+			if _, err := link.Call(ctx, &protocol.Demand{}); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -21,11 +22,15 @@ import (
 const (
 	pingInterval = 2 * time.Second
 	linkTimeout  = 3 * pingInterval // either end closes a link if it cannot read or write anything for this long
+
+	progressInterval = 500 * time.Millisecond // between two reports of progress, and between two checks for it
 )
 
 const (
-	bufferBytes   = 64 << 10  // a send buffer of this size takes no more frames, so that a backlog is not copied
-	writeBytesMax = 512 << 10 // what must be written within linkTimeout
+	bufferBytes = 64 << 10 // a send buffer of this size takes no more frames, so that a backlog is not copied
+
+	// progressID marks a PONG as a report of progress. Earlier releases take it for an ordinary one.
+	progressID = 1
 )
 
 var (
@@ -56,7 +61,11 @@ type Link struct {
 	spare   sync.Pool     // of *[]byte: buffers that were sent; an idle link loses them
 	heard   atomic.Bool   // bytes have arrived from the other node
 
+	progressAt atomic.Int64 // when the last progress was made, in nanoseconds since opened
+	opened     time.Time
+
 	lastPong time.Time // Owned by readLoop.
+	midFrame bool      // Owned by readLoop. A part of the next frame has arrived.
 
 	mu      sync.Mutex
 	drained *sync.Cond                // Uses mu. Signalled when writeLoop takes the buffers, or the link stops.
@@ -99,7 +108,9 @@ type pendingRequest struct {
 // NewLink makes a link over an open connection. Nothing is sent or read before Run.
 func NewLink(c *Conn, o LinkOptions) *Link {
 	o.SendBytesMax = cmp.Or(o.SendBytesMax, o.FrameBytesMax)
-	l := &Link{conn: c, options: o, wake: make(chan struct{}, 1), pending: map[uint64]pendingRequest{}}
+	c.wire.SetWriteTimeout(linkTimeout) // reads have a deadline, because even a frozen node's kernel acknowledges pings
+	l := &Link{conn: c, options: o, opened: time.Now(), wake: make(chan struct{}, 1),
+		pending: map[uint64]pendingRequest{}}
 	l.spare.New = func() any { return new([]byte) }
 	l.drained = sync.NewCond(&l.mu)
 	return l
@@ -117,6 +128,18 @@ func (l *Link) QueuedBytes() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.queued
+}
+
+// ReportProgress tells the dialing node that its messages are unanswered only because bytes are still being moved.
+func (l *Link) ReportProgress() { l.Reply(progressID, &protocol.Pong{}) }
+
+// ProgressAt returns when the other node last sent a message, a part of one, or a report of progress. Pings and their
+// responses do not count, because a node that is stuck may still send those.
+func (l *Link) ProgressAt() time.Time { return l.opened.Add(time.Duration(l.progressAt.Load())) }
+
+func (l *Link) noteProgress() {
+	l.progressAt.Store(int64(time.Since(l.opened)))
+	l.conn.wire.Note()
 }
 
 // Notify sends a message that has no answer. It is dropped if the link has ended.
@@ -149,7 +172,7 @@ func (l *Link) Request(m protocol.Message, done func(answer protocol.Message, er
 }
 
 // Call sends a request and waits for the answer, which may be a *protocol.Error. After an error the other node may have
-// handled the request.
+// handled the request. The progress of the link restarts a progress.WithTimeout of ctx.
 func (l *Link) Call(ctx context.Context, m protocol.Message) (answer protocol.Message, err error) {
 	answered := make(chan struct{})
 	id := l.request(m, pendingRequest{keeps: true, done: func(a protocol.Message, lost error) {
@@ -157,16 +180,23 @@ func (l *Link) Call(ctx context.Context, m protocol.Message) (answer protocol.Me
 		close(answered)
 	}})
 
-	select {
-	case <-answered:
-	case <-ctx.Done():
-		if l.forget(id) {
-			return nil, context.Cause(ctx)
+	for {
+		before := l.progressAt.Load()
+		select {
+		case <-answered:
+			return answer, err
+		case <-ctx.Done():
+			if l.forget(id) {
+				return nil, context.Cause(ctx)
+			}
+			<-answered // the callback is about to run, and writes the results
+			return answer, err
+		case <-time.After(progressInterval):
+			if l.progressAt.Load() != before {
+				progress.Note(ctx)
+			}
 		}
-		<-answered // the callback is about to run, and writes the results
 	}
-
-	return answer, err
 }
 
 // request queues a request and registers r for its answer. It returns the request's id, or 0 if the link has ended.
@@ -337,11 +367,8 @@ func (l *Link) writeLoop(ctx context.Context) error {
 
 // write sends a buffer and keeps it for later frames.
 func (l *Link) write(buf *[]byte) error {
-	for part := range slices.Chunk(*buf, writeBytesMax) {
-		l.conn.SetWriteDeadline(time.Now().Add(linkTimeout))
-		if _, err := l.conn.Write(part); err != nil {
-			return fmt.Errorf("send: %w", err)
-		}
+	if _, err := l.conn.Write(*buf); err != nil {
+		return fmt.Errorf("send: %w", err)
 	}
 	*buf = (*buf)[:0]
 	l.spare.Put(buf)
@@ -354,22 +381,24 @@ type linkReader struct{ link *Link }
 
 func (r linkReader) Read(b []byte) (int, error) {
 	l, now := r.link, time.Now()
-	if l.conn.accepted && now.Sub(l.lastPong) > linkTimeout/2 {
+	reportAfter := linkTimeout / 2
+	if l.midFrame {
+		l.noteProgress()
+		reportAfter = progressInterval
+	}
+	if l.conn.accepted && now.Sub(l.lastPong) > reportAfter {
 		// The pings of the other node wait behind its data, so it needs another sign of life.
-		l.pong(0)
+		l.lastPong = now
+		l.ReportProgress()
 	}
 
 	l.conn.SetReadDeadline(now.Add(linkTimeout))
 	n, err := l.conn.Read(b)
 	if n > 0 {
 		l.heard.Store(true)
+		l.midFrame = true
 	}
 	return n, err
-}
-
-func (l *Link) pong(id uint64) {
-	l.lastPong = time.Now()
-	l.Reply(id, &protocol.Pong{})
 }
 
 func (l *Link) readLoop(ctx context.Context) error {
@@ -377,6 +406,7 @@ func (l *Link) readLoop(ctx context.Context) error {
 	l.lastPong = time.Now()
 	frames := protocol.NewFrameReader(linkReader{l}, l.options.FrameBytesMax)
 	for l.awaitRoom(ctx) {
+		l.midFrame = false
 		body, err := frames.Next()
 		if errors.Is(err, io.EOF) {
 			return ErrClosed
@@ -416,11 +446,16 @@ func (l *Link) onFrame(body []byte) error {
 
 	switch m.(type) {
 	case *protocol.Ping:
-		l.pong(id)
+		l.lastPong = time.Now()
+		l.Reply(id, &protocol.Pong{})
 		return nil
 	case *protocol.Pong:
+		if id == progressID {
+			l.noteProgress()
+		}
 		return nil
 	}
+	l.noteProgress()
 
 	// Only the dialing node sends requests, so on its side every message with an id is an answer.
 	if id != 0 && !l.conn.accepted {

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/internal/coalesce"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -178,6 +179,16 @@ func (l *Links) recheck(c *Conn) {
 	}
 }
 
+// NoteProgress restarts the progress timeouts of the links with this key to a node, which has reported that their bytes
+// are arriving.
+func (l *Links) NoteProgress(node string, key Key) {
+	for _, c := range l.list() {
+		if c.Node() == node && c.key == key {
+			c.wire.Note()
+		}
+	}
+}
+
 // Suspend ends every link and refuses new ones, in and out, until Resume: a node whose disk hangs cannot step down
 // (docs/internals/raft.md), but followers that hear nothing elect another leader.
 func (l *Links) Suspend(why error) {
@@ -224,7 +235,8 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 		c.SetKeepAliveConfig(keepAlive)
 	}
 
-	pending := l.options.Handshakes.Admit(raw)
+	wire := &progress.Conn{Conn: raw}
+	pending := l.options.Handshakes.Admit(wire)
 	if pending == nil {
 		l.refuseUnauthenticated(raw, accept.ErrAtOnce)
 		raw.Close()
@@ -243,7 +255,7 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 
 	l.raw[pending] = struct{}{}
 	l.work.Go(func() {
-		c, err := l.welcome(ctx, pending)
+		c, err := l.welcome(ctx, pending, wire)
 		if err != nil {
 			raw.Close()
 			return
@@ -256,7 +268,7 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 
 // welcome is the accepting side of opening a link. It runs the TLS handshake, checks PEER_HELLO, registers the link and
 // answers with PEER_WELCOME.
-func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
+func (l *Links) welcome(ctx context.Context, raw *accept.Conn, wire *progress.Conn) (*Conn, error) {
 	defer l.endHandshake(raw)
 
 	t, err := raw.Handshake(ctx, l.options.Identity.ServerConfig(identity.PeerPort))
@@ -286,7 +298,7 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 		return nil, l.refuse(t, &peer, err)
 	}
 
-	c := newConn(l, t, peer, hello)
+	c := newConn(l, t, wire, peer, hello)
 	if err := l.add(c, true); err != nil {
 		return nil, l.refuse(t, &peer, err)
 	}
@@ -440,8 +452,10 @@ func (l *Links) Shutdown(ctx context.Context) error {
 // hello is the dialing side of opening a link. It runs the TLS handshake, sends PEER_HELLO, checks PEER_WELCOME and
 // registers the link. fallback says that the address is not the one that the caller of Dial gave.
 func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, fallback bool) (*Conn, error) {
+	wire := &progress.Conn{Conn: raw}
+
 	// The guard limits the bytes that the other side may send before it is authenticated. Open lifts the limit.
-	guard := identity.Guard(raw)
+	guard := identity.Guard(wire)
 	t := tls.Client(&coalesce.Conn{Conn: guard}, l.options.Identity.DialConfig(node))
 	if err := tlsHandshake(ctx, t); err != nil {
 		return nil, err
@@ -488,6 +502,6 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 		return nil, err
 	}
 
-	c := newConn(l, t, peer, answer)
+	c := newConn(l, t, wire, peer, answer)
 	return c, l.add(c, false)
 }

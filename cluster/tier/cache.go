@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -24,7 +25,7 @@ const (
 	aheadMax      = 4        // how many chunks are read ahead of a sequential reader
 	downloadsMax  = 64
 
-	downloadTimeout = time.Minute
+	downloadTimeout = time.Minute     // a download fails after this long without progress
 	holdFor         = 5 * time.Second // a chunk that is not read for this long counts as finished
 	retryAfter      = time.Second     // how long a failed download answers reads with its error
 
@@ -408,7 +409,7 @@ func (c *cache) throttleLocked(acct *account) *Pending {
 // download finds the blocks of a chunk, and downloads them with one request. If it fails midway, it returns the intact
 // blocks before the failure together with the error.
 func (c *cache) download(acct *account, p *state.Partition, ch *chunk) (blocks []block, _ error) {
-	ctx, cancel := context.WithTimeoutCause(c.ctx, downloadTimeout, fmt.Errorf("no answer in %v", downloadTimeout))
+	ctx, cancel := progress.WithTimeout(c.ctx, downloadTimeout, fmt.Errorf("no answer in %v", downloadTimeout))
 	defer cancel()
 
 	idx := c.store.index(p)

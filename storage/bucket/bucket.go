@@ -12,6 +12,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/progress"
 )
 
 // Errors to branch on.
@@ -166,7 +168,7 @@ func listing(ctx context.Context, prefix string, walk func(visit func(Object) er
 
 var errStop = errors.New("the caller has seen enough")
 
-// reader reads up to length bytes of r, or all for -1, until ctx ends.
+// reader reads up to length bytes of r, or all for -1, until ctx ends. It notes them as progress of ctx.
 func reader(ctx context.Context, r io.Reader, length int64) io.Reader {
 	if length >= 0 {
 		r = io.LimitReader(r, length)
@@ -178,6 +180,9 @@ func reader(ctx context.Context, r io.Reader, length int64) io.Reader {
 
 		// The context may end during the read. Even io.EOF proves nothing then.
 		n, err := r.Read(b)
+		if n > 0 {
+			progress.Note(ctx)
+		}
 		return n, orInterruption(ctx, err)
 	})
 }

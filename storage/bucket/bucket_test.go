@@ -281,8 +281,9 @@ func TestSlowUploadSucceeds(t *testing.T) {
 	}
 
 	var uploads atomic.Int32
-	b := serve(t, "&timeout=1s", func(_ http.ResponseWriter, r *http.Request) {
+	b := serve(t, "&timeout=1s", func(w http.ResponseWriter, r *http.Request) {
 		uploads.Add(1)
+		w.Header().Set("ETag", `"1"`)
 		for range tick.Every(r.Context(), 25*time.Millisecond) {
 			if _, err := io.CopyN(io.Discard, r.Body, 32<<10); err != nil {
 				return

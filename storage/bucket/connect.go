@@ -21,6 +21,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/internal/publicroots"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -75,7 +76,7 @@ func openS3(u *url.URL) (*s3, error) {
 	s.md5 = checksum == "md5"
 	s.client, err = minio.NewCore(base.Host, &minio.Options{Secure: base.Scheme == "https", Region: s.region,
 		BucketLookup: style, Creds: credentials.New(&credentialChain{}), MaxRetries: 3,
-		Transport: listValidator{retentionRewriter{newTransport(timeout)}}})
+		Transport: listValidator{retentionRewriter{progressReporter{newTransport(timeout)}}}})
 	if err != nil {
 		return nil, errors.New("the endpoint's host is neither a name nor an address; write https://HOST:PORT")
 	}
@@ -109,7 +110,11 @@ func newTransport(timeout time.Duration) *http.Transport {
 		if err != nil {
 			return nil, err
 		}
-		return deadlineConn{conn, timeout}, nil
+
+		c := &progress.Conn{Conn: conn}
+		c.SetReadTimeout(timeout)
+		c.SetWriteTimeout(timeout)
+		return c, nil
 	}
 
 	// A custom dialer turns HTTP/2 off, so a connection and its deadline serve one request at a time. Idle connections are
@@ -157,19 +162,20 @@ func (r retentionRewriter) RoundTrip(request *http.Request) (*http.Response, err
 	return answer, nil
 }
 
-// deadlineConn is a connection that fails when no byte has moved for timeout. A write also extends the deadline of the
-// pending read, so a long upload does not time out waiting for its answer.
-type deadlineConn struct {
-	net.Conn
-	timeout time.Duration
-}
+// progressReporter notes the bytes of requests and responses as progress of their context. The caller of Put cannot see
+// that itself, because a whole part is buffered before it is sent.
+type progressReporter struct{ http.RoundTripper }
 
-func (c deadlineConn) Read(b []byte) (int, error) {
-	c.SetDeadline(time.Now().Add(c.timeout))
-	return c.Conn.Read(b)
-}
+func (p progressReporter) RoundTrip(request *http.Request) (*http.Response, error) {
+	ctx := request.Context()
+	if request.Body != nil && request.Body != http.NoBody {
+		request = request.Clone(ctx)
+		request.Body = readCloser{reader(ctx, request.Body, -1), request.Body}
+	}
 
-func (c deadlineConn) Write(b []byte) (int, error) {
-	c.SetDeadline(time.Now().Add(c.timeout))
-	return c.Conn.Write(b)
+	answer, err := p.RoundTripper.RoundTrip(request)
+	if err == nil && answer.StatusCode < http.StatusMultipleChoices {
+		answer.Body = readCloser{reader(ctx, answer.Body, -1), answer.Body}
+	}
+	return answer, err
 }

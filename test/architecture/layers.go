@@ -36,7 +36,7 @@ var layers = [][]string{
 		"internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap", "internal/coalesce",
 		"internal/filelock", "internal/publicroots", "internal/tick", "internal/toolchain", "internal/units",
 		"storage/keyring", "cluster/internal/logrepeat", "cluster/internal/stdlog", "cmd/internal/owner",
-		"internal/yamlfile"},
+		"internal/yamlfile", "internal/progress"},
 	{"internal/background", "client/clientconfig"},
 
 	// Formats and identity.

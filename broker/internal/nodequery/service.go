@@ -8,12 +8,13 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 const (
-	queryTimeout = 2 * time.Second // How long another node may take to answer.
+	queryTimeout = 2 * time.Second // How long a query waits while its link makes no progress.
 
 	// linkWait is how long a query waits for a link. It covers a new handshake, but a node that has just stopped holds up
 	// a list for less than a second.
@@ -71,7 +72,7 @@ func (s *Service) Answer(from string, m protocol.Message, isCongested bool) (pro
 // A link ends with the certificate that has opened it, and is then opened again. A healthy node must not count as
 // silent in that moment, so query waits for the link. No query changes anything, so a repeat is safe.
 func (s *Service) query(ctx context.Context, node string, m protocol.Message) protocol.Message {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, queryTimeout, context.DeadlineExceeded)
 	defer cancel()
 
 	for end := time.Now().Add(linkWait); ; {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/internal/background"
+	transfer "github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -59,20 +60,17 @@ func (a *Archiver) startDetached(ctx context.Context, loop func(context.Context)
 	})
 }
 
-// read is like detach, for a few short requests. Together they must finish within stuckAfter.
+// read is like detach, but gives up once no byte has moved for stuckAfter.
 func (a *Archiver) read(ctx context.Context, work func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, stuckAfter, errStuck)
+	ctx, cancel := transfer.WithTimeout(ctx, stuckAfter, errStuck)
 	defer cancel()
 	return a.detach(ctx, func() error { return work(ctx) })
 }
 
 // put stores an object. It gives up if the bucket takes no bytes for stuckAfter. task paces the upload, and may be nil.
 func (a *Archiver) put(ctx context.Context, object *archive.Envelope, task *background.Task) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-
-	stuck := time.AfterFunc(stuckAfter, func() { cancel(errStuck) })
-	defer stuck.Stop()
+	ctx, cancel := transfer.WithTimeout(ctx, stuckAfter, errStuck)
+	defer cancel()
 
 	// The upload reaches the object only through this pointer, so that an abandoned call does not keep it in memory.
 	var held atomic.Pointer[archive.Envelope]
@@ -86,7 +84,7 @@ func (a *Archiver) put(ctx context.Context, object *archive.Envelope, task *back
 			return 0, cmp.Or(context.Cause(ctx), context.Canceled)
 		}
 		task.Yield()
-		stuck.Reset(stuckAfter)
+		transfer.Note(ctx)
 		return object.Read(b)
 	})
 

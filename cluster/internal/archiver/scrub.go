@@ -19,7 +19,6 @@ import (
 // time to time, and their locks are extended.
 const (
 	scrubBytesPerSecond = 8 << 20
-	scrubObjectMax      = time.Hour // the timeout for reading one object
 	scrubRetryMax       = 15 * time.Minute
 
 	lockEvery = 6 * time.Hour
@@ -61,10 +60,7 @@ func (a *Archiver) scrubLoop(ctx context.Context) error {
 
 // scrub reads an object at a bounded rate, and notes if it is damaged.
 func (a *Archiver) scrub(ctx context.Context, name string, check func(io.Reader) error) error {
-	ctx, cancel := context.WithTimeout(ctx, scrubObjectMax)
-	defer cancel()
-
-	err := a.detach(ctx, func() error {
+	err := a.read(ctx, func(ctx context.Context) error {
 		return a.get(ctx, name, func(body io.Reader) error {
 			return check(readFunc(func(b []byte) (int, error) {
 				n, err := body.Read(b)

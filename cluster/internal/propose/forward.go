@@ -73,7 +73,7 @@ func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error
 	defer work.Wait()
 
 	work.Go(func() { endLink(link.Run(linkCtx)) })
-	work.Go(func() { endLink(q.awaitSilence(linkCtx)) })
+	work.Go(func() { endLink(q.awaitSilence(linkCtx, link)) })
 	sending, stop := context.WithCancel(linkCtx)
 	defer context.AfterFunc(ctx, stop)()
 
@@ -155,9 +155,9 @@ func (q *Queue) onForwarded(from string, m protocol.Message) error {
 	return nil
 }
 
-// awaitSilence returns an error once the leader has owed an answer for leaderWait. The link's own timeout is not
-// enough, because a leader that is stuck may still answer pings.
-func (q *Queue) awaitSilence(ctx context.Context) error {
+// awaitSilence returns an error once the leader has owed an answer for leaderWait, and has reported no progress. The
+// link's own timeout is not enough, because a leader that is stuck may still answer pings.
+func (q *Queue) awaitSilence(ctx context.Context, link *peer.Link) error {
 	for left := leaderWait; left > 0; {
 		if !tick.Pause(ctx, left) {
 			return nil
@@ -166,7 +166,7 @@ func (q *Queue) awaitSilence(ctx context.Context) error {
 		q.mu.Lock()
 		left = leaderWait
 		if len(q.inFlight) > 0 {
-			left -= time.Since(q.lastAnswer)
+			left -= min(time.Since(q.lastAnswer), time.Since(link.ProgressAt()))
 		}
 		q.mu.Unlock()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -19,6 +20,9 @@ const (
 	answersBytesMax = 256 << 10 // no frame with answers is much larger
 	answerBytes     = 32        // approximate size of an answer without text and result
 )
+
+// reportInterval is how often a follower learns that its commands wait for replication that is making progress.
+const reportInterval = time.Second
 
 // ForwardServer is the leader's side of forwarding: it proposes what other nodes send and answers in order. Handle is
 // the links' handler for ForwardLink.
@@ -30,6 +34,8 @@ type ForwardServer struct {
 	MayForward  func(node string, cmd []byte) bool
 	Logger      *slog.Logger
 	Metrics     *Metrics
+
+	IsReplicating func(within time.Duration) bool // transport.Transport.IsReplicating; may be nil
 }
 
 // followerLink is a link from a node that does not lead.
@@ -56,8 +62,27 @@ func (s *ForwardServer) Handle(c *peer.Conn) {
 	l.answered = sync.NewCond(&l.mu)
 	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.ForwardFrameBytesMax,
 		SendBytesMax: protocol.ForwardedFrameBytesMax, QueueBytesMax: answersBytesMax, OnMessage: l.onForward})
+	if s.IsReplicating != nil {
+		stop := tick.Start(context.Background(), l.reportLoop)
+		defer stop()
+	}
+
 	if err := l.link.Run(context.Background()); !errors.Is(err, peer.ErrClosed) {
 		s.Logger.Info("forwarding link ended", "peer", c.Node(), "error", err)
+	}
+}
+
+// reportLoop keeps the follower waiting while its commands, or those before them, cross a narrow link to the voters. If
+// it gave up, its clients would send the same bytes again.
+func (l *followerLink) reportLoop(ctx context.Context) {
+	for range tick.Every(ctx, reportInterval) {
+		l.mu.Lock()
+		owesAnswer := len(l.batches) > 0
+		l.mu.Unlock()
+
+		if owesAnswer && l.server.IsReplicating(reportInterval) {
+			l.link.ReportProgress()
+		}
 	}
 }
 

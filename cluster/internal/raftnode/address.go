@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 
@@ -89,15 +88,6 @@ func Dial(ctx context.Context, links *peer.Links, to raft.ServerAddress, key pee
 	if h, disk := c.Hello(), Disk(to); disk != "" && disk != h.Disk {
 		c.Close()
 		return nil, &OtherDiskError{node, h.Disk, peer.IsEmpty(h)}
-	}
-	return c, nil
-}
-
-// DialConn is Dial for callers that return a net.Conn, which must be nil after an error.
-func DialConn(ctx context.Context, links *peer.Links, to raft.ServerAddress, key peer.Key) (net.Conn, error) {
-	c, err := Dial(ctx, links, to, key)
-	if err != nil {
-		return nil, err
 	}
 	return c, nil
 }

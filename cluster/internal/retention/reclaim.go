@@ -127,6 +127,11 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 
 	log.Scheduler().Hurry()
 
+	// Publishers wait, even if only the queued commands make the disk full.
+	if own.Full() {
+		r.Trimmer.Pin.Release()
+	}
+
 	// The raft log is normally trimmed after a seal, but a full disk seals nothing.
 	if h, ok := log.Head(); ok && own.Short() {
 		r.Trimmer.Trim(h)

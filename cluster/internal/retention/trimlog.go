@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -24,6 +25,7 @@ const (
 
 	followerLogTime   = time.Minute      // nothing is kept for a follower that has got no entries for this long
 	followerEraseTime = 15 * time.Second // the same, for entries that must be erased
+	followerShortTime = 15 * time.Second // on a short disk, nothing is kept for a copy that has paused for this long
 	standbyEraseTime  = 15 * time.Second // how long a round of erasure keeps entries for a standby
 )
 
@@ -43,8 +45,12 @@ type LogTrimmer struct {
 func (t *LogTrimmer) Trim(h storage.Head) {
 	space := t.Log.Space()
 	if space.Short() {
-		t.Pin.Release()
-		t.TrimAll()
+		// A copy keeps its segments and its entries until the disk is halfway from short to full, or it would start again.
+		if space.Free < space.Guard+space.Guard/4 {
+			t.Pin.Release()
+		}
+		t.Pin.ReleaseIdle(followerShortTime, nobody)
+		t.deleteBefore(cmp.Or(t.Pin.FirstEntry(), math.MaxUint64))
 		return
 	}
 
@@ -109,7 +115,9 @@ func (t *LogTrimmer) keepForFollowers(keep uint64, within time.Duration, ignore 
 	}
 	if t.Progress != nil && t.Node.IsLeader() {
 		for _, s := range t.Node.Servers() {
-			if p := t.Progress.Of(string(s.ID)); p.Match > 0 && time.Since(p.MatchAt) < within && !ignore(string(s.ID)) {
+			p := t.Progress.Of(string(s.ID))
+			idle := min(time.Since(p.MatchAt), time.Since(p.ReceivedAt))
+			if p.Match > 0 && idle < within && !ignore(string(s.ID)) {
 				keep = min(keep, p.Match)
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"net"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -59,19 +58,12 @@ func (c *client) ask(from part, size int64) error {
 			Offset: uint64(at), Max: protocol.SegmentPartBytes}, c.asked)
 	}
 
-	if err := c.conn.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
-		return err
-	}
-
 	_, err := c.conn.Write(c.out)
 	return err
 }
 
 // receive returns the frame of the next answer.
 func (c *client) receive() ([]byte, error) {
-	if err := c.conn.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
-		return nil, err
-	}
 	c.answered++
 	return c.in.Next()
 }
@@ -204,7 +196,12 @@ var LinkKey = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerSegments}
 // Dialer returns a function that opens links to the Server of another node.
 func Dialer(links *peer.Links) func(ctx context.Context, to raft.Server) (net.Conn, error) {
 	return func(ctx context.Context, to raft.Server) (net.Conn, error) {
-		return raftnode.DialConn(ctx, links, to.Address, LinkKey)
+		conn, err := raftnode.Dial(ctx, links, to.Address, LinkKey)
+		if err != nil {
+			return nil, err
+		}
+		conn.SetProgressTimeout(linkTimeout)
+		return conn, nil
 	}
 }
 

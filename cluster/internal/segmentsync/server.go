@@ -7,11 +7,12 @@ import (
 	"net"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// linkTimeout is how long either end of a link waits for the other.
+// linkTimeout is how long either end of a link waits while no byte moves.
 const linkTimeout = 30 * time.Second
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -32,6 +33,12 @@ func NewServer(log *storage.Log, logger *slog.Logger) *Server {
 // Close ends the pin.
 func (s *Server) Close() { s.Pin.close() }
 
+// HandleLink is the handler for links with LinkKey.
+func (s *Server) HandleLink(c *peer.Conn) {
+	c.SetProgressTimeout(linkTimeout)
+	s.Handle(c.Node(), c)
+}
+
 // Handle answers the requests of a node on a link, in order, until it ends. The caller closes the link.
 func (s *Server) Handle(node string, c net.Conn) {
 	in := protocol.NewFrameReader(c, protocol.SegmentFrameBytesMax)
@@ -40,10 +47,6 @@ func (s *Server) Handle(node string, c net.Conn) {
 
 	// Network errors need no log line here: the other node reports them, and tries again.
 	for {
-		if err := c.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
-			return
-		}
-
 		body, err := in.Next()
 		if err != nil {
 			return

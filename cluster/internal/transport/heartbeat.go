@@ -25,7 +25,8 @@ func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
 
 	self := t.options.Node
 	r.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: self.Raft().LastIndex(), Success: true,
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)
+		NoRetryBackoff: in.receiving.Swap(false), // see reportsReceiving
+		RPCHeader:      raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)
 
 	select {
 	case in.heartbeats <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
@@ -43,6 +44,13 @@ func (t *Transport) heartbeatLoop(in *inbound) {
 			return
 		}
 	}
+}
+
+// reportsReceiving reports whether a node says that bytes of a large request have arrived since its last heartbeat. The
+// sender cannot see that itself if a proxy has taken the whole request. The report is in a field that Raft ignores in
+// the response to a heartbeat, so nodes of earlier releases accept it.
+func reportsReceiving(request *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) bool {
+	return isHeartbeat(request) && answer.NoRetryBackoff
 }
 
 // isHeartbeat reports whether a request only says that its sender leads. This is the rule of raft.NetworkTransport.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -30,7 +31,7 @@ func (t *Transport) Handle(c *peer.Conn) {
 	stop := context.AfterFunc(t.ctx, func() { c.Close() })
 	defer stop()
 
-	err := t.serve(in, newServerCodec(c))
+	err := t.serve(in, newServerCodec(c, &in.receiving))
 	if !errors.Is(err, io.EOF) && t.ctx.Err() == nil {
 		t.options.Logger.Error(raftlog.LinkFailed, "peer", c.Node(), "error", err)
 	}
@@ -104,6 +105,7 @@ type inbound struct {
 	node       string
 	requests   chan raft.RPC // of all its links, without the heartbeats
 	heartbeats chan raft.RPC // unbuffered, so at most one copy waits, in heartbeatLoop
+	receiving  atomic.Bool   // bytes of a large request have arrived since the last heartbeat
 	open       int           // Guarded by Transport.mu. Links that are served.
 }
 

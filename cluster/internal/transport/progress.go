@@ -70,6 +70,8 @@ type NodeProgress struct {
 	At   time.Time // when the last answer came
 	Last uint64    // last entry in its log before the last request; heartbeats keep it current
 
+	ReceivedAt time.Time // when it last took entries, or reported that some are arriving
+
 	Err error // why the last request has failed; nil if it was answered
 
 	isSilent bool // a heartbeat has failed since the last answer
@@ -139,6 +141,9 @@ func (p *Progress) recordAnswer(node string, request *raft.AppendEntriesRequest,
 	next.isSilent = false
 	next.Last = answer.LastLog
 	if answer.Success && answer.Term == request.Term {
+		if len(request.Entries) > 0 || reportsReceiving(request, answer) {
+			next.ReceivedAt = next.At
+		}
 		if !isHeartbeat {
 			next.Match = request.PrevLogEntry + uint64(len(request.Entries))
 			next.MatchAt = next.At

@@ -1,11 +1,12 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"io"
 	"iter"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +20,8 @@ import (
 
 // Settings of raft's network (docs/internals/raft.md).
 const (
-	rpcTimeout = 10 * time.Second
-	rpcPool    = 3 // idle links kept for each node
+	rpcTimeout = 10 * time.Second // a request fails after this long without progress
+	rpcPool    = 3                // idle links kept for each node
 
 	partBytes = 8 << 20 // a request is split after the entry with which it reaches this size
 
@@ -100,13 +101,13 @@ func New(o Options) *Transport {
 	t.ctx, t.stop = context.WithCancel(context.Background())
 
 	// MaxRPCsInFlight is above depthMax, so that the queues of raft's own pipeline never fill and block the sender.
-	outbound := func(pool int, timeout time.Duration) *raft.NetworkTransport {
+	outbound := func(pool int, deadline time.Duration) *raft.NetworkTransport {
 		stream := streamLayer{t: t, closed: make(chan struct{})}
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: pool,
-			MaxRPCsInFlight: depthMax + 2, Timeout: timeout, Logger: o.Logger})
+			MaxRPCsInFlight: depthMax + 2, Timeout: deadline, Logger: o.Logger})
 	}
 
-	t.NetworkTransport = outbound(rpcPool, rpcTimeout)
+	t.NetworkTransport = outbound(rpcPool, 0)
 	t.brief = outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
 		t.commits = newCommitIndexSender(o.Node, t.send)
@@ -116,6 +117,13 @@ func New(o Options) *Transport {
 
 // Progress is what other nodes have answered.
 func (t *Transport) Progress() *Progress { return t.progress }
+
+// IsReplicating reports whether entries have reached another voter within the given time, if only in part.
+func (t *Transport) IsReplicating(within time.Duration) bool {
+	return slices.ContainsFunc(t.options.Node.Voters(), func(s raft.Server) bool {
+		return time.Since(t.progress.Of(string(s.ID)).ReceivedAt) < within
+	})
+}
 
 // AppendEntries sends entries, the commit index, or a heartbeat: part by part, until one of them fails.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
@@ -206,6 +214,9 @@ func (t *Transport) send(id raft.ServerID, to raft.ServerAddress, request *raft.
 func (t *Transport) recordAnswer(id raft.ServerID, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse, start time.Time, round uint64, err error) {
 	t.progress.recordAnswer(string(id), request, answer, round, time.Since(start), err)
+	if err == nil && reportsReceiving(request, answer) {
+		t.options.Links.NoteProgress(string(id), RaftLink)
+	}
 	if t.options.Promises != nil && err == nil && answer.Success {
 		t.options.Promises.recordEntry(string(id), t.options.Promises.withTerm(request, heldAfter(request)))
 	}
@@ -232,14 +243,6 @@ func (t *Transport) LastIndex(s raft.Server) (uint64, error) {
 func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, request *raft.TimeoutNowRequest,
 	answer *raft.TimeoutNowResponse) error {
 	return t.exchange(id, request, answer, func() error { return t.brief.TimeoutNow(id, to, request, answer) })
-}
-
-// InstallSnapshot sends a list of segments.
-func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest,
-	answer *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.exchange(id, request, answer, func() error {
-		return t.NetworkTransport.InstallSnapshot(id, to, request, answer, data)
-	})
 }
 
 // Close closes all links of the transport and waits for its goroutines.
@@ -282,13 +285,17 @@ func (s streamLayer) Close() error {
 
 func (s streamLayer) Addr() net.Addr { return address(s.t.options.Address) }
 
-func (s streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
+// Dial opens a link. If Raft sets no deadline for requests, they time out when they stop making progress.
+func (s streamLayer) Dial(to raft.ServerAddress, deadline time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.t.ctx, cmp.Or(deadline, rpcTimeout))
 	defer cancel()
 
-	conn, err := raftnode.DialConn(ctx, s.t.options.Links, to, RaftLink)
+	conn, err := raftnode.Dial(ctx, s.t.options.Links, to, RaftLink)
 	if err != nil {
 		return nil, dialError{err}
+	}
+	if deadline == 0 {
+		conn.SetProgressTimeout(rpcTimeout)
 	}
 	return conn, nil
 }

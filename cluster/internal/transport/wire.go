@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
@@ -27,19 +28,37 @@ const (
 // raft's own decoder cannot be configured. It enlarges an entry in steps of 256 KiB and copies it each time, so its
 // cost grows with the square of the size (docs/internals/raft.md).
 type serverCodec struct {
+	request requestReader
 	in      *bufio.Reader
 	out     *bufio.Writer
 	decoder *codec.Decoder
 	encoder *codec.Encoder
 }
 
-func newServerCodec(link io.ReadWriter) *serverCodec {
+// requestReader sets receiving whenever it reads a part of a request that is larger than any heartbeat.
+type requestReader struct {
+	link      io.Reader
+	receiving *atomic.Bool
+	bytes     int // read since the request began
+}
+
+func (r *requestReader) Read(b []byte) (int, error) {
+	n, err := r.link.Read(b)
+	r.bytes += n
+	if r.bytes > 2*paddingBytes {
+		r.receiving.Store(true)
+	}
+	return n, err
+}
+
+func newServerCodec(link io.ReadWriter, receiving *atomic.Bool) *serverCodec {
 	// An entry with the largest command is allocated at once. A sender that announces more must send it in such steps.
 	handle := new(codec.MsgpackHandle)
 	handle.MaxInitLen = protocol.ForwardFrameBytesMax
 
 	// The buffers are small, so that large entries bypass them.
-	c := &serverCodec{in: bufio.NewReader(link), out: bufio.NewWriter(link)}
+	c := &serverCodec{request: requestReader{link: link, receiving: receiving}, out: bufio.NewWriter(link)}
+	c.in = bufio.NewReader(&c.request)
 	c.decoder = codec.NewDecoder(c.in, handle)
 	c.encoder = codec.NewEncoder(c.out, handle)
 	return c
@@ -47,6 +66,7 @@ func newServerCodec(link io.ReadWriter) *serverCodec {
 
 // readRequest returns the next request, without a channel for its answer. It returns io.EOF if the link has ended.
 func (c *serverCodec) readRequest() (r raft.RPC, _ error) {
+	c.request.bytes = 0
 	kind, err := c.in.ReadByte()
 	if err != nil {
 		return r, err
