@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -188,6 +190,31 @@ func TestBurstCrossesANarrowLinkOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The whole backlog takes longer than the connections last, but each part of it does not.
+func TestBacklogDrainsOverANarrowLinkThatKeepsBreaking(t *testing.T) {
+	suite.Need(t, suite.Full)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		const records = 24
+		link, leader, p := startBehindLink(t, f, 0)
+		behind := f.follower(leader)
+		broken := errors.New("the test has broken the links")
+		logtest.Expect(t, "peer links are suspended")
+		behind.Replica.Links().Suspend(broken)
+		burst(t, leader, p, records, 1_000_000)
+
+		link.narrow(string(behind.id), fiveMbit)
+		defer link.node.Store("")
+		for range 4 {
+			behind.Replica.Links().Suspend(broken)
+			behind.Replica.Links().Resume()
+			time.Sleep(20 * time.Second)
+		}
+		if got, _ := behind.Replica.View().Partition(p); got.Next != records {
+			t.Errorf("the follower has %d of %d records after %d bytes", got.Next, records, link.carried.Load())
+		}
+	})
 }
 
 // The disks have no room to keep anything for the node, and segments are sealed faster than Raft repeats an install.

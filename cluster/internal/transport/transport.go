@@ -23,7 +23,8 @@ const (
 	rpcTimeout = 10 * time.Second // a request fails after this long without progress
 	rpcPool    = 3                // idle links kept for each node
 
-	partBytes = 8 << 20 // a request is split after the entry with which it reaches this size
+	partBytes   = 8 << 20     // a request is split after the entry with which it reaches this size
+	slowRequest = time.Second // a request that has taken this long ends after its current part
 
 	timeoutNowTimeout = 2 * time.Second // for a TimeoutNow request: the leader takes no writes until it is answered
 )
@@ -129,11 +130,21 @@ func (t *Transport) IsReplicating(within time.Duration) bool {
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) (err error) {
 	t.fill(request)
+	began := time.Now()
+	accepted := 0
 	for part := range parts(request) {
 		end := t.begin(id, to, part)
 		err = t.exchange(id, part, answer, func() error { return t.NetworkTransport.AppendEntries(id, to, part, answer) })
 		end(answer, err)
 		if err != nil || !answer.Success {
+			break
+		}
+
+		// Raft reads from the request where to continue. It can then commit these parts, and does not send them again if
+		// the link breaks during a later one.
+		accepted += len(part.Entries)
+		if accepted < len(request.Entries) && time.Since(began) > slowRequest {
+			request.Entries = request.Entries[:accepted]
 			break
 		}
 	}
