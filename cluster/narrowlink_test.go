@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -278,5 +279,34 @@ func TestSegmentsCrossAVeryNarrowLink(t *testing.T) {
 		if h, _ := m.Log.Head(); !h.Installed {
 			t.Errorf("no segments are installed after %d bytes", link.carried.Load())
 		}
+	})
+}
+
+// forgetfulLink makes the other node look for a segment that it does not have, in place of the first one.
+type forgetfulLink struct{ net.Conn }
+
+func (l forgetfulLink) Write(b []byte) (int, error) {
+	return l.Conn.Write(bytes.ReplaceAll(b, []byte("0000000001-0000000001"), []byte("0000009999-0000009999")))
+}
+
+func TestASegmentThatIsGoneHoldsUpNoOthers(t *testing.T) {
+	suite.Need(t, suite.Full)
+	logtest.Expect(t, "fetching a segment from a node failed")
+	logtest.Expect(t, "could not fetch the segments")
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
+		p := createTopic(t, c.leader().Replica, "orders")
+		to := c.followers()[0]
+		c.settle(to)
+		all := c.away(t, p, to.id, 0, 3)
+
+		c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return forgetfulLink{conn} })
+		c.heal()
+		time.Sleep(30 * time.Second)
+		if left := int64(to.Replica.ToFetch()); left == 0 || left > all/2 {
+			t.Errorf("%d of %d bytes are left to fetch, want one segment of three", left, all)
+		}
+
+		c.segments.setWrap(nil)
+		c.settle(to)
 	})
 }

@@ -210,12 +210,13 @@ func (in *Installer) Take() *storage.Listing {
 // fetchLoop fetches the missing segments of the newest list. After an error it ends, and the leader's next attempt
 // starts it again; segments that were fetched stay.
 func (in *Installer) fetchLoop() {
+	gone := map[string]error{}
 	for {
 		in.mu.Lock()
 		listing := in.wanted
 		in.mu.Unlock()
 
-		more, err := in.fetchNext(listing)
+		more, err := in.fetchNext(listing, gone)
 		if err != nil {
 			in.options.Logger.Warn("this node could not fetch the segments that it needs to catch up; retrying; if this "+
 				"repeats, check its free disk space and its network", "error", err)
@@ -243,7 +244,10 @@ const (
 
 // fetchNext fetches the first missing segment of a list, or several from a far node. It reports whether any was
 // missing. To make room, it trims the raft log, and may delete local segments that the install would replace.
-func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
+//
+// gone collects the errors of segments that other nodes no longer have. They are returned only after all other segments
+// are here: a leader that is short of space deletes the oldest ones of each list, and they must not hold up the rest.
+func (in *Installer) fetchNext(listing *storage.Listing, gone map[string]error) (bool, error) {
 	// Segments that were received for an earlier list, and are not in this one, only take space.
 	if err := in.options.Log.Importer.DeleteReceived(listing); err != nil {
 		return false, err
@@ -258,6 +262,12 @@ func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
 		return false, nil
 	}
 
+	isGone := func(s storage.ListedSegment) bool { return gone[s.Name()] != nil }
+	available := slices.DeleteFunc(slices.Clone(missing), isGone)
+	if len(available) == 0 {
+		return true, gone[missing[0].Name()]
+	}
+
 	// No other node needs old entries from a node that is this far behind, so they can make room.
 	in.options.TrimLog()
 	if err := in.options.Log.Importer.MakeRoom(listing); err != nil {
@@ -267,19 +277,25 @@ func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
 
 	in.options.Logger.Info("this node is too far behind the leader's log, or empty: segments are fetched",
 		"up_to", listing.Point.Index,
-		"segment", missing[0].Name(), "bytes", missing[0].Disk, "to_come", len(missing))
+		"segment", available[0].Name(), "bytes", available[0].Disk, "to_come", len(missing))
 
 	errs := make([]error, 1)
 	if in.far.Load() {
-		errs = make([]error, min(farSegments, len(missing)))
+		errs = make([]error, min(farSegments, len(available)))
 	}
 
 	var fetching sync.WaitGroup
 	for i := range errs {
-		fetching.Go(func() { errs[i] = in.fetch(missing[i], listing) })
+		fetching.Go(func() { errs[i] = in.fetch(available[i], listing) })
 	}
 
 	fetching.Wait()
+	for i, err := range errs {
+		if errors.Is(err, errMissing) {
+			gone[available[i].Name()] = err
+			errs[i] = nil
+		}
+	}
 	return true, errors.Join(errs...)
 }
 
