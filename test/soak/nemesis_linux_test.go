@@ -35,6 +35,8 @@ var disruptions = []action{
 	{"drop outgoing packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropOutgoing()) }},
 	{"cut a node off", func(n *nemesis) { n.suffer(n.links.Cut(n.victim(nodes))) }},
 	{"delay links", func(n *nemesis) { n.suffer(n.links.Delay(n.victim(nodes), n.upTo(3*time.Second))) }},
+	{"burst over a narrow link", burstOverNarrowLink},
+	{"replace a disk over a narrow link", replaceOverNarrowLink},
 	{"rolling restart", restart},
 	{"replace a disk", replaceDisk},
 }
@@ -156,8 +158,9 @@ func restart(n *nemesis) {
 	}
 }
 
-func replaceDisk(n *nemesis) {
-	id := n.victim(nodes[1:])
+func replaceDisk(n *nemesis) { replaceDiskOf(n, n.victim(nodes[1:])) }
+
+func replaceDiskOf(n *nemesis, id string) {
 	disk := func(status admin.ClusterInfo) string { return status.Members[slices.Index(nodes, id)].Disk }
 	old := disk(n.status())
 	n.kill(id)

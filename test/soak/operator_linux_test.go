@@ -44,9 +44,10 @@ bindings:
     deny: [{verbs: [publish], topics: [%s]}]
 quotas:
   - {identity: %q, publish: %dKiB/s}
+  - {identity: %q, publish: 100MiB/s}
   - {identity: %[1]q, publish: 1MiB/s, read: 1MiB/s}
   - {topics: ">", storage: 10GiB}
-`, identityOf("*"), identityOf("guest"), denied, identityOf(bulk), bulkQuota>>10)
+`, identityOf("*"), identityOf("guest"), denied, identityOf(bulk), bulkQuota>>10, identityOf(burster))
 }
 
 // create creates the topics and the native groups.

@@ -24,6 +24,9 @@ type Links struct {
 	gates   map[string]*gate
 	ports   launch.Ports
 	relays  sync.WaitGroup
+
+	shaper *shaper                // nil before the first Shape
+	shaped atomic.Pointer[string] // the node behind the shaper, or nil
 }
 
 // gate is passed by all bytes from and to a node.
@@ -58,6 +61,9 @@ func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
 		}
 		l.relays.Wait()
 		l.ports.Close()
+		if l.shaper != nil {
+			must(t, l.shaper.close())
+		}
 	})
 
 	for _, id := range ids {
@@ -129,16 +135,19 @@ func (l *Links) Narrow(id string, bytesPerSecond int64) (heal func()) {
 }
 
 func (l *Links) relay(in net.Conn, to, target string) {
-	defer in.Close()
 	out, err := net.Dial("tcp", target)
 	if err != nil {
+		in.Close()
 		return
 	}
-	defer out.Close()
 
 	from := sync.OnceValue(func() string { return l.dialer(in) })
+	accepter := func() string { return to }
 	var directions sync.WaitGroup
-	for dst, src := range map[net.Conn]net.Conn{in: out, out: in} {
+	for src, dst := range map[net.Conn]*shapedWriter{
+		in:  {dst: out, links: l, sender: from, receiver: accepter},
+		out: {dst: in, links: l, sender: accepter, receiver: from},
+	} {
 		directions.Go(func() {
 			defer dst.Close()
 			_, _ = io.Copy(dst, gated{src, l, from, to})
