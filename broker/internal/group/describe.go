@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -12,7 +13,7 @@ const describersMax = 64
 
 // KafkaStatus returns the result of Options.KafkaStatus on the leader, or nil if the leader does not answer.
 func (c *Coordinators) KafkaStatus(ctx context.Context, name topic.Name) *protocol.KafkaGroupInfo {
-	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, leasesTimeout, context.DeadlineExceeded)
 	defer cancel()
 	if link, _ := c.awaitLeader(ctx); link != nil {
 		return link.describe(ctx, name).KafkaInfo

@@ -11,15 +11,17 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// leasesTimeout is how long Leases, CountLeases and KafkaStatus wait for the leader.
+// leasesTimeout is how long Leases, CountLeases and KafkaStatus wait for the leader. Descriptions can be large, so
+// for Leases and KafkaStatus it restarts while the link makes progress.
 const leasesTimeout = 2 * time.Second
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.
 func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
-	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, leasesTimeout, context.DeadlineExceeded)
 	defer cancel()
 	if link, _ := c.awaitLeader(ctx); link != nil {
 		return link.describe(ctx, g.Name).Members
