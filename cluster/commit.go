@@ -26,6 +26,7 @@ type appender struct {
 	clock   *logtime.Clock
 	stall   *stallMonitor
 	queue   *propose.Queue
+	room    *logRoom
 	metrics *metrics
 	logger  *slog.Logger
 
@@ -62,6 +63,12 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 		size += state.CommandOverheadBytes + len(cmd)
 	}
 
+	err := a.room.take(size)
+	if err != nil {
+		rejected := propose.RejectedBy(fmt.Errorf("%w: %w", ErrDiskFull, err))
+		return func() []propose.Reply { return propose.Failed(len(cmds), rejected) }
+	}
+
 	data := a.view().AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
 	entry := raft.Log{}
 	for _, cmd := range cmds {
@@ -80,6 +87,8 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 	future := a.node.Raft().ApplyLog(entry, enqueueTimeout)
 
 	return func() []propose.Reply {
+		defer a.room.release(size)
+
 		// raft would wait for ever for a disk that hangs, so a stall ends the wait.
 		if err := raftnode.Await(a.stall.untilStall(), future); err != nil {
 			return propose.Failed(len(cmds), outcomeOf(err))

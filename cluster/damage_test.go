@@ -153,7 +153,7 @@ func (i *dirImage) kinds(t *testing.T) map[string][]string {
 		unsealed := strings.HasPrefix(name, "storage/segments/0000000005") ||
 			strings.HasPrefix(name, "storage/segments/0000000006")
 		switch {
-		case unsealed, base == "LOCK", base == "DISCARD", base == "RESERVE":
+		case unsealed, base == "LOCK", base == "DISCARD", base == "RESERVE", base == "META.tmp":
 		case strings.HasSuffix(base, ".wal"):
 			logs = append(logs, name)
 		default:

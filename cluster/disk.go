@@ -5,12 +5,15 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -76,8 +79,17 @@ func (r *Replica) disk() protocol.NodeFull {
 func (r *Replica) stuck() error {
 	_, _, cannotFetch := r.installer.Missing()
 	_, _, cannotErase := r.eraser.Status()
-	return cmp.Or(r.network.divergence.Conflict(), r.lacksKey(), cannotFetch, r.refusedEntries(), r.options.Log.Stuck(),
-		cannotErase)
+	return cmp.Or(r.network.divergence.Conflict(), r.lacksKey(), cannotFetch, r.refusedEntries(), r.room.err(),
+		r.options.Log.Stuck(), cannotErase)
+}
+
+// Blocked returns an error while a full disk keeps this node from applying committed entries. Reads wait for those
+// entries, so the node is not ready.
+func (r *Replica) Blocked() error {
+	if _, _, cannotFetch := r.installer.Missing(); durable.IsDiskFull(cannotFetch) {
+		return cannotFetch
+	}
+	return cmp.Or(r.refusedEntries(), r.options.Log.Blocked())
 }
 
 const (
@@ -125,7 +137,19 @@ func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 		bytes += uint64(len(e.Data))
 	}
 
-	if r.unchecked.add(bytes) || r.node.Running() == nil {
+	if r.node.Running() == nil {
+		return nil
+	}
+
+	// The entries that begin a term always pass, because a new leader serves no reads until they are committed.
+	if bytes > 0 {
+		if err := r.log.CheckRoom(len(entries), int(bytes)); err != nil {
+			r.noRoom.Store(&refusal{err, r.node.Raft().LastIndex()})
+			return err
+		}
+	}
+
+	if r.unchecked.add(bytes) {
 		return nil
 	}
 
@@ -150,6 +174,44 @@ func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 
 	err = fmt.Errorf("the disk has no room for the entries of the leader; enlarge it, or shorten retention: %w", err)
 	r.noRoom.Store(&refusal{err, r.node.Raft().LastIndex()})
+	return err
+}
+
+// logRoom is admit for the leader: it refuses the commands that its Raft log has no room for.
+type logRoom struct {
+	log              *raftlog.Log
+	entries, pending atomic.Int64 // the entries that Raft may not have written yet, and their bytes
+	refused          atomic.Int64 // the bytes that were refused last; 0 once there is room for them
+}
+
+// take counts an entry until release is called, or returns an error if it may not fit.
+func (l *logRoom) take(bytes int) error {
+	entries := l.entries.Add(1)
+	pending := l.pending.Add(int64(bytes))
+	err := l.log.CheckRoom(int(entries), int(pending))
+	if err != nil {
+		l.release(bytes)
+		l.refused.Store(pending)
+	}
+	return err
+}
+
+func (l *logRoom) release(bytes int) {
+	l.entries.Add(-1)
+	l.pending.Add(-int64(bytes))
+}
+
+// err returns the error of take for as long as it would refuse the same entry.
+func (l *logRoom) err() error {
+	bytes := l.refused.Load()
+	if bytes == 0 {
+		return nil
+	}
+
+	err := l.log.CheckRoom(1, int(bytes))
+	if err == nil {
+		l.refused.CompareAndSwap(bytes, 0)
+	}
 	return err
 }
 

@@ -103,7 +103,7 @@ func (m *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
 		inSegment := strings.Contains(path, "/segments/")
 		switch {
 		case err != nil, info.Size() == 0, inSegment && sealed != nil, kind == "LOCK", kind == "DISCARD",
-			kind == "RESERVE":
+			kind == "RESERVE", kind == "META.tmp":
 			return err
 		}
 

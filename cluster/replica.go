@@ -67,6 +67,7 @@ type Replica struct {
 
 	quotaCheck atomic.Pointer[func(topic.Name) bool] // see SetQuotaCheck
 	unchecked  uncheckedBytes
+	room       logRoom
 
 	revocationReset atomic.Pointer[revocationReset] // left by `waxwing revoke reset`; nil once it is applied
 
@@ -125,8 +126,8 @@ func (r *Replica) open() error {
 		return err
 	}
 
-	// The reserve is a file that holds disk space back. It is given up when the disk is full, so that raft can still write
-	// the votes and trims that are needed to free space.
+	// The reserve is a file that holds disk space back. It becomes a log file when the disk is full, so that raft can
+	// still write the commands that free space.
 	dir := r.dir.Raft()
 	r.reserve = raftlog.NewReserve(dir, int64(r.options.LogFileBytes))
 	if err := r.reserve.Refill(r.options.Log.Space()); err != nil {
@@ -226,8 +227,9 @@ func (r *Replica) startRaft() (err error) {
 	}
 
 	// The write path: the queue gathers commands, and passes them to the appender or forwards them to the leader.
+	r.room.log = r.log
 	appender := &appender{node: r.node, view: r.View, clock: &r.clock, metrics: r.metrics, logger: log,
-		conflict: n.divergence.Conflict}
+		conflict: n.divergence.Conflict, room: &r.room}
 	forwarding := propose.NewMetrics(r.options.Registerer)
 	var distance func() time.Duration
 	if n.progress != nil {
@@ -623,6 +625,8 @@ func (r *Replica) TransferLeadership(ctx context.Context) { r.transferer.StepDow
 
 // close ends what open started, in reverse order. Parts are nil if open failed before it built them.
 func (r *Replica) close() error {
+	r.options.Log.Unblock() // raft waits for the state machine
+
 	var errs []error
 	if r.installer != nil {
 		r.installer.Close()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -84,6 +85,10 @@ type badgerLog struct {
 
 func (b badgerLog) Errorf(format string, args ...any) {
 	text := line(format, args)
+	if strings.Contains(text, ".mem: "+syscall.ELOOP.Error()) {
+		return // dropAndClose causes this error on purpose
+	}
+
 	b.log.Error("badger", "text", text,
 		"do", "if the storage engine repeats this, check the disk, and run: waxwing storage verify")
 	b.note(fmt.Errorf("badger: %s", text))

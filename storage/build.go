@@ -61,37 +61,53 @@ func (e *firstError) err() error {
 	return e.first
 }
 
-// newBuilder creates the folder of a segment and opens an empty database in it. ballast is the size of a file that
-// reserves disk space until the database is closed. newBuilder fails unless spare bytes stay free after all that.
+// newBuilder is emptyBuilder and openBuilder.
 func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, error) {
+	b := l.emptyBuilder(id)
+	if err := l.openBuilder(b, ballast, spare); err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// emptyBuilder returns the builder of a segment that has no directory and no database yet.
+func (l *Log) emptyBuilder(id plan.ID) *builder {
+	d := freeFolder(l.options.Dir, id)
+	b := &builder{seg: newSegment(d.path(l.options.Dir), d), panicsBefore: guard.Recovered()}
+	b.seg.extents = map[topic.PartitionID]*Extent{}
+	b.seg.buildCipher = l.options.Keys.NewCipher()
+	return b
+}
+
+// openBuilder creates the directory of a segment and opens an empty database in it. ballast is the size of a file that
+// reserves disk space until the database is closed. openBuilder fails unless spare bytes stay free after all that.
+// After an error, it can be called again.
+func (l *Log) openBuilder(b *builder, ballast int64, spare uint64) error {
 	// The lock keeps this database from taking the space that closeBuilder has just freed for another one.
 	l.space.Lock()
 	defer l.space.Unlock()
 
-	d := freeFolder(l.options.Dir, id)
-	dir := d.path(l.options.Dir)
-	b := &builder{seg: newSegment(dir, d), space: reservation{ballast: ballast}, logged: &firstError{},
-		panicsBefore: guard.Recovered()}
-	err := roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
+	err := RoomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
 	if err == nil {
-		err = mkdirForBadger(dir)
+		err = mkdirForBadger(b.seg.dir)
 	}
 
 	if err == nil {
+		b.space = reservation{dir: b.seg.dir, ballast: ballast}
+		b.logged = &firstError{}
 		err = failpoint.Step("segment.open", func() error { return b.create(l) })
 		if err != nil {
-			err = errors.Join(err, b.discard(), os.RemoveAll(dir))
+			err = errors.Join(err, b.discard(), os.RemoveAll(b.seg.dir))
+			b.db = nil
 		}
 	}
 
 	if err != nil {
-		return nil, fmt.Errorf("new segment %s: %w", id, err)
+		return fmt.Errorf("new segment %s: %w", b.seg.ID, err)
 	}
 
-	b.seg.extents = map[topic.PartitionID]*Extent{}
-	b.seg.db = b.db
-	b.seg.buildCipher = l.options.Keys.NewCipher()
-	return b, nil
+	b.seg.admitReaders(b.db)
+	return nil
 }
 
 // create opens an empty database in the segment's folder, and reserves disk space for its files.
@@ -107,7 +123,7 @@ func (b *builder) create(l *Log) error {
 		return err
 	}
 
-	return b.space.open(b.seg.dir, roomStep(l.options.SegmentBytes), &o)
+	return b.space.open(roomStep(l.options.SegmentBytes), &o)
 }
 
 // mkdirForBadger makes the folder of a new database, if the process can open enough files for one. Badger ends the

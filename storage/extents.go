@@ -164,7 +164,7 @@ func (s *extentStore) keep(summary *Summary) {
 
 // copyToFile copies extents into a mapped file.
 func (s *extentStore) copyToFile(list []Extent, encrypted bool) (Extents, error) {
-	if err := roomFor(s.dir, s.spare+uint64(len(list)*extentBytes)); err != nil {
+	if err := RoomFor(s.dir, s.spare+uint64(len(list)*extentBytes)); err != nil {
 		return Extents{}, err
 	}
 

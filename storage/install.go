@@ -90,7 +90,7 @@ func (im *Importer) MakeRoom(listing *Listing) error {
 	// The first pass deletes only segments that the other node has deleted. The second also takes those that it has
 	// merged, whose records may still have readers here.
 	for _, alsoMerged := range []bool{false, true} {
-		if need == 0 || roomFor(im.log.options.Dir, need+im.log.Space().Guard) == nil {
+		if need == 0 || RoomFor(im.log.options.Dir, need+im.log.Space().Guard) == nil {
 			return nil
 		}
 
@@ -123,7 +123,7 @@ func (im *Importer) MakeRoom(listing *Listing) error {
 	}
 
 	// There is nothing more to delete, so accept less free space than the guard.
-	return roomFor(im.log.options.Dir, need+im.receiveSpare())
+	return RoomFor(im.log.options.Dir, need+im.receiveSpare())
 }
 
 // segmentFor returns a listed segment: the log's own if it is intact, else a received one, else nil.

@@ -157,9 +157,10 @@ func (l *Log) beginActive() error {
 		return err
 	}
 
-	b, err := l.newBuilder(plan.ID{First: l.number, Last: l.number}, firstBallast(free, l.options.SegmentBytes),
-		firstSpareBytes)
-	if err != nil {
+	// On a full disk, the writer opens the database later. Until then, batches are queued and read from memory.
+	b := l.emptyBuilder(plan.ID{First: l.number, Last: l.number})
+	err = l.openBuilder(b, firstBallast(free, l.options.SegmentBytes), firstSpareBytes)
+	if err != nil && !durable.IsDiskFull(err) {
 		return fmt.Errorf("%w: %w", ErrFailed, err)
 	}
 

@@ -168,7 +168,7 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 		}
 	}
 
-	if roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballastBytes)+l.mergeRoom(m, inputs)) != nil {
+	if RoomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballastBytes)+l.mergeRoom(m, inputs)) != nil {
 		return nil
 	}
 	return m

@@ -26,6 +26,9 @@ type queue struct {
 	cache  cache         // Guarded by mu.
 	closed error         // Guarded by mu. Why the queue is closed; nil = open.
 	full   chan struct{} // cap 1. Enough is queued for a write.
+
+	stalls    int  // Guarded by mu. How many of the writer and the sealer are waiting for disk space.
+	unblocked bool // Guarded by mu. See Log.Unblock.
 }
 
 // queuedChunksMax limits the queue to about 64 MiB while few partitions are written, because their chunks are small.
@@ -41,10 +44,27 @@ func (q *queue) init(max, tailBytes int64) {
 func (q *queue) wait() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for (q.bytes.Load() >= q.max || len(q.chunks) >= queuedChunksMax) && q.closed == nil {
+	for q.isFullLocked() && q.closed == nil {
 		q.room.Wait()
 	}
 	return q.closed
+}
+
+// isFullLocked reports whether appends must wait. While the disk is full, the queue uses all its memory, because reads
+// wait for the entries that are committed but not appended.
+func (q *queue) isFullLocked() bool {
+	if q.stalls > 0 {
+		return q.bytes.Load() >= q.max && !q.unblocked
+	}
+	return q.bytes.Load() >= q.max || len(q.chunks) >= queuedChunksMax
+}
+
+// addStalls counts a goroutine that begins (1) or ends (-1) waiting for disk space.
+func (q *queue) addStalls(n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.stalls += n
+	q.room.Broadcast()
 }
 
 // put appends each batch bs[i] to its partition parts[i], and stops at the first error. It returns the waiters to wake,

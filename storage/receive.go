@@ -142,7 +142,7 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 		missing -= r.receivedBytes(f)
 	}
 
-	if err := roomFor(r.log.options.Dir, uint64(missing)+r.log.Importer.receiveSpare()); err != nil {
+	if err := RoomFor(r.log.options.Dir, uint64(missing)+r.log.Importer.receiveSpare()); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 

@@ -59,13 +59,12 @@ func firstBallast(free uint64, segmentBytes int64) int64 {
 
 // open reserves the space that an empty segment needs: for the start of its value log, for its first memtable, and for
 // the ballast.
-func (r *reservation) open(dir string, step int64, o *badger.Options) (err error) {
-	r.dir = dir
+func (r *reservation) open(step int64, o *badger.Options) (err error) {
 	r.step = step
 	r.limit = o.ValueLogFileSize
 	r.memtableSize = o.MemTableSize
 
-	if r.vlog, err = os.OpenFile(filepath.Join(dir, firstValueLog), os.O_RDWR, 0); err != nil {
+	if r.vlog, err = os.OpenFile(filepath.Join(r.dir, firstValueLog), os.O_RDWR, 0); err != nil {
 		return err
 	}
 	if err := r.reserve(); err != nil {
@@ -76,7 +75,7 @@ func (r *reservation) open(dir string, step int64, o *badger.Options) (err error
 		return err
 	}
 
-	ballast, err := os.OpenFile(filepath.Join(dir, ballastFile), os.O_CREATE|os.O_WRONLY, 0o600)
+	ballast, err := os.OpenFile(filepath.Join(r.dir, ballastFile), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -109,9 +108,12 @@ func (r *reservation) startWriting(written []value) {
 	}
 }
 
+// memtableFile returns Badger's name for the file of a memtable.
+func memtableFile(number int) string { return fmt.Sprintf("%05d.mem", number) }
+
 // followMemtable reserves the file of the next memtable, if Badger has created it since the last call.
 func (r *reservation) followMemtable() error {
-	file, err := os.OpenFile(filepath.Join(r.dir, fmt.Sprintf("%05d.mem", r.memtable+1)), os.O_RDWR, 0)
+	file, err := os.OpenFile(filepath.Join(r.dir, memtableFile(r.memtable+1)), os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -146,7 +148,7 @@ func (r *reservation) need(size, entries int, table int64) error {
 	}
 
 	if used > r.limit {
-		if err := roomFor(r.dir, uint64(2*size)+openSpareBytes); err != nil {
+		if err := RoomFor(r.dir, uint64(2*size)+openSpareBytes); err != nil {
 			return err
 		}
 	}
@@ -171,7 +173,7 @@ func (r *reservation) needMemtable(bytes int64) error {
 		return nil
 	}
 
-	if err := roomFor(r.dir, r.tablesRoom()); err != nil {
+	if err := RoomFor(r.dir, r.tablesRoom()); err != nil {
 		return err
 	}
 	return tryFiles(r.dir, r.memtableSize, r.tableBytesMax())
@@ -205,7 +207,7 @@ func (r *reservation) mayClose() error {
 	if r.memtableUsed <= r.ballast/2 {
 		return nil
 	}
-	return roomFor(r.dir, r.tablesRoom())
+	return RoomFor(r.dir, r.tablesRoom())
 }
 
 // tryLastTable checks that Close can create its table right now.

@@ -109,6 +109,9 @@ func TestFullDiskAtASealDoesNotKillTheProcess(t *testing.T) {
 		if _, sealed := l.Head(); sealed {
 			t.Error("the segment is sealed on a full disk")
 		}
+		if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, bytes.Join(want, nil)) {
+			t.Errorf("while sealing waits, %d bytes came back, %v", len(got), err)
+		}
 
 		give()
 		if err := l.WaitSealed(t.Context(), 1); err != nil {
@@ -201,6 +204,45 @@ func TestClosingNeedsNoSpace(t *testing.T) {
 
 	takeAll(t, disk)
 	check(t, l.Close())
+}
+
+// TestLogOpensOnAFullDisk: appended batches are readable from memory until the queue is full. Append then waits, which
+// the log reports, and which does not hold up a stop.
+//
+// Catalogue: D-07.
+func TestLogOpensOnAFullDisk(t *testing.T) {
+	suite.Need(t, suite.Check)
+	disk := smallDisk(t, "300m")
+	synctest.Test(t, func(t *testing.T) {
+		o := storage.Options{Dir: filepath.Join(disk, "log"), SegmentBytes: 16 << 20, GuardBytes: 1, QueueBytes: 1 << 20}
+		_, stop := started(t, o)
+		stop()
+
+		give := takeAll(t, disk)
+		l, stop := started(t, o)
+		defer stop()
+
+		want := map[topic.PartitionID][]byte{}
+		check(t, l.Blocked())
+		appendSmallValues(t, l, want)
+		checkPartitions(t, l, want)
+
+		var appending sync.WaitGroup
+		appending.Go(func() { appendSmallValues(t, l, want) })
+		synctest.Wait()
+		if err := l.Blocked(); !errors.Is(err, unix.ENOSPC) {
+			t.Errorf("Append waits for %v; want disk space", err)
+		}
+		l.Unblock()
+		appending.Wait()
+
+		give()
+		time.Sleep(time.Minute)
+		check(t, l.Stuck())
+		rotate(t, l, 1, 100)
+		check(t, l.WaitSealed(t.Context(), 1))
+		checkPartitions(t, l, want)
+	})
 }
 
 // TestSmallValues: values that are stored in tables fill many memtables, in one write and in several.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -138,37 +139,65 @@ func (l *Log) closeBuilder(b *builder, retry retryFunc) error {
 		return err
 	}
 
-	l.space.Lock()
-	defer l.space.Unlock()
+	// Each attempt releases the lock and the readers, so that neither waits for disk space.
+	var closeErr error
+	err := retry(func() error {
+		l.space.Lock()
+		defer l.space.Unlock()
 
-	if err := b.logged.err(); err != nil {
-		return err
-	}
+		if err := b.logged.err(); err != nil {
+			return err
+		}
+		if err := b.space.dropBallast(); err != nil {
+			return err
+		}
 
-	// Closing unmaps the files, so readers wait until readBack has opened the database again.
-	b.seg.blockReaders()
-	if err := b.space.dropBallast(); err != nil {
-		return err
-	}
+		// Closing unmaps the files, so readers wait until readBack has opened the database again.
+		b.seg.blockReaders()
 
-	// Close writes the last table. Another process may have taken the space since the first check.
-	if err := failpoint.Step("seal.room", func() error { return retry(b.space.tryLastTable) }); err != nil {
-		return err
-	}
-	return errors.Join(closeInTime(b.db.Close), b.logged.err())
+		// Close writes the last table. Another process may have taken the space since the first check.
+		if err := failpoint.Step("seal.room", b.space.tryLastTable); err != nil {
+			b.seg.admitReaders(b.db)
+			return err
+		}
+
+		closeErr = errors.Join(closeInTime(b.db.Close), b.logged.err()) // must not be retried
+		return nil
+	})
+	return cmp.Or(err, closeErr)
 }
 
-// dropAndClose closes a database. If that is not sealed, it deletes its content first, which nobody needs. Otherwise
-// Close would write it to a table, and a full disk would end the process.
+// dropAndClose closes a database without using disk space. If it is not sealed, its content is lost.
+//
+// Close would write the memtable to a new table. DropAll discards the memtable, but then creates the next one. Both
+// write through a mapping, which ends the process on a full disk. So a link to itself takes the name of the next
+// memtable: DropAll fails to open it, and leaves a database without a memtable.
 func dropAndClose(db *badger.DB) error {
 	if db.Opts().ReadOnly {
 		return closeInTime(db.Close)
 	}
 
+	dir := db.Opts().Dir
+	next := memtableFile(newestMemtable(dir) + 1)
+	link := filepath.Join(dir, next)
+	_ = os.Symlink(next, link) // A link needs no block. Without it, DropAll still works unless the disk is full.
+	defer os.Remove(link)
+
 	return closeInTime(func() error {
-		_ = db.DropAll() // It fails if the database is closed already. Close reports the errors of the disk.
+		_ = db.DropAll() // Close reports the errors of the disk.
 		return db.Close()
 	})
+}
+
+// newestMemtable returns the number of the newest memtable file in dir, or 0.
+func newestMemtable(dir string) (newest int) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if number, err := strconv.Atoi(strings.TrimSuffix(e.Name(), ".mem")); err == nil {
+			newest = max(newest, number)
+		}
+	}
+	return newest
 }
 
 // closeInTime runs a function that closes a database, and returns ErrStuck if that takes too long.

@@ -185,6 +185,24 @@ func (l *Log) Stuck() error {
 	return nil
 }
 
+// Blocked returns the error of Stuck if the queue is full as well, so that Append waits for disk space. Otherwise it
+// returns nil.
+func (l *Log) Blocked() error {
+	if l.queue.size() < l.options.QueueBytes || l.disk.writing.Load() == nil {
+		return nil
+	}
+	return l.Stuck()
+}
+
+// Unblock lets Append and Rotate exceed Options.QueueBytes instead of waiting for disk space. Call it when the owner
+// begins to stop.
+func (l *Log) Unblock() {
+	l.queue.mu.Lock()
+	defer l.queue.mu.Unlock()
+	l.queue.unblocked = true
+	l.queue.room.Broadcast()
+}
+
 // Freeing reports whether space is about to be freed: a segment is being sealed, merged or deleted.
 func (l *Log) Freeing() bool {
 	if l.Stuck() != nil {
@@ -209,7 +227,7 @@ func (l *Log) RoomForEntries(bytes uint64) error {
 	if l.Space().Free >= need+2*l.Space().Guard {
 		return nil
 	}
-	return roomFor(l.options.Dir, need+uint64(l.queue.size()))
+	return RoomFor(l.options.Dir, need+uint64(l.queue.size()))
 }
 
 // spaceLoop measures the free space regularly until ctx ends.
@@ -222,8 +240,8 @@ func (l *Log) spaceLoop(ctx context.Context) {
 	}
 }
 
-// roomFor returns an error that wraps ENOSPC if fewer than the given number of bytes are free.
-func roomFor(dir string, bytes uint64) error {
+// RoomFor returns an error that wraps ENOSPC if fewer than the given number of bytes are free on the disk of dir.
+func RoomFor(dir string, bytes uint64) error {
 	free, _, err := diskSpace(dir)
 	if err == nil && free < bytes {
 		err = fmt.Errorf("%w: %d MiB are free, %d MiB are needed", syscall.ENOSPC, free>>20, bytes>>20)

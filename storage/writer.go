@@ -111,6 +111,13 @@ func (l *Log) writeLoop(ctx context.Context) error {
 // writeQueued writes the complete chunks and carries out rotations. If all is set, it also writes one incomplete chunk.
 // It writes only one, because steady appends would otherwise keep it writing tiny values.
 func (l *Log) writeQueued(ctx context.Context, all bool) error {
+	if l.active.db == nil { // the disk was full in beginActive
+		err := l.retryShortage(ctx)(func() error { return l.openBuilder(l.active, ballastBytes, openSpareBytes) })
+		if err != nil {
+			return err
+		}
+	}
+
 	for ctx.Err() == nil {
 		c := l.queue.take(false)
 		if all && c.rotation == nil && len(c.shares) == 0 {
@@ -229,6 +236,9 @@ func (l *Log) retryShortage(ctx context.Context) retryFunc {
 		stuck := fmt.Errorf("writing waits: %w", err)
 		l.disk.writing.Store(&stuck)
 		defer l.disk.writing.CompareAndSwap(&stuck, nil)
+
+		l.queue.addStalls(1)
+		defer l.queue.addStalls(-1)
 
 		again := time.NewTicker(shortageRetryEvery)
 		defer again.Stop()

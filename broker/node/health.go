@@ -23,7 +23,7 @@ func (n *Node) checks() []web.Check {
 		{Name: "clients", Func: func(context.Context) error { return n.clientsError() }},
 		{Name: "storage", Func: func(context.Context) error {
 			if s := n.opened.Load(); s != nil {
-				return s.Log.Scrubber.CheckSegments()
+				return cmp.Or(s.Log.Scrubber.CheckSegments(), s.Replica.Blocked())
 			}
 			return nil // The check "replica" reports this.
 		}},

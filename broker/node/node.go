@@ -475,6 +475,7 @@ func (n *Node) stop(ctx context.Context) error {
 
 	// Transfer leadership while clients are still served, so that their publishes go on to the next leader.
 	if n.broker != nil {
+		n.store.Log.Unblock() // requests must not wait for disk space
 		n.broker.SetServingKafka(false)
 		n.store.Replica.TransferLeadership(ctx)
 	}

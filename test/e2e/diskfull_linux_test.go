@@ -314,7 +314,7 @@ func (d *fullDisk) atOnce() {
 func (d *fullDisk) crash() {
 	give := d.fill(0)
 	d.kill()
-	d.start() // it first deletes unsealed segments, which frees enough space
+	d.start()
 	d.check("keep")
 	d.untilFull("keep", 16)
 	give()

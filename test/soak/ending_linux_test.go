@@ -54,7 +54,7 @@ func freezeArchive(l *load, index uint64, wait time.Duration) {
 }
 
 func restore(s *site, index uint64) {
-	s.must(os.RemoveAll(s.File("data-" + standby)))
+	s.emptyDisk(standby)
 	args := []string{"archive", "restore", "file://" + s.File("frozen"), "--decrypt-key", "archive.key",
 		"--data-dir", "data-" + standby, "--node-id", standby, "--encryption-key-file", "data.keys"}
 	err := s.waxwing(args...)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"time"
 
@@ -37,6 +36,8 @@ var disruptions = []action{
 	{"delay links", func(n *nemesis) { n.suffer(n.links.Delay(n.victim(nodes), n.upTo(3*time.Second))) }},
 	{"rolling restart", restart},
 	{"replace a disk", replaceDisk},
+	{"fill a disk", func(n *nemesis) { fillDisk(n, n.victim(nodes), false) }},
+	{"restart on a full disk", func(n *nemesis) { fillDisk(n, n.victim(nodes[1:]), true) }},
 }
 
 // nemesis runs the actions of one table in random order, each once before any is repeated.
@@ -161,7 +162,7 @@ func replaceDisk(n *nemesis) {
 	disk := func(status admin.ClusterInfo) string { return status.Members[slices.Index(nodes, id)].Disk }
 	old := disk(n.status())
 	n.kill(id)
-	n.must(os.RemoveAll(n.File("data-" + id)))
+	n.emptyDisk(id)
 	n.spawn(id)
 
 	n.await("replace "+id, func(ctx context.Context) error {

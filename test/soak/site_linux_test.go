@@ -27,6 +27,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/powercut"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -57,6 +58,7 @@ type site struct {
 
 	hosts    map[string]*processtest.Host    // by node
 	logSinks map[string]*processtest.LogSink // by node; only the goroutine that starts nodes uses it
+	disks    map[string]*powercut.Disk       // by node; nil if this machine cannot mount them
 
 	languages     []clients.Language
 	standbyConfig []byte    // without the settings for its renewal
@@ -81,6 +83,7 @@ func newSite(t *testing.T) *site {
 		}
 	})
 
+	s.mountDisks(dir)
 	s.logSinks = map[string]*processtest.LogSink{}
 	s.hosts = map[string]*processtest.Host{}
 	for _, id := range nodes {
@@ -223,6 +226,9 @@ func (s *site) spawn(ids ...string) {
 		s.Log = s.logSinks[id]
 
 		under := s.hosts[id].Under()
+		if s.disks != nil {
+			under = slices.Concat(under, powercut.WithoutReserve)
+		}
 		if id == elder {
 			under = slices.Concat(under, withSmallCaches)
 		}

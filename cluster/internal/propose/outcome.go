@@ -34,7 +34,7 @@ var (
 	ErrNoLeader       = errors.New("this node has had no contact with a leader for 10 s")
 	ErrLinkLost       = errors.New("the link to the leader was lost after the command was sent")
 	ErrStaleAuth      = errors.New("the policy or the revocation list has changed since the request was checked")
-	ErrDiskFull       = errors.New("no disk space for publishes")
+	ErrDiskFull       = errors.New("no disk space for writes")
 	ErrRefused        = errors.New("the leader refused the command")
 
 	// ErrMixedVersions refuses a command that would stop a node with an older program.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
@@ -17,6 +18,8 @@ import (
 type nextAppend struct {
 	endsFile bool             // The file takes no more entries afterwards.
 	entries  []types.LogEntry // Unless it is nil, the file writes these in place of the entries from raft-wal.
+
+	bytesLeft atomic.Int64 // An append of more bytes fills the file. The file sets it, and any goroutine may read it.
 }
 
 // appendBuffer is the memory of one append. The file copies from it, so the next append can use it again.
@@ -48,16 +51,19 @@ func (l *Log) appendEntries(entries []*raft.Log) error {
 	}
 
 	l.next.entries = encoded
-	defer func() { *l.next = nextAppend{} }()
+	defer func() { l.next.entries, l.next.endsFile = nil, false }()
 
 	indexes := make([]*raft.Log, len(entries))
 	for i, entry := range entries {
 		indexes[i] = &raft.Log{Index: entry.Index}
 	}
 
-	// If raft-wal could not list its next file in META, it has only logged why, and now reports a full file.
+	// If raft-wal could not list or create its next file, it has only logged why, and now reports a full file.
 	err = l.wal.StoreLogs(indexes)
 	if errors.Is(err, types.ErrSealed) {
+		if first := l.failed.Load(); first != nil {
+			return *first
+		}
 		return cmp.Or(l.meta.failure(), err)
 	}
 	return err

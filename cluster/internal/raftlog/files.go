@@ -14,8 +14,8 @@ import (
 )
 
 // logFiles is the file system that raft-wal uses. raft-wal creates and deletes files in a goroutine of its own, where
-// it only logs errors: here every error is final. If the disk has no room for the next file, the reserve is released
-// for it.
+// it only logs errors: here every error is final. If the disk has no room for the next file, the reserve
+// becomes that file.
 type logFiles struct {
 	types.VFS
 	reserve *Reserve
@@ -29,8 +29,11 @@ type logFiles struct {
 // Create creates the next file and allocates its space.
 func (f *logFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	w, err := f.create(dir, name, size)
-	if durable.IsDiskFull(err) && f.reserve.release() {
-		w, err = f.create(dir, name, size)
+	if durable.IsDiskFull(err) && f.reserve.isHeld() {
+		err = f.reserve.moveTo(filepath.Join(dir, name))
+		if err == nil {
+			w, err = f.VFS.OpenWriter(dir, name)
+		}
 	}
 	if err != nil {
 		err = fmt.Errorf("raft log: next file: %w", err)
@@ -43,6 +46,13 @@ func (f *logFiles) Create(dir, name string, size uint64) (types.WritableFile, er
 // create leaves nothing behind when it fails: raft-wal would use an incomplete file.
 func (f *logFiles) create(dir, name string, size uint64) (types.WritableFile, error) {
 	w, err := f.VFS.Create(dir, name, size)
+	if err == nil {
+		err = allocate(filepath.Join(dir, name), int64(size))
+		if err != nil {
+			err = errors.Join(err, w.Close())
+		}
+	}
+
 	if err != nil && !errors.Is(err, os.ErrExist) {
 		return nil, errors.Join(err, removeIfThere(filepath.Join(dir, name)))
 	}

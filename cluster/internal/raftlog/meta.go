@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
 // The file META holds what raft-wal and raft store besides the entries: the list of log files, the term and the vote.
@@ -29,7 +30,7 @@ import (
 //	| 0x01    |                      | 4 B, BE  |
 //	+---------+----------------------+----------+
 //
-// The CRC is over everything before it.
+// The CRC is over everything before it. The JSON may end with blanks.
 const (
 	metaFile    = "META"
 	metaVersion = 1
@@ -50,7 +51,6 @@ type stableValue struct {
 // MetaStore implements raft-wal's MetaStore with that file. Its zero value is ready for use.
 type MetaStore struct {
 	readOnly bool
-	reserve  *Reserve       // shrinks when the disk is full; nil = there is none
 	writes   *PendingWrites // is told of each step; may be nil
 
 	mu       sync.Mutex
@@ -75,6 +75,11 @@ func (m *MetaStore) Load(dir string) (types.PersistentState, error) {
 		err = m.checkNew()
 	case err == nil:
 		m.contents, err = parseMeta(text)
+	}
+
+	// If the last process ended before its exchange was durable, the next write would overwrite the durable META.
+	if err == nil && text != nil && !m.readOnly {
+		err = durable.SyncDir(dir)
 	}
 
 	if err != nil {
@@ -154,18 +159,18 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 		}
 	}
 
-	// Votes and trims must be stored even on a full disk, so the reserve, a file that holds disk space back, shrinks
-	// for them. It keeps the rest for later votes, because another process may take all space that becomes free.
+	// Votes and trims must be stored even on a full disk. So two files take turns, and neither gives up its space.
 	step("meta.write", func() error {
-		err := durable.WriteFile(name+".tmp", text)
-		for durable.IsDiskFull(err) && m.reserve.shrink() {
-			err = durable.WriteFile(name+".tmp", text)
+		if err := tryAllocate(name+".tmp", int64(len(text))); err != nil {
+			return err
 		}
-		return err
+		return overwriteMeta(name+".tmp", text)
 	})
-
-	step("meta.rename", func() error { return os.Rename(name+".tmp", name) })
+	step("meta.rename", func() error { return durable.Exchange(name+".tmp", name) })
 	step("meta.syncdir", func() error { return durable.SyncDir(m.dir) })
+	if err == nil {
+		err = tryAllocate(name+".tmp", int64(len(text))) // it is missing after the first write
+	}
 	if err != nil {
 		m.failed = fmt.Errorf("write %s: %w", name, err)
 		return m.failed
@@ -173,6 +178,30 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 
 	m.contents = next
 	return nil
+}
+
+// overwriteMeta writes and syncs an encoded META in place. Truncating the file would free its space, so the JSON is
+// padded with blanks if the file is longer.
+func overwriteMeta(name string, text []byte) error {
+	f, err := safefile.OpenFile(name, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if padding := int(info.Size()) - len(text); padding > 0 {
+		body := slices.Concat(text[:len(text)-crc32.Size], bytes.Repeat([]byte(" "), padding))
+		text = binary.BigEndian.AppendUint32(body, crc32.Checksum(body, castagnoli))
+	}
+
+	if _, err := f.Write(text); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // find returns the position of a key.

@@ -26,7 +26,15 @@ func Exists(dir string) bool {
 func Open(o Options) (*Log, error) {
 	next := new(nextAppend)
 	l := &Log{options: o, next: next}
-	l.meta = &MetaStore{reserve: o.Reserve, writes: &l.Writes}
+	l.meta = &MetaStore{writes: &l.Writes}
+
+	// raft-wal only logs why it has no next file. Later writes must fail with that cause.
+	onFatal := o.OnFatal
+	o.OnFatal = func(err error) {
+		l.failed.CompareAndSwap(nil, &err)
+		onFatal(err)
+	}
+
 	w, err := openWAL(&o, next, l.meta)
 	if err != nil {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))

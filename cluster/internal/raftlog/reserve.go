@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -17,97 +16,105 @@ const (
 	reserveFile    = "RESERVE"
 	reserveSpacing = 2 // the reserve is allocated when this many times its size is free, besides the guard
 
-	reserveStepBytes = 64 << 10 // what shrink frees at a time
+	overrunBytes  = 128 << 10 // allocated beyond the size of each file, because its last append exceeds that size
+	electionBytes = 32 << 10  // kept free of commands, for the entries that Raft writes itself
 )
 
-// Reserve is disk space for one more log file, or for META. When another program has filled the disk, trims and
-// elections must still be written: otherwise space could never be freed.
+// Reserve is a preallocated file that becomes the next log file when the disk is full. It is renamed, because freed
+// space would go to the process that fills the disk, or to the blocks that ext4 reserves for root.
 type Reserve struct {
 	name string
 	size int64
 
 	mu   sync.Mutex
 	held bool // Guarded by mu, which is held during file operations on purpose: they are about this one file.
-
-	// allocated says that this process has allocated the space. A file from an earlier run may have none, because cp and
-	// mv do not copy the space beyond its end. Guarded by mu.
-	allocated bool
 }
 
-// NewReserve finds the reserve that an earlier run left.
+// NewReserve returns the reserve for log files of size bytes. It has no space before Refill.
 func NewReserve(dir string, size int64) *Reserve {
-	r := &Reserve{name: filepath.Join(dir, reserveFile), size: size}
-	_, err := os.Lstat(r.name)
-	r.held = err == nil
-	return r
+	return &Reserve{name: filepath.Join(dir, reserveFile), size: size}
 }
 
-// release frees the space, and says whether there was any.
-func (r *Reserve) release() bool {
-	if r == nil {
-		return false
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	held := r.held
-	r.held = false
-	return held && os.Remove(r.name) == nil
-}
-
-// shrink frees a little of the space, and says whether there was any. In the end it deletes the file, in case the disk
-// lacks an inode.
-func (r *Reserve) shrink() bool {
-	return r != nil && (r.truncate() || r.release())
-}
-
-// truncate takes one step off the file, unless that is the last one.
-func (r *Reserve) truncate() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	f, err := safefile.OpenFile(r.name, os.O_WRONLY, 0)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-
-	// Truncating frees only space within the file's length, so a whole reserve first gets its length.
-	length := cmp.Or(r.length(), r.size)
-	if length <= reserveStepBytes || f.Truncate(length) != nil {
-		return false
-	}
-	return f.Truncate(length-reserveStepBytes) == nil
-}
-
-// length returns what is left of a reserve that has shrunk. It is 0 for a whole one, because Refill allocates the space
-// beyond the end of the file.
-func (r *Reserve) length() int64 {
-	info, err := os.Lstat(r.name)
-	if err != nil {
-		return 0
-	}
-	return info.Size()
-}
-
-// Refill allocates the space again if the disk has plenty.
+// Refill allocates the reserve if the disk has plenty of space, or if an earlier run has left the file. That file may
+// have no space, because cp and mv do not copy the space beyond its end.
 func (r *Reserve) Refill(s storage.Space) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isWhole := r.held && r.allocated && r.length() == 0
-	if isWhole || s.Free < s.Guard+reserveSpacing*uint64(r.size) {
+	_, err := os.Lstat(r.name)
+	exists := err == nil
+	if r.held || !exists && s.Free < s.Guard+reserveSpacing*uint64(r.size) {
 		return nil
 	}
 
-	f, err := safefile.OpenFile(r.name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	err = allocate(r.name, r.size)
+	r.held = err == nil
+	if durable.IsDiskFull(err) {
+		err = removeIfThere(r.name)
+	}
 	if err != nil {
 		return fmt.Errorf("reserve of the raft log: %w", err)
 	}
+	return nil
+}
 
-	r.held = true
-	r.allocated = true
-	if err := errors.Join(storage.Preallocate(f, 0, r.size), f.Close()); err != nil && !durable.IsDiskFull(err) {
-		return fmt.Errorf("reserve of the raft log: %w", err)
+func (r *Reserve) isHeld() bool {
+	if r == nil {
+		return false
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.held
+}
+
+// moveTo turns the reserve into an empty log file.
+func (r *Reserve) moveTo(name string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.held = false
+	if err := os.Truncate(r.name, r.size); err != nil {
+		return err
+	}
+	return durable.Rename(r.name, name)
+}
+
+// allocate allocates size bytes and overrunBytes for a file, and creates the file if necessary.
+func allocate(name string, size int64) error {
+	f, err := safefile.OpenFile(name, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(storage.Preallocate(f, 0, size+overrunBytes), f.Close())
+}
+
+// tryAllocate is allocate for a file that may do with the space it has. It ignores a full disk.
+func tryAllocate(name string, size int64) error {
+	if err := allocate(name, size); !durable.IsDiskFull(err) {
+		return err
+	}
+	return nil
+}
+
+// CheckRoom returns an error that wraps ENOSPC unless count entries with a total of bytes can be appended. A failed
+// append ends the process, so commands must be refused before Raft gets them. Any goroutine may call it.
+func (l *Log) CheckRoom(count, bytes int) error {
+	need := int64(bytes + count*entryOverhead + electionBytes)
+	left := l.next.bytesLeft.Load()
+	if need <= left {
+		return nil
+	}
+
+	// The entries may fill the file, so there must be a next one.
+	if !l.options.Reserve.isHeld() {
+		need += int64(l.options.FileBytes) + 2*overrunBytes
+	} else if need <= left+overrunBytes {
+		return nil
+	}
+
+	if err := storage.RoomFor(l.options.Dir, uint64(need)); err != nil {
+		return fmt.Errorf("the Raft log is full; free disk space: %w", err)
 	}
 	return nil
 }

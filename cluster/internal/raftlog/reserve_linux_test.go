@@ -1,6 +1,7 @@
 package raftlog_test
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"os"
@@ -17,32 +18,64 @@ const smallFileBytes = 1 << 20
 
 // TestVotesAreStoredOnADiskThatStaysFull: another process takes all free space again after each vote.
 func TestVotesAreStoredOnADiskThatStaysFull(t *testing.T) {
+	log, _, dir := openOnSmallDisk(t)
+
+	for term := range 40 {
+		fillDisk(t, dir)
+		vote := bytes.Repeat([]byte("n"), 1+term%3*5000) // META grows and shrinks by whole blocks
+		if err := log.Set([]byte("LastVoteCand"), vote); err != nil {
+			t.Fatalf("term %d: %v", term, err)
+		}
+
+		var stored raftlog.MetaStore
+		if _, err := stored.Load(dir); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := stored.GetStable([]byte("LastVoteCand")); !bytes.Equal(got, vote) {
+			t.Fatalf("term %d: the stored vote has %d bytes, want %d", term, len(got), len(vote))
+		}
+	}
+}
+
+// TestLogContinuesInItsReserve: on a disk that stays full, every append succeeds for which the log reports room, and
+// that is the rest of its file and the reserve.
+func TestLogContinuesInItsReserve(t *testing.T) {
+	const entryBytes = 20_000
 	log, reserve, dir := openOnSmallDisk(t)
+	if err := reserve.Refill(storage.Space{Free: 1 << 30}); err != nil {
+		t.Fatal(err)
+	}
 
-	// The second round needs a reserve that has got its space back.
-	for range 2 {
-		if err := reserve.Refill(storage.Space{Free: 1 << 30}); err != nil {
-			t.Fatal(err)
+	fillDisk(t, dir)
+	index := uint64(0)
+	for log.CheckRoom(1, entryBytes) == nil {
+		index++
+		if err := log.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, entryBytes)}); err != nil {
+			t.Fatalf("entry %d: %v", index, err)
 		}
+		fillDisk(t, dir)
+	}
 
-		filler, err := os.CreateTemp(dir, "filler")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer filler.Close()
+	if written := index * entryBytes; written < 2*smallFileBytes*9/10 {
+		t.Errorf("the log has taken %d bytes, want about two files of %d", written, smallFileBytes)
+	}
 
-		for term := range uint64(12) {
-			if _, err := filler.Write(make([]byte, 4*smallFileBytes)); !errors.Is(err, syscall.ENOSPC) {
-				t.Fatalf("filling the disk ended with %v, want ENOSPC", err)
-			}
-			if err := log.SetUint64([]byte("CurrentTerm"), term); err != nil {
-				t.Fatalf("term %d: %v", term, err)
-			}
-		}
+	if err := errors.Join(os.Remove(dir+"/filler"), log.CheckRoom(1, entryBytes)); err != nil {
+		t.Errorf("with free space: %v", err)
+	}
+}
 
-		if err := filler.Truncate(0); err != nil {
-			t.Fatal(err)
-		}
+// fillDisk takes all free space.
+func fillDisk(t *testing.T, dir string) {
+	t.Helper()
+	filler, err := os.OpenFile(dir+"/filler", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer filler.Close()
+
+	if _, err := filler.Write(make([]byte, 6*smallFileBytes)); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("filling the disk ended with %v, want ENOSPC", err)
 	}
 }
 
@@ -82,10 +115,10 @@ func TestFailedRotationNamesTheFullDisk(t *testing.T) {
 	}
 }
 
-// openOnSmallDisk opens a log on a disk with room for four of its files. Its reserve is still empty.
+// openOnSmallDisk opens a log on a disk with room for five of its files. Its reserve is still empty.
 func openOnSmallDisk(t *testing.T) (log *raftlog.Log, reserve *raftlog.Reserve, dir string) {
 	dir = t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m,nr_inodes=32"); err != nil {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=6m,nr_inodes=32"); err != nil {
 		t.Skipf("a small file system cannot be mounted here: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })

@@ -43,6 +43,12 @@ func (f *segmentFile) Append(entries []types.LogEntry) error {
 	if full, start, err := f.writer.Sealed(); full && err == nil {
 		f.release(start)
 	}
+
+	bytes := int64(walFrameBytes) // the commit frame
+	for _, entry := range entries {
+		bytes += frameBytes(int64(len(entry.Data))) + walOffsetBytes
+	}
+	f.files.next.bytesLeft.Add(-bytes)
 	return nil
 }
 

@@ -65,6 +65,8 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	f.next.bytesLeft.Store(int64(info.SizeLimit) - walHeaderBytes)
 	return &segmentFile{files: f, info: info, file: f.disk.newest, writer: w}, nil
 }
 
@@ -79,10 +81,34 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if sealed && err == nil {
 		err = &fullTailError{info, w.LastIndex(), start}
 	}
+	if err == nil {
+		err = f.measureTail(info, w)
+	}
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return &segmentFile{files: f, info: info, file: f.disk.newest, writer: w}, nil
+}
+
+// measureTail finds out how much room the last file has left after a start, and allocates that room.
+func (f filer) measureTail(info types.SegmentInfo, w types.SegmentWriter) error {
+	used := int64(walHeaderBytes)
+	if last := w.LastIndex(); last > 0 {
+		offset, err := w.(*segment.Writer).OffsetForFrame(last)
+		if err != nil {
+			return err
+		}
+		_, bytes, err := frameAt(f.disk.newest, int64(offset))
+		if err != nil {
+			return err
+		}
+		used = int64(offset) + frameBytes(int64(bytes)) + int64(last+1-info.BaseIndex)*walOffsetBytes
+	}
+
+	f.next.bytesLeft.Store(int64(info.SizeLimit) - used)
+
+	// A file that was copied, or that an older release has created, may lack its space.
+	return tryAllocate(f.disk.newestPath, int64(info.SizeLimit))
 }
 
 // openWAL opens raft-wal, and completes a rotation that a crash interrupted.
@@ -172,6 +198,11 @@ const (
 	walOffsetBytes = 4 // of an entry, in the index
 )
 
+// frameBytes returns the size of a frame with its header and padding.
+func frameBytes(payload int64) int64 {
+	return walFrameBytes + (payload+walFrameBytes-1)/walFrameBytes*walFrameBytes
+}
+
 // indexEntries is the number of entries in the index whose payload begins at start.
 func indexEntries(f io.ReaderAt, start uint64) (int, error) {
 	kind, bytes, err := frameAt(f, int64(start)-walFrameBytes)
@@ -194,7 +225,7 @@ func committedEnd(f io.ReaderAt, entries int) (int64, error) {
 			return 0, err
 		case kind == segment.FrameEntry:
 			entries--
-			at += walFrameBytes + (int64(bytes)+walFrameBytes-1)/walFrameBytes*walFrameBytes // header, padded payload
+			at += frameBytes(int64(bytes))
 		case kind == segment.FrameCommit && entries == 0:
 			return at + walFrameBytes, nil
 		case kind == segment.FrameCommit:

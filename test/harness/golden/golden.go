@@ -78,7 +78,7 @@ func Pack(t testing.TB, dir string) []byte {
 	w := tar.NewWriter(z)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
 		base := filepath.Base(path)
-		excluded := base == "RESERVE" || base == "BALLAST" || base == "LOCK" || base == "seal.key"
+		excluded := base == "RESERVE" || base == "BALLAST" || base == "META.tmp" || base == "LOCK" || base == "seal.key"
 		if err != nil || d.IsDir() || excluded {
 			return err
 		}

@@ -20,10 +20,17 @@ type Disk struct {
 
 	image string
 	loop  *loop
+
+	reservedFor int // the user who can use the reserved blocks
 }
 
 // NewDisk creates a sparse image with an empty file system, creates dir, and mounts the image there.
 func NewDisk(image, dir string, bytes int64) (*Disk, error) {
+	return newDisk(image, dir, bytes, 0, inodes)
+}
+
+// newDisk is NewDisk with a percentage of blocks that only root can use.
+func newDisk(image, dir string, bytes int64, reservedPercent, inodes int) (*Disk, error) {
 	f, err := os.OpenFile(image, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("new disk: %w", err)
@@ -33,7 +40,7 @@ func NewDisk(image, dir string, bytes int64) (*Disk, error) {
 	}
 
 	// The file is all zeros, so tables and journal need no zeros written.
-	mkfs := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", "-N", strconv.Itoa(inodes), "-E",
+	mkfs := exec.Command("mkfs.ext4", "-q", "-F", "-m", strconv.Itoa(reservedPercent), "-N", strconv.Itoa(inodes), "-E",
 		"lazy_itable_init=1,lazy_journal_init=1,nodiscard", image)
 	if out, err := mkfs.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("new disk: mkfs.ext4: %w: %s", err, out)
