@@ -269,3 +269,43 @@ func TestRootFillsDisksInACluster(t *testing.T) {
 		}
 	}
 }
+
+// TestFullFollowerUsesItsReserve: a follower without a free block stays current beyond the end of its Raft file, and
+// keeps running when the reserve is full as well.
+//
+// Catalogue: D-07.
+func TestFullFollowerUsesItsReserve(t *testing.T) {
+	suite.Need(t, suite.Full, "D-07")
+	logtest.Expect(t)
+	u := newUserNodes(t, 3)
+	for _, id := range u.IDs {
+		u.addDisk(id, "data-"+id)
+	}
+	u.spawn(u.IDs...)
+	u.Await(u.IDs...)
+
+	leader := u.Leader()
+	follower := u.IDs[(slices.Index(u.IDs, leader)+1)%len(u.IDs)]
+	u.c = u.dial("admin", func(o *client.Options) { o.Servers = []string{u.Address(leader).Client} })
+	reader := u.dial("admin", func(o *client.Options) { o.Servers = []string{u.Address(follower).Client} })
+	u.create("orders", 0)
+	u.flood(3, "orders") // most of the first file
+	clienttest.Check(t, clienttest.ErrOf(reader.Topics().Get(u.bounded(), "orders")))
+	clienttest.Check(t, u.disks[follower].Fill())
+
+	// A full follower takes entries only at a low rate. The read waits until it has applied the record.
+	poll.Until(t, "the reserve to be used", 20*time.Millisecond, userNodesTimeout, func() error {
+		clienttest.Check(t, clienttest.ErrOf(u.c.Publish(u.bounded(), "orders", client.Record{Body: make([]byte, 8<<10)})))
+		clienttest.Check(t, clienttest.ErrOf(reader.Topics().Get(u.bounded(), "orders")))
+		if _, err := os.Stat(u.path("data-" + follower + "/raft/RESERVE")); err == nil {
+			return errors.New("the file is still there")
+		}
+		return nil
+	})
+
+	u.flood(6, "orders")
+	u.awaitReadiness(follower, "no space left")
+	clienttest.Check(t, u.disks[follower].Free())
+	u.awaitCaughtUp(follower)
+	u.checkReadable(follower, "orders", 6)
+}
