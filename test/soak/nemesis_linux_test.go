@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"time"
 
@@ -39,6 +38,8 @@ var disruptions = []action{
 	{"replace a disk over a narrow link", replaceOverNarrowLink},
 	{"rolling restart", restart},
 	{"replace a disk", replaceDisk},
+	{"fill a disk", func(n *nemesis) { fillDisk(n, n.victim(nodes), false) }},
+	{"restart on a full disk", func(n *nemesis) { fillDisk(n, n.victim(nodes[1:]), true) }},
 }
 
 // nemesis runs the actions of one table in random order, each once before any is repeated.
@@ -164,7 +165,7 @@ func replaceDiskOf(n *nemesis, id string) {
 	disk := func(status admin.ClusterInfo) string { return status.Members[slices.Index(nodes, id)].Disk }
 	old := disk(n.status())
 	n.kill(id)
-	n.must(os.RemoveAll(n.File("data-" + id)))
+	n.emptyDisk(id)
 	n.spawn(id)
 
 	n.await("replace "+id, func(ctx context.Context) error {
