@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
@@ -10,6 +12,9 @@ import (
 
 // ClockStepMax is how far log time jumps without an admin's consent.
 const ClockStepMax = logtime.StepMax
+
+// jumpWait is how long a new leader waits for the commit of a jump of log time.
+const jumpWait = 2 * time.Second
 
 // CheckClock returns an error if this node's wall clock disagrees with the majority of the voters. It may ask them. A
 // node that reaches no majority passes.
@@ -30,7 +35,15 @@ func (r *Replica) catchUpLogTime(ctx context.Context) error {
 	// The queue takes no command until the leader is ready.
 	appendNow := func(ctx context.Context, cmd []byte) error {
 		entry := state.AppendCommand(r.View().AppendEntryHeader(nil, r.clock.NowMs()), cmd)
-		return raftnode.Await(ctx, r.node.Raft().Apply(entry, enqueueTimeout))
+		future := r.node.Raft().Apply(entry, enqueueTimeout)
+
+		// Reads must not wait for followers with full disks. Later writes come after the jump in the log in any case.
+		ctx, cancel := context.WithTimeout(ctx, jumpWait)
+		defer cancel()
+		if err := raftnode.Await(ctx, future); !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+		return nil
 	}
 	return r.timeSync.CatchUp(ctx, !r.Status().Ready, appendNow)
 }
