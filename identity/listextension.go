@@ -80,7 +80,9 @@ func (s *listStore) isAbsorbed(l *revocationList) bool {
 // withoutDeltas describes the complete lists whose delta CRLs no source offers.
 func withoutDeltas(lists []activeList) (problems []string) {
 	for _, l := range lists {
-		isItsDelta := func(d activeList) bool { return d.base != nil && !d.superseded && bytes.Equal(d.RawIssuer, l.RawIssuer) }
+		isItsDelta := func(d activeList) bool {
+			return d.base != nil && !d.superseded && bytes.Equal(d.RawIssuer, l.RawIssuer)
+		}
 		if l.hasDeltas && !l.superseded && l.knownSigner() != nil && !slices.ContainsFunc(lists, isItsDelta) {
 			problems = append(problems, fmt.Sprintf("%s publishes delta CRLs, but the node has none, so revocations wait "+
 				"for the next complete list; add the delta CRL to tls.crl or tls.crl_urls", l.Issuer))
