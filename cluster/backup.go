@@ -31,7 +31,7 @@ func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, erro
 
 	number, err := r.rotateNow(ctx)
 	if err == nil {
-		err = r.options.Log.WaitSealed(ctx, number)
+		err = r.options.Log.WaitSealedUnlessFull(ctx, number)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)

@@ -25,7 +25,7 @@ func (r *Replica) CheckClock(ctx context.Context) error { return r.clocks.Check(
 // clock is that far ahead; then it may ask the voters, for up to 2 s.
 func (r *Replica) AwaitsClockAcceptance() bool { return r.clocks.AwaitsAcceptance(r.node.Context()) }
 
-// catchUpLogTime advances log time by the cluster's downtime. It runs after an election, before the leader takes writes.
+// catchUpLogTime advances log time by the cluster's downtime, before a new leader takes writes.
 func (r *Replica) catchUpLogTime(ctx context.Context) error {
 	// A recovery must remain the last command in the log.
 	if r.options.Recovering {

@@ -169,7 +169,8 @@ func (r *Replica) Transport() *transport.Transport { return r.network.transport 
 
 // ProposeUnchecked is Propose without the check of the command.
 func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
-	a := appender{node: g.node, view: g.View, clock: &g.clock, stall: g.stall, queue: g.queue, metrics: g.metrics}
+	a := appender{node: g.node, view: g.View, clock: &g.clock, stall: g.stall, queue: g.queue, metrics: g.metrics,
+		room: &g.room}
 	wait := a.append([][]byte{cmd})
 	go func() {
 		r := wait()[0]

@@ -256,7 +256,8 @@ func (r *Replica) startRaft() (err error) {
 	r.timeSync = logtime.NewSynchronizer(timeOptions)
 	r.clocks = logtime.NewComparer(timeOptions)
 	r.reads = readindex.New(readindex.Options{Node: r.node, Progress: n.progress, Links: n.links,
-		CurrentAuth: r.fsm.authVersion, Applied: r.fsm.applied, Logger: log, Registerer: r.options.Registerer})
+		Clock: &r.clock, CurrentAuth: r.fsm.authVersion, Applied: r.fsm.applied, Logger: log,
+		Registerer: r.options.Registerer})
 
 	// Membership.
 	members := r.memberOptions()

@@ -53,7 +53,7 @@ func (s *startup) run(ctx context.Context) error {
 	defer tick.Stop()
 
 	// The steps run in order. Each is repeated until it is done, at every tick and every change of the leader.
-	steps := []func(context.Context) (bool, error){s.isReplayed, s.checkCoverage, s.ensureClusterID,
+	steps := []func(context.Context) (bool, error){s.isReplayed, s.checkCoverage, s.ensureClusterID, s.learnLogTime,
 		s.ensureServedVersion, s.resetRevocations, s.resetPolicy}
 	for _, step := range steps {
 		for {
@@ -168,6 +168,16 @@ func (s *startup) ensureClusterID(ctx context.Context) (bool, error) {
 	if err != nil && s.single {
 		return false, fmt.Errorf("name the cluster: %w", err)
 	}
+	return err == nil, nil
+}
+
+// learnLogTime asks the leader for a read index, which brings log time with it. The last entry may be hours old.
+func (s *startup) learnLogTime(ctx context.Context) (bool, error) {
+	if s.options.Peers == nil || s.node.IsLeader() {
+		return true, nil
+	}
+
+	_, err := s.reads.Get(ctx)
 	return err == nil, nil
 }
 

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/asn1"
 	"errors"
 	"fmt"
@@ -60,21 +61,43 @@ func (s *listSource) refuseUnsupported(name string) {
 	}
 }
 
-// lacksBase reports whether l is a delta CRL, and the store has no complete list that is new enough for it.
-func (s *listStore) lacksBase(l *revocationList) bool {
-	return l.base != nil && !slices.ContainsFunc(s.kept, func(k *keptList) bool {
-		return k.base == nil && bytes.Equal(k.RawIssuer, l.RawIssuer) && k.knownFlaw() == nil &&
-			k.Number != nil && k.Number.Cmp(l.base) >= 0
+// completeListsFor returns the usable complete lists of the issuer of l.
+func (s *listStore) completeListsFor(l *revocationList) []*keptList {
+	return slices.DeleteFunc(slices.Clone(s.kept), func(k *keptList) bool {
+		return k.base != nil || !bytes.Equal(k.RawIssuer, l.RawIssuer) || k.knownFlaw() != nil
 	})
 }
 
-// isAbsorbed reports whether l is a delta CRL whose revocations are all in a verified complete list.
-func (s *listStore) isAbsorbed(l *revocationList) bool {
-	signer := l.knownSigner()
-	return l.base != nil && signer != nil && slices.ContainsFunc(s.kept, func(k *keptList) bool {
-		return k.base == nil && bytes.Equal(k.point, l.point) && k.signedBy(signer) &&
-			compareLists(k.revocationList, l) >= 0
+// isLoneDelta reports whether l is a delta CRL, and the store has no complete list of its issuer.
+func (s *listStore) isLoneDelta(l *revocationList) bool {
+	return l.base != nil && len(s.completeListsFor(l)) == 0
+}
+
+// lacksBase reports whether l is a delta CRL, and the store has no complete list that is new enough for it.
+func (s *listStore) lacksBase(l *revocationList) bool {
+	return l.base != nil && !slices.ContainsFunc(s.completeListsFor(l), func(k *keptList) bool {
+		return k.Number != nil && k.Number.Cmp(l.base) >= 0
 	})
+}
+
+// absorber returns the newest verified complete list that has all revocations of l, if l is a delta CRL, or nil.
+func (s *listStore) absorber(l *revocationList) (newest *revocationList) {
+	signer := l.knownSigner()
+	if l.base == nil || signer == nil {
+		return nil
+	}
+
+	for _, k := range s.completeListsFor(l) {
+		if bytes.Equal(k.point, l.point) && k.signedBy(signer) && compareLists(k.revocationList, cmp.Or(newest, l)) >= 0 {
+			newest = k.revocationList
+		}
+	}
+	return newest
+}
+
+func errNeedsBase(source string, l *revocationList) error {
+	return fmt.Errorf("%s: the delta CRL of %s needs the complete list number %v or later; add that to tls.crl or "+
+		"tls.crl_urls", source, l.Issuer, l.base)
 }
 
 // withoutDeltas describes the complete lists whose delta CRLs no source offers.

@@ -84,7 +84,7 @@ func TestDeltaListsAddRevocations(t *testing.T) {
 		s.restart()
 		offerDelta := func(list []byte) {
 			s.source.OfferLists(deltaURL, list, nil)
-			s.source.Reload()
+			_ = s.source.Reload() // wantProblem checks the result
 		}
 
 		first := s.listWith(nil, announcesDeltas)
@@ -110,7 +110,7 @@ func TestDeltaListsAddRevocations(t *testing.T) {
 		s.offer(second)
 		s.want("with both", "", identity.ReasonRevoked)
 		s.wantProblem("")
-		if files := s.files("issuing-*"); len(files) != 2 {
+		if files := s.files("issuing-*"); len(files) != 2 || filepath.Ext(files[0]) == filepath.Ext(files[1]) {
 			s.Errorf("the node keeps %q, want one complete list and one delta", files)
 		}
 	})
@@ -128,5 +128,28 @@ func TestDeltaListAloneIsNotEnoughToStart(t *testing.T) {
 		} else if !slices.Contains(s.source.UnfetchedListURLs(), listURL) {
 			s.Error("the URL counts as fetched")
 		}
+	})
+}
+
+func TestDeltaThatIsAheadOfItsListLetsTheNodeStart(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		complete := s.listWith(nil, announcesDeltas)
+		s.offer(slices.Concat(complete, s.deltaOf(listNumber.Add(5), entryOf(s.bad.Leaf, 1))))
+
+		s.restart()
+		s.want("after a restart", "", identity.ReasonRevoked)
+		if unfetched := s.source.UnfetchedListURLs(); len(unfetched) > 0 {
+			s.Errorf("the node waits for %q", unfetched)
+		}
+	})
+}
+
+// The expiry of a delta counts only while the node takes that delta for the current one.
+func TestDeltaThatIsOlderThanItsListIsSuperseded(t *testing.T) {
+	withEachSource(t, func(s *listScene) {
+		delta := s.deltaOf(1)
+		s.offer(slices.Concat(delta, s.listWith(nil, announcesDeltas)))
+		s.want("with both", "", "")
+		s.wantProblem("publishes delta CRLs")
 	})
 }

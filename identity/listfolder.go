@@ -30,6 +30,12 @@ import (
 // The folder is the truth: the operator drops a list by removing its file, and can add one from another node.
 type listFolder string
 
+// After a rollback, a release that refuses delta CRLs must not find one among its files.
+const (
+	completeSuffix = ".pem"
+	deltaSuffix    = ".delta"
+)
+
 // load returns the lists that have a file, and those of known that were never saved. It reads only the files that are
 // new or have changed.
 func (f listFolder) load(known []*keptList) (lists []*keptList, _ error) {
@@ -79,8 +85,8 @@ func (f listFolder) files() (files []fs.FileInfo, _ error) {
 
 	for _, entry := range entries {
 		info, err := entry.Info()
-		switch {
-		case errors.Is(err, fs.ErrNotExist) || !strings.HasSuffix(entry.Name(), ".pem"):
+		switch suffix := filepath.Ext(entry.Name()); {
+		case errors.Is(err, fs.ErrNotExist) || suffix != completeSuffix && suffix != deltaSuffix:
 		case err != nil:
 			return nil, err
 		default:
@@ -240,5 +246,10 @@ func fileOf(l *revocationList) string {
 	if l.knownSigner() == nil {
 		issuer += "-unverified"
 	}
-	return fmt.Sprintf("%s-%x.pem", issuer, l.hash[:8])
+
+	suffix := completeSuffix
+	if l.base != nil {
+		suffix = deltaSuffix
+	}
+	return fmt.Sprintf("%s-%x%s", issuer, l.hash[:8], suffix)
 }

@@ -190,7 +190,7 @@ func (s *listStore) newerFrom(source string, l *revocationList) *keptList {
 // isFetched reports whether the store keeps a list from a source. A list that can never count is as good as none.
 func (s *listStore) isFetched(source string) bool {
 	return slices.ContainsFunc(s.kept, func(l *keptList) bool {
-		return slices.Contains(l.fetchedFrom, source) && l.knownFlaw() == nil && !s.lacksBase(l.revocationList)
+		return slices.Contains(l.fetchedFrom, source) && l.knownFlaw() == nil && !s.isLoneDelta(l.revocationList)
 	})
 }
 
@@ -200,7 +200,7 @@ func (s *listStore) dropReplaced() {
 	var needed []*keptList
 	for _, l := range s.kept {
 		isNewestFrom := func(source string) bool { return s.newerFrom(source, l.revocationList) == nil }
-		isNewest := slices.ContainsFunc(l.fetchedFrom, isNewestFrom) && !s.isAbsorbed(l.revocationList)
+		isNewest := slices.ContainsFunc(l.fetchedFrom, isNewestFrom) && s.absorber(l.revocationList) == nil
 		isCopy := slices.ContainsFunc(needed, func(k *keptList) bool { return k.hash == l.hash })
 
 		// A list that the operator has put into the folder has no source, and stays until it is removed.
@@ -318,6 +318,9 @@ func (s *listStore) active() (lists []activeList) {
 		isOutdated := slices.ContainsFunc(l.fetchedFrom, func(source string) bool {
 			return s.newerFrom(source, l.revocationList) != nil
 		})
+		if complete := s.absorber(l.revocationList); complete != nil && compareLists(complete, l.revocationList) > 0 {
+			isOutdated = true
+		}
 		lists = append(lists, activeList{l.revocationList, l.source == "" || isOutdated})
 	}
 	return lists
@@ -348,6 +351,11 @@ func (s *listStore) sourceProblems() (problems []string) {
 		}
 
 		for _, l := range s.sources[name].lists {
+			// A delta that has arrived before its complete list must not keep a node from starting.
+			if s.lacksBase(l) && !s.isLoneDelta(l) {
+				problems = append(problems, errNeedsBase(name, l).Error())
+			}
+
 			newer := s.newerFrom(name, l)
 			if newer != nil && !slices.Contains(s.sources[name].lists, newer.revocationList) {
 				problems = append(problems, fmt.Sprintf("%s has an older revocation list of %s than before, so the node "+
@@ -374,9 +382,8 @@ func (s *listStore) errorOf(name string) error {
 		if flaw := l.knownFlaw(); flaw != nil {
 			errs = append(errs, fmt.Errorf("%s: the revocation list of %s: %w", name, l.Issuer, flaw))
 		}
-		if s.lacksBase(l) && !awaitsURL {
-			errs = append(errs, fmt.Errorf("%s: the delta CRL of %s needs the complete list number %v or later; add that "+
-				"to tls.crl or tls.crl_urls", name, l.Issuer, l.base))
+		if s.isLoneDelta(l) && !awaitsURL {
+			errs = append(errs, errNeedsBase(name, l))
 		}
 	}
 	return errors.Join(errs...)

@@ -452,6 +452,7 @@ type ReadPoint struct {
 	Applied       uint64 // the read index
 	PolicyVer     uint64
 	RevocationVer uint64
+	TimeMs        int64 // the leader's log time, in Unix ms; 0 from a release that does not send it
 }
 
 func (*ReadPoint) Kind() Kind { return KindReadPoint }
@@ -459,4 +460,7 @@ func (m *ReadPoint) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
 	codec.Uint(f, &m.PolicyVer)
 	codec.Uint(f, &m.RevocationVer)
+	if !f.Missing() {
+		f.Int(&m.TimeMs)
+	}
 }

@@ -93,6 +93,9 @@ type Options struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	OnFatal    func(error) // called when the database or the disk has failed; the process must end
+
+	// FailIfFull makes a full disk fatal instead of waiting for space. It is for commands, which a person waits for.
+	FailIfFull bool
 }
 
 // fitDisk creates the log's folder, and sets the defaults for its disk.

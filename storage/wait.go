@@ -47,7 +47,7 @@ func (l *Log) RemoveWaiter(w *Waiter) {
 	}
 }
 
-// sealSignal signals that a segment was sealed.
+// sealSignal signals that a segment was sealed, or that writing has begun to wait for disk space.
 type sealSignal struct {
 	mu      sync.Mutex
 	waiting chan struct{} // Guarded by mu. nil = there are no waiters.
@@ -74,11 +74,24 @@ func (s *sealSignal) broadcast() {
 
 // WaitSealed waits until segment number and all segments before it are sealed.
 func (l *Log) WaitSealed(ctx context.Context, number uint64) error {
+	return l.waitSealed(ctx, number, true)
+}
+
+// WaitSealedUnlessFull is WaitSealed, but returns the error of Stuck as soon as writing waits for disk space.
+func (l *Log) WaitSealedUnlessFull(ctx context.Context, number uint64) error {
+	return l.waitSealed(ctx, number, false)
+}
+
+func (l *Log) waitSealed(ctx context.Context, number uint64, waitsForSpace bool) error {
 	for {
 		next := l.sealed.wait()
 		if head, ok := l.Head(); ok && head.Number >= number {
 			return nil
 		}
+		if shortage := l.disk.writing.Load(); shortage != nil && !waitsForSpace {
+			return *shortage
+		}
+
 		select {
 		case <-next:
 		case <-ctx.Done():

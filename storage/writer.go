@@ -225,7 +225,7 @@ const shortageRetryEvery = time.Second
 func (l *Log) retryShortage(ctx context.Context) retryFunc {
 	return func(step func() error) error {
 		err := step()
-		if !isShortage(err) {
+		if !isShortage(err) || l.options.FailIfFull {
 			return err
 		}
 
@@ -236,6 +236,7 @@ func (l *Log) retryShortage(ctx context.Context) retryFunc {
 		stuck := fmt.Errorf("writing waits: %w", err)
 		l.disk.writing.Store(&stuck)
 		defer l.disk.writing.CompareAndSwap(&stuck, nil)
+		l.sealed.broadcast() // for WaitSealedUnlessFull
 
 		l.queue.addStalls(1)
 		defer l.queue.addStalls(-1)

@@ -55,6 +55,21 @@ func TestFirstWriteAfterAColdStartHasTheRightTime(t *testing.T) {
 	})
 }
 
+func TestRestartedFollowerOfAnIdleClusterKnowsTheTime(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
+		follower := c.Followers()[0].ID
+		time.Sleep(15 * time.Second)
+		c.Stop(follower)
+		c.Start(follower)
+
+		if behind := time.Since(time.UnixMilli(c.Nodes[follower].Replica.LogTimeMs())); behind.Abs() > time.Second {
+			t.Errorf("its log time is %v behind", behind)
+		}
+	})
+}
+
 func TestOnlyTimedRecordsWaitForAcceptClock(t *testing.T) {
 	suite.Need(t, suite.Check)
 	logtest.Expect(t, "was not adjusted to the clocks", "log time is far behind")

@@ -21,7 +21,7 @@ func TestHTTPSSnapshotOfAnEncryptedNodeNeedsAChoice(t *testing.T) {
 	keys := new(keyring.Ring)
 	_, err := keys.Set([]byte(base64.StdEncoding.EncodeToString([]byte("0123456789abcdefghijklmnopqrstuv"))))
 	wantError(t, err, nil)
-	secret, err := age.GenerateX25519Identity()
+	secret, err := age.GenerateHybridIdentity()
 	wantError(t, err, nil)
 
 	n := brokertest.Start(t, brokertest.Options{AllPorts: true, Change: func(o *node.Options) { o.Storage.Keys = keys }})

@@ -165,7 +165,7 @@ func TestCallWaitsWhileItsResponseArrives(t *testing.T) {
 				frame := protocol.AppendFrame(nil, &protocol.Settled{Stale: make([]uint64, 1000)}, 1)
 				for piece := range slices.Chunk(frame, 50) {
 					time.Sleep(time.Second)
-					c.Write(piece)
+					_, _ = c.Write(piece) // the call reports a broken link
 				}
 				_, _ = io.Copy(io.Discard, c)
 			}

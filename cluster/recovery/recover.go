@@ -86,6 +86,11 @@ func (s *Survivor) decide(o RecoverOptions) error {
 	id := rand.Text()
 	configIndex := report.Last + 1
 
+	// After the decision, no node can start on the folder until a segment has been sealed.
+	if err := storage.RoomFor(s.dir.Path(), 2*uint64(logFileBytes)); err != nil {
+		return err
+	}
+
 	// Try the command in memory first. Once it is in the log, it cannot be taken back.
 	command := recoveryEntry(s.machine.View(),
 		state.Recover{Cluster: id, Node: report.Node, Lost: report.Removed, Epoch: o.MinEpoch})
@@ -174,7 +179,7 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	}
 
 	log, err := storage.Open(storage.Options{Dir: s.dir.Store(), SegmentBytes: o.SegmentBytes, GuardBytes: o.GuardBytes,
-		Replicated: true, Keys: s.keys, Logger: o.Logger, OnFatal: fail})
+		Replicated: true, Keys: s.keys, Logger: o.Logger, OnFatal: fail, FailIfFull: true})
 	if err != nil {
 		return err
 	}

@@ -260,7 +260,8 @@ func (r *restorer) withStore(extend func(context.Context, *storage.Log) error) (
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
 
-	log, err := storage.Open(storage.Options{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger, OnFatal: cancel})
+	log, err := storage.Open(storage.Options{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger, OnFatal: cancel,
+		FailIfFull: true})
 	if err != nil {
 		return storage.Head{}, err
 	}

@@ -26,11 +26,15 @@ groups:
             has no contact with a majority, has damaged data, cannot use the policy, or its certificate has expired. A
             restart cures none of these.
 
-      # In Kubernetes, a pod that is gone has no series `up`. So a cluster counts for a day after its last scrape.
+      # In Kubernetes, a pod that is gone has no series `up`. So a cluster counts for a day after its last scrape, unless
+      # its service is scraped under another job.
       - alert: WaxwingNoLeader
         expr: |-
           (
-            group by (namespace, job) (last_over_time(waxwing_raft_leader_contact_seconds[1d]))
+            group by (namespace, job) (
+              last_over_time(waxwing_raft_leader_contact_seconds[1d])
+              unless on (namespace, service) waxwing_raft_leader_contact_seconds{service!=""} <= 10
+            )
             or max by (namespace, job) (up{job=~".*waxwing.*"}) == 0
           )
           unless min by (namespace, job) (waxwing_raft_leader_contact_seconds) <= 10
@@ -46,9 +50,9 @@ groups:
 
       - alert: WaxwingNoCommits
         expr: |-
-          max by (namespace, job) (waxwing_raft_uncommitted_entries) > 0
+          max by (namespace, job) (max_over_time(waxwing_raft_uncommitted_entries[90s])) > 0
           unless sum by (namespace, job) (increase(waxwing_raft_commit_seconds_count[2m])) > 0
-        for: 1m
+        for: 2m
         labels: {severity: critical}
         annotations:
           summary: "The cluster {{ $labels.job }} has a leader, but commits nothing"

@@ -60,10 +60,18 @@ tests:
           - {labels: '{alertname="WaxwingNoLeader", job="waxwing-3"}', value: 1}
           - {labels: '{alertname="WaxwingNodeDown", job="waxwing-3"}', value: 1}
 
-  - name: a leader commits nothing; a busy one and an idle one do not count
+  - name: a healthy cluster gets another job
     interval: 1m
     input_series:
-      - {series: 'waxwing_raft_uncommitted_entries{job="waxwing"}', values: 4x10}
+      - {series: 'waxwing_raft_leader_contact_seconds{job="waxwing", service="mq-nodes"}', values: 0 0 stale}
+      - {series: 'waxwing_raft_leader_contact_seconds{job="mq-waxwing", service="mq-nodes"}', values: _ _ 0x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: a leader commits nothing, and keeps stepping down; a busy one and an idle one do not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_uncommitted_entries{job="waxwing"}', values: 4 4 stale 4 4 stale 4}
       - {series: 'waxwing_raft_commit_seconds_count{job="waxwing"}', values: 9x10}
       - {series: 'waxwing_raft_uncommitted_entries{job="waxwing-2"}', values: 4x10}
       - {series: 'waxwing_raft_commit_seconds_count{job="waxwing-2"}', values: 0+9x10}

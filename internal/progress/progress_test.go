@@ -26,7 +26,7 @@ func TestCallsTimeOutOnlyOnceProgressStops(t *testing.T) {
 		go func() {
 			for range slowBytes {
 				time.Sleep(timeout / 2)
-				far.Read(make([]byte, 1))
+				_, _ = far.Read(make([]byte, 1)) // the writer reports errors
 			}
 		}()
 		began := time.Now()

@@ -54,9 +54,10 @@ func TestProfilesGiveTheIdentityThatTheyName(t *testing.T) {
 	const role = "[default]\nrole_arn=archiver\n"
 
 	for name, c := range map[string]struct{ config, variable, want string }{
-		"no file":           {"", "", "key machine"},
-		"only a region":     {"[default]\nregion=eu-west-1", "", "key machine"},
-		"a source profile":  {role + "source_profile=a\nexternal_id=+id\n[profile a]\n" + keys, "", "key archiver+id by user"},
+		"no file":       {"", "", "key machine"},
+		"only a region": {"[default]\nregion=eu-west-1", "", "key machine"},
+		"a source profile": {role + "source_profile=a\nexternal_id=+id\n[profile a]\n" + keys, "",
+			"key archiver+id by user"},
 		"its own keys":      {role + "source_profile=default\n" + keys, "", "key archiver by user"},
 		"the machine":       {role + "credential_source=Ec2InstanceMetadata", "", "key archiver by machine"},
 		"a web identity":    {role + "web_identity_token_file=token", "", "key archiver by jwt"},

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"net/url"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -44,16 +46,18 @@ func (r *retrying) isTransient(err error) bool {
 	if refusal, ok := errors.AsType[*storeError](err); ok {
 		r.reached.Store(true)
 		return refusal.StatusCode >= 500 && refusal.StatusCode != http.StatusNotImplemented ||
-			refusal.StatusCode == http.StatusTooManyRequests || refusal.StatusCode == http.StatusRequestTimeout
+			refusal.StatusCode == http.StatusTooManyRequests || refusal.StatusCode == http.StatusRequestTimeout ||
+			refusal.Code == "RequestTimeout" // Amazon sends that with status 400
 	}
 
 	// If nothing has ever responded, the endpoint or the credentials are more likely wrong than the store is down.
 	if _, noResponse := errors.AsType[*url.Error](err); noResponse {
-		return r.reached.Load()
+		return r.reached.Load() || errors.Is(err, syscall.ECONNRESET)
 	}
 
 	_, broken := errors.AsType[*net.OpError](err)
-	return broken || errors.Is(err, io.ErrUnexpectedEOF)
+	_, cutListing := errors.AsType[*xml.SyntaxError](err)
+	return broken || cutListing || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // backoff is the state of one call since its last progress. The zero value means that nothing has failed since.

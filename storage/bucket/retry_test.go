@@ -109,3 +109,22 @@ func TestRetryingOutlastsOnlyTransientRefusals(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryingResumesADownloadThatEndsWithoutALength(t *testing.T) {
+	suite.Need(t, suite.Check)
+	const content = "0123456789"
+	b := bucket.Retrying(serve(t, "", func(w http.ResponseWriter, r *http.Request) {
+		from := 0
+		if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err == nil {
+			w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, len(content)-1, len(content)))
+		}
+		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		w.WriteHeader(http.StatusPartialContent)
+		w.(http.Flusher).Flush()
+		fmt.Fprint(w, content[from:min(from+4, len(content))])
+	}), time.Minute, nil)
+
+	if got, err := buckettest.Read(t.Context(), b, "x", 0, -1); err != nil || string(got) != content {
+		t.Errorf("got %q and %v", got, err)
+	}
+}

@@ -192,8 +192,8 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	if length >= 0 {
 		// An HTTP range includes its end and cannot be empty. For length 0 this asks for one byte, which is never read.
 		o.Set("Range", "bytes="+from+strconv.FormatInt(offset+max(length-1, 0), 10))
-	} else if offset > 0 {
-		o.Set("Range", "bytes="+from)
+	} else {
+		o.Set("Range", "bytes="+from) // also for the whole object, so that wholeRange learns its size
 	}
 
 	body, _, header, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, o)

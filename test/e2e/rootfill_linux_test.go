@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
+	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -184,6 +187,10 @@ func TestRootFillsTheDiskOfASingleNode(t *testing.T) {
 	u.restartFull("n1")
 	clienttest.Check(t, u.AwaitReady(u.bounded(), "n1"))
 	checkReads()
+	_, err := admin.New(u.c).SaveSnapshot(u.bounded(), io.Discard, admin.SnapshotOptions{})
+	if !errors.Is(err, client.ErrFull) {
+		t.Errorf("a snapshot on a full disk: %v, want ErrFull", err)
+	}
 
 	clienttest.Check(t, u.disks["n1"].Free())
 	poll.Until(t, "all dead letters", 200*time.Millisecond, 2*userNodesTimeout, func() error {
@@ -194,6 +201,29 @@ func TestRootFillsTheDiskOfASingleNode(t *testing.T) {
 	})
 	u.awaitCaughtUp("n1")
 	u.flood(1, "failing")
+}
+
+func TestRecoveryOnAFullDiskFailsBeforeItsDecision(t *testing.T) {
+	suite.Need(t, suite.Full)
+	u := newUserNodes(t, 3)
+	u.addDisk("n1", "data-n1")
+	u.spawn(threeNames...)
+	u.Await(threeNames...)
+	u.Kill("n1")
+	clienttest.Check(t, u.disks["n1"].Fill())
+
+	self, err := os.Executable()
+	clienttest.Check(t, err)
+	args := slices.Concat(powercut.AsUser, []string{self, "cluster", "recover", "-c", u.path("n1.yaml"), "-y"})
+	cmd := exec.CommandContext(u.bounded(), args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), cmdtest.AsProgram+"=1")
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "no space left") {
+		t.Fatalf("got the error %v: %s", err, out)
+	}
+
+	clienttest.Check(t, u.disks["n1"].Free())
+	u.spawn("n1")
+	clienttest.Check(t, u.AwaitReady(u.bounded(), "n1"))
 }
 
 // TestRootFillsDisksInACluster: the disks of the leader and the standby fill, and the cluster goes on writing more than

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -253,6 +254,9 @@ func snapshotError(c *session.Caller, err error) *apierror.Error {
 			"try again once 'waxwing storage status' shows no damage", "error", err)
 		return apierror.New(protocol.CodeCorrupt,
 			"stored data is damaged, so the snapshot is incomplete; the broker's log has the location")
+	case durable.IsDiskFull(err):
+		return apierror.New(protocol.CodeFull, "the disk has no room to seal the active segment; free some space, or "+
+			"save the snapshot from another node")
 	case errors.Is(err, storage.ErrInstalled):
 		return apierror.New(protocol.CodeNotCaughtUp, storage.ErrInstalled.Error())
 	case errors.Is(err, storage.ErrClosed), c.Context().Err() != nil:

@@ -40,17 +40,26 @@ func (c *Clock) Set(ms int64) {
 	c.ms, c.at = ms, time.Now()
 }
 
+// Advance sets the clock, unless that would turn it back.
+func (c *Clock) Advance(ms int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ms > c.nowLocked() {
+		c.ms, c.at = ms, time.Now()
+	}
+}
+
 // Applied adjusts the clock to the log time of an applied entry. A follower takes that time. A leader's clock is
 // normally ahead of the entries that it applies, and only moves forward.
 func (c *Clock) Applied(ms int64, leads bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !leads {
-		c.pace = 0
-	} else if ms <= c.nowLocked() {
+	if leads {
+		c.Advance(ms)
 		return
 	}
-	c.ms, c.at = ms, time.Now()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ms, c.at, c.pace = ms, time.Now(), 0
 }
 
 // slew makes the clock run faster or slower, so that it gains gainMs within d, as far as paceMax allows.

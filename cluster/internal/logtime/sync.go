@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	syncInterval = 30 * time.Second // between two comparisons with the wall clocks
+	syncInterval = 30 * time.Second       // between two comparisons with the wall clocks
+	catchUpRetry = 250 * time.Millisecond // between two attempts of CatchUp to reach a majority
 
 	// Log time runs faster or slower to remove a difference of up to stepMin. If the wall clocks are further ahead, the
 	// cluster was stopped or its machines slept. Then log time is set, by up to StepMax at once; an admin can allow
@@ -72,17 +73,24 @@ func (s *Synchronizer) Run(ctx context.Context) {
 }
 
 // CatchUp makes the jump that is due after a stop of the cluster. A new leader calls it before it takes writes, which
-// would otherwise begin their delays and times to live in the past. It asks the voters only if this node's clock differs
-// from log time, or if the node is starting, so an ordinary election does not wait. It returns only errors of commit.
+// would otherwise begin their delays and times to live in the past. It asks the voters only if the node is starting, or
+// if its clock differs from log time, so an ordinary election does not wait. ctx must end with the node's leadership.
 func (s *Synchronizer) CatchUp(ctx context.Context, starting bool, commit func(context.Context, []byte) error) error {
 	isCurrent := !starting && duration(s.OwnAheadMs()).Abs() <= stepMin
 	if isCurrent || s.options.Clock.NowMs() == 0 {
 		return nil
 	}
 
-	// A leader whose clock is wrong may be unable to ask anybody. Run tries again, and reports what fails.
+	// A node that has kept running has kept log time too. If its clock is wrong, it may be unable to ask anybody.
 	aheadMs, err := s.majorityAheadMs(ctx, lastAnswerWait)
-	if ahead := duration(aheadMs); err != nil || ahead <= stepMin || ahead > StepMax {
+	for err != nil && starting {
+		if !tick.Pause(ctx, catchUpRetry) {
+			return err
+		}
+		aheadMs, err = s.majorityAheadMs(ctx, lastAnswerWait)
+	}
+
+	if ahead := duration(aheadMs); ahead <= stepMin || ahead > StepMax {
 		return nil
 	}
 	return s.step(ctx, aheadMs, commit)

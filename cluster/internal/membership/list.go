@@ -151,7 +151,7 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 	}
 
 	if err != nil {
-		m.Error = fmt.Sprintf("no answer: %v", err)
+		m.Error, _, _ = strings.Cut("no answer: "+err.Error(), "\n") // later lines are about closing the link
 		return
 	}
 	m.NodeFigures = s.Figures

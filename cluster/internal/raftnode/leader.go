@@ -94,7 +94,9 @@ func (n *Node) Run(ctx context.Context, prepare func(context.Context) error, fai
 		for l.Self && !l.Ready && n.leader.Get() == l && ctx.Err() == nil {
 			err := Await(ctx, n.Raft().Barrier(0))
 			if err == nil {
-				err = prepare(ctx)
+				term, stop := n.leader.While(ctx, l)
+				err = prepare(term)
+				stop()
 			}
 
 			if err == nil {

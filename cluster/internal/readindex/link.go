@@ -59,7 +59,7 @@ func (f *Finder) askRemote(ctx context.Context, node string) (p Point, err error
 	answer, err := l.link.Call(ctx, &protocol.ReadIndex{})
 	switch a := answer.(type) {
 	case *protocol.ReadPoint:
-		return Point{a.Applied, propose.AuthVersion{Policy: a.PolicyVer, Revocations: a.RevocationVer}}, nil
+		return Point{a.Applied, a.TimeMs, propose.AuthVersion{Policy: a.PolicyVer, Revocations: a.RevocationVer}}, nil
 	case *protocol.Error:
 		return p, fmt.Errorf("node %s: %s", node, a.Text)
 	}
@@ -97,5 +97,5 @@ func (f *Finder) answer() protocol.Message {
 	if err != nil {
 		return &protocol.Error{Code: protocol.CodeNotLeader, Text: err.Error()}
 	}
-	return &protocol.ReadPoint{Applied: p.Index, PolicyVer: p.Policy, RevocationVer: p.Revocations}
+	return &protocol.ReadPoint{Applied: p.Index, PolicyVer: p.Policy, RevocationVer: p.Revocations, TimeMs: p.TimeMs}
 }

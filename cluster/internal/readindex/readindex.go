@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
@@ -31,6 +32,7 @@ var ErrUnconfirmed = errors.New("no leader with a majority confirmed in time tha
 // Point is what a leader confirmed at one moment.
 type Point struct {
 	Index               uint64 // the read index
+	TimeMs              int64  // the leader's log time; 0 if it is not known
 	propose.AuthVersion        // the policy and the revocation list that were in force
 }
 
@@ -41,6 +43,7 @@ type Options struct {
 	Links       *peer.Links         // nil = single node
 	CurrentAuth func() (propose.AuthVersion, uint64)
 	Applied     func() uint64 // the last entry that the state machine has applied
+	Clock       *logtime.Clock
 	Logger      *slog.Logger
 	Registerer  prometheus.Registerer
 }
@@ -98,6 +101,11 @@ func (f *Finder) findPoint(ctx context.Context) (Point, error) {
 
 	f.searches.WithLabelValues("found").Inc()
 	f.lag.note(point.Index)
+
+	// In an idle cluster, the last entry is older than log time. A node that is behind may still lack a jump, though.
+	if f.options.Applied() >= point.Index {
+		f.options.Clock.Advance(point.TimeMs)
+	}
 	return point, nil
 }
 
@@ -148,6 +156,7 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 	}
 
 	p.AuthVersion, _ = f.options.CurrentAuth()
+	p.TimeMs = f.options.Clock.NowMs() // before the index, which must include any jump
 	index := node.CommitIndex()
 	round := f.startRound()
 

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// catchUpMax is how long a voter may need for the entries that the leader has applied. If another voter stopped,
+	// catchUpMax is how long a voter may need for the entries that the leader has. If another voter stopped,
 	// writes would wait about that long.
 	catchUpMax      = 2 * time.Second
 	catchUpInterval = 100 * time.Millisecond
@@ -29,9 +29,12 @@ func probeStatus(ctx context.Context, get func(context.Context) (admin.ClusterIn
 		return info, err
 	}
 
+	// The goal includes uncommitted entries, or a cluster that commits nothing would look current.
 	var goal uint64
 	for _, m := range info.Members {
-		goal = max(goal, m.Applied)
+		if m.ID == info.Leader {
+			goal = m.Last
+		}
 	}
 	isBehind := func(m admin.MemberInfo) bool { return m.Voter && m.Error == "" && m.NotReady == "" && m.Applied < goal }
 
@@ -44,7 +47,7 @@ func probeStatus(ctx context.Context, get func(context.Context) (admin.ClusterIn
 
 	for i, m := range info.Members {
 		if isBehind(m) {
-			info.Members[i].NotReady = fmt.Sprintf("it is catching up, and is more than %v behind", catchUpMax)
+			info.Members[i].NotReady = fmt.Sprintf("it is more than %v behind the leader's log", catchUpMax)
 		}
 	}
 	return info, nil

@@ -56,6 +56,7 @@ func TestVoterThatTrailsIsNotReady(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			info, err := probeStatus(t.Context(), func(context.Context) (admin.ClusterInfo, error) {
 				info := clusterOfVoters(3)
+				info.Members[0].Last = uint64(time.Now().UnixMilli())
 				info.Members[0].Applied = uint64(time.Now().UnixMilli())
 				info.Members[1].Applied = uint64(time.Now().UnixMilli())
 				info.Members[2].Applied = uint64(time.Now().Add(-delay).UnixMilli())
@@ -66,10 +67,23 @@ func TestVoterThatTrailsIsNotReady(t *testing.T) {
 			}
 
 			problems := clusterProblems(&info)
-			want := []string{"node node-3: it is not ready: it is catching up, and is more than 2s behind"}
+			want := []string{"node node-3: it is not ready: it is more than 2s behind the leader's log"}
 			if (checkRedundancy(&info) == nil) != okToStop || slices.Equal(problems, want) == okToStop {
 				t.Errorf("%v behind: the problems are %q", delay, problems)
 			}
 		})
 	}
+}
+
+func TestClusterThatCommitsNothingCanSpareNoNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		info, err := probeStatus(t.Context(), func(context.Context) (admin.ClusterInfo, error) {
+			info := clusterOfVoters(3)
+			info.Members[0].Last = 8
+			return info, nil
+		})
+		if err != nil || checkRedundancy(&info) == nil || len(clusterProblems(&info)) == 0 {
+			t.Errorf("got the error %v and the problems %q", err, clusterProblems(&info))
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client/admin"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -144,8 +145,12 @@ func nodeProblems(m *admin.MemberInfo, clusterHasLeader bool) (problems []string
 		add("it is %d entries behind; if this lasts, check its disk and its network", m.Lag)
 	}
 
-	if off := milliseconds(m.AheadMs).Abs(); off > clockOffMax {
-		add("its clock differs from log time by %v; see docs/runbooks/clocks.md", off.Round(time.Second))
+	switch ahead := milliseconds(m.AheadMs).Round(time.Second); {
+	case ahead > cluster.ClockStepMax:
+		add("its clock differs from log time by %v; if all clocks are right, records with a TTL or a delay are refused "+
+			"until you run 'waxwing cluster accept-clock'; see docs/runbooks/clocks.md", ahead)
+	case ahead.Abs() > clockOffMax:
+		add("its clock differs from log time by %v; see docs/runbooks/clocks.md", ahead.Abs())
 	}
 
 	logTime := time.UnixMilli(m.ClockMs - m.AheadMs)
