@@ -83,11 +83,11 @@ func printStatus(a *cli.App, info *admin.ClusterInfo, problems []string) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(struct {
 			OK       bool     `json:"ok"`
-			OKToStop bool     `json:"ok_to_stop"`
 			Problems []string `json:"problems"`
 			Warnings []string `json:"warnings,omitempty"`
 			*admin.ClusterInfo
-		}{len(problems) == 0, checkRedundancy(info) == nil, problems, clusterWarnings(info), info})
+			OKToStop bool `json:"ok_to_stop"`
+		}{len(problems) == 0, problems, clusterWarnings(info), info, checkRedundancy(info) == nil})
 	}
 
 	table, out := shortTable(info), a.Stdout
