@@ -35,6 +35,17 @@ type narrowLink struct {
 	up, down    *rate.Limiter
 	carried     atomic.Int64 // bytes, since the link became narrow
 	pumps       sync.WaitGroup
+
+	lossy        atomic.Bool // the queue of the link overflows
+	smallPackets atomic.Int64
+}
+
+// awaitRetransmission holds up the connection of every seventh small packet, as TCP does after a loss that no later
+// packet reveals. A stream of large packets recovers within a round trip.
+func (l *narrowLink) awaitRetransmission(packet []byte) {
+	if l.lossy.Load() && len(packet) < packetBytes/8 && l.smallPackets.Add(1)%7 == 0 {
+		time.Sleep(time.Second)
+	}
 }
 
 // startBehindLink starts three nodes, of which one can later be put behind a narrow link.
@@ -102,6 +113,7 @@ func (l *narrowLink) pump(src, dst net.Conn, from, to string) {
 
 	defer dst.Close()
 	for packet := range packets {
+		l.awaitRetransmission(packet)
 		for node, limiter := range map[string]*rate.Limiter{from: l.up, to: l.down} {
 			if l.node.Load() == node {
 				time.Sleep(limiter.ReserveN(time.Now(), len(packet)).Delay())
@@ -191,6 +203,57 @@ func TestBurstCrossesANarrowLinkOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The leader's own entries fill the queue of its link, which then drops heartbeats too.
+func TestLeaderKeepsLeadingWhileItsLinkDropsPackets(t *testing.T) {
+	suite.Need(t, suite.Full)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		link, leader, p := startBehindLink(t, f, 0)
+		time.Sleep(3 * time.Second) // the leader opens its links
+		term := leader.Replica.Raft().CurrentTerm()
+
+		link.narrow(string(leader.id), fiveMbit)
+		defer link.node.Store("")
+		link.lossy.Store(true)
+		burst(t, leader, p, 12, 1_000_000)
+		link.lossy.Store(false)
+
+		if got := leader.Replica.Raft().CurrentTerm(); got != term {
+			t.Errorf("the term went from %d to %d", term, got)
+		}
+	})
+}
+
+// Followers that wait for the commit index would all count as far behind, and send their clients away.
+func TestFollowersApplyWhileALargeRequestArrives(t *testing.T) {
+	suite.Need(t, suite.Full)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		const records = 20
+		link, leader, p := startBehindLink(t, f, 0)
+		link.narrow(string(leader.id), fiveMbit)
+		defer link.node.Store("")
+
+		var publishing sync.WaitGroup
+		defer publishing.Wait()
+		publishing.Go(func() { burst(t, leader, p, records, 1_000_000) })
+
+		for committed := topic.Offset(0); committed < records && !t.Failed(); {
+			onLeader, _ := leader.Replica.View().Partition(p)
+			committed = onLeader.Next
+			time.Sleep(3 * time.Second)
+
+			var applied topic.Offset
+			for _, m := range f.nodes {
+				if got, _ := m.Replica.View().Partition(p); m != leader {
+					applied = max(applied, got.Next)
+				}
+			}
+			if applied < committed {
+				t.Errorf("3 s after %d records were committed, no follower has applied more than %d", committed, applied)
+			}
+		}
+	})
 }
 
 // The whole backlog takes longer than the connections last, but each part of it does not.
