@@ -701,3 +701,30 @@ func TestSeveralFolderAlone(t *testing.T) {
 		}
 	})
 }
+
+// A node can be stopped before its goroutines have begun to run.
+func TestShutdownBeforeRunClosesThePeerPort(t *testing.T) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		lock := must(datadir.Lock(f.dir("n1"), "n1"))
+		defer lock.Close()
+		fail := func(err error) { t.Error(err) }
+		logger := logtest.Logger(t, nil)
+		log := must(storage.Open(storage.Options{Dir: filepath.Join(f.dir("n1"), "storage"), Replicated: true,
+			GuardBytes: storage.GuardMin(storage.SegmentBytesDefault), OnFatal: fail, Logger: logger}))
+		defer log.Close()
+
+		peers := f.options("n1")
+		peers.Listener = must(f.network.Listen(f.address("n1")))
+		replica := must(cluster.Open(t.Context(), cluster.Options{Dir: f.dir("n1"), NodeID: "n1", Lock: lock, Log: log,
+			OnFatal: fail, Peers: peers, Logger: logger}))
+		if err := replica.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		listener, err := f.network.Listen(f.address("n1"))
+		if err != nil {
+			t.Fatalf("after Shutdown: %v", err)
+		}
+		listener.Close()
+	})
+}

@@ -358,7 +358,12 @@ func TestASegmentThatIsGoneHoldsUpNoOthers(t *testing.T) {
 	logtest.Expect(t, "could not fetch the segments")
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
-		to := c.followers()[0]
+		var out logBuffer
+		c.change = func(o *cluster.Options) { o.Logger = logtest.Logger(t, &out) }
+		id := c.followers()[0].id
+		c.stop(id)
+		to := c.start(id)
+		c.heal()
 		c.settle(to)
 		all := c.away(t, p, to.id, 0, 3)
 
@@ -367,6 +372,9 @@ func TestASegmentThatIsGoneHoldsUpNoOthers(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if left := int64(to.Replica.ToFetch()); left == 0 || left > all/2 {
 			t.Errorf("%d of %d bytes are left to fetch, want one segment of three", left, all)
+		}
+		if n := out.lines("could not fetch the segments"); n != 1 {
+			t.Errorf("%d warnings in 30 s, want 1", n)
 		}
 
 		c.segments.setWrap(nil)

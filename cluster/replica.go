@@ -553,7 +553,11 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 		done := make(chan error, 1)
 		go func() {
 			r.TransferLeadership(ctx)
-			done <- r.close()
+			err := r.close()
+			if p := r.options.Peers; p != nil && p.Listener != nil {
+				_ = p.Listener.Close() // it is closed already, unless Run has not begun
+			}
+			done <- err
 		}()
 
 		select {

@@ -52,6 +52,8 @@ type Installer struct {
 
 	far atomic.Bool // the last link that was opened has a long round trip
 
+	warned time.Time // Owned by fetchLoop. When it last logged a failure.
+
 	mu       sync.Mutex
 	wanted   *storage.Listing        // Guarded by mu. The newest list that is being fetched.
 	fetching bool                    // Guarded by mu. fetchLoop runs.
@@ -207,6 +209,9 @@ func (in *Installer) Take() *storage.Listing {
 	return listing
 }
 
+// warnInterval is the least time between two warnings of fetchLoop, which the leader starts several times a second.
+const warnInterval = time.Minute
+
 // fetchLoop fetches the missing segments of the newest list. After an error it ends, and the leader's next attempt
 // starts it again; segments that were fetched stay.
 func (in *Installer) fetchLoop() {
@@ -217,7 +222,8 @@ func (in *Installer) fetchLoop() {
 		in.mu.Unlock()
 
 		more, err := in.fetchNext(listing, gone)
-		if err != nil {
+		if err != nil && time.Since(in.warned) >= warnInterval {
+			in.warned = time.Now()
 			in.options.Logger.Warn("this node could not fetch the segments that it needs to catch up; retrying; if this "+
 				"repeats, check its free disk space and its network", "error", err)
 		}

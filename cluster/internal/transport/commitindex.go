@@ -16,7 +16,8 @@ type sendFunc func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest
 //
 // It sends the request that raft would send later: an AppendEntries without entries, after the last entry that the
 // follower has acknowledged (docs/internals/raft.md). It sends nothing while raft has entries for the follower, since
-// they carry the commit index, and nothing to a follower on which no reader waits (commitwatch.go).
+// they carry the commit index, and nothing to a follower on which no reader waits (commitwatch.go). The exception is a
+// request that takes long to arrive (overtake).
 type commitIndexSender struct {
 	node *raftnode.Node
 	send sendFunc
@@ -96,6 +97,34 @@ func (s *commitIndexSender) onCommit() {
 	}
 }
 
+// isBusy reports whether entries are on their way to a follower.
+func (s *commitIndexSender) isBusy(id raft.ServerID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.followers[id]
+	return f != nil && f.busy > 0
+}
+
+// overtake sends the commit index past a request that takes long to arrive. Otherwise the follower could not apply the
+// entries that it has, and behind a leader with a narrow link all followers would count as far behind.
+func (s *commitIndexSender) overtake(id raft.ServerID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	f := s.followers[id]
+	if f == nil || f.sending {
+		return
+	}
+	commit := s.commitLocked(f)
+	if commit == 0 {
+		return
+	}
+
+	f.request.LeaderCommitIndex = max(f.request.LeaderCommitIndex, commit)
+	f.sending = true
+	s.work.Go(func() { s.sendLoop(f) })
+}
+
 // listen counts the open links with CommitLink of a node.
 func (s *commitIndexSender) listen(node string, by int) {
 	id := raft.ServerID(node)
@@ -125,6 +154,7 @@ func (s *commitIndexSender) sendLoop(f *followerCommit) {
 
 	for more := true; more; {
 		to, request := f.address, f.request
+		request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry) // began may have raised it
 		s.mu.Unlock()
 		err := s.send(f.id, to, &request, new(raft.AppendEntriesResponse))
 		s.mu.Lock()
@@ -134,29 +164,38 @@ func (s *commitIndexSender) sendLoop(f *followerCommit) {
 }
 
 // nextLocked prepares the next request, if the follower does not know the commit index and raft will not send it now.
-// Two rules keep a follower from applying entries that were never committed:
-//
-//   - The commit index never goes beyond the follower's acknowledgement: later entries in its log may come from
-//     an earlier leader.
-//   - It is read before the check that this node still leads, so it belongs to the log that was acknowledged.
 func (s *commitIndexSender) nextLocked(f *followerCommit) bool {
-	r := s.node.Running()
-	if s.closed || r == nil || f.busy > 0 {
+	if f.busy > 0 {
 		return false
 	}
-
-	commit := min(s.node.DurableIndex(r.CommitIndex()), f.request.PrevLogEntry)
 
 	// If the log has more entries for the follower, raft sends them now, together with the commit index.
-	if commit <= f.request.LeaderCommitIndex || r.LastIndex() > f.request.PrevLogEntry {
-		return false
-	}
-	if r.State() != raft.Leader || r.CurrentTerm() != f.request.Term {
+	commit := s.commitLocked(f)
+	if commit <= f.request.LeaderCommitIndex || s.node.Raft().LastIndex() > f.request.PrevLogEntry {
 		return false
 	}
 
 	f.request.LeaderCommitIndex = commit
 	return true
+}
+
+// commitLocked returns the commit index that a follower may be told, or 0 if there is none. Two rules keep a follower
+// from applying entries that were never committed:
+//
+//   - The commit index never goes beyond the follower's acknowledgement: later entries in its log may come from
+//     an earlier leader.
+//   - It is read before the check that this node still leads, so it belongs to the log that was acknowledged.
+func (s *commitIndexSender) commitLocked(f *followerCommit) uint64 {
+	r := s.node.Running()
+	if s.closed || r == nil {
+		return 0
+	}
+
+	commit := min(s.node.DurableIndex(r.CommitIndex()), f.request.PrevLogEntry)
+	if r.State() != raft.Leader || r.CurrentTerm() != f.request.Term {
+		return 0
+	}
+	return commit
 }
 
 // close waits for sendLoop. A pending request ends with its link.

@@ -9,6 +9,7 @@
 //     folder gets no link (promises.go, vote.go);
 //   - the leader knows how far each follower is, and which requests it has answered (progress.go);
 //   - a request times out only when it stops making progress (transport.go, heartbeat.go);
+//   - a heartbeat that is lost among entries is repeated on another link (hedge.go);
 //   - a list of segments is offered again while the follower fetches them (install.go);
 //   - a far follower gets several requests in one round trip (pipeline.go);
 //   - followers on which readers wait learn the commit index at once (commitindex.go, commitwatch.go).

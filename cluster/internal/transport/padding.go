@@ -37,6 +37,12 @@ func (p *padder) pad(to raft.ServerID, request *raft.AppendEntriesRequest) {
 	}
 }
 
+// unpadded returns a copy of a request without padding.
+func unpadded(request raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	request.Leader = request.Addr
+	return &request
+}
+
 // onAnswer notes that a node has answered a request.
 func (p *padder) onAnswer(from raft.ServerID, request *raft.AppendEntriesRequest) {
 	if len(request.Leader) < paddingBytes {

@@ -57,7 +57,7 @@ type Options struct {
 // that other messages overtake this one. An error loses the message.
 type Intercept func(to raft.ServerID, request, answer any) error
 
-// Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Inbound ones
+// Transport is raft's network over links between nodes. Outbound requests use Raft's NetworkTransport. Inbound ones
 // are read by Handle, which checks each against the node at the other end of its link: raft itself accepts any name of
 // a sender (docs/internals/identity.md, rule 5).
 //
@@ -68,6 +68,7 @@ type Transport struct {
 	options                Options
 	progress               *Progress
 	padder                 padder
+	hedger                 *hedger            // nil without Options.Node
 	awaitedVotes           sync.Map           // a set of awaitedVote
 	commits                *commitIndexSender // nil without Options.Node
 	consumer               chan raft.RPC
@@ -112,6 +113,10 @@ func New(o Options) *Transport {
 	t.brief = outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
 		t.commits = newCommitIndexSender(o.Node, t.send)
+		t.hedger = &hedger{main: t.NetworkTransport, hasEntries: t.commits.isBusy, warmed: map[raft.ServerID]warming{}}
+		for i := range t.hedger.spares {
+			t.hedger.spares[i] = outbound(1, 0)
+		}
 	}
 	return t
 }
@@ -134,7 +139,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 	accepted := 0
 	for part := range parts(request) {
 		end := t.begin(id, to, part)
-		err = t.exchange(id, part, answer, func() error { return t.NetworkTransport.AppendEntries(id, to, part, answer) })
+		err = t.exchange(id, part, answer, func() error { return t.appendPart(id, to, part, answer) })
 		end(answer, err)
 		if err != nil || !answer.Success {
 			break
@@ -154,6 +159,16 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 		request.Entries = nil // raft reads them again, and an outage can last for days.
 		t.awaitReturn(id, to, request.Term)
 	}
+	return err
+}
+
+func (t *Transport) appendPart(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
+	answer *raft.AppendEntriesResponse) (err error) {
+	if t.hedger == nil || !isHeartbeat(request) {
+		return t.NetworkTransport.AppendEntries(id, to, request, answer)
+	}
+
+	*answer, err = t.hedger.send(id, to, *request)
 	return err
 }
 
@@ -227,6 +242,9 @@ func (t *Transport) recordAnswer(id raft.ServerID, request *raft.AppendEntriesRe
 	t.progress.recordAnswer(string(id), request, answer, round, time.Since(start), err)
 	if err == nil && reportsReceiving(request, answer) {
 		t.options.Links.NoteProgress(string(id), RaftLink)
+		if t.commits != nil && time.Since(t.progress.Of(string(id)).MatchAt) > slowRequest {
+			t.commits.overtake(id)
+		}
 	}
 	if t.options.Promises != nil && err == nil && answer.Success {
 		t.options.Promises.recordEntry(string(id), t.options.Promises.withTerm(request, heldAfter(request)))
@@ -264,9 +282,14 @@ func (t *Transport) Close() (err error) {
 		t.stop()
 		t.mu.Unlock()
 
-		err = errors.Join(t.NetworkTransport.Close(), t.brief.Close())
-		t.NetworkTransport.CloseStreams()
-		t.brief.CloseStreams()
+		outbound := []*raft.NetworkTransport{t.NetworkTransport, t.brief}
+		if t.hedger != nil {
+			outbound = append(outbound, t.hedger.spares[:]...)
+		}
+		for _, links := range outbound {
+			err = errors.Join(err, links.Close())
+			links.CloseStreams()
+		}
 
 		if t.commits != nil {
 			t.commits.close()
