@@ -302,7 +302,7 @@ func (v *certificateView) WasRenewed(c *Certificate) bool {
 }
 
 // Replacements counts the known certificates that have followed c in its renewal chain. It leaves out those for the key
-// of next, which are failed attempts to get next.
+// of next, which are failed attempts to get next, and those that outlast next, which come from a clock that was ahead.
 func (v *certificateView) Replacements(c, next *Certificate) (count int) {
 	l, _ := btree.Get(&v.renewalChains, renewalchain.ID(c.Serial))
 	own := slices.IndexFunc(l, func(other Issued) bool { return other.Serial == c.Serial })
@@ -310,7 +310,7 @@ func (v *certificateView) Replacements(c, next *Certificate) (count int) {
 	// An expired certificate moves to the end when it is renewed, so the position only decides within one second.
 	for i, other := range l {
 		isLater := other.ExpiresMs > c.ExpiresMs || other.ExpiresMs == c.ExpiresMs && own >= 0 && i > own
-		if isLater && other.SPKI != next.SPKI {
+		if isLater && other.SPKI != next.SPKI && other.ExpiresMs <= next.ExpiresMs {
 			count++
 		}
 	}

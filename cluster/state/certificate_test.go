@@ -169,3 +169,27 @@ func TestCheckpointEndsAtChunkBoundary(t *testing.T) {
 			Hash: [32]byte{byte(n)}, Creator: state.Certificate{Issuer: strings.Repeat("x", itemBytes)}}}))
 	}
 }
+
+// Otherwise a node whose clock was ahead twice could not renew its latest certificate once that has expired.
+func TestCertificatesFromAClockThatWasAheadReplaceNone(t *testing.T) {
+	expiring := func(n int, days int64) state.Certificate {
+		c := certificate(1, n)
+		c.ExpiresMs = days * dayMs
+		return c
+	}
+
+	l := newLog(t, state.Limits{})
+	first := expiring(0, 1)
+	latest := expiring(3, 2)
+	l.want(state.StatusOK, renewal(first, expiring(1, 30)))
+	l.want(state.StatusOK, renewal(first, expiring(2, 60)))
+	l.want(state.StatusOK, renewal(first, latest))
+
+	next := expiring(4, 3)
+	if got := l.m.View().Replacements(&latest, &next); got != 0 {
+		t.Errorf("the latest certificate has %d replacements", got)
+	}
+	if got := l.m.View().Replacements(&first, &next); got != 1 {
+		t.Errorf("the first certificate has %d replacements, want 1", got)
+	}
+}
