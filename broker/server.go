@@ -201,6 +201,7 @@ func (s *Server) Run(ctx context.Context) error {
 	abortTransactions := func(ctx context.Context) { kafkasession.AbortTransactions(ctx, s.node) }
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, abortTransactions) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.ReviewQueues) })
+	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.RecordKafkaLeaders) })
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.queries.Run(ctx) })
 	work.Go(func() { s.node.ReadReplicas.Run(ctx) })

@@ -9,17 +9,12 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
-// epochZero is the time from which epochs count seconds. A plain count would repeat if a backup is restored twice.
-var epochZero = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-
 // recoveryEntry returns the entry that begins a new cluster after a restore or a recovery. It holds the command c,
 // followed by a segment rotation. The epoch comes from the clock; c.Epoch is the minimum that the operator has asked
 // for.
 func recoveryEntry(view *state.View, c state.Recover) []byte {
-	seconds := max(time.Since(epochZero)/time.Second, 0)
-	clockEpoch := state.Epoch(min(seconds, time.Duration(state.RecoverEpochMax)))
 	c.From = view.ClusterID()
-	c.Epoch = max(c.Epoch, clockEpoch)
+	c.Epoch = view.NextEpoch(time.Now(), c.Epoch)
 
 	entry := state.AppendCommand(state.AppendEntryHeader(nil, view.TimeMs()), state.Encode(&c))
 	return state.AppendCommand(entry, state.Encode(&state.RotateSegment{Segment: view.Segment()}))

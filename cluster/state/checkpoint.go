@@ -45,6 +45,7 @@ import (
 //	19 layout *       [0] the number of merges; [2] the recent merges; [1] the sealed segments, the oldest first
 //	24 idempotency *  hash of the principal, key, digest, memo, time, offsets, any untraced digest; the oldest first
 //	26 kafka *        node id and Kafka address, by member number
+//	87 kafka leader * one item; from cluster version 4
 //	28 kafka group *  [0] a Kafka group, by name; after each, [1] its members, [2] its committed offsets, and [3] its
 //	                  offsets in open transactions. Offsets that let a queue delete records have [4] and [5] instead.
 //	                  A group of the consumer protocol has [6] instead of [0], and other fields in its members.
@@ -92,6 +93,7 @@ const (
 	chunkLayout        chunkKind = 19
 	chunkIdempotency   chunkKind = 24
 	chunkKafka         chunkKind = 26
+	chunkKafkaLeaders  chunkKind = 87
 	chunkKafkaGroups   chunkKind = 28
 	chunkErasure       chunkKind = 29
 	chunkMemory        chunkKind = 33
@@ -177,6 +179,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		v.writeLayout(&w)
 		c.writeIdempotencyKeys(&w)
 		v.writeKafkaAddresses(&w)
+		v.writeKafkaLeaders(&w)
 
 		v.writeKafkaGroups(&w)
 		v.writeTransactions(&w)

@@ -11,7 +11,7 @@ import (
 )
 
 // Epoch distinguishes a cluster from its ancestors. A recovery, a restore or an Unfence raises it; an election does
-// not. Kafka clients get it as the leader epoch of all partitions (docs/internals/recovery.md).
+// not. Kafka clients get it as the leader epoch of all records (docs/internals/recovery.md).
 type Epoch uint32
 
 const (

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -139,7 +140,12 @@ func (m *Machine) onUnfence(_ *Unfence, e *Effects) Result {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("cluster %s is not fenced", m.next.clusterID)}
 	}
 
-	m.beginEpoch(fencing.epoch+1, e)
+	least := fencing.epoch + 1
+	if m.next.KeepsKafkaLeaders() {
+		least = max(least, m.next.NextEpoch(time.UnixMilli(m.next.timeMs), least))
+	}
+
+	m.beginEpoch(least, e)
 	dropped := max(len(fencing.undone)+1-undoneFencesMax, 0)
 	fencing.undone = append(slices.Clip(fencing.undone[dropped:]), fencing.ReplacedBy)
 	fencing.ReplacedBy = ""

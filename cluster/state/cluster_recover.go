@@ -104,7 +104,8 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 // because their clients may remember entries that this cluster does not have.
 func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 	m.addAncestor()
-	m.next.raiseEpoch(max(m.next.epoch+1, least))
+	m.next.raiseEpoch(max(m.next.KafkaLeaderEpoch()+1, least))
+	m.next.kafkaLeaders = KafkaLeaders{}
 	m.next.tiering.GCSnapshots = nil // The next sweep then checks at once which objects are left.
 	m.kafkaGroups.endMemberships()
 	m.transactions.retireTransactions(e)

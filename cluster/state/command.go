@@ -115,6 +115,7 @@ const (
 
 	kindCertifiedSchedule    kind = 162
 	kindSetReadmittingPolicy kind = 163
+	kindSetKafkaLeaders      kind = 164
 
 	kindUnprotectTopic kind = 170
 
@@ -195,6 +196,7 @@ var addedInVersion4 = map[kind]handler{
 	kindCertifiedSchedule: inPlace("schedule a record", decodeCertifiedSchedule, (*scheduleMachine).schedule),
 	kindSetReadmittingPolicy: change(ActionSetPolicy, (*Machine).onSetReadmittingPolicy, tried,
 		func(c *SetReadmittingPolicy) *DescribedChange { return changeOf("", c.By) }),
+	kindSetKafkaLeaders: handle("set the leaders of Kafka's partitions", (*Machine).onSetKafkaLeaders, 0),
 }
 
 // addedInVersion3 has the commands that 5971154b has added.

@@ -40,6 +40,14 @@ func (v *memberView) kafkaIndex(node string) int {
 	return slices.IndexFunc(v.kafkaAddresses, func(a SetKafkaAddress) bool { return a.Node == node })
 }
 
+// KafkaNodes lists all nodes that have got a broker number, by that number. The caller may change the list.
+func (v *memberView) KafkaNodes() (nodes []string) {
+	for _, a := range v.kafkaAddresses {
+		nodes = append(nodes, a.Node)
+	}
+	return nodes
+}
+
 // KafkaBroker is a node that serves Kafka clients.
 type KafkaBroker struct {
 	Number  int32 // cluster number * 2^16 + member number

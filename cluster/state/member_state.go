@@ -6,7 +6,8 @@ import "github.com/waxwing-mq/waxwing/internal/btree"
 type memberView struct {
 	members        btree.Tree[string, Member]
 	kafkaAddresses []SetKafkaAddress // by member number - 1; never changed in place
-	memories       []SetMemory       // never changed in place
+	kafkaLeaders   KafkaLeaders
+	memories       []SetMemory // never changed in place
 	ticketNumber   uint64
 	tickets        []TicketKey // newest first; never changed in place
 }

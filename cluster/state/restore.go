@@ -181,6 +181,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkLayout, read: readBy((*segmentMachine).readLayout), optional: true},
 	{kind: chunkIdempotency, read: readBy((*producerMachine).readIdempotencyKey), optional: true},
 	{kind: chunkKafka, read: readBy((*memberMachine).readKafkaAddress), optional: true},
+	{kind: chunkKafkaLeaders, read: readBy((*memberMachine).readKafkaLeaders), optional: true, once: true},
 	{kind: chunkKafkaGroups, read: readBy((*kafkaGroupMachine).readKafkaItem), optional: true},
 	{kind: chunkTransactions, read: readBy((*transactionMachine).readTransaction), optional: true},
 	{kind: chunkAborted, read: readBy((*transactionMachine).readAborted), optional: true},

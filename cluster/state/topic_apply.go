@@ -142,6 +142,7 @@ func (tm *topicMachine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		m.queues.forgetSettledLetters(old)
 	}
 
+	m.next.kafkaLeaders.noteAlteredTopic(old, &t)
 	tm.setTopic(&t, e)
 	r.Topic = &t
 	return r

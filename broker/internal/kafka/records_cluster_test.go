@@ -209,7 +209,7 @@ func TestIdleConnectionsOutlastASlowElection(t *testing.T) {
 		// The node has no leader now. Metadata waits for the next one.
 		time.Sleep(time.Second)
 		for _, k := range []*kafkatest.Client{asking, idle} {
-			want(t, kafkatest.Do[*kmsg.MetadataResponse](k, metadata).ControllerID, z.brokerID(z.AwaitLeader()))
+			want(t, kafkatest.Do[*kmsg.MetadataResponse](k, metadata).ControllerID, brokerNumber(z.AwaitLeader()))
 		}
 	})
 }

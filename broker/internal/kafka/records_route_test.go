@@ -56,15 +56,6 @@ func spreading(o *node.Options) {
 	o.SpreadKafkaReads = true
 }
 
-func (z *zoned) brokerID(n *brokertest.Node) int32 {
-	for _, b := range z.leader.Replica.View().KafkaBrokers() {
-		if b.Node == n.ID {
-			return b.Number
-		}
-	}
-	return -1
-}
-
 // rackReader is the connection of a consumer to one node.
 type rackReader struct {
 	*kafkatest.Client
@@ -150,7 +141,7 @@ func TestConsumersReadInTheirZone(t *testing.T) {
 			described := kafkatest.Do[*kmsg.DescribeClusterResponse](k, kmsg.NewPtrDescribeClusterRequest()).Brokers
 			want(t, len(brokers), 3)
 			for i, b := range brokers {
-				want(t, z.brokerID(z.Nodes[*b.Rack]), b.NodeID)
+				want(t, brokerNumber(z.Nodes[*b.Rack]), b.NodeID)
 				want(t, *described[i].Rack, *b.Rack)
 			}
 		}
@@ -177,7 +168,7 @@ func TestReadsAreSpreadEvenlyAndStably(t *testing.T) {
 		c := console{k: kafkatest.Dial(t, z.leader, "ops"), topic: "wide"}
 		want(t, c.create(6, -1, ""), 0)
 		for _, p := range c.partitions() {
-			want(t, p.Leader, z.brokerID(z.leader))
+			want(t, p.Leader, brokerNumber(z.leader))
 		}
 
 		routes := func(r *rackReader) string {
@@ -241,7 +232,7 @@ func TestReadsAreSpreadEvenlyAndStably(t *testing.T) {
 func TestOnlyTheNamedLeaderRedirectsToListedReplicas(t *testing.T) {
 	inZones(t, 3, nil, func(t *testing.T, z *zoned) {
 		c := console{k: kafkatest.Dial(t, z.leader, "ops"), topic: "assigned"}
-		want(t, c.createAssigned([]int32{z.brokerID(z.follower), z.brokerID(z.other)}), 0)
+		want(t, c.createAssigned([]int32{brokerNumber(z.follower), brokerNumber(z.other)}), 0)
 		z.publish(c.topic, "x")
 
 		read := func(at *brokertest.Node, rack string) string {
@@ -263,7 +254,7 @@ func TestReplicationFactorCoversTheZones(t *testing.T) {
 		for range 5 {
 			var covered []string
 			for _, n := range z.Nodes {
-				if slices.Contains(c.partitions()[0].Replicas, z.brokerID(n)) {
+				if slices.Contains(c.partitions()[0].Replicas, brokerNumber(n)) {
 					covered = append(covered, zones[n.ID])
 				}
 			}
@@ -286,10 +277,10 @@ func TestQueuesAreReadFromTheLeader(t *testing.T) {
 
 		// An assignment does not change that.
 		c := console{k: kafkatest.Dial(t, z.leader, "ops"), topic: "assigned"}
-		want(t, c.createAssigned([]int32{z.brokerID(z.follower)}), 0)
-		z.alter(c.topic, client.TopicSpec{Queue: true, KafkaConfigs: fmt.Sprint("assignment=", z.brokerID(z.follower))})
+		want(t, c.createAssigned([]int32{brokerNumber(z.follower)}), 0)
+		z.alter(c.topic, client.TopicSpec{Queue: true, KafkaConfigs: fmt.Sprint("assignment=", brokerNumber(z.follower))})
 		want(t, len(c.partitions()[0].Replicas), 1)
-		want(t, c.partitions()[0].Leader, z.brokerID(z.leader))
+		want(t, c.partitions()[0].Leader, brokerNumber(z.leader))
 	})
 }
 

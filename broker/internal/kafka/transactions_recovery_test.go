@@ -26,7 +26,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
-const minEpoch = 77
+const minEpoch = 7_000_000
 
 // loseTail calls lost while node n1 is away, and then makes a cluster of what n1 has, or had.
 func (w *world) loseTail(way string, lost func()) *recovery.Descendant {
@@ -99,7 +99,7 @@ func TestNoTransactionSurvivesARecovery(t *testing.T) {
 			want(t, open.Produce("b", "open-credit")|idle.Add("b")|idle.Produce("b", "open-lost")|done.Init(), 0)
 		})
 
-		want(t, fmt.Sprint(d.Epoch, d.Ends, d.Aborted, d.Retired), "77 [{a 0 3} {b 0 2}] [open] 3")
+		want(t, fmt.Sprint(d.Epoch, d.Ends, d.Aborted, d.Retired), "7000000 [{a 0 3} {b 0 2}] [open] 3")
 		redial()
 		for _, p := range []*kafkatest.Transactional{open, idle, done} {
 			want(t, p.End(true), api.InvalidProducerIDMapping)
@@ -180,12 +180,12 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 		want(t, k.current(), minEpoch)
 		want(t, k.end(minEpoch, 1), "0 1 1")
 		want(t, k.end(minEpoch, 50), "0 1 1") // of another restore of the same backup
-		want(t, k.end(-1, minEpoch), "0 77 4")
+		want(t, k.end(-1, minEpoch), "0 7000000 4")
 		want(t, k.end(1, 1), "74 -1 -1")
-		want(t, k.latest(minEpoch)+", "+k.latest(1)+", "+k.latest(78), "0 77 4, 74 -1 -1, 75 -1 -1")
+		want(t, k.latest(minEpoch)+", "+k.latest(1)+", "+k.latest(minEpoch+1), "0 7000000 4, 74 -1 -1, 75 -1 -1")
 
 		q := isolatedFetch("a", 2, 0)
-		for _, epoch := range []int32{1, minEpoch, 78, 0} {
+		for _, epoch := range []int32{1, minEpoch, minEpoch + 1, 0} {
 			p := q.Topics[0].Partitions[0]
 			p.CurrentLeaderEpoch = epoch
 			q.Topics[0].Partitions = append(q.Topics[0].Partitions, p)
@@ -197,20 +197,20 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 				got.WriteString(fmt.Sprint("@", binary.BigEndian.Uint32(p.RecordBatches[12:])))
 			}
 		}
-		want(t, got.String(), " 0@77 74 0@77 75 0@77")
+		want(t, got.String(), " 0@7000000 74 0@7000000 75 0@7000000")
 
-		want(t, k.commit(m.MemberID, m.Generation, -1, 2), "25 77 1")
-		want(t, k.commit("", -1, 1, 0), "0 77 0")
-		want(t, k.commit("", -1, 1, 2), "0 77 1")
-		want(t, k.commit("", -1, 0, 3), "0 77 3") // sarama and kafka-go send 0 for none
-		want(t, k.commit("", -1, minEpoch, 4), "0 77 4")
+		want(t, k.commit(m.MemberID, m.Generation, -1, 2), "25 7000000 1")
+		want(t, k.commit("", -1, 1, 0), "0 7000000 0")
+		want(t, k.commit("", -1, 1, 2), "0 7000000 1")
+		want(t, k.commit("", -1, 0, 3), "0 7000000 3") // sarama and kafka-go send 0 for none
+		want(t, k.commit("", -1, minEpoch, 4), "0 7000000 4")
 		p := w.producer("app", "p")
 		want(t, kafkatest.Do[*kmsg.TxnOffsetCommitResponse](p.Client, &kmsg.TxnOffsetCommitRequest{Version: 5,
 			TransactionalID: p.ID, ProducerID: p.Producer, ProducerEpoch: p.Epoch, Group: "g", Generation: -1,
 			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "a",
 				Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: 1}}}},
 		}).Topics[0].Partitions[0].ErrorCode|p.End(true), 0)
-		want(t, k.committed(), "77 1")
+		want(t, k.committed(), "7000000 1")
 	})
 }
 

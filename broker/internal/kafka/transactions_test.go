@@ -33,7 +33,13 @@ type world struct {
 }
 
 func inWorld(t *testing.T, o brokertest.Options, f func(*testing.T, *world)) {
+	inWorldAt(t, time.Time{}, o, f)
+}
+
+// inWorldAt is inWorld with a clock that starts no earlier than a time.
+func inWorldAt(t *testing.T, start time.Time, o brokertest.Options, f func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(start))
 		o.Memory, o.AllPorts = true, true
 		c := brokertest.StartCluster(t, o)
 		w := &world{c, t, c.Native("ops")}

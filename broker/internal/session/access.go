@@ -194,7 +194,10 @@ func (a *Access) Applied() uint64 { return a.caller.Node.Replica.View().Applied(
 // KafkaBrokers yields the nodes that serve Kafka clients, by number, and whether this node has lost its link to them.
 // It leaves out standbys and revoked nodes, because clients connect to every broker that they are told of.
 func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
-	n := a.caller.Node
+	a.caller.Node.kafkaBrokers(yield)
+}
+
+func (n *Node) kafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
 	view := n.Replica.View()
 
 	for _, b := range view.KafkaBrokers() {

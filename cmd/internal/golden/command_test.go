@@ -157,6 +157,9 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	}
 	if version >= 4 {
 		l.credentials(orders)
+		l.do(state.Encode(&state.SetKafkaLeaders{Leader: "n1"}))
+		l.do(state.Encode(&state.SetKafkaLeaders{Leader: "n4", Offline: []string{"n1"}}))
+		l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{KafkaConfigs: "replicas=1"}, By: someone}))
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))

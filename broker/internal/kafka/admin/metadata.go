@@ -26,12 +26,11 @@ type found struct {
 // is created, if the request and the policy allow that.
 func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	l := &lookup{caller: r.Caller()}
-	if l.catchUp() != nil {
-		// Without any leader, this node would name itself.
-		if err := r.RequireLeader(); err != nil {
-			r.Session.End(apierror.As(err))
-			return
-		}
+	if l.catchUp() == nil {
+		l.caller.AwaitElectionEpoch()
+	} else if err := r.RequireLeader(); err != nil { // Without any leader, this node would name itself.
+		r.Session.End(apierror.As(err))
+		return
 	}
 
 	list := findAsked(ctx, r, l, q)

@@ -86,6 +86,8 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 		}
 		a.Topics = append(a.Topics, kmsg.AlterPartitionAssignmentsResponseTopic{Topic: asked.Topic, Partitions: answers})
 	}
+
+	l.caller.AwaitReassignmentEpoch()
 }
 
 // place stores other replicas for some partitions of a topic.

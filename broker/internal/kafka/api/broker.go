@@ -41,9 +41,15 @@ func (c *Conn) Brokers() (list []Broker) {
 	return list
 }
 
-// LeaderEpoch returns the leader epoch of all partitions, offsets and batches. A recovery or restore raises it, but an
-// election does not (docs/internals/recovery.md).
-func (c *Conn) LeaderEpoch() int32 { return int32(c.Caller().Epoch()) }
+// LeaderEpoch returns the leader epoch of all partitions. It rises whenever one of them gets another leader.
+func (c *Conn) LeaderEpoch() int32 {
+	epoch, _ := c.Caller().KafkaLeaders()
+	return int32(epoch)
+}
+
+// RecordEpoch returns the leader epoch of all offsets and batches: the first one since the last recovery or restore.
+// An election truncates nothing, so a position need not tell which leader wrote it (docs/internals/kafka.md).
+func (c *Conn) RecordEpoch() int32 { return int32(c.Caller().Epoch()) }
 
 // Leader returns the broker that clients are told to use; see LeaderOf.
 func (c *Conn) Leader() Broker { return c.LeaderOf(c.Brokers()) }

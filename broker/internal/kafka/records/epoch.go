@@ -12,21 +12,36 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// checkEpoch refuses a client whose leader epoch differs from the cluster's, which happens after a recovery or restore.
-// The client then refreshes its metadata, and asks where its epoch ended (KIP-320). A client without an epoch passes.
+// checkEpoch refuses a client whose leader epoch belongs to another cluster, as after a recovery or restore. The client
+// then refreshes its metadata, and asks where its epoch ended (KIP-320). A client without an epoch passes. So does one
+// that has only missed an election, because every node serves every partition.
 func checkEpoch(r *api.Request, clientEpoch int32) (code int16) {
-	switch own := r.LeaderEpoch(); {
-	case clientEpoch < int32(state.FirstEpoch) || clientEpoch == own:
+	switch {
+	case clientEpoch < int32(state.FirstEpoch):
 		return 0
-	case clientEpoch < own:
+	case clientEpoch < r.RecordEpoch():
 		return api.FencedLeaderEpoch
-	default:
+	case clientEpoch > r.LeaderEpoch():
 		return r.Explain(api.UnknownLeaderEpoch, errLaterEpoch)
 	}
+	return 0
 }
 
-var errLaterEpoch = api.Errorf(api.UnknownLeaderEpoch, "the client knows a higher leader epoch: it has been connected "+
-	"to a cluster that was recovered or restored later than this one; send it there, or restart it")
+var errLaterEpoch = api.Errorf(api.UnknownLeaderEpoch, "the client knows a higher leader epoch: unless this node is "+
+	"behind, it has been connected to a cluster that was recovered or restored later; send it there, or restart it")
+
+// catchUpWithEpoch lets this node apply a leader change that the consumer has already heard of from another node.
+func catchUpWithEpoch(r *api.Request, q *kmsg.FetchRequest) {
+	own := r.LeaderEpoch()
+	for _, t := range q.Topics {
+		for _, p := range t.Partitions {
+			if p.CurrentLeaderEpoch > own {
+				_ = r.Caller().After(protocol.AfterLinearizable) // If it fails, checkEpoch refuses the partition.
+				return
+			}
+		}
+	}
+}
 
 // offsetForLeaderEpoch tells a consumer up to which offset this cluster has the records that the consumer has read. It
 // is linearizable: the Java client asks after every election, and would rewind if a lagging node named an earlier end.

@@ -30,7 +30,8 @@ func fetch(ctx context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fe
 		return
 	}
 
-	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
+	catchUpWithEpoch(r, q)
+	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.RecordEpoch()}
 	f := kafkasession.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
 

@@ -57,7 +57,7 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 		for i := range t.Partitions {
 			answer := &t.Partitions[i]
 			if answer.ErrorCode == 0 && answer.Offset >= 0 {
-				answer.LeaderEpoch = r.LeaderEpoch()
+				answer.LeaderEpoch = r.RecordEpoch()
 			}
 			if answer.ErrorCode == api.OffsetNotAvailable && q.Version < 5 { // Older clients do not know that code.
 				answer.ErrorCode = api.LeaderNotAvailable
