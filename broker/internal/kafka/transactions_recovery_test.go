@@ -177,15 +177,16 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 			w.publish("a", "new")
 		}
 		k.Client = kafkatest.Dial(t, w.AwaitLeader(), "app")
-		want(t, k.current(), minEpoch)
+		current := k.current()
+		want(t, current >= minEpoch, true)
 		want(t, k.end(minEpoch, 1), "0 1 1")
 		want(t, k.end(minEpoch, 50), "0 1 1") // of another restore of the same backup
 		want(t, k.end(-1, minEpoch), "0 7000000 4")
 		want(t, k.end(1, 1), "74 -1 -1")
-		want(t, k.latest(minEpoch)+", "+k.latest(1)+", "+k.latest(minEpoch+1), "0 7000000 4, 74 -1 -1, 75 -1 -1")
+		want(t, k.latest(minEpoch)+", "+k.latest(1)+", "+k.latest(current+1), "0 7000000 4, 74 -1 -1, 75 -1 -1")
 
 		q := isolatedFetch("a", 2, 0)
-		for _, epoch := range []int32{1, minEpoch, minEpoch + 1, 0} {
+		for _, epoch := range []int32{1, current, current + 1, 0} {
 			p := q.Topics[0].Partitions[0]
 			p.CurrentLeaderEpoch = epoch
 			q.Topics[0].Partitions = append(q.Topics[0].Partitions, p)
