@@ -92,6 +92,7 @@ func TestSilentConnectionsMakeRoom(t *testing.T) {
 		if _, err := io.ReadAll(silent[0]); err != nil || time.Since(start) > 0 {
 			t.Errorf("the first silent one ended with %v after %v", err, time.Since(start))
 		}
+		synctest.Wait() // The evicted connection's goroutine counts it after it was closed.
 		if counted(t, n, "waxwing_refused_total", "limit_handshakes_at_once") != 1 {
 			t.Error("the metric did not count it")
 		}
