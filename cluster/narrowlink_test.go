@@ -245,7 +245,8 @@ func TestFollowersApplyWhileALargeRequestArrives(t *testing.T) {
 
 			var applied topic.Offset
 			for _, m := range f.nodes {
-				if got, _ := m.Replica.View().Partition(p); m != leader {
+				if m != leader {
+					got, _ := m.Replica.View().Partition(p)
 					applied = max(applied, got.Next)
 				}
 			}
