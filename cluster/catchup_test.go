@@ -140,6 +140,11 @@ func TestInstallShortDisk(t *testing.T) {
 					time.Sleep(10 * time.Millisecond)
 				}
 
+				// An offer is kept only once the node has asked for a segment.
+				for all := c.nodes[to].Replica.ToFetch(); c.nodes[to].Replica.ToFetch() == all; {
+					time.Sleep(10 * time.Millisecond)
+				}
+
 				offered, _ := c.leader().Log.Head()
 				for range 3 {
 					next = c.load(t, p, next)
