@@ -76,7 +76,7 @@ func (s *Server) addConn(c *conn) (fail *apierror.Error) {
 	}
 
 	c.caller = c.session.caller
-	c.out.countIn(c.caller.Account.Unsent)
+	c.out.countIn(c.caller.Unsent)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

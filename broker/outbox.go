@@ -24,15 +24,15 @@ type outbox struct {
 	taken chan struct{} // wakes the reader that waits for space
 
 	mu      sync.Mutex
-	buf     []byte          // Guarded by mu.
-	spare   []byte          // Guarded by mu. Buffer that writeLoop gave back.
-	waiting bool            // Guarded by mu. A subscription waits for room.
-	stopped bool            // Guarded by mu. The reader waits for room.
-	drained chan struct{}   // Guarded by mu. Closed by take. It is nil if nobody waits in WaitRoom.
-	ended   bool            // Guarded by mu. No more frames are accepted.
-	shared  *session.Unsent // Guarded by mu, and set once. The identity's count, or nil before countIn.
-	counted int             // Guarded by mu. Bytes of buf counted in shared.
-	writing int             // Guarded by mu. The same for the buffer that is being written.
+	buf     []byte         // Guarded by mu.
+	spare   []byte         // Guarded by mu. Buffer that writeLoop gave back.
+	waiting bool           // Guarded by mu. A subscription waits for room.
+	stopped bool           // Guarded by mu. The reader waits for room.
+	drained chan struct{}  // Guarded by mu. Closed by take. It is nil if nobody waits in WaitRoom.
+	ended   bool           // Guarded by mu. No more frames are accepted.
+	shared  *session.Share // Guarded by mu, and set once. The connection's count, or nil before countIn.
+	counted int            // Guarded by mu. Bytes of buf counted in shared.
+	writing int            // Guarded by mu. The same for the buffer that is being written.
 }
 
 func newOutbox() outbox {
@@ -65,7 +65,7 @@ func (o *outbox) finished() bool {
 }
 
 // countIn makes waiting bytes count against the limit of an identity.
-func (o *outbox) countIn(shared *session.Unsent) {
+func (o *outbox) countIn(shared *session.Share) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.shared = shared

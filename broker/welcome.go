@@ -139,6 +139,7 @@ func (c *conn) hello() *apierror.Error {
 	}
 
 	c.caller.ReadsPlain = slices.Contains(hello.Features, protocol.FeaturePlain)
+	c.caller.ReadsPieces = c.caller.ReadsPlain
 	c.caller.IsWorker = slices.Contains(hello.Features, protocol.FeatureWorker)
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
 	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)

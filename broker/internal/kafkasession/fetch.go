@@ -96,12 +96,14 @@ type fetching struct {
 	behind       bool // Catching up has failed.
 
 	// These fields belong to the current attempt.
-	reader  session.Reader
-	cost    recordCount // the encoded records, whose bytes are charged to Account.Unsent
-	scanned int
-	batch   batch.Batch
-	record  batch.Record
-	names   batch.Names
+	reader     session.Reader
+	cost       recordCount // the encoded records, whose bytes are counted in Caller.Unsent
+	plainBytes int         // their size before the encoder has compressed them
+	full       bool        // The connection's share has no room for more.
+	scanned    int
+	batch      batch.Batch
+	record     batch.Record
+	names      batch.Names
 
 	finished state.FinishedJobs // the jobs that are left out of the current part
 
@@ -114,7 +116,7 @@ func (f *fetching) Signal() { tick.Wake(f.wake) }
 // Unsubscribe implements session.Stream. No client knows the number of a fetch.
 func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 
-// Run fills in the outcomes. The output counts against the identity's budget until release frees it.
+// Run fills in the outcomes. The output counts against the connection's share until release frees it.
 func (f *Fetch) Run(a *session.Access) (release func()) {
 	c, right := session.CallerOf(a)
 	f.MaxBytes = c.LimitDelivery(f.MaxBytes)
@@ -207,8 +209,11 @@ func (f *fetching) enough() bool {
 	if f.cost.bytes >= f.MinBytes {
 		return true
 	}
+
+	// If not even the first record had room, wait for that. kafka-go takes an early empty answer for a broken connection.
+	hasRead := f.scanned > 0 && (f.cost.records > 0 || !f.full)
 	return slices.ContainsFunc(f.Parts, func(p FetchPart) bool {
-		stoppedEarly := f.scanned > 0 && p.next < p.until && !p.blocked // More records exist than the attempt could return.
+		stoppedEarly := hasRead && p.next < p.until && !p.blocked // More records exist than the attempt could return.
 		return p.Fail != nil || p.Route.leaves() || stoppedEarly
 	})
 }
@@ -266,6 +271,8 @@ func (f *fetching) watch() (stop func()) {
 // discard frees what the last attempt has read.
 func (f *fetching) discard() {
 	f.Encoder.Reset()
-	f.caller.Account.Unsent.Sent(f.cost.bytes)
+	f.caller.Unsent.Sent(f.cost.bytes)
 	f.cost, f.scanned = recordCount{}, 0
+	f.plainBytes = 0
+	f.full = false
 }

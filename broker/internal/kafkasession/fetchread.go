@@ -18,9 +18,9 @@ var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // attempt gives each part an outcome. It reads records only if the budget has room, and reports whether it had.
 func (f *fetching) attempt() (hadRoom bool) {
-	buf, release := f.caller.AcquireBuffer(f.caller.Context())
+	buf := f.caller.Unsent.AcquireBuffer(f.caller.Context())
 	if buf != nil {
-		defer release()
+		defer buf.Release()
 	}
 
 	f.reader = f.caller.NewReader(policy.Subscribe)
@@ -54,7 +54,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 
 // readPart sets the offsets of a part, which is one partition of the fetch, and encodes as many of its records as fit.
 // If buf is nil, the budget has no room, and no records are read.
-func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror.Error {
+func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *session.ReadBuffer) *apierror.Error {
 	partition, fail := readablePartition(f.caller.Node, t, p.Partition)
 	if fail != nil {
 		return fail
@@ -104,7 +104,6 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(p, maxBytes); {
 		fits, fail = f.read(p, buf, maxBytes)
 		f.passFinished(p)
-		f.countUnsent()
 	}
 
 	// If all records were left out, the encoder must still be able to move the client past them, whatever the limit.
@@ -137,13 +136,19 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 
 // mayRead reports whether the limits allow another read.
 func (f *fetching) mayRead(p *FetchPart, maxBytes int) bool {
-	if f.scanned >= fetchScanBytesMax {
+	if f.full || f.scanned >= fetchScanBytesMax {
 		return false
 	}
 	if f.cost.records == 0 {
 		return true
 	}
-	return f.Encoder.Len() < maxBytes && !f.isNearlyFull(p, maxBytes) && f.caller.HasRoom()
+	return f.Encoder.Len() < maxBytes && !f.isNearlyFull(p, maxBytes) && f.room() > 0 && f.caller.Unsent.HasRoom()
+}
+
+// room returns how many more bytes of records fit the connection's share. Records count with their size before
+// compression, so the answer also fits once the client has decompressed it.
+func (f *fetching) room() int {
+	return f.caller.Unsent.Room() + f.cost.bytes - max(f.plainBytes, f.Encoder.Len())
 }
 
 // isNearlyFull reports whether a large answer has no room for another batch like the last. The next one would be read
@@ -162,10 +167,10 @@ func (f *fetching) isNearlyFull(p *FetchPart, maxBytes int) bool {
 	return isLarge && f.Encoder.Len()+nextBytes > maxBytes
 }
 
-// countUnsent charges the growth of the output to the identity.
+// countUnsent charges the growth of the output to the connection.
 func (f *fetching) countUnsent() {
 	bytes := f.Encoder.Len()
-	f.caller.Account.Unsent.Add(bytes - f.cost.bytes)
+	f.caller.Unsent.Add(bytes - f.cost.bytes)
 	f.cost.bytes = bytes
 }
 
@@ -173,7 +178,7 @@ func (f *fetching) countUnsent() {
 // not refer to the parts, whose names no budget counts.
 func (f *fetching) outputReleaser() func() {
 	encoder := f.Encoder
-	unsent := f.caller.Account.Unsent
+	unsent := f.caller.Unsent
 	bytes := f.cost.bytes
 
 	return func() {
@@ -183,9 +188,10 @@ func (f *fetching) outputReleaser() func() {
 }
 
 // read encodes the next stored batches of a part, and reports whether all of them fit.
-func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fail *apierror.Error) {
-	*buf = (*buf)[:0]
-	stored, next, fail := f.reader.Read(p.id, p.next, min(maxBytes-f.Encoder.Len(), session.DeliverBytes), buf)
+func (f *fetching) read(p *FetchPart, buf *session.ReadBuffer, maxBytes int) (fits bool, fail *apierror.Error) {
+	buf.Bytes = buf.Bytes[:0]
+	readBytes := min(maxBytes-f.Encoder.Len(), f.caller.Unsent.DeliveryBytes())
+	stored, next, fail := f.reader.Read(p.id, p.next, readBytes, &buf.Bytes)
 	p.pending = f.reader.Pending
 
 	// The leader may reach the bucket although this node does not.
@@ -217,7 +223,9 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 			return false, fail
 		}
 		size := len(f.batch.Raw)
-		if fits, fail = f.encodeBatch(p, maxBytes); !fits || fail != nil {
+		fits, fail = f.encodeBatch(p, buf, maxBytes)
+		f.countUnsent() // Concurrent fetches take their room from what this one leaves.
+		if !fits || fail != nil {
 			return false, fail
 		}
 		p.passed += size
@@ -229,19 +237,24 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fai
 
 // encodeBatch encodes the unexpired records of f.batch from p.next on, and reports whether all of them fit. It advances
 // p.next past each record that it encodes.
-func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *apierror.Error) {
+func (f *fetching) encodeBatch(p *FetchPart, buf *session.ReadBuffer, maxBytes int) (fits bool, fail *apierror.Error) {
 	b, r := &f.batch, &f.record
 	size := batch.UnpackedLen(b.Records)
 	f.lastBatchBytes = size
+	room := f.room()
+
+	// Records grow when they are encoded, for example by a header with their publisher.
+	maxBytes = min(maxBytes, f.Encoder.Len()+room)
 
 	switch {
 	case f.Encoder.Len()+size <= maxBytes:
 		// The batch is expected to fit, so this client needs it only once, and a temporary buffer is enough.
-		buf := unpackBuffers.Get().(*[]byte)
-		defer unpackBuffers.Put(buf)
-		fail = f.reader.Corrupt(b.UnpackInto(buf)) // Corrupt returns nil for a nil error.
+		unpacked := unpackBuffers.Get().(*[]byte)
+		defer unpackBuffers.Put(unpacked)
+		fail = f.reader.Corrupt(b.UnpackInto(unpacked)) // Corrupt returns nil for a nil error.
 	case p.next > p.first:
 		// The part has advanced already. Leave the whole batch to the next fetch, instead of unpacking it twice.
+		f.full = size > room && f.cost.records > 0
 		return false, nil
 	default:
 		// The batch must be split over several fetches, so unpack it through the node's cache.
@@ -255,21 +268,27 @@ func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *api
 
 	records := f.names.Records(b.Records) // f.names is a buffer that saves an allocation for each header name.
 	offsets := b.Offsets()
-	for records.Next(r) {
+	for rest := len(b.Records); records.Next(r); rest = len(records.Rest()) {
 		at, limit := offsets.Next(), maxBytes
 		if at < p.next || f.finished.Pass(at) > at || f.reader.Expired(b, r) {
 			continue
 		}
 
-		// The first record of the whole fetch ignores the limit, or a large record would block the client for ever.
+		// The first record of the whole fetch ignores the limits, or a large record would block the client for ever.
+		recordBytes := rest - len(records.Rest())
 		if f.cost.records == 0 {
 			limit = math.MaxInt
+			f.full = !buf.Admit(recordBytes)
+		} else {
+			f.full = recordBytes > room
 		}
-		if !f.Encoder.Add(at, &b.Meta, r, limit) {
+		if f.full || !f.Encoder.Add(at, &b.Meta, r, limit) {
 			return false, nil
 		}
 
 		p.next = at + 1
+		room -= recordBytes
+		f.plainBytes += recordBytes
 		f.cost.records++
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -54,6 +55,16 @@ func (o *output) Push(m protocol.Message, id uint64) {
 		st.unsent.Add(len(frame))
 		tick.Wake(st.wake)
 	}
+}
+
+// shareOf implements session.Transport.ShareOf.
+func (o *output) shareOf(id uint64) *session.Share {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if st := o.streams[id]; st != nil {
+		return st.unsent
+	}
+	return nil
 }
 
 // streamOf returns the stream that a message belongs to, or 0.

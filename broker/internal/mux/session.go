@@ -53,10 +53,12 @@ func Open(server *broker.Server, peer identity.Peer, o Options) (*Session, error
 }
 
 func (s *Session) connect(server *broker.Server, peer identity.Peer, o Options) (fail *apierror.Error) {
-	t := session.Transport{RemoteAddr: o.RemoteAddr, Output: &s.out, End: s.End}
+	t := session.Transport{RemoteAddr: o.RemoteAddr, Output: &s.out, End: s.End, ShareOf: s.out.shareOf}
 	if s.inner, fail = server.Connect(s.ctx, peer, t); fail != nil {
 		return fail
 	}
+
+	s.inner.Caller().ReadsPieces = true
 	if fail = s.inner.Caller().Lifetime.Admit(s.ctx, o.Client, s.statusOnly); fail != nil {
 		s.inner.Caller().Lifetime.Disconnect()
 	}
@@ -154,7 +156,7 @@ func (s *Session) ReserveAtMost(ctx context.Context, bytes int) (keep func(bytes
 
 // CountUnsent counts bytes as not read by the client, until sent is called.
 func (s *Session) CountUnsent(bytes int) (sent func()) {
-	unsent := s.inner.Caller().Account.Unsent
+	unsent := s.inner.Caller().Unsent
 	unsent.Add(bytes)
 	return func() { unsent.Sent(bytes) }
 }

@@ -13,7 +13,7 @@ type Stream struct {
 	ID uint64 // for the field Sub of its messages
 
 	session *Session
-	unsent  *session.Unsent
+	unsent  *session.Share
 	wake    chan struct{} // signals a new frame in queue
 	opening *Pending
 	current int      // bytes of the message that Next returned last
@@ -23,7 +23,7 @@ type Stream struct {
 
 // NewStream makes a stream with a new ID.
 func (s *Session) NewStream() *Stream {
-	st := &Stream{ID: s.lastID.Add(1), session: s, unsent: s.inner.Caller().Account.Unsent, wake: make(chan struct{}, 1)}
+	st := &Stream{ID: s.lastID.Add(1), session: s, unsent: s.inner.Caller().NewShare(), wake: make(chan struct{}, 1)}
 	s.out.mu.Lock()
 	defer s.out.mu.Unlock()
 	s.out.streams[st.ID] = st
@@ -79,6 +79,12 @@ func (st *Stream) Credit(bytes int) {
 	st.session.inner.Caller().Credit(0, &protocol.Credit{Sub: st.ID, Bytes: uint64(bytes)})
 }
 
+// CountUnsent is Session.CountUnsent for records of this stream that the front end holds itself.
+func (st *Stream) CountUnsent(bytes int) (sent func()) {
+	st.unsent.Add(bytes)
+	return func() { st.unsent.Sent(bytes) }
+}
+
 // Buffered returns how many messages Next can return without waiting.
 func (st *Stream) Buffered() int {
 	st.session.out.mu.Lock()
@@ -105,4 +111,5 @@ func (st *Stream) CloseWith(m *protocol.Unsubscribe) {
 	// Drop the queued frames, so that they no longer count against the identity.
 	for st.advance() != nil {
 	}
+	st.unsent.Close()
 }

@@ -14,6 +14,12 @@ const (
 
 // Budget is the memory that a node has for its own reads. Many goroutines may use it.
 type Budget struct {
+	// Waits is told when Acquire begins and ends to wait. It may be nil, and must be set before the first use.
+	Waits interface {
+		Begin()
+		End()
+	}
+
 	size int
 
 	mu sync.Mutex
@@ -75,6 +81,11 @@ func (r *Reservation) Acquire(ctx context.Context) bool {
 	b.waiting[r.owner] = append(b.waiting[r.owner], r)
 	b.grantLocked()
 	b.mu.Unlock()
+
+	if len(r.granted) == 0 && b.Waits != nil {
+		b.Waits.Begin()
+		defer b.Waits.End()
+	}
 
 	select {
 	case <-r.granted:

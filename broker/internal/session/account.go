@@ -62,6 +62,7 @@ type Account struct {
 type Accounts struct {
 	limits       Limits
 	pools        pools
+	waits        budgetWaits
 	unprivileged Budget // Replaces Account.receiving for all identities without any right together.
 
 	mu          sync.Mutex
@@ -88,8 +89,10 @@ const (
 // NewAccounts makes the accounts of a node. r may be nil.
 func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
 	p := newPools(&l, r)
-	return &Accounts{limits: l, pools: p, unprivileged: Budget{max: 2 * (UsualBatchBytes + frameSlack), pool: p.receiving},
-		byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
+	waits := newBudgetWaits(r)
+	return &Accounts{limits: l, pools: p, waits: waits,
+		unprivileged: Budget{max: 2 * (UsualBatchBytes + frameSlack), pool: p.receiving, waits: waits.receiving},
+		byPrincipal:  map[identity.Principal]*Account{}, sweepAt: accountsKept}
 }
 
 func (a *Accounts) connections(p identity.Principal) int {
@@ -133,7 +136,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 	}
 	a.sweepLocked(now)
 
-	limits := &a.limits
+	limits, waits := &a.limits, &a.waits
 	bytes := limits.InFlightBytes
 	account := &Account{
 		principal:   p,
@@ -141,20 +144,20 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 		failures:    rate.NewLimiter(rate.Limit(limits.FailuresPerSecond), failuresBurst*limits.FailuresPerSecond),
 		changes:     rate.NewLimiter(rate.Limit(limits.ChangesPerDay)/(24*3600), limits.ChangesPerDay),
 
-		publishes:      Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
-		receiving:      Budget{max: bytes, pool: a.pools.receiving},
-		decoded:        Budget{max: bytes, pool: a.pools.decoded},
+		publishes:      Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes, waits: waits.publishes},
+		receiving:      Budget{max: bytes, pool: a.pools.receiving, waits: waits.receiving},
+		decoded:        Budget{max: bytes, pool: a.pools.decoded, waits: waits.decoded},
 		requests:       Budget{max: bytes, pool: a.pools.open},
 		streams:        Budget{max: math.MaxInt, pool: a.pools.open},
-		commands:       Budget{max: commandBytesMax},
-		creations:      Budget{max: creationsMax},
-		NewWindows:     Budget{max: AllNewWindows},
-		Unpacking:      Budget{max: 1},
-		Matching:       Budget{max: 1},
-		Searching:      Budget{max: 1},
-		LeaderRequests: Budget{max: leaderRequestsMax, wait: leaderRequestWait},
-		Surveys:        Budget{max: surveysMax},
-		Unsent:         newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
+		commands:       Budget{max: commandBytesMax, waits: waits.commands},
+		creations:      Budget{max: creationsMax, waits: waits.turns},
+		NewWindows:     Budget{max: AllNewWindows, waits: waits.turns},
+		Unpacking:      Budget{max: 1, waits: waits.turns},
+		Matching:       Budget{max: 1, waits: waits.turns},
+		Searching:      Budget{max: 1, waits: waits.turns},
+		LeaderRequests: Budget{max: leaderRequestsMax, wait: leaderRequestWait, waits: waits.turns},
+		Surveys:        Budget{max: surveysMax, waits: waits.turns},
+		Unsent:         newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent, waits),
 	}
 	account.rates.Store(&rates{})
 
@@ -182,7 +185,7 @@ func (a *Accounts) Disconnect(c *Caller) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	c.Account.conns--
-	c.Account.Unsent.forget(c)
+	c.Unsent.Close()
 }
 
 // Sweep forgets the accounts that are idle at the time now, and returns how many accounts are left.

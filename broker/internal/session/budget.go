@@ -18,6 +18,7 @@ type window struct {
 	max    int
 	budget *Budget
 	full   prometheus.Counter // counts publishes that wait for the budget
+	waits  *waitMetrics       // counts those that wait for the window
 
 	mu    sync.Mutex
 	used  int           // Guarded by mu.
@@ -27,11 +28,9 @@ type window struct {
 // acquire waits until n bytes fit the window, and then the budget. A publish larger than the window fits an empty one.
 // After a while without room in the budget it returns ErrBudget.
 func (w *window) acquire(ctx context.Context, n int) error {
-	for !w.tryAcquire(n) {
-		select {
-		case <-w.freed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+	if !w.tryAcquire(n) {
+		if err := w.await(ctx, n); err != nil {
+			return err
 		}
 	}
 
@@ -45,6 +44,20 @@ func (w *window) acquire(ctx context.Context, n int) error {
 		w.free(n)
 	}
 	return err
+}
+
+func (w *window) await(ctx context.Context, n int) error {
+	w.waits.Begin()
+	defer w.waits.End()
+
+	for !w.tryAcquire(n) {
+		select {
+		case <-w.freed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 func (w *window) tryAcquire(n int) bool {
@@ -80,9 +93,10 @@ var ErrBudget = errors.New("the budget is used up")
 // Budget bounds bytes that all connections of an identity use together: of publishes that are not answered, or of
 // frames that are being received. Connections wait in order of arrival, so each gets its share.
 type Budget struct {
-	max  int
-	wait time.Duration // maximum wait; 0 = until the connection ends
-	pool *pool         // bounds the budgets of all identities together
+	max   int
+	wait  time.Duration // maximum wait; 0 = until the connection ends
+	pool  *pool         // bounds the budgets of all identities together
+	waits *waitMetrics
 
 	mu      sync.Mutex
 	used    int             // Guarded by mu.
@@ -123,7 +137,14 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 	b.mu.Lock()
 	b.waiting = append(b.waiting, waiter)
 	b.admitLocked()
+	admitted := len(b.waiting) == 0 // The waiter was the last in the queue.
 	b.mu.Unlock()
+	if admitted {
+		return nil
+	}
+
+	b.waits.Begin()
+	defer b.waits.End()
 
 	var timeout <-chan time.Time
 	if b.wait > 0 {

@@ -19,6 +19,7 @@ type Caller struct {
 	Peer       identity.Peer
 	RemoteAddr string
 	Account    *Account
+	Unsent     *Share // The connection's part of Account.Unsent.
 	Input      Input
 	Output     Output
 	Lifetime   *Lifetime
@@ -27,16 +28,18 @@ type Caller struct {
 	ReadsZstd    bool                   // The client can decompress batches. Otherwise its subscriptions unpack them.
 	ReadsShort   bool                   // The client understands batches that share their publishers; see shorten.
 	ReadsPlain   bool                   // The client wants protocol.Records instead of stored batches.
+	ReadsPieces  bool                   // The client does not get stored batches, so a delivery may have a piece of one.
 	IsWorker     bool                   // The client runs jobs that it gets on another connection.
 	BatchVersion uint8                  // The newest batch format that the client understands, or 0 for any.
 	Welcomed     protocol.ResolvedTopic // The topic that WELCOME has described to the client.
 
 	unprivileged bool // The identity had no right at all when it connected.
 	ctx          context.Context
-	window       window         // Limits the bytes of unanswered publishes.
-	reads        chan struct{}  // Holds one element for each delivery that is being read.
-	requests     chan struct{}  // Holds one element for each request that is being handled.
-	work         sync.WaitGroup // Counts the goroutines of requests and streams.
+	shareOf      func(stream uint64) *Share // Transport.ShareOf
+	window       window                     // Limits the bytes of unanswered publishes.
+	reads        chan struct{}              // Holds one element for each delivery that is being read.
+	requests     chan struct{}              // Holds one element for each request that is being handled.
+	work         sync.WaitGroup             // Counts the goroutines of requests and streams.
 	used         usedTopics
 	accepted     atomic.Pointer[cluster.AuthVersion] // The last version under which stillAccepted succeeded.
 
@@ -81,11 +84,14 @@ type Output interface {
 }
 
 func newCaller(ctx context.Context, n *Node, peer identity.Peer, account *Account, t Transport) *Caller {
-	return &Caller{Node: n, Peer: peer, RemoteAddr: t.RemoteAddr, Account: account, Output: t.Output, ctx: ctx,
-		requests: make(chan struct{}, requestsMax),
-		window: window{max: n.Limits.WindowBytes, budget: &account.publishes,
+	c := &Caller{Node: n, Peer: peer, RemoteAddr: t.RemoteAddr, Account: account, Output: t.Output, ctx: ctx,
+		shareOf: t.ShareOf, requests: make(chan struct{}, requestsMax),
+		window: window{max: n.Limits.WindowBytes, budget: &account.publishes, waits: n.Accounts.waits.publishesShare,
 			full: n.Metrics.Limits.WithLabelValues("in_flight_bytes"), freed: make(chan struct{}, 1)},
 		reads: make(chan struct{}, readsMax)}
+	c.Unsent = c.NewShare()
+	c.Input = newInput(c)
+	return c
 }
 
 // Context ends with the caller's connection.

@@ -47,7 +47,6 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 		c.readTicket.Store(account.read.Take(rate, 0))
 	}
 
-	c.Input = Input{caller: c, room: make(chan struct{}, 1)}
 	n.lastCaller++
 	c.Lifetime = &Lifetime{caller: c, end: t.End, number: n.lastCaller}
 	n.callers[c] = struct{}{}

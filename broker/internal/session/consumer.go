@@ -205,7 +205,7 @@ func (c *consumer) runOnce() *apierror.Error {
 			return nil
 		}
 
-		buf, release := c.caller.AcquireBuffer(c.ctx)
+		buf := c.share.AcquireBuffer(c.ctx)
 		if buf == nil {
 			c.putBack(leased, registration)
 			return nil
@@ -213,7 +213,7 @@ func (c *consumer) runOnce() *apierror.Error {
 
 		fail = c.deliver(&leased.Range, registration, buf)
 		c.flush() // The runs point into buf, so they must be sent before it is released.
-		release()
+		buf.Release()
 		if fail != nil {
 			return fail
 		}
@@ -303,7 +303,7 @@ func (c *consumer) ackWait() time.Duration {
 
 // deliver sends the first records of a lease, as many as one read returns, and removes them from the lease. Records
 // that this member cannot get go back to the coordinator, which does not count that as a delivery.
-func (c *consumer) deliver(leased *lease.Range, registration group.Registration, buffer *[]byte) *apierror.Error {
+func (c *consumer) deliver(leased *lease.Range, registration group.Registration, buf *ReadBuffer) *apierror.Error {
 	// giveBack returns the first count records of the lease. They are leased again after a delay.
 	giveBack := func(count uint32, after time.Duration) {
 		first := *leased
@@ -319,8 +319,8 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		return nil
 	}
 
-	*buffer = (*buffer)[:0]
-	stored, _, fail := c.reader.Read(leased.Partition, leased.Offset, c.caller.LimitDelivery(DeliverBytes), buffer)
+	maxBytes := c.share.DeliveryBytes()
+	stored, _, fail := c.reader.Read(leased.Partition, leased.Offset, maxBytes, &buf.Bytes)
 	switch {
 	case !c.reader.InForce(): // The policy has changed during the read.
 		giveBack(leased.Count, 0)
@@ -336,7 +336,7 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 	// The read has limited only the stored bytes. Compressed batches grow, so limit the unpacked bytes too.
 	var b batch.Batch
 	hidden := c.reader.Hidden
-	for unpacked := 0; len(stored)+len(hidden) > 0 && leased.Count > 0 && unpacked < DeliverBytes; {
+	for unpacked := 0; len(stored)+len(hidden) > 0 && leased.Count > 0 && unpacked < maxBytes; {
 		// Another member may have the permission to read a dead letter that is hidden from this one.
 		if len(hidden) > 0 && hidden[0].From <= leased.Offset {
 			giveBack(uint32(hidden[0].End-leased.Offset), refusedDelay)
@@ -347,15 +347,23 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
 			break
 		}
+
+		count, bytes := c.piece(&b, leased)
+		if !buf.Admit(bytes) { // The rest of the lease waits until the identity has room for it.
+			break
+		}
 		if fail = c.reader.Unpack(&b); fail != nil {
 			break
 		}
 		unpacked += len(b.Records)
-		fail = c.reader.Corrupt(c.send(&part, &b, leased)) // Corrupt returns nil for a nil error.
+		fail = c.reader.Corrupt(c.send(&part, &b, leased, count)) // Corrupt returns nil for a nil error.
 		if fail != nil {
 			break
 		}
 		c.damage.onlySince = time.Time{}
+		if leased.Offset < b.End() { // Only a piece of the batch was sent.
+			break
+		}
 	}
 
 	if fail != nil && fail.Code() == protocol.CodeCorrupt {
@@ -364,6 +372,15 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 		return c.meetDamage(fail, leased.Count > 0 || c.busy())
 	}
 	return fail
+}
+
+// piece returns how many leased records of a batch fit the share, at least one, and their unpacked size. It assumes
+// that all records have the same size.
+func (c *consumer) piece(b *batch.Batch, leased *lease.Range) (count, bytes int) {
+	size := batch.UnpackedLen(b.Records)
+	recordBytes := max(size/max(int(b.Len()), 1), 1)
+	count = max(c.share.pieceBytes(size)/recordBytes, 1)
+	return count, min(count, int(leased.Count), int(b.Len())) * recordBytes
 }
 
 // refusedDelay is how long the coordinator waits before it leases a record again that this member could not get.
@@ -376,10 +393,10 @@ func (c *consumer) busy() bool {
 	return len(c.leases) > 0 || c.held.Len() > 0
 }
 
-// send sends the leased records of one batch and removes them from the lease. The broker itself acknowledges records
-// that have expired, that compaction has removed, or that the group's filters leave out, so that the group does not
-// wait for them. Each such record ends a run, because a run has consecutive offsets.
-func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Range) error {
+// send sends up to count leased records of one batch and removes them from the lease. The broker itself acknowledges
+// records that have expired, that compaction has removed, or that the group's filters leave out, so that the group does
+// not wait for them. Each such record ends a run, because a run has consecutive offsets.
+func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Range, count int) error {
 	var skipped []protocol.Settlement
 	run := newRun(part, b)
 	run.Attempt = leased.Attempt
@@ -397,7 +414,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 	removed := b.Removed.From(b.BaseOffset)
 	filters, skipsAll := c.filtersOf(part, b)
 
-	for at := b.BaseOffset; at < b.End() && leased.Count > 0; at++ {
+	for at := b.BaseOffset; at < b.End() && leased.Count > 0 && count > 0; at++ {
 		// Records have no index, so those before the lease are decoded and skipped. Removed offsets have no record. They are
 		// jumped over before the lease, but visited within it, because they must be settled.
 		at = min(removed.NextOut(at), leased.Offset)
@@ -435,6 +452,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 			run.Offset, begin = int64(at), from
 		}
 
+		count--
 		run.Count++
 		run.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
 	}

@@ -52,13 +52,13 @@ func (s *subscription) runOnce() *apierror.Error {
 			return fail
 		}
 
-		buf, release := s.caller.AcquireBuffer(s.ctx)
+		buf := s.share.AcquireBuffer(s.ctx)
 		if buf == nil {
 			return nil
 		}
 
 		served, fail := s.serve(buf)
-		release()
+		buf.Release()
 		if !served || fail != nil {
 			return fail
 		}
@@ -102,10 +102,10 @@ type delivery struct {
 // serve fills one frame from the partitions that have records, sends it, and reports whether any partition was ready.
 // It reads each partition at most once, so that the partition's events and records keep their order. A large batch can
 // cause a second frame.
-func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error) {
+func (s *subscription) serve(buf *ReadBuffer) (served bool, fail *apierror.Error) {
 	var d delivery
-	*buffer = (*buffer)[:0]
-	frameBytes := s.caller.LimitDelivery(DeliverBytes)
+	buffer := &buf.Bytes
+	frameBytes := s.share.DeliveryBytes()
 
 	// Stop once the frame is half full, so that each read has at least the other half.
 	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < frameBytes/2 && !d.runs.full() {
@@ -136,6 +136,10 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 		if part.Next <= int64(cur.next) {
 			s.await(cur)
 			continue
+		}
+		if !buf.Admit(len(part.Batches)) { // The batches are read again when the identity has room for them.
+			s.await(cur)
+			break
 		}
 		if len(part.Batches) > DeliverBytes { // A large batch may need a whole frame, so send the others first.
 			s.send(&d)
@@ -172,7 +176,7 @@ func (s *subscription) read(cur *cursor, maxBytes int, buffer *[]byte) (protocol
 	if s.caller.ReadsZstd && !s.caller.ReadsPlain {
 		stored, next, fail = s.reader.Read(cur.id, cur.next, maxBytes, buffer)
 	} else {
-		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, maxBytes, buffer)
+		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, maxBytes, s.share, buffer)
 	}
 
 	// The client must be told of lost records. Ask the state after the read, so that it knows every loss that the read has

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -16,9 +17,18 @@ type Input struct {
 	room     chan struct{} // Signals that the identity has room for answers again.
 	reserved int           // The bytes that are reserved for the current request.
 	from     *Budget       // The budget in which they are reserved.
+	share    Budget        // Limits what Acquire reserves for this connection, to half of the identity's budget.
 
 	// notBefore is the earliest time for the next request after too many have failed. It is nil if there is no delay.
 	notBefore atomic.Pointer[time.Time]
+}
+
+func newInput(c *Caller) Input {
+	// Whoever is alone in a pool gets half of it.
+	receiving := &c.Account.receiving
+	alone := &pool{size: receiving.pool.mostFor(int64(receiving.max))}
+	return Input{caller: c, room: make(chan struct{}, 1),
+		share: Budget{max: math.MaxInt, pool: alone, waits: c.Node.Accounts.waits.receivingShare}}
 }
 
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
@@ -32,14 +42,30 @@ func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
 // Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it. keep(n) lowers the
 // reservation to n bytes, so keep(0) ends it.
 func (in *Input) Acquire(ctx context.Context, bytes int) (keep func(bytes int), err error) {
+	shared := bytes
+	if !in.share.TryAcquire(shared) {
+		if err := in.share.Acquire(ctx, shared); err != nil {
+			return nil, err
+		}
+	}
+
 	budget := in.receiving()
 	reserved, _, err := in.acquire(ctx, budget, bytes)
+	if err != nil {
+		in.share.Release(shared)
+		return nil, err
+	}
+
 	return func(bytes int) {
 		if bytes < reserved {
 			budget.Release(reserved - bytes)
 			reserved = bytes
 		}
-	}, err
+		if bytes < shared {
+			in.share.Release(shared - bytes)
+			shared = bytes
+		}
+	}, nil
 }
 
 // receiving returns the budget for a large request. It asks the policy each time, because the rights can change during
@@ -105,13 +131,13 @@ func (in *Input) Release() {
 	}
 }
 
-// AwaitRoom calls AwaitTurn, and then waits while the identity's clients have too many bytes left to read. Call it
-// before a request is decoded.
+// AwaitRoom calls AwaitTurn, and then waits while the client, or all clients of its identity, have too many bytes left
+// to read. Call it before a request is decoded.
 func (in *Input) AwaitRoom() error {
 	c := in.caller
 	in.AwaitTurn(c.ctx)
-	for unsent := c.Account.Unsent; c.ctx.Err() == nil; {
-		if unsent.below(&unsent.answers, c) {
+	for c.ctx.Err() == nil {
+		if c.Unsent.hasRoomForAnswers() {
 			return nil
 		}
 		select {

@@ -31,6 +31,9 @@ type Transport struct {
 	// End tells the client why its session is over, and cancels the session's context with that cause. It must not
 	// block, and any goroutine may call it more than once.
 	End func(*apierror.Error)
+	// ShareOf returns the share in which Output counts the messages of a stream. If it is nil or returns nil, that is
+	// Caller.Unsent.
+	ShareOf func(stream uint64) *Share
 }
 
 // Traffic is what a session has carried, as its front end counted it.

@@ -41,6 +41,7 @@ func NewReadBudget(l Limits, r prometheus.Registerer) *readbudget.Budget {
 	if l.MemoryBytes > 0 {
 		registerUsedRatio(r, "reads", budget.UsedRatio)
 	}
+	budget.Waits = newWaitMetrics(r, "reads")
 	return budget
 }
 
@@ -129,6 +130,14 @@ func (p *pool) room(own int64) int64 {
 
 	// Each byte taken also lowers what is free, hence the half. The second term is the reserve of hasRoom.
 	return max((p.size-used-own)/2, min(p.size/64-own, p.size*3/2-used))
+}
+
+// mostFor returns what an identity with the given limit can hold if it is alone in the pool.
+func (p *pool) mostFor(limit int64) int64 {
+	if p == nil {
+		return limit
+	}
+	return min(limit, p.size/2)
 }
 
 // add counts bytes. After a negative number, call wake.

@@ -216,9 +216,10 @@ func (r *Reader) Deliverable(stored []byte) (left []byte, records uint32, _ *api
 	return left, records, r.Corrupt(err)
 }
 
-// readUnpacked is like Read, but decompresses the batches, for a client that cannot.
-func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes int, buf *[]byte) (_ []byte,
-	next topic.Offset, fail *apierror.Error) {
+// readUnpacked is like Read, but decompresses the batches, for a client that cannot. If the first batch exceeds the
+// share, a client that needs no whole batches gets a piece of it.
+func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes int, share *Share, buf *[]byte) (
+	_ []byte, next topic.Offset, fail *apierror.Error) {
 	start := len(*buf)
 	rest, next, fail := r.Read(id, from, maxBytes, buf)
 
@@ -232,13 +233,24 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes 
 		if rest, fail = r.Parse(rest, &b); fail != nil {
 			break
 		}
+
+		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
+		if len(out) == start && r.caller.ReadsPieces && size > share.pieceBytes(size) {
+			if fail = r.Unpack(&b); fail != nil {
+				break
+			}
+			r.scanned -= len(rest)
+			piece, next, err := pieceOf(&b, from, share.pieceBytes(size))
+			*buf = append(out, piece...)
+			return (*buf)[start:], next, r.Corrupt(err)
+		}
+
 		if inPlace && !batch.IsCompressed(b.Records) {
 			out = out[:len(out)+len(b.Raw)]
 			continue
 		}
 
 		// Leave a batch that does not fit for the next read. The first one is always taken, so that the reader advances.
-		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
 		if len(out) > start && len(out)-start+size > maxBytes {
 			next = b.BaseOffset
 			r.scanned = r.scanned - len(b.Raw) - len(rest)

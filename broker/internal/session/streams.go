@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -24,6 +25,7 @@ type Stream interface {
 // every path after it must end in release, or the context would leak until the connection ends.
 type stream struct {
 	caller *Caller
+	share  *Share // counts what the client has not read
 	id     uint64
 	self   Stream
 	ctx    context.Context
@@ -35,6 +37,11 @@ type stream struct {
 // open registers self, which embeds s. Unless it fails, start or release must follow.
 func (s *stream) open(c *Caller, id uint64, self Stream) *apierror.Error {
 	*s = stream{caller: c, id: id, self: self, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	s.share = c.Unsent
+	if c.shareOf != nil {
+		s.share = cmp.Or(c.shareOf(id), c.Unsent)
+	}
+
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	fail := c.AddStream(id, self)
 	if fail != nil {
@@ -77,7 +84,7 @@ func (s *stream) repeat(step func() *apierror.Error) *apierror.Error {
 
 // mayDeliver reports whether records may be sent now. If not, a signal follows when they may.
 func (s *stream) mayDeliver() bool {
-	return s.ctx.Err() == nil && s.caller.Node.Authority.Valid() && s.caller.HasRoom()
+	return s.ctx.Err() == nil && s.caller.Node.Authority.Valid() && s.share.HasRoom()
 }
 
 // report tells the client why the broker has ended the stream.

@@ -23,7 +23,7 @@ type take struct {
 
 	// Owned by run.
 	parts []protocol.Run
-	bytes int // the size of parts, which is charged to Account.Unsent
+	bytes int // the size of parts, which is counted in the share
 }
 
 // Take leases records of a group to the caller's identity. While it waits for them, it is a stream of the caller.
@@ -40,7 +40,7 @@ func (c *Caller) Take(id uint64, m *protocol.Take) error {
 		t.release() // the client may use the number again once it has the answer
 		c.Answer(id, &protocol.Taken{GroupID: uint64(t.groupID), Resets: t.resets,
 			AckWaitMs: uint64(t.ackWait().Milliseconds()), Runs: t.parts}, fail)
-		c.Account.Unsent.Sent(t.bytes)
+		t.share.Sent(t.bytes)
 	})
 	return nil
 }
@@ -156,7 +156,7 @@ func (t *take) add(m *protocol.Run) {
 	part.Records = bytes.Clone(m.Records)
 	t.parts = append(t.parts, part)
 	t.bytes += size
-	t.caller.Account.Unsent.Add(size)
+	t.share.Add(size)
 }
 
 // detach moves the leases of the collected records to the identity, and returns how many it has moved.

@@ -1,88 +1,73 @@
 package session
 
 import (
-	"context"
+	"math"
 	"sync"
 	"sync/atomic"
-
-	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// readsMax is how many deliveries of one connection are read at once, for all its subscriptions together.
-const readsMax = 2
-
-// readBuffers holds buffers for deliveries until they are in the outbox.
-var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// AcquireBuffer waits for a free read slot and returns a buffer for a delivery. It returns nil if ctx has ended, the
-// outbox is full or the read quota is used up. The connection's subscriptions are then woken when there is space. The
-// caller must call release if it gets a buffer.
-func (c *Caller) AcquireBuffer(ctx context.Context) (buf *[]byte, release func()) {
-	select {
-	case c.reads <- struct{}{}:
-	case <-ctx.Done():
-		return nil, nil
-	}
-
-	// The size of a read is not known before, and a read returns at least one whole batch.
-	reserved := max(c.Account.Unsent.readBytes, c.Node.Replica.View().LargestBatch())
-	if !c.withinReadQuota() || !c.Output.HasRoom() || !c.Account.Unsent.reserve(c, reserved) {
-		<-c.reads
-		return nil, nil
-	}
-
-	taken := readBuffers.Get().(*[]byte)
-	return taken, func() {
-		if cap(*taken) <= 2*DeliverBytes { // Do not keep a buffer that a large batch has grown.
-			readBuffers.Put(taken)
-		}
-		c.Account.Unsent.Sent(reserved)
-		<-c.reads
-	}
-}
-
-// HasRoom reports whether a subscription may deliver. If not, it is woken when there is space.
-func (c *Caller) HasRoom() bool {
-	return c.withinReadQuota() && c.Output.HasRoom() && c.Account.Unsent.below(&c.Account.Unsent.deliveries, c)
-}
-
-// wake lets everything that waits for space on this connection check again.
-func (c *Caller) wake() {
-	c.WakeStreams()
-	tick.Wake(c.Input.room)
-}
-
 // Unsent counts what the connections of one identity have to send. It bounds the memory that clients can use by
-// not reading, however many connections they open.
+// not reading, however many connections they open. Front ends count their bytes through a Share.
 type Unsent struct {
-	readBytes int          // The least that a read reserves. It reserves more if a larger batch is stored.
-	total     atomic.Int64 // queued bytes, plus what the reads in progress have reserved
-	pool      *pool        // bounds the counts of all identities together
+	maxBytes   int64
+	readBytes  int   // The least that a read reserves. It reserves more if a larger batch is stored.
+	pool       *pool // bounds the counts of all identities together
+	shareWaits *waitMetrics
+
+	total   atomic.Int64 // queued bytes, plus what the reads in progress have reserved
+	held    atomic.Int64 // queued bytes, plus what ReadBuffer.Admit has allowed the reads in progress
+	holders atomic.Int64 // shares that are not empty
 
 	deliveries, answers sendThreshold
 }
 
-// sendThreshold is a number of unsent bytes, and the connections that wait until there are fewer.
+// sendThreshold is a number of unsent bytes, and the shares that wait until there are fewer.
 type sendThreshold struct {
-	hasRoom func(unsent int64) bool
+	hasRoom func(unsent, wanted int64) bool // wanted is the size of the next delivery, or 0 if that is unknown
+	waits   *waitMetrics
 	waiters atomic.Int32 // number of waiters; senders check it without the lock
-	mu      sync.Mutex
-	waiting map[*Caller]struct{} // Guarded by mu.
+
+	mu          sync.Mutex
+	waiting     map[*Share]int64 // Guarded by mu. The size that each wants.
+	leastWanted int64            // Guarded by mu. No waiter wants less.
 }
 
 // newUnsent makes the count of one identity. Deliveries stop at maxBytes. Requests, whose answers need less memory,
 // stop at twice that.
-func newUnsent(maxBytes int64, readBytes int, p *pool) *Unsent {
-	return &Unsent{readBytes: readBytes, pool: p,
-		deliveries: sendThreshold{hasRoom: func(n int64) bool { return n < maxBytes && p.hasRoom(n) }},
-		answers:    sendThreshold{hasRoom: func(n int64) bool { return n < 2*maxBytes && p.hasRoomForAnswers(n) }}}
+func newUnsent(maxBytes int64, readBytes int, p *pool, waits *budgetWaits) *Unsent {
+	u := &Unsent{maxBytes: maxBytes, readBytes: readBytes, pool: p, shareWaits: waits.unsentShare}
+	u.deliveries = sendThreshold{waits: waits.unsent,
+		hasRoom: func(n, wanted int64) bool { return n < maxBytes && p.hasRoom(n) && u.fits(u.held.Load(), wanted) }}
+	u.answers = sendThreshold{waits: waits.unsent,
+		hasRoom: func(n, _ int64) bool { return n < 2*maxBytes && p.hasRoomForAnswers(n) }}
+	return u
 }
 
-// reserve reserves bytes for a read, or has the connection woken later.
-func (u *Unsent) reserve(c *Caller, bytes int) bool {
-	for u.below(&u.deliveries, c) {
-		if n := u.total.Load(); u.deliveries.hasRoom(n) && u.total.CompareAndSwap(n, n+int64(bytes)) {
-			u.pool.add(bytes)
+// capacity returns the bytes at which deliveries stop, given what other identities hold now.
+func (u *Unsent) capacity() int64 {
+	total := u.total.Load()
+	return total + min(u.maxBytes-total, u.pool.room(total))
+}
+
+// divided returns how much of a capacity is divided into shares. The rest is for records that exceed their share.
+func divided(capacity int64) int64 { return capacity - capacity/4 }
+
+// fits reports whether an identity that holds some bytes may add a delivery that cannot be split. Any size fits beside
+// connections that keep to their shares. Beyond that, a delivery may take an eighth of what is free, so that slow
+// consumers of large records leave room for smaller ones.
+func (u *Unsent) fits(held, size int64) bool {
+	if size <= shareBytesMin {
+		return true
+	}
+	capacity := u.capacity()
+	return held < divided(capacity) || size <= (capacity-held)/8
+}
+
+// reserve reserves bytes for a read, or has the share's connection woken later.
+func (u *Unsent) reserve(s *Share, bytes int64) bool {
+	for u.below(&u.deliveries, s, 0) {
+		if n := u.total.Load(); u.deliveries.hasRoom(n, 0) && u.total.CompareAndSwap(n, n+bytes) {
+			u.pool.add(int(bytes))
 			return true
 		}
 	}
@@ -90,11 +75,11 @@ func (u *Unsent) reserve(c *Caller, bytes int) bool {
 }
 
 // Full reports whether there is no space even for answers.
-func (u *Unsent) Full() bool { return !u.answers.hasRoom(u.total.Load()) }
+func (u *Unsent) Full() bool { return !u.answers.hasRoom(u.total.Load(), 0) }
 
-// below reports whether fewer bytes wait than the threshold. If not, the connection is woken later.
-func (u *Unsent) below(threshold *sendThreshold, c *Caller) bool {
-	if threshold.hasRoom(u.total.Load()) {
+// below reports whether the threshold leaves room for the wanted bytes. If not, the share's connection is woken later.
+func (u *Unsent) below(threshold *sendThreshold, s *Share, wanted int64) bool {
+	if threshold.hasRoom(u.total.Load(), wanted) {
 		return true
 	}
 
@@ -102,26 +87,38 @@ func (u *Unsent) below(threshold *sendThreshold, c *Caller) bool {
 	defer threshold.mu.Unlock()
 
 	if threshold.waiting == nil {
-		threshold.waiting = map[*Caller]struct{}{}
+		threshold.waiting = map[*Share]int64{}
+	}
+	if _, waits := threshold.waiting[s]; !waits {
+		threshold.waits.Begin()
 	}
 
-	threshold.waiting[c] = struct{}{}
+	threshold.waiting[s] = wanted
+	threshold.leastWanted = min(threshold.leastWanted, wanted)
 	threshold.waiters.Store(int32(len(threshold.waiting)))
 	u.pool.await(u)
 
-	// Check again: if bytes were freed before c was registered, nobody may come to wake it.
-	return threshold.hasRoom(u.total.Load())
+	// Check again: if bytes were freed before s was registered, nobody may come to wake it.
+	return threshold.hasRoom(u.total.Load(), wanted)
 }
 
 // Add counts bytes that wait to be sent.
 func (u *Unsent) Add(n int) int64 {
+	u.held.Add(int64(n))
 	u.pool.add(n)
 	return u.total.Add(int64(n))
 }
 
 // Sent subtracts bytes that were sent or dropped, and wakes as many connections as may have space now.
 func (u *Unsent) Sent(n int) {
-	u.Add(-n)
+	u.held.Add(int64(-n))
+	u.release(int64(n))
+}
+
+// release lowers the total, and wakes as many connections as may have space now.
+func (u *Unsent) release(bytes int64) {
+	u.pool.add(int(-bytes))
+	u.total.Add(-bytes)
 	u.admit()
 	u.pool.wake()
 }
@@ -133,40 +130,56 @@ func (u *Unsent) admit() {
 			continue
 		}
 		u.pool.await(u)
-		for _, c := range threshold.take(u.total.Load(), u.readBytes) {
-			c.wake()
+		for _, s := range threshold.take(u.total.Load(), u.readBytes) {
+			s.caller.wake()
 		}
 	}
 }
 
-// take removes and returns the connections to wake while unsent bytes are queued. It expects each to read readBytes,
-// and wakes only as many as fit.
-func (t *sendThreshold) take(unsent int64, readBytes int) (woken []*Caller) {
-	if !t.hasRoom(unsent) {
+// take removes and returns the shares to wake while unsent bytes are queued. It expects each to read readBytes, and
+// wakes only as many as fit.
+func (t *sendThreshold) take(unsent int64, readBytes int) (woken []*Share) {
+	if !t.hasRoom(unsent, 0) {
 		return nil
 	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	for c := range t.waiting {
-		if !t.hasRoom(unsent) {
-			break
-		}
-		unsent += int64(readBytes)
-		delete(t.waiting, c)
-		woken = append(woken, c)
+	// Large records can wait for minutes. Other deliveries must not pay for a look at each of them.
+	if !t.hasRoom(unsent, t.leastWanted) {
+		return nil
 	}
 
-	t.waiters.Store(int32(len(t.waiting)))
+	least := int64(math.MaxInt32)
+	for s, wanted := range t.waiting {
+		if !t.hasRoom(unsent, 0) {
+			return woken
+		}
+		if !t.hasRoom(unsent, wanted) {
+			least = min(least, wanted)
+			continue
+		}
+		unsent += int64(readBytes)
+		t.removeLocked(s)
+		woken = append(woken, s)
+	}
+
+	t.leastWanted = least
 	return woken
 }
 
-// forget removes a connection that has ended.
-func (u *Unsent) forget(c *Caller) {
-	for _, threshold := range []*sendThreshold{&u.deliveries, &u.answers} {
-		threshold.mu.Lock()
-		delete(threshold.waiting, c)
-		threshold.mu.Unlock()
+// forget removes a share that has ended.
+func (t *sendThreshold) forget(s *Share) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, waits := t.waiting[s]; waits {
+		t.removeLocked(s)
 	}
+}
+
+func (t *sendThreshold) removeLocked(s *Share) {
+	delete(t.waiting, s)
+	t.waiters.Store(int32(len(t.waiting)))
+	t.waits.End()
 }

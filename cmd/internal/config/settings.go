@@ -156,7 +156,7 @@ func (c *Config) limitSettings() []setting {
 		{key: "limits.connects_per_second", number: &c.Limits.ConnectsPerSecond,
 			doc: "Maximum number of new connections of one identity per second."},
 		{key: "limits.in_flight_bytes", number: &c.Limits.InFlightBytes,
-			doc: "Maximum size of the unanswered publishes of one identity."},
+			doc: "Maximum size of the unanswered publishes of one identity, and of its unread responses."},
 		{key: "limits.window_bytes", number: &c.Limits.WindowBytes,
 			doc: "Maximum size of the unanswered publishes of one connection. Beyond this, the broker stops reading from it."},
 		{key: "limits.handshakes_at_once", number: &c.Limits.HandshakesAtOnce,

@@ -61,7 +61,7 @@ func take(w http.ResponseWriter, r *api.Request) error {
 	for _, p := range answer.Runs {
 		unsent += len(p.Topic) + len(p.Publisher) + len(p.Records)
 	}
-	defer r.Session.CountUnsent(unsent)()
+	defer stream.CountUnsent(unsent)()
 
 	w.Header().Set("Content-Type", api.MediaJSON)
 	return writeTaken(w, r, answer)
