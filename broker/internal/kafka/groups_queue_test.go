@@ -116,3 +116,59 @@ func TestCommitsThatNeedNoRequestForTheirTopic(t *testing.T) {
 		want(t, m.commit("jobs", 3, ""), api.UnknownMemberID)
 	})
 }
+
+// kafka_exporter lists the groups, and then asks each of them for every partition of every topic.
+func TestMonitorSeesOnlyCommittedOffsets(t *testing.T) {
+	joinWithEachProtocol(t, 1, func(t *testing.T, w *world, join func(string) *member) {
+		w.Leader().SetPolicy(t, `
+bindings:
+  - identity: "spiffe://test.example/client/{name}"
+    allow: [{verbs: [describe], topics: [">"], groups: [">"]}]
+  - identity: spiffe://test.example/client/app
+    allow: [{verbs: [subscribe, consume], topics: [">"], groups: [">"]}]
+  - identity: spiffe://test.example/client/ops
+    allow: [{verbs: [subscribe, consume, manage], topics: [">"], groups: [">"]}, {verbs: [admin]}]`)
+
+		ask := func(identity, group string) string { return connect(t, w.Leader(), identity, group).offsets("jobs") }
+		listAndAsk := func(identity, group string) string {
+			m := connect(t, w.Leader(), identity, group)
+			m.list()
+			return m.offsets("jobs")
+		}
+
+		want(t, connect(t, w.Leader(), "app", "unrelated").commit("a", 0, ""), 0)
+		worker := join("workers")
+
+		for _, group := range []string{"unrelated", "workers"} {
+			want(t, ask("monitor", group), "jobs=-1")
+			want(t, listAndAsk("ops", group), "jobs=-1")
+		}
+		want(t, ask("monitor", "missing"), "jobs=-1")
+		want(t, listAndAsk("app", "unrelated"), "jobs=-1")
+
+		// Consumers start at the first job, also with assign(), and also if their client has listed the groups.
+		want(t, ask("app", "unrelated"), "jobs=0")
+		want(t, listAndAsk("app", "workers"), "jobs=0")
+		want(t, listAndAsk("app", "missing"), "jobs=0")
+
+		// Only a consumer is moved past deleted jobs.
+		want(t, worker.commit("jobs", 1, ""), 0)
+		_, err := w.native.Topics().Purge(t.Context(), "jobs")
+		want(t, err, nil)
+		want(t, ask("monitor", "workers"), "jobs=1")
+		want(t, worker.offsets("jobs"), "jobs=3")
+	})
+}
+
+func TestConsumerTakenForMonitorCannotCommitPastJobs(t *testing.T) {
+	joinWithEachProtocol(t, 1, func(t *testing.T, w *world, _ func(string) *member) {
+		m := connect(t, w.Leader(), "app", "assigned")
+		want(t, m.commit("a", 0, ""), 0)
+		m.list()
+		want(t, m.offsets("jobs"), "jobs=-1")
+
+		atEnd := isolatedFetch("jobs", 3, 0)
+		kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, w.Leader(), "app"), atEnd)
+		want(t, m.commit("jobs", 3, ""), api.UnknownMemberID)
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -191,6 +192,25 @@ func (g *Group) QueueStart(name topic.Name, partition uint32) (_ topic.Offset, i
 
 	p, _ := view.Partition(t.Partitions[partition])
 	return p.Low, t.Spec.Queue
+}
+
+// MayBeConsumer reports whether a caller that asks for the group's offsets in a queue may be about to read from there.
+// Otherwise it is a monitor. The request is the same for both, and a consumer that uses assign() never joins.
+//
+// hasListedGroups says that the connection has listed the groups, as a monitor must do to find them. An application
+// can share one connection between its consumer and an admin client, so that alone does not decide.
+func (g *Group) MayBeConsumer(queue topic.Name, hasListedGroups bool) bool {
+	if !session.Consuming.Decide(g.caller.Subject(), g.name).Allow {
+		return false
+	}
+
+	view := g.caller.Node.Replica.View()
+	if _, exists := view.KafkaGroup(g.name); !exists || !hasListedGroups || !view.HasAttachments() {
+		return true
+	}
+
+	isAttached := view.Attachment(queue, g.name) != nil
+	return isAttached && slices.Contains(view.GroupUsers(g.name), string(g.caller.Peer.Principal))
 }
 
 // VisibleOffsets yields those of the offsets that are in topics which a subject may see.

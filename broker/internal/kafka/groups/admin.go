@@ -77,12 +77,16 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 	return list
 }
 
+// groupListing is the api.ConnState that tells whether a connection has sent ListGroups.
+type groupListing struct{ requested bool }
+
 // listGroups lists the Kafka groups. A follower lists nothing, because clients ask every node and merge the answers.
 func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsResponse) {
 	if r.ReserveEntries(len(q.StatesFilter)+kafkasession.GroupsMax(r.Caller())) != nil {
 		return
 	}
 
+	api.ConnState[groupListing](r).requested = true
 	groups, err := kafkasession.ListGroups(r.Caller())
 	a.ErrorCode = explain(r, err)
 

@@ -125,6 +125,9 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 	asked kmsg.OffsetFetchRequestGroupTopic) fetchedTopic {
 	ids, fail := g.VisiblePartitions(asked.Topic)
 	t := withoutOffsets(asked, api.Code(fail))
+	name := topic.Name(asked.Topic)
+	mayBeConsumer := g.MayBeConsumer(name, api.ConnState[groupListing](r.size.request).requested)
+
 	for i, p := range asked.Partitions {
 		if fail != nil || p < 0 || r.size.tooLarge() {
 			continue
@@ -133,7 +136,6 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 		var id topic.PartitionID
 		if int(p) < len(ids) {
 			id = ids[p]
-			api.ConnState[kafkasession.KnownTopics](r.size.request).Note(g, id)
 		}
 
 		answer := &t.Partitions[i]
@@ -141,9 +143,16 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 			*answer = r.partition(p, o)
 		}
 
-		// Without a valid offset, most clients go to the end. A queue would then delete all its jobs at their next commit.
-		if first, isQueue := g.QueueStart(topic.Name(asked.Topic), uint32(p)); isQueue {
+		// Without a valid offset, most consumers go to the end. A queue would then delete all its jobs at their next commit.
+		// A monitor gets only what is committed, or it would report the queue's backlog as lag of every group.
+		first, isQueue := g.QueueStart(name, uint32(p))
+		if isQueue && mayBeConsumer {
 			answer.Offset = max(answer.Offset, int64(first))
+		}
+
+		// If a consumer was mistaken for a monitor, its first commit is still checked for skipped jobs.
+		if int(p) < len(ids) && (mayBeConsumer || !isQueue) {
+			api.ConnState[kafkasession.KnownTopics](r.size.request).Note(g, id)
 		}
 		r.refuseUnstable(stored, id, answer)
 	}
