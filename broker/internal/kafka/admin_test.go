@@ -115,7 +115,7 @@ func TestLifeOfATopic(t *testing.T) {
 	spec.TombstoneAge = 24 * time.Hour
 	described = "compact -1"
 	want(c.alter("cleanup.policy=compact"), 0)
-	want(dry.grow(4), api.InvalidPartitions)
+	want(dry.grow(4), api.PolicyViolation)
 	spec, described = state.Spec{}, ""
 	want(c.remove(), 0)
 }

@@ -133,7 +133,7 @@ var differences = []difference{
 	// Topics.
 	{page: "A compacted topic cannot get more partitions",
 		why:   "keys would move, and their old values would stay in the old partition for ever",
-		forks: true, lines: []string{`CreatePartitions compacted .*ErrorCode: Kafka OK, Waxwing INVALID_PARTITIONS`}},
+		forks: true, lines: []string{`CreatePartitions compacted .*ErrorCode: Kafka OK, Waxwing POLICY_VIOLATION`}},
 	{page: "Some defaults of topics differ",
 		why: "a default says what the broker does, and that is the same for all protocols",
 		lines: []string{`\[retention.ms\].Value: Kafka 604800000, Waxwing -1$`,

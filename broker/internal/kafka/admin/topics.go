@@ -207,7 +207,8 @@ func addPartitionsRequest(r *api.Request, l *lookup, asked *kmsg.CreatePartition
 	case asked.Count > setting.PartitionsMax:
 		return nil, errPartitions
 	case wrong != nil:
-		return nil, api.Errorf(api.InvalidPartitions, "%v", wrong)
+		// Spring and MirrorMaker take INVALID_PARTITIONS to mean that another instance has added them, and hide it.
+		return nil, api.Errorf(api.PolicyViolation, "%v", wrong)
 	case len(asked.Assignment) == 0:
 		return alteration(asked.Topic, t.Spec, spec), nil
 	case len(asked.Assignment) != more:
