@@ -33,6 +33,11 @@ func (s *Server) AdmitHandshake(raw net.Conn, port identity.Port) *session.Pendi
 	return s.node.AdmitHandshake(raw, port)
 }
 
+// PaceHandshake delays a burst of connections from one host before AdmitHandshake; see accept.Limiter.Pace.
+func (s *Server) PaceHandshake(ctx context.Context, raw net.Conn, port identity.Port) (done func()) {
+	return s.node.Handshakes[port].Pace(ctx, raw.RemoteAddr())
+}
+
 // Connect opens a session for a peer that has finished its handshake; see session.Node.Connect.
 func (s *Server) Connect(ctx context.Context, peer identity.Peer, t session.Transport) (*Session, *apierror.Error) {
 	s.queries.AddSeen(&peer)

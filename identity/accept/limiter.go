@@ -57,6 +57,8 @@ type Limiter struct {
 	rate  *rate.Limiter
 	seed  maphash.Seed
 
+	waiting chan struct{} // one per connection that waits in Pace
+
 	mu      sync.Mutex
 	pending int // Guarded by mu. Handshakes under way.
 	groups  [hostGroupCount]hostGroup
@@ -66,6 +68,8 @@ type Limiter struct {
 type hostGroup struct {
 	rate *rate.Limiter // the group's equal part of the port's rate, which other groups cannot use up
 	turn chan struct{} // cap 1: held by the group's one handshake that waits for a slot
+
+	paced chan struct{} // one per handshake that Pace has let through
 
 	phases [phaseCount]list.List // Guarded by Limiter.mu. The pending handshakes in each phase, the oldest first.
 }
@@ -87,11 +91,13 @@ func (g *hostGroup) len() int {
 // NewLimiter makes the limiter of one port.
 func NewLimiter(atOnce, perSecond int) *Limiter {
 	l := &Limiter{Slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), max: atOnce,
-		rate: rate.NewLimiter(rate.Limit(perSecond), perSecond), seed: maphash.MakeSeed()}
+		rate: rate.NewLimiter(rate.Limit(perSecond), perSecond), seed: maphash.MakeSeed(),
+		waiting: make(chan struct{}, waitingPerHandshake*atOnce)}
 	for i := range l.groups {
 		g := &l.groups[i]
 		g.rate = rate.NewLimiter(rate.Limit(perSecond/hostGroupCount), perSecond/hostGroupCount)
 		g.turn = make(chan struct{}, 1)
+		g.paced = make(chan struct{}, max(1, atOnce/2))
 	}
 	return l
 }

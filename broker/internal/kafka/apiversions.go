@@ -12,7 +12,10 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 )
 
-const apiVersionsMax = 4
+const (
+	apiVersionsMax      = 4
+	apiVersionsBytesMax = 4 << 10
+)
 
 // withAPIVersions adds the call that lists all calls, and sorts them by key.
 func withAPIVersions(calls []api.Call) []api.Call {
@@ -51,7 +54,7 @@ func withAPIVersions(calls []api.Call) []api.Call {
 	}
 
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: apierror.KeepsMemory, Max: apiVersionsMax,
-		BytesMax: 4 << 10,
+		BytesMax: apiVersionsBytesMax,
 		Handler:  api.Handle(list)})
 	slices.SortFunc(calls, func(resp, b api.Call) int { return cmp.Compare(resp.Key, b.Key) })
 	return calls

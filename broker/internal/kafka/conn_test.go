@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
@@ -224,7 +225,20 @@ func TestSessionsEnd(t *testing.T) {
 	inBubble(t, brokertest.Options{Change: log.attach, Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
 		thief := kafkatest.Dial(t, c.Nodes["n1"], "thief")
 		createSampleTopic(thief)
-		wantClosed(t, kafkatest.Dial(t, c.Nodes["n1"], "thief"), time.Second)
+
+		excess := kafkatest.Dial(t, c.Nodes["n1"], "thief")
+		for version, code := range map[int16]int16{0: api.PolicyViolation, 4: api.ThrottlingQuotaExceeded,
+			99: api.UnsupportedVersion} {
+			q := &kmsg.ApiVersionsRequest{Version: version}
+			want(t, excess.Send(q), nil)
+			if code == api.UnsupportedVersion {
+				q.Version = 0 // of the response
+			}
+			a, err := excess.Receive(q)
+			want(t, err, nil)
+			want(t, a.(*kmsg.ApiVersionsResponse).ErrorCode, code)
+		}
+		wantClosed(t, excess, 2*time.Second)
 		log.want(t, "refused.*thief.*connections_per_identity")
 		entry := admin.Revocation{Identity: "spiffe://test.example/client/thief"}
 		if _, err := admin.New(c.Native("root")).Revocations().Add(t.Context(), entry, admin.RevokeOptions{}); err != nil {

@@ -74,9 +74,13 @@ func (c *conn) readHeader() (header, error) {
 		err = c.readFull(b[n:])
 	}
 
+	return parseHeader(b), err
+}
+
+func parseHeader(b [headerBytes]byte) header {
 	order := binary.BigEndian
 	return header{bodyBytes: int64(order.Uint32(b[:])) - 8, key: kmsg.Key(order.Uint16(b[4:])),
-		version: int16(order.Uint16(b[6:])), correlation: order.Uint32(b[8:])}, err
+		version: int16(order.Uint16(b[6:])), correlation: order.Uint32(b[8:])}
 }
 
 func (c *conn) readFull(b []byte) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Options are the parts of a node that the server works with.
@@ -39,12 +40,14 @@ type Server struct {
 	calls   map[kmsg.Key]*api.Call
 	work    sync.WaitGroup
 	portErr atomic.Pointer[error] // see PortError
+
+	overLimit chan struct{} // one element for each connection in reportLimit
 }
 
 // New builds a server.
 func New(o Options) *Server {
 	o.Logger = o.Logger.With("listener", identity.KafkaPort.String())
-	s := &Server{options: o, calls: map[kmsg.Key]*api.Call{}}
+	s := &Server{options: o, calls: map[kmsg.Key]*api.Call{}, overLimit: make(chan struct{}, overLimitMax)}
 	for _, c := range Calls() {
 		s.calls[c.Key] = &c
 		o.Broker.ExpectRequest("KAFKA_" + c.Key.Name())
@@ -82,7 +85,7 @@ func (s *Server) acceptWhileServing(ctx context.Context, l net.Listener) error {
 		if !s.options.ServesClients() {
 			closePort()
 		}
-		s.admit(ctx, raw)
+		s.work.Go(func() { s.admit(ctx, raw) })
 	})
 	if open.Err() != nil {
 		return nil
@@ -134,22 +137,26 @@ func (s *Server) PortError() error {
 	return nil
 }
 
-// admit starts a handshake unless a limit is reached.
+// admit does the handshake of a new connection unless a limit is reached, and starts to serve it.
 func (s *Server) admit(ctx context.Context, raw net.Conn) {
+	// kafka-go dials once for each partition, all at once, and reports an error after a few refusals.
+	done := s.options.Broker.PaceHandshake(ctx, raw, identity.KafkaPort)
+	defer done()
+
 	pending := s.options.Broker.AdmitHandshake(raw, identity.KafkaPort)
 	if pending == nil {
 		return
 	}
-	s.work.Go(func() {
-		if t := pending.Handshake(ctx); t != nil {
-			s.work.Go(func() { s.serve(ctx, raw, t) }) // on a new goroutine, without the large stack of the handshake
-			return
-		}
+
+	t := pending.Handshake(ctx)
+	if t == nil {
 		raw.Close()
-	})
+		return
+	}
+	s.work.Go(func() { s.serve(ctx, raw, t) }) // on a new goroutine, without the large stack of the handshake
 }
 
-// serve opens the session of a connection and runs it. Kafka's protocol cannot tell a client why it gets no session.
+// serve opens the session of a connection and runs it.
 func (s *Server) serve(ctx context.Context, raw net.Conn, t *tls.Conn) {
 	defer t.NetConn().Close()
 	b := s.options.Broker
@@ -159,7 +166,11 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, t *tls.Conn) {
 		b.Refused(remote, &peer, apierror.FromIdentity(err))
 		return
 	}
-	if opened, err := mux.Open(b, peer, mux.Options{RemoteAddr: remote, Client: "kafka"}); err == nil {
+
+	opened, err := mux.Open(b, peer, mux.Options{RemoteAddr: remote, Client: "kafka"})
+	if err == nil {
 		newConn(s, raw, t, opened).run(ctx)
+	} else if fail := apierror.As(err); fail.Code() == protocol.CodeLimit {
+		s.reportLimit(t, fail.Limit())
 	}
 }

@@ -44,7 +44,7 @@ func DefaultLimits() Limits {
 		RecordBytes:               b.RecordBytes,
 		BatchBytes:                b.Bytes,
 		Connections:               10_000,
-		ConnectionsPerIdentity:    1_000,
+		ConnectionsPerIdentity:    5_000,
 		ConnectsPerSecond:         1_000,
 		InFlightBytes:             64 << 20,
 		WindowBytes:               8 << 20,

@@ -60,6 +60,7 @@ const (
 	GroupSubscribedToTopic             = 86
 	InvalidRecord                      = 87
 	UnstableOffsetCommit               = 88
+	ThrottlingQuotaExceeded            = 89
 	ProducerFenced                     = 90
 	UnknownTopicID                     = 100
 	TransactionalIDNotFound            = 105
