@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 )
 
@@ -13,12 +14,15 @@ import (
 // goes to whichever node leads. auth names the policy and revocation list that allowed the request. Answers come in the
 // order of the calls. The replica owns cmd from now on. Submit waits while the queue is full.
 func (r *Replica) Submit(auth AuthVersion, cmd []byte, done Done) {
-	r.SubmitRechecked(auth, nil, cmd, done)
+	r.SubmitRechecked(auth, nil, nil, cmd, done)
 }
 
 // SubmitRechecked is like Submit. But if the leader has a newer policy or revocation list than auth, recheck is asked
 // again, and a command that is still allowed keeps its place in the queue.
-func (r *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte, done Done) {
+//
+// If fence is not nil, the command is rejected with ErrNotLeader instead of forwarded once this node was deposed since
+// that fence. So it cannot take effect after what its client has done at the next leader.
+func (r *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, fence *leader.Fence, cmd []byte, done Done) {
 	switch {
 	case r.network.links == nil:
 		r.Propose(cmd, done)
@@ -27,7 +31,7 @@ func (r *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte,
 	case !state.NeedsNoVote(cmd, r.options.NodeID) && r.View().IsStandby(r.options.NodeID):
 		done(state.Result{}, 0, propose.RejectedBy(fmt.Errorf("%w: %s", ErrNotLeader, propose.NoVote(r.options.NodeID))))
 	default:
-		r.queue.SubmitRechecked(auth, recheck, cmd, done)
+		r.queue.SubmitRechecked(auth, recheck, fence, cmd, done)
 	}
 }
 

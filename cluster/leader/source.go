@@ -34,6 +34,9 @@ type Source struct {
 	current Info          // Guarded by mu.
 	led     time.Time     // Guarded by mu. When this node last stopped leading, or first heard of a leader.
 	changed chan struct{} // Guarded by mu. Closed at the next change; nil = nobody watches.
+
+	fence       Fence     // Guarded by mu.
+	transferred time.Time // Guarded by mu. When this node last began a leadership transfer.
 }
 
 // Set announces a leader, if that is a change.
@@ -46,6 +49,9 @@ func (s *Source) Set(l Info) {
 	}
 	if s.current.Self || s.led.IsZero() {
 		s.led = time.Now()
+	}
+	if s.current.Self && !l.Self && time.Since(s.transferred) >= transferTime {
+		s.fence++
 	}
 	s.current = l
 }

@@ -324,7 +324,7 @@ func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
 	})
 }
 
-// TestBatchesAfterALostOne: a leader loses a batch with its leadership, and forwards the later ones to its successor.
+// TestBatchesAfterALostOne: a follower loses a batch with its link to the leader, and forwards the later ones.
 // librdkafka 2.0 takes "out of order" after "unknown" for a fatal error.
 func TestBatchesAfterALostOne(t *testing.T) {
 	suite.Need(t, suite.Check)
@@ -332,7 +332,8 @@ func TestBatchesAfterALostOne(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
 		leader := c.AwaitLeader()
-		k, other := kafkatest.Dial(t, leader, "a"), kafkatest.Dial(t, c.Followers()[0], "a")
+		follower := c.Followers()[0]
+		k := kafkatest.Dial(t, follower, "a")
 		want := func(sequence int32, code int16) {
 			t.Helper()
 			if a := produce(k, "t", numbered(1, sequence, values(2, 1)...)); a.ErrorCode != code {
@@ -341,13 +342,12 @@ func TestBatchesAfterALostOne(t *testing.T) {
 		}
 
 		want(0, 0)
-		l.isolate(leader.PeerAddr())
+		c.Peers.Hold(follower.ID, leader.ID)
+		time.AfterFunc(100*time.Millisecond, func() { l.isolate("from " + follower.PeerAddr()) })
 		want(2, api.NotEnoughReplicasAfterAppend)
-		for produce(other, "other", plain(kmsg.Record{})).ErrorCode != 0 {
-			time.Sleep(100 * time.Millisecond)
-		}
 
 		l.isolate("")
+		c.Peers.Release(follower.ID, leader.ID)
 		want(4, api.NotEnoughReplicas)
 		want(6, api.NotEnoughReplicas)
 		want(4, api.OutOfOrderSequenceNumber) // the producer has given the lost batch up

@@ -66,6 +66,13 @@ func Produce(a *session.Access, b *ProduceBatch, done func(Produced)) {
 	}
 }
 
+// IsFenced reports whether this node has lost its leadership since the caller connected, other than by a transfer.
+// Produce then refuses all batches of the connection, until the node leads again.
+func IsFenced(a *session.Access) bool {
+	c, _ := session.CallerOf(a)
+	return c.Node.Replica.Leadership().Deposed(c.Fence)
+}
+
 // produce waits for the rate limits, and proposes the batch. It either returns an error or has done called.
 func produce(c *session.Caller, right session.Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
 	// PaceBacklog slows the client down while the topic's compaction or tiering is behind. It comes before the identity's
@@ -150,7 +157,8 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	p.Release(b.BytesMax - count.bytes)
 
-	n.Replica.SubmitRechecked(auth, p.Recheck, encoded, func(r state.Result, index uint64, err error) {
+	// Kafka's programs rely on a deposed leader storing nothing more, so the batch has the connection's fence.
+	n.Replica.SubmitRechecked(auth, p.Recheck, &c.Fence, encoded, func(r state.Result, index uint64, err error) {
 		p.End(index)
 		p.Release(overhead + count.bytes)
 		c.Account.NewWindows.Release(newWindows)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,6 +23,7 @@ type Caller struct {
 	Input      Input
 	Output     Output
 	Lifetime   *Lifetime
+	Fence      leader.Fence // That of the node when the client connected.
 
 	// The front end sets these fields before the first request.
 	ReadsZstd    bool                   // The client can decompress batches. Otherwise its subscriptions unpack them.
@@ -85,7 +87,7 @@ func newCaller(ctx context.Context, n *Node, peer identity.Peer, account *Accoun
 		requests: make(chan struct{}, requestsMax),
 		window: window{max: n.Limits.WindowBytes, budget: &account.publishes,
 			full: n.Metrics.Limits.WithLabelValues("in_flight_bytes"), freed: make(chan struct{}, 1)},
-		reads: make(chan struct{}, readsMax)}
+		reads: make(chan struct{}, readsMax), Fence: n.Replica.Leadership().Fence()}
 }
 
 // Context ends with the caller's connection.

@@ -315,7 +315,7 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 	if cmd == nil {
 		done(state.Result{}, 0, nil)
 	} else {
-		c.Node.Replica.SubmitRechecked(authVersion, p.recheck, cmd, done)
+		c.Node.Replica.SubmitRechecked(authVersion, p.recheck, nil, cmd, done)
 	}
 	return nil
 }

@@ -71,6 +71,7 @@ type Transferer struct {
 // Transfer makes node the leader, or any suitable voter if node is "". If none is suitable, nothing changes.
 func (t *Transferer) Transfer(ctx context.Context, node string, which Choice) error {
 	if t.Control == nil {
+		t.Node.Leader().BeginTransfer()
 		return raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransfer())
 	}
 
@@ -84,6 +85,7 @@ func (t *Transferer) transferToOneOf(ctx context.Context, voters []raft.Server, 
 		return err
 	}
 
+	t.Node.Leader().BeginTransfer()
 	err = raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransferToServer(to.ID, to.Address))
 	if err == nil {
 		return nil

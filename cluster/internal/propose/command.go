@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -49,6 +50,8 @@ type command struct {
 	auth      AuthVersion // valid only if anyLeader is set
 	recheck   Recheck     // if nil, the command fails when the leader has a newer AuthVersion
 	stale     bool        // the leader has rejected it with ErrStaleAuth
+
+	fence *leader.Fence // if set, the command is not forwarded once this node was deposed since
 }
 
 // recheckPause is the interval at which renew checks whether this node has a newer AuthVersion.

@@ -72,15 +72,17 @@ func NewQueue(o Options) *Queue {
 // Submit queues a command for whichever node leads; auth is what its request was allowed under. Without a leader it is
 // rejected after 10 s.
 func (q *Queue) Submit(auth AuthVersion, cmd []byte, done Done) {
-	q.SubmitRechecked(auth, nil, cmd, done)
+	q.SubmitRechecked(auth, nil, nil, cmd, done)
 }
 
 // SubmitRechecked is Submit for a command that keeps its place if the leader has newer versions and recheck allows it.
-func (q *Queue) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte, done Done) {
+// If fence is not nil, the command is rejected instead of forwarded once this node was deposed since that fence.
+func (q *Queue) SubmitRechecked(auth AuthVersion, recheck Recheck, fence *leader.Fence, cmd []byte, done Done) {
+	c := command{data: cmd, done: done, anyLeader: true, auth: auth, recheck: recheck, fence: fence}
 	if len(cmd) > protocol.ForwardCommandBytesMax {
 		done(state.Result{}, 0, RejectedBy(fmt.Errorf("%w: it has %d bytes, at most %d can be forwarded", ErrRefused,
 			len(cmd), protocol.ForwardCommandBytesMax)))
-	} else if err := q.add(command{data: cmd, done: done, anyLeader: true, auth: auth, recheck: recheck}); err != nil {
+	} else if err := q.add(c); err != nil {
 		done(state.Result{}, 0, RejectedBy(err))
 	}
 }
@@ -117,7 +119,12 @@ func (q *Queue) add(c command) error {
 }
 
 // isOrphan says whether a command is only for this node, which does not lead.
-func (q *Queue) isOrphan(c *command) bool { return !c.anyLeader && !q.options.Leader.Get().Self }
+func (q *Queue) isOrphan(c *command) bool {
+	if c.fence != nil {
+		return q.options.Leader.Deposed(*c.fence)
+	}
+	return !c.anyLeader && !q.options.Leader.Get().Self
+}
 
 // Run takes commands to the leader until ctx ends. Commands that have not left by then are rejected.
 func (q *Queue) Run(ctx context.Context) {

@@ -39,7 +39,7 @@ func TestSubmitterAppendsPublishThatIsAlone(t *testing.T) {
 			var returned atomic.Bool
 			synctest.Wait()
 			running.Go(func() {
-				q.SubmitRechecked(auth, func() (propose.AuthVersion, bool) { return now, true }, cmd,
+				q.SubmitRechecked(auth, func() (propose.AuthVersion, bool) { return now, true }, nil, cmd,
 					func(_ state.Result, _ uint64, err error) {
 						if err == nil {
 							answers.Add(1)

@@ -230,11 +230,13 @@ func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponse
 	return api.Errorf(api.InvalidRecord, "%v", e)
 }
 
+var errFenced = apierror.New(protocol.CodeNotLeader, "this node has lost its leadership; connect again")
+
 // finish waits for all outcomes, and completes the answer. As in Kafka, a producer with acks=0 (silent) gets no answer,
 // and learns of an error by losing its connection.
 func (p *producing) finish(ctx context.Context, silent bool) error {
 	var first error
-	orderUnknown := false
+	orderUnknown, notLeader := false, false
 	gaps := api.ConnState[gaps](p.request)
 	for range cap(p.outcomes) {
 		select {
@@ -245,6 +247,7 @@ func (p *producing) finish(ctx context.Context, silent bool) error {
 				o.err = api.Abortable(o.err)
 			}
 			o.fill()
+			notLeader = notLeader || o.answer.ErrorCode == api.NotLeaderOrFollower
 			first = cmp.Or(first, o.err)
 		case <-ctx.Done():
 			return api.ErrNoAnswer
@@ -254,6 +257,11 @@ func (p *producing) finish(ctx context.Context, silent bool) error {
 	// This connection would give that answer for ever. On a new one, a client begins with its oldest batches.
 	if orderUnknown && !p.overflowed {
 		return errUnknownOrder
+	}
+
+	// Metadata may still name this node for a partition with assigned replicas. Only a new connection can write there.
+	if notLeader && kafkasession.IsFenced(p.caller) {
+		p.request.Defer(func() { p.request.Session.End(errFenced) })
 	}
 
 	if silent {
