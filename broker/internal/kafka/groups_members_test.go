@@ -125,16 +125,19 @@ func TestManageRemovesMembersOfOthers(t *testing.T) {
 	})
 }
 
-func TestRebalanceTimeoutHasALimit(t *testing.T) {
+// A client joins again only at its next poll. If it were removed earlier, it could never commit a long job.
+func TestRebalanceWaitsForTheWholePollInterval(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := start(t, 0, io.Discard)
 		slow, other := connect(t, c.Nodes["n1"], "ops", "g"), connect(t, c.Nodes["n1"], "ops", "g")
 		slow.session = 30 * time.Minute
 		want(t, slow.join("orders"), 0)
-		answer := other.beginJoin(t, 24*time.Hour)
-		time.Sleep(29 * time.Minute)
-		want(t, slow.heartbeat(), api.RebalanceInProgress)
+		answer := other.beginJoin(t, 41*time.Minute)
+		for range 2 {
+			time.Sleep(20 * time.Minute)
+			want(t, slow.heartbeat(), api.RebalanceInProgress)
+		}
 		time.Sleep(2 * time.Minute)
 		want(t, slow.heartbeat(), api.UnknownMemberID)
 		want(t, len(answer().Members), 1)

@@ -248,7 +248,7 @@ func (h *heartbeat) applyTo(info state.KafkaMember) state.KafkaMember {
 
 	info.SessionTimeoutMs = uint32(h.SessionTimeout.Milliseconds())
 	askedMs := uint32(max(h.RebalanceTimeoutMs, 0))
-	info.RebalanceTimeoutMs = min(cmp.Or(askedMs, info.RebalanceTimeoutMs, info.SessionTimeoutMs), rebalanceTimeoutMsMax)
+	info.RebalanceTimeoutMs = cmp.Or(askedMs, info.RebalanceTimeoutMs, info.SessionTimeoutMs)
 
 	return info
 }

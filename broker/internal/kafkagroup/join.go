@@ -55,7 +55,7 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 	}
 
 	j.ClientID = strings.Clone(codec.CutText(j.ClientID, state.KafkaNameBytesMax))
-	j.RebalanceTimeoutMs = min(cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs), rebalanceTimeoutMsMax)
+	j.RebalanceTimeoutMs = cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs)
 
 	waiting := make(chan answer, 1)
 	if err := c.do(name, func(ctx context.Context, g *group) error { return g.join(ctx, j, waiting) }); err != nil {

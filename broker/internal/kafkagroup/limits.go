@@ -19,10 +19,6 @@ const (
 	sessionTimeoutMin = time.Second
 	sessionTimeoutMax = 30 * time.Minute
 
-	// A longer rebalance timeout is shortened, not refused: it is max.poll.interval.ms, which many programs set as high as
-	// they can.
-	rebalanceTimeoutMsMax = 30 * 60 * 1000
-
 	groupBytesMax      = 10 << 20 // the members of a group
 	generationBytesMax = 15 << 20 // the same with their assignments, which must fit into one command
 	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without classic assignments
