@@ -166,7 +166,12 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 					patience += 5 * time.Second // It waits for the next leader.
 				}
 
-				if staysUntil(q, time.Now().Add(patience)) || staysUntil(q, time.Now().Add(time.Millisecond)) {
+				end := time.Now().Add(patience)
+				stayed := staysUntil(q, end)
+
+				// From then on, a new client is sent away at once.
+				time.Sleep(time.Until(end))
+				if stayed || staysUntil(q, time.Now().Add(time.Millisecond)) {
 					t.Errorf("a client stays with %T", q)
 				}
 			})
@@ -324,7 +329,7 @@ func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
 	})
 }
 
-// TestBatchesAfterALostOne: a follower loses a batch with its link to the leader, and forwards the later ones.
+// TestBatchesAfterALostOne: a follower loses a batch with its leader, and forwards the later ones to the next.
 // librdkafka 2.0 takes "out of order" after "unknown" for a fatal error.
 func TestBatchesAfterALostOne(t *testing.T) {
 	suite.Need(t, suite.Check)
@@ -343,11 +348,13 @@ func TestBatchesAfterALostOne(t *testing.T) {
 
 		want(0, 0)
 		c.Peers.Hold(follower.ID, leader.ID)
-		time.AfterFunc(100*time.Millisecond, func() { l.isolate("from " + follower.PeerAddr()) })
-		want(2, api.NotEnoughReplicasAfterAppend)
+		defer c.Peers.Release(follower.ID, leader.ID)
+		defer l.isolate("")
 
-		l.isolate("")
-		c.Peers.Release(follower.ID, leader.ID)
+		time.AfterFunc(100*time.Millisecond, func() { l.isolate(leader.PeerAddr()) })
+		want(2, api.NotEnoughReplicasAfterAppend)
+		time.Sleep(5 * time.Second) // The others elect a leader.
+
 		want(4, api.NotEnoughReplicas)
 		want(6, api.NotEnoughReplicas)
 		want(4, api.OutOfOrderSequenceNumber) // the producer has given the lost batch up

@@ -143,7 +143,7 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 			*answer = r.partition(p, o)
 		}
 
-		// Without a valid offset, most consumers go to the end. A queue would then delete all its jobs at their next commit.
+		// Without a valid offset, most clients go to the end. A queue would then delete all its jobs at their next commit.
 		// A monitor gets only what is committed, or it would report the queue's backlog as lag of every group.
 		first, isQueue := g.QueueStart(name, uint32(p))
 		if isQueue && mayBeConsumer {
