@@ -166,7 +166,12 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 					patience += 5 * time.Second // It waits for the next leader.
 				}
 
-				if staysUntil(q, time.Now().Add(patience)) || staysUntil(q, time.Now().Add(time.Millisecond)) {
+				end := time.Now().Add(patience)
+				stayed := staysUntil(q, end)
+
+				// From then on, a new client is sent away at once.
+				time.Sleep(time.Until(end))
+				if stayed || staysUntil(q, time.Now().Add(time.Millisecond)) {
 					t.Errorf("a client stays with %T", q)
 				}
 			})
@@ -324,7 +329,7 @@ func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
 	})
 }
 
-// TestBatchesAfterALostOne: a leader loses a batch with its leadership, and forwards the later ones to its successor.
+// TestBatchesAfterALostOne: a follower loses a batch with its leader, and forwards the later ones to the next.
 // librdkafka 2.0 takes "out of order" after "unknown" for a fatal error.
 func TestBatchesAfterALostOne(t *testing.T) {
 	suite.Need(t, suite.Check)
@@ -332,7 +337,8 @@ func TestBatchesAfterALostOne(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
 		leader := c.AwaitLeader()
-		k, other := kafkatest.Dial(t, leader, "a"), kafkatest.Dial(t, c.Followers()[0], "a")
+		follower := c.Followers()[0]
+		k := kafkatest.Dial(t, follower, "a")
 		want := func(sequence int32, code int16) {
 			t.Helper()
 			if a := produce(k, "t", numbered(1, sequence, values(2, 1)...)); a.ErrorCode != code {
@@ -341,13 +347,14 @@ func TestBatchesAfterALostOne(t *testing.T) {
 		}
 
 		want(0, 0)
-		l.isolate(leader.PeerAddr())
-		want(2, api.NotEnoughReplicasAfterAppend)
-		for produce(other, "other", plain(kmsg.Record{})).ErrorCode != 0 {
-			time.Sleep(100 * time.Millisecond)
-		}
+		c.Peers.Hold(follower.ID, leader.ID)
+		defer c.Peers.Release(follower.ID, leader.ID)
+		defer l.isolate("")
 
-		l.isolate("")
+		time.AfterFunc(100*time.Millisecond, func() { l.isolate(leader.PeerAddr()) })
+		want(2, api.NotEnoughReplicasAfterAppend)
+		time.Sleep(5 * time.Second) // The others elect a leader.
+
 		want(4, api.NotEnoughReplicas)
 		want(6, api.NotEnoughReplicas)
 		want(4, api.OutOfOrderSequenceNumber) // the producer has given the lost batch up
