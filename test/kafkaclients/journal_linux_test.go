@@ -18,6 +18,10 @@ type journal struct {
 
 	mu      sync.Mutex
 	records []passage // Guarded by mu. By number.
+
+	// Guarded by mu.
+	positions [driver.Partitions]int64 // the offset after the one that a Kafka client has read last
+	rewinds   int                      // how often it went back
 }
 
 // passage is the way of one record. A time is zero until its event has happened.
@@ -64,6 +68,23 @@ func (j *journal) noteRead(number int, partition int32) {
 		j.records[number].read = time.Now()
 		j.records[number].partition = partition
 	}
+}
+
+// notePosition notes an offset that a Kafka client has read.
+func (j *journal) notePosition(partition int32, offset int64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+
+	if offset < j.positions[partition] {
+		j.rewinds++
+	}
+	j.positions[partition] = offset + 1
+}
+
+func (j *journal) countRewinds() int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.rewinds
 }
 
 // note takes an event of a driver.
@@ -162,6 +183,9 @@ func (j *journal) report(from, to time.Time) string {
 	}
 	if unread := j.unread(); len(unread) > 0 {
 		text += fmt.Sprintf("; %d acknowledged records were not read", len(unread))
+	}
+	if rewinds := j.countRewinds(); rewinds > 0 {
+		text += fmt.Sprintf("; the reader went back %d times", rewinds)
 	}
 	if j.stalled {
 		text += "; it did not go on during the fault"

@@ -100,37 +100,28 @@ func java(t *testing.T, jars ...string) library {
 		t.Fatal(err)
 	}
 
-	l.command = slices.Concat([]string{"java"}, apachekafka.QuickJVM,
-		[]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-			"-cp", strings.Join(append(jars, classpath), ":"), "Driver"})
+	l.command = javaDriver(append(jars, classpath)...)
 	return l
 }
 
-// java31 returns a column that runs the driver of another with Java's client 3.1.
-func java31(t *testing.T, current library) library {
-	l := library{name: "java-3.1", missing: current.missing, staysAtLeader: true}
-	if l.missing != "" {
-		return l
-	}
-
-	jars, err := apachekafka.Compile(t.Context(), "driver/java31", t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	// The first jar that has a class provides it.
-	l.command = slices.Clone(current.command)
-	classpath := &l.command[slices.Index(l.command, "-cp")+1]
-	*classpath = jars + ":" + *classpath
-	return l
+func javaDriver(classpath ...string) []string {
+	return slices.Concat([]string{"java"}, apachekafka.QuickJVM,
+		[]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", strings.Join(classpath, ":"), "Driver"})
 }
 
 func aiokafka(t *testing.T) library {
-	const requirements = "driver/python/requirements.txt"
+	l := fromPyPI(t, "aio_kafka.py", "-r", "driver/python/requirements.txt")
+	l.name = "aiokafka"
+	l.commitsAlone = true
+	l.staysAtLeader = true
+	return l
+}
+
+// fromPyPI returns a Python driver, with the packages that the arguments of pip name.
+func fromPyPI(t *testing.T, script string, packages ...string) library {
 	dir := t.TempDir()
-	l := library{name: "aiokafka", missing: unlessRuns("python3-pip", python, "-m", "pip", "--version"),
-		command: []string{"env", "PYTHONPATH=" + dir, python, "-B", "driver/python/aio_kafka.py"}, commitsAlone: true,
-		staysAtLeader: true}
+	l := library{missing: unlessRuns("python3-pip", python, "-m", "pip", "--version"),
+		command: []string{"env", "PYTHONPATH=" + dir, python, "-B", "driver/python/" + script}}
 	if l.missing != "" {
 		return l
 	}
@@ -140,11 +131,12 @@ func aiokafka(t *testing.T) library {
 		t.Fatal(err)
 	}
 
+	// Built from source, confluent-kafka would use the system's librdkafka instead of its own.
+	packages = append([]string{"--no-deps", "--only-binary=:all:"}, packages...)
 	wheels := filepath.Join(cache, "waxwing-wheels")
-	install := []string{"-m", "pip", "install", "--no-deps", "--no-index", "--find-links", wheels, "--target", dir,
-		"-r", requirements}
+	install := append([]string{"-m", "pip", "install", "--no-index", "--find-links", wheels, "--target", dir}, packages...)
 	if exec.CommandContext(t.Context(), python, install...).Run() != nil {
-		mustRun(t, python, "-m", "pip", "download", "--no-deps", "--dest", wheels, "-r", requirements)
+		mustRun(t, python, append([]string{"-m", "pip", "download", "--dest", wheels}, packages...)...)
 		mustRun(t, python, install...)
 	}
 	return l
@@ -165,7 +157,7 @@ func kafkajs(t *testing.T) library {
 	return l
 }
 
-// platformatic is no column of the matrix: its driver can only join a group.
+// platformatic is no column of the matrix: its driver can only produce and join a group.
 func platformatic(t *testing.T) library {
 	dir := copyOf(t, "driver/platformatic")
 	l := library{name: "platformatic", command: []string{"node", filepath.Join(dir, "driver.js")},

@@ -30,6 +30,8 @@ type outage struct {
 	spreadReads bool
 	load        load
 
+	keepsPosition bool // a reader that checks leader epochs must not go back
+
 	prepare func(*trial)               // runs before the nodes start; may be nil
 	begin   func(*trial) (heal func()) // starts the fault
 	length  time.Duration              // the fault lasts at least this long, and then until all clients have gone on
@@ -173,7 +175,7 @@ func (tr *trial) run(o outage, columns []column) {
 
 	var table strings.Builder
 	for _, s := range services {
-		fmt.Fprintf(&table, "\n%-22s %s", s.name, s.report(began, ended))
+		fmt.Fprintf(&table, "\n%-30s %s", s.name, s.report(began, ended))
 		tr.brokers.judge(tr, o, s)
 	}
 	tr.Logf("the longest pause of the writer / of the reader, in seconds:%s", &table)
@@ -220,6 +222,12 @@ func (tr *trial) startLoad(l load) (stop func()) {
 
 func (tr *trial) kill() (heal func()) {
 	tr.cluster.Kill(tr.victim)
+	return func() { tr.brokers.start(tr, tr.victim) }
+}
+
+// stop ends the victim as an operator would.
+func (tr *trial) stop() (heal func()) {
+	tr.must(tr.cluster.Process(tr.victim).Stop(tr.ctx))
 	return func() { tr.brokers.start(tr, tr.victim) }
 }
 

@@ -76,6 +76,9 @@ func (waxwing) judge(tr *trial, o outage, s *service) {
 	if s.stuck {
 		tr.Errorf("%s did not go on after the fault", s.name)
 	}
+	if o.keepsPosition && s.library.checksEpochs && s.countRewinds() > 0 {
+		tr.Errorf("the reader of %s went back to offsets that it had read", s.name)
+	}
 	if unread := s.unread(); len(unread) > 0 {
 		tr.Errorf("the group of %s has not read %d acknowledged records, such as %d", s.name, len(unread), unread[0])
 	}

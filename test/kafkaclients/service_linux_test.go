@@ -74,11 +74,11 @@ func kafkaColumns(t *testing.T) []column {
 		return all[slices.IndexFunc(all, func(l library) bool { return l.name == name })]
 	}
 
-	currentJava := java(t)
 	return []column{
-		kafkaColumn("java", currentJava, driver.Job{}),
-		kafkaColumn("java-3.1", java31(t, currentJava), driver.Job{}),
+		kafkaColumn("java", java(t), driver.Job{}),
+		kafkaColumn("java-3.1", javaRelease(t, "3.1.2"), driver.Job{}),
 		kafkaColumn("librdkafka", named("confluent-kafka-go"), driver.Job{}),
+		kafkaColumn("librdkafka-2.6", confluentPythonRelease(t, "2.6.1"), driver.Job{}), // It needs a rising leader epoch.
 		kafkaColumn("franz-go", named("franz-go"), driver.Job{}),
 		kafkaColumn("franz-go-transactions", named("franz-go"), driver.Job{EachInTransaction: true, ReadCommitted: true}),
 		kafkaColumn("sarama", named("sarama"), driver.Job{}),
@@ -91,7 +91,12 @@ func kafkaColumn(name string, l library, job driver.Job) column {
 	start := func(tr *trial, s *service) func(context.Context) {
 		c := tr.newCell(tr.T, l, "")
 		c.topic = s.topic
-		c.onEvent = s.note
+		c.onEvent = func(e driver.Event) {
+			s.note(e)
+			if e.Kind == driver.Read {
+				s.notePosition(e.Partition, e.Offset)
+			}
+		}
 
 		job.Action = driver.Join
 		c.start("reader", job, driver.Record{})
@@ -99,7 +104,7 @@ func kafkaColumn(name string, l library, job driver.Job) column {
 		writer := c.start("writer", job, driver.Record{})
 
 		// These drivers wait for each answer. A queue in front of them would count as a pause on a slow machine.
-		oneAtATime := job.EachInTransaction || l.name == "kafkajs"
+		oneAtATime := job.EachInTransaction || l.name == "kafkajs" || l.name == "platformatic"
 
 		return func(context.Context) {
 			if oneAtATime && writer.count(driver.Answer) < len(writer.sent) {

@@ -54,9 +54,9 @@ type Job struct {
 	ShareGroup    bool  // franz-go uses a share group for Join
 	LastPartition int32 // Java, franz-go and confluent-kafka-go also Consume the partitions up to this one
 
-	// Defaults is for Produce and Join, in the drivers of Java, franz-go, sarama, KafkaJS and confluent-kafka-go. The
-	// client gets only the addresses, the certificate and the group, and a new group begins at the first record.
-	// Produce then leaves the choice of the partition to the library.
+	// Defaults is for Produce and Join, with every client but kcat. The client gets only the addresses, the certificate
+	// and the group, and a new group begins at the first record. Produce then leaves the choice of the partition to the
+	// library. kafka-go also waits for acknowledgements, which it does not by default.
 	Defaults bool
 	// EachInTransaction makes franz-go Produce each record in a transaction of its own. It needs Defaults.
 	EachInTransaction bool

@@ -10,15 +10,21 @@ import (
 )
 
 func segmentioProduce(job driver.Job) error {
+	transport := &kafka.Transport{TLS: tlsConfig(job)}
 	w := &kafka.Writer{Addr: kafka.TCP(job.Brokers...), Topic: job.Topic, RequiredAcks: kafka.RequireAll, Async: true,
-		Transport:   &kafka.Transport{TLS: tlsConfig(job), DialTimeout: driver.Timeout},
-		MaxAttempts: driver.Retries, ReadTimeout: driver.Timeout, WriteTimeout: driver.Timeout,
-		BatchTimeout: 50 * time.Millisecond,
+		Transport: transport,
 		Completion: func(messages []kafka.Message, err error) {
 			for _, m := range messages {
 				driver.PrintAnswer(m.WriterData.(int), m.Offset, err)
 			}
 		}}
+	if !job.Defaults {
+		transport.DialTimeout = driver.Timeout
+		w.MaxAttempts = driver.Retries
+		w.ReadTimeout = driver.Timeout
+		w.WriteTimeout = driver.Timeout
+		w.BatchTimeout = 50 * time.Millisecond
+	}
 
 	if err := w.Compression.UnmarshalText([]byte(job.Compression)); err != nil {
 		return err
@@ -35,9 +41,14 @@ func segmentioProduce(job driver.Job) error {
 }
 
 func segmentioRead(job driver.Job) error {
-	config := kafka.ReaderConfig{Brokers: job.Brokers, Topic: job.Topic, MaxWait: 2 * time.Second,
-		Dialer:         &kafka.Dialer{TLS: tlsConfig(job), Timeout: driver.Timeout},
-		SessionTimeout: driver.SessionTimeout, HeartbeatInterval: driver.Interval, CommitInterval: driver.Interval}
+	config := kafka.ReaderConfig{Brokers: job.Brokers, Topic: job.Topic, Dialer: &kafka.Dialer{TLS: tlsConfig(job)}}
+	if !job.Defaults {
+		config.MaxWait = 2 * time.Second
+		config.Dialer.Timeout = driver.Timeout
+		config.SessionTimeout = driver.SessionTimeout
+		config.HeartbeatInterval = driver.Interval
+		config.CommitInterval = driver.Interval
+	}
 	if job.Action == driver.Join {
 		config.GroupID = job.Topic
 	}

@@ -15,7 +15,7 @@ TIMEOUT_MS = 240_000
 def connect(kind, job, **settings):
     context = create_ssl_context(cafile=job["CA"], certfile=job["Cert"], keyfile=job["Key"])
     return kind(bootstrap_servers=job["Brokers"], security_protocol="SSL", ssl_context=context,
-                request_timeout_ms=TIMEOUT_MS, **settings)
+                **driver.unless_defaults(job, request_timeout_ms=TIMEOUT_MS), **settings)
 
 
 async def records():
@@ -33,7 +33,8 @@ def print_answer(number, sent):
 
 async def produce(job):
     codec = None if job["Compression"] == "none" else job["Compression"]
-    async with connect(AIOKafkaProducer, job, enable_idempotence=job["Idempotent"], compression_type=codec) as producer:
+    settings = driver.unless_defaults(job, enable_idempotence=job["Idempotent"], compression_type=codec)
+    async with connect(AIOKafkaProducer, job, **settings) as producer:
         async for number, record in records():
             try:
                 sent = await producer.send(job["Topic"], **record)
@@ -65,9 +66,10 @@ async def transact(job):
 
 async def read(job):
     joins = job["Action"] == "join"
+    timers = driver.unless_defaults(job, session_timeout_ms=6000, heartbeat_interval_ms=300,
+                                    auto_commit_interval_ms=300)
     consumer = connect(AIOKafkaConsumer, job, auto_offset_reset="earliest", group_id=job["Topic"] if joins else None,
-                       isolation_level="read_committed" if job["ReadCommitted"] else "read_uncommitted",
-                       session_timeout_ms=6000, heartbeat_interval_ms=300, auto_commit_interval_ms=300)
+                       isolation_level="read_committed" if job["ReadCommitted"] else "read_uncommitted", **timers)
     if joins:
         consumer.subscribe([job["Topic"]])
     else:

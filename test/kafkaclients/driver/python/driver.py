@@ -17,6 +17,11 @@ def run(**actions):
         raise
 
 
+def unless_defaults(job, **settings):
+    """Returns settings that differ from those of the library, if the job allows that."""
+    return {} if job["Defaults"] else settings
+
+
 def records():
     """Yields number, key, value, headers and time of each record to produce."""
     for number, line in enumerate(sys.stdin):

@@ -3,8 +3,7 @@
 import logging
 import ssl
 
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition
-from kafka.errors import NoBrokersAvailable, UnrecognizedBrokerVersion
+from kafka import KafkaConsumer, KafkaProducer, TopicPartition, errors
 
 import driver
 
@@ -27,6 +26,10 @@ class Context(ssl.SSLContext):
 
 
 def connect(kind, job, **settings):
+    if job["Defaults"]:
+        return kind(bootstrap_servers=job["Brokers"], security_protocol="SSL", ssl_cafile=job["CA"],
+                    ssl_certfile=job["Cert"], ssl_keyfile=job["Key"], **settings)
+
     context = Context(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(job["CA"])
     context.load_cert_chain(job["Cert"], job["Key"])
@@ -34,14 +37,15 @@ def connect(kind, job, **settings):
         try:
             return kind(bootstrap_servers=job["Brokers"], security_protocol="SSL", ssl_context=context,
                         api_version_auto_timeout_ms=TIMEOUT_MS, **settings)
-        except (NoBrokersAvailable, UnrecognizedBrokerVersion) as error:  # a handshake took too long
+        except (errors.NoBrokersAvailable, errors.UnrecognizedBrokerVersion) as error:  # a handshake took too long
             driver.print_error(error)
 
 
 def produce(job):
-    producer = connect(KafkaProducer, job, retries=100_000, max_in_flight_requests_per_connection=1, linger_ms=5,
-                       request_timeout_ms=TIMEOUT_MS, max_block_ms=TIMEOUT_MS,
-                       compression_type=None if job["Compression"] == "none" else job["Compression"])
+    codec = None if job["Compression"] == "none" else job["Compression"]
+    settings = driver.unless_defaults(job, retries=100_000, max_in_flight_requests_per_connection=1, linger_ms=5,
+                                      request_timeout_ms=TIMEOUT_MS, max_block_ms=TIMEOUT_MS, compression_type=codec)
+    producer = connect(KafkaProducer, job, **settings)
     for number, key, value, headers, time_ms in driver.records():
         sent = producer.send(job["Topic"], key=key, value=value, headers=headers, timestamp_ms=time_ms)
         sent.add_callback(lambda n, answer: driver.print_answer(n, answer.offset, None), number)
@@ -57,8 +61,9 @@ def consume(job):
 
 
 def join(job):
-    consumer = connect(KafkaConsumer, job, auto_offset_reset="earliest", group_id=job["Topic"],
-                       session_timeout_ms=6000, heartbeat_interval_ms=300, auto_commit_interval_ms=300)
+    timers = driver.unless_defaults(job, session_timeout_ms=6000, heartbeat_interval_ms=300,
+                                    auto_commit_interval_ms=300)
+    consumer = connect(KafkaConsumer, job, auto_offset_reset="earliest", group_id=job["Topic"], **timers)
     consumer.subscribe([job["Topic"]])
     read(consumer)
 
