@@ -27,6 +27,8 @@ type conn struct {
 	tls    *tls.Conn
 	queue  chan *exchange
 
+	produces pendingProduces
+
 	// Owned by readLoop.
 	running            <-chan struct{} // closed when the last request is complete; nil if that request is pipelined
 	requests, received uint64
@@ -43,6 +45,7 @@ type exchange struct {
 	subject     string // see subjectOf
 	answer      kmsg.Response
 	finish      func() error // completes answer; nil if it is complete already
+	isProduce   bool         // it counts in conn.produces
 }
 
 func newConn(s *Server, raw net.Conn, t *tls.Conn, opened *mux.Session) *conn {
@@ -52,7 +55,7 @@ func newConn(s *Server, raw net.Conn, t *tls.Conn, opened *mux.Session) *conn {
 
 // run serves the connection until it or ctx ends.
 func (c *conn) run(ctx context.Context) {
-	stop := context.AfterFunc(ctx, func() { c.Session.End(apierror.ErrShutdown) })
+	stop := context.AfterFunc(ctx, c.shutdown)
 	defer stop()
 
 	context.AfterFunc(c.Session.Context(), c.close)

@@ -212,6 +212,11 @@ func (c *conn) read(h header, e *exchange) error {
 		c.served = true
 	}
 
+	e.isProduce = h.key == kmsg.Produce
+	if e.isProduce && !c.produces.add() {
+		return apierror.ErrShutdown
+	}
+
 	c.start(call.Handler, e, req, entries)
 	return nil
 }

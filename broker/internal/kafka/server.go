@@ -52,8 +52,8 @@ func New(o Options) *Server {
 	return s
 }
 
-// Serve accepts connections from a plain listener until ctx ends or the listener fails. Then it closes the listener and
-// all connections, and waits for them.
+// Serve accepts connections from a plain listener until ctx ends or the listener fails. Then it closes the listener,
+// drains and closes all connections, and waits for them.
 //
 // While the node serves no clients, its port is closed. Kafka's protocol cannot tell a client to stay away, and
 // franz-go keeps a coordinator for as long as it can connect to it.

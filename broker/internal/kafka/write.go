@@ -34,6 +34,9 @@ func (c *conn) writeLoop() {
 			c.Session.End(cmp.Or(apierror.As(err), apierror.Invalid("%v", err)))
 		}
 		e.request.Close()
+		if e.isProduce {
+			c.produces.done()
+		}
 	}
 }
 
