@@ -145,7 +145,7 @@ test: report ## the README's second command, with the suite check; the tests mus
 
 texts: report ## the tests of pages and tables that the suite check lacks
 	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(TEXTS))$$' ./test/e2e ./broker/integration
-	$(TEST) -C test/kafkaclients -run '^TestThePageListsTheDifferences$$' ./oracle
+	$(TEST) -C test/kafkaclients -run '^(TestThePageListsTheDifferences|TestGuideListsTheTestedReleases)$$' . ./oracle
 
 smoke: report
 	WAXWING_SUITE=full $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./test/e2e
@@ -247,7 +247,7 @@ test-release: ## builds the release twice, installs it, and runs the workflows i
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
 	WAXWING_SUITE=nightly $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
 
-kafka-clients: report ## the matrix of Kafka clients, and the whole test suite of franz-go
+kafka-clients: report ## the matrix of Kafka clients, their releases, and the whole test suite of franz-go
 	$(call test_module,test/kafkaclients,nightly)
 
 kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, and the examples in Rust and .NET

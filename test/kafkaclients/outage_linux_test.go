@@ -134,8 +134,15 @@ func (tr *trial) run(o outage, columns []column) {
 	var services []*service
 	for _, c := range columns {
 		tr.Run(c.name, func(t *testing.T) { c.library.need(t, "outage") }) // This reports a client that is missing.
-		if c.library.missing == "" {
-			services = append(services, tr.startService(c))
+		if c.library.missing != "" {
+			continue
+		}
+
+		// Services start one after the other, because many starting processes would starve the nodes.
+		s := tr.startService(c)
+		services = append(services, s)
+		if tr.awaitAll([]*service{s}, goOnPatience, func(s *service) bool { return len(s.acknowledged()) > 0 }) != nil {
+			tr.Fatalf("%s does not write before the fault", s.name)
 		}
 	}
 	for _, s := range tr.awaitServices(services, goOnPatience) {
