@@ -73,6 +73,8 @@ def read(consumer):
         try:
             for m in consumer:
                 driver.print_read(m.partition, m.offset, m.key, m.value, m.headers, m.timestamp)
+        except errors.KafkaConnectionError as error:  # kafka-python 3.0 passes some of these on to the program.
+            driver.print_error(error)
         except ValueError as error:
             # kafka-python 2.0 trips once over a connection that was closed while it had something to send.
             if "Invalid file object" not in str(error):
