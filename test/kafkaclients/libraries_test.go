@@ -134,7 +134,8 @@ func fromPyPI(t *testing.T, script string, packages ...string) library {
 	// Built from source, confluent-kafka would use the system's librdkafka instead of its own.
 	packages = append([]string{"--no-deps", "--only-binary=:all:"}, packages...)
 	wheels := filepath.Join(cache, "waxwing-wheels")
-	install := append([]string{"-m", "pip", "install", "--no-index", "--find-links", wheels, "--target", dir}, packages...)
+	install := []string{"-m", "pip", "install", "--no-index", "--find-links", wheels, "--target", dir}
+	install = append(install, packages...)
 	if exec.CommandContext(t.Context(), python, install...).Run() != nil {
 		mustRun(t, python, append([]string{"-m", "pip", "download", "--dest", wheels}, packages...)...)
 		mustRun(t, python, install...)

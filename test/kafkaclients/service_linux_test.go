@@ -78,7 +78,7 @@ func kafkaColumns(t *testing.T) []column {
 		kafkaColumn("java", java(t), driver.Job{}),
 		kafkaColumn("java-3.1", javaRelease(t, "3.1.2"), driver.Job{}),
 		kafkaColumn("librdkafka", named("confluent-kafka-go"), driver.Job{}),
-		kafkaColumn("librdkafka-2.6", confluentPythonRelease(t, "2.6.1"), driver.Job{}), // It needs a rising leader epoch.
+		kafkaColumn("librdkafka-2.6", confluentPythonRelease(t, "2.6.1"), driver.Job{}), // needs a rising epoch
 		kafkaColumn("franz-go", named("franz-go"), driver.Job{}),
 		kafkaColumn("franz-go-transactions", named("franz-go"), driver.Job{EachInTransaction: true, ReadCommitted: true}),
 		kafkaColumn("sarama", named("sarama"), driver.Job{}),
