@@ -30,6 +30,8 @@ type outage struct {
 	spreadReads bool
 	load        load
 
+	keepsPosition bool // a reader that checks leader epochs must not go back
+
 	prepare func(*trial)               // runs before the nodes start; may be nil
 	begin   func(*trial) (heal func()) // starts the fault
 	length  time.Duration              // the fault lasts at least this long, and then until all clients have gone on
@@ -132,8 +134,15 @@ func (tr *trial) run(o outage, columns []column) {
 	var services []*service
 	for _, c := range columns {
 		tr.Run(c.name, func(t *testing.T) { c.library.need(t, "outage") }) // This reports a client that is missing.
-		if c.library.missing == "" {
-			services = append(services, tr.startService(c))
+		if c.library.missing != "" {
+			continue
+		}
+
+		// Services start one after the other, because many starting processes would starve the nodes.
+		s := tr.startService(c)
+		services = append(services, s)
+		if tr.awaitAll([]*service{s}, goOnPatience, func(s *service) bool { return len(s.acknowledged()) > 0 }) != nil {
+			tr.Fatalf("%s does not write before the fault", s.name)
 		}
 	}
 	for _, s := range tr.awaitServices(services, goOnPatience) {
@@ -173,7 +182,7 @@ func (tr *trial) run(o outage, columns []column) {
 
 	var table strings.Builder
 	for _, s := range services {
-		fmt.Fprintf(&table, "\n%-22s %s", s.name, s.report(began, ended))
+		fmt.Fprintf(&table, "\n%-30s %s", s.name, s.report(began, ended))
 		tr.brokers.judge(tr, o, s)
 	}
 	tr.Logf("the longest pause of the writer / of the reader, in seconds:%s", &table)
@@ -220,6 +229,12 @@ func (tr *trial) startLoad(l load) (stop func()) {
 
 func (tr *trial) kill() (heal func()) {
 	tr.cluster.Kill(tr.victim)
+	return func() { tr.brokers.start(tr, tr.victim) }
+}
+
+// stop ends the victim as an operator would.
+func (tr *trial) stop() (heal func()) {
+	tr.must(tr.cluster.Process(tr.victim).Stop(tr.ctx))
 	return func() { tr.brokers.start(tr, tr.victim) }
 }
 
