@@ -214,7 +214,8 @@ func TestPrometheus(t *testing.T) {
 		rules[r.Alert] = r.Expr
 		for _, name := range regexp.MustCompile(`waxwing_\w+(\{.*?\})?`).FindAllString(r.Expr, -1) {
 			if !unknownHere(t, name) {
-				m.await(name) // otherwise a misspelt rule would count as silent
+				// Otherwise a misspelt rule would count as silent. Only Kubernetes sets the label service.
+				m.await(strings.TrimSuffix(name, `{service!=""}`))
 			}
 		}
 		if !slices.Contains(ofTheMachine, r.Alert) {

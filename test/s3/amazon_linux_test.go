@@ -78,7 +78,7 @@ func TestCommandsOutlastAnOverloadedStore(t *testing.T) {
 		if !r.URL.Query().Has("list-type") {
 			sent = min(sent, 100)
 		}
-		w.Write(whole.Body.Bytes()[:sent])
+		_, _ = w.Write(whole.Body.Bytes()[:sent])
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	}

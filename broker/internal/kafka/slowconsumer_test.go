@@ -295,7 +295,7 @@ func TestSlowUploadsLeaveRoomForOtherConnections(t *testing.T) {
 			r, err := http.NewRequestWithContext(t.Context(), "POST", h.URL+"/v1/topics/t/records", body)
 			must(t, err)
 			r.ContentLength = 500_000
-			go h.Transport.RoundTrip(r)
+			go func() { _, _ = h.Transport.RoundTrip(r) }() // It ends with the test.
 			synctest.Wait()
 		}
 

@@ -39,7 +39,7 @@ func (p *padder) pad(to raft.ServerID, request *raft.AppendEntriesRequest) {
 
 // unpadded returns a copy of a request without padding.
 func unpadded(request raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
-	request.Leader = request.Addr
+	request.Leader = request.Addr //nolint:staticcheck // raft still fills this field, and pad replaces it
 	return &request
 }
 
