@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"sync"
 	"time"
@@ -73,6 +74,10 @@ func (c *conn) run(ctx context.Context) {
 
 	close(c.queue)
 	writer.Wait()
+	if fail == apierror.ErrShutdown {
+		_, _ = io.Copy(io.Discard, c.tls) // It ends when the client or shutdown closes the connection.
+	}
+
 	c.Session.End(fail)
 	if why := apierror.As(context.Cause(c.Session.Context())); why != nil && why != apierror.ErrShutdown {
 		c.Caller().LogClosed(why, api.Temporary(why)) // the client only sees that the connection is closed
