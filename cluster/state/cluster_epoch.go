@@ -16,8 +16,10 @@ func (v *View) NextEpoch(now time.Time, least Epoch) Epoch {
 	clock := max(int64(now.Sub(epochZero)/time.Second), int64(FirstEpoch))
 
 	own := int64(v.KafkaLeaderEpoch()) + 1
-	if int64(v.epoch) > clock {
-		own = roundUpEpoch(own) + max(now.UnixMilli()-v.timeMs, 0)/1000
+	if n := len(v.ancestors); int64(v.epoch) > clock && n > 0 {
+		// All backups of this epoch count from the same time, so a later restore gets more, whichever it takes.
+		beganMs := max(v.ancestors[n-1].TimeMs, epochZero.UnixMilli())
+		own = max(own, roundUpEpoch(int64(v.epoch)+1)+max(now.UnixMilli()-beganMs, 0)/1000)
 	}
 
 	// least is just above the first leader epoch of another cluster. Nobody knows that cluster's last one.

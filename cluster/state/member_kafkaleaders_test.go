@@ -52,9 +52,9 @@ func TestNextEpochExceedsTheFastestLeaderChanges(t *testing.T) {
 		}
 
 		first := backup.NextEpoch(c.now, 0)
-		again := backup.NextEpoch(c.now.Add(time.Minute), 0)
+		again := c.View().NextEpoch(c.now.Add(time.Minute), 0)
 		if first <= lost || again < first+60 {
-			t.Errorf("the lost tail has epoch %d, a restore %d, and another one a minute later %d", lost, first, again)
+			t.Errorf("the lost tail has epoch %d, a restore %d, and one of a newer backup a minute later %d", lost, first, again)
 		}
 	}
 }
