@@ -170,5 +170,9 @@ func TestConsumerTakenForMonitorCannotCommitPastJobs(t *testing.T) {
 		atEnd := isolatedFetch("jobs", 3, 0)
 		kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, w.Leader(), "app"), atEnd)
 		want(t, m.commit("jobs", 3, ""), api.UnknownMemberID)
+
+		// What another instance reads says nothing about this one.
+		kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, w.Leader(), "app"), isolatedFetch("jobs", 0, 0))
+		want(t, m.commit("jobs", 3, ""), api.UnknownMemberID)
 	})
 }

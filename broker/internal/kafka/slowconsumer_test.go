@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client"
@@ -196,6 +199,70 @@ func TestLargeRecordsWaitForTheBudget(t *testing.T) {
 			})
 		})
 	}
+}
+
+// withFullBudget has a record in the topic large that must wait, and one in the topic small that need not.
+func withFullBudget(t *testing.T, test func(t *testing.T, s *scene, free func())) {
+	withScene(t, withMemory(256<<20), func(t *testing.T, s *scene) {
+		s.fill("large", 1_000_000, 1)
+		s.fill("small", 1000, 1)
+		stalled := s.stall("kafka", "large", 12)
+		test(t, s, func() {
+			var reading sync.WaitGroup
+			for _, receive := range stalled {
+				reading.Go(receive)
+			}
+			reading.Wait()
+		})
+	})
+}
+
+func TestWaitingRecordHoldsUpNoOtherPartition(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withFullBudget(t, func(t *testing.T, s *scene, free func()) {
+		q := fetchRequest(0, 10_000, "large", "small")
+		q.MinBytes = 1
+		q.MaxWaitMillis = 1000
+		k := kafkatest.Dial(t, s.Nodes["n1"], sharedIdentity)
+		for range 2 {
+			parts := partsOf(t, kafkatest.Do[*kmsg.FetchResponse](k, q))
+			if len(parts[0].records) > 0 || len(parts[1].records) == 0 {
+				t.Errorf("a fetch has %d large and %d small records", len(parts[0].records), len(parts[1].records))
+			}
+		}
+
+		sub, err := s.Native(sharedIdentity).Subscribe(t.Context(),
+			client.SubscribeOptions{Topics: []string{"large", "small"}, From: client.Earliest()})
+		must(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		for seen := map[string]bool{}; len(seen) < 2; {
+			m, err := sub.Next(ctx)
+			must(t, err)
+			if len(seen) == 0 {
+				free()
+			}
+			seen[m.Topic] = true
+		}
+	})
+}
+
+func TestJobThatWaitsForTheBudgetUsesNoAttempt(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withFullBudget(t, func(t *testing.T, s *scene, free func()) {
+		_, err := s.native.Groups().Create(t.Context(), "g",
+			client.GroupSpec{Topics: []string{"large"}, AckWait: time.Second, MaxDeliver: 2}, client.Earliest())
+		must(t, err)
+
+		h := webtest.Dial(t, s.Nodes["n1"], sharedIdentity)
+		var taken struct{ Records []struct{ Offset int } }
+		h.Do("POST", "/v1/groups/g/take?wait=8s", "").Want(200).Decode(&taken)
+		want(t, len(taken.Records), 0)
+
+		free()
+		h.Do("POST", "/v1/groups/g/take?wait=15s", "").Want(200).Decode(&taken)
+		want(t, len(taken.Records), 1)
+	})
 }
 
 // A batch that unpacks to more than a share is delivered in pieces, and no record is lost or repeated.

@@ -60,7 +60,7 @@ type Fetched struct {
 
 	id      topic.PartitionID
 	inQueue bool
-	blocked bool          // The next record is a job that the caller may not read.
+	blocked bool          // The next record is a job that the caller may not read, or the budget has no room for it.
 	first   topic.Offset  // where reading begins: Offset or, in a queue, Low if that is later
 	next    topic.Offset  // the offset at which reading continues
 	until   topic.Offset  // where reading stops: End or Stable
@@ -209,11 +209,8 @@ func (f *fetching) enough() bool {
 	if f.cost.bytes >= f.MinBytes {
 		return true
 	}
-
-	// If not even the first record had room, wait for that. kafka-go takes an early empty answer for a broken connection.
-	hasRead := f.scanned > 0 && (f.cost.records > 0 || !f.full)
 	return slices.ContainsFunc(f.Parts, func(p FetchPart) bool {
-		stoppedEarly := hasRead && p.next < p.until && !p.blocked // More records exist than the attempt could return.
+		stoppedEarly := f.scanned > 0 && p.next < p.until && !p.blocked // More records exist than the attempt could return.
 		return p.Fail != nil || p.Route.leaves() || stoppedEarly
 	})
 }

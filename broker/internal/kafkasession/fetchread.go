@@ -278,7 +278,10 @@ func (f *fetching) encodeBatch(p *FetchPart, buf *session.ReadBuffer, maxBytes i
 		recordBytes := rest - len(records.Rest())
 		if f.cost.records == 0 {
 			limit = math.MaxInt
-			f.full = !buf.Admit(recordBytes)
+			if !buf.Admit(recordBytes) {
+				p.blocked = true
+				return false, nil
+			}
 		} else {
 			f.full = recordBytes > room
 		}

@@ -11,8 +11,8 @@ import (
 )
 
 // ErrForeignPosition is the refusal of KnownTopics.Check.
-var ErrForeignPosition = errors.New("the position may be from a removed topic of this name, and would delete unread " +
-	"jobs; restart the consumer, or to skip jobs, first reset the group to the earliest offset")
+var ErrForeignPosition = errors.New("the position would delete unread jobs, and may be from a removed topic of this " +
+	"name; restart the consumer, or first reset the group to the earliest offset")
 
 // knownPartitionsMax limits what KnownTopics remembers for one connection.
 const knownPartitionsMax = 512
@@ -23,6 +23,10 @@ const knownPartitionsMax = 512
 type KnownTopics struct {
 	seed      maphash.Seed
 	createdMs map[uint64]int64 // by a hash of group, topic and partition; a restored topic keeps this time
+
+	// TakenForMonitor says that OffsetFetch has withheld a queue's start from this connection. If it is a consumer after
+	// all, it may have started at the end.
+	TakenForMonitor bool
 }
 
 type groupPartition struct {
@@ -49,7 +53,7 @@ func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset,
 		return nil
 	case known && t.CreatedMs != createdMs:
 		return ErrForeignPosition
-	case known || !g.beginsPastUnreadJobs(id, offset):
+	case known || !k.beginsPastUnreadJobs(g, id, offset):
 		return nil
 	case !g.caller.Node.Replica.IsLeader(): // Clients fetch from the leader, so no other node can judge this.
 		return kafkagroup.ErrNotCoordinator
@@ -64,7 +68,7 @@ func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset,
 	if fail := g.catchUp(); fail != nil {
 		return fail
 	}
-	if g.beginsPastUnreadJobs(id, offset) {
+	if k.beginsPastUnreadJobs(g, id, offset) {
 		return ErrForeignPosition
 	}
 
@@ -74,7 +78,7 @@ func (k *KnownTopics) Check(g *Group, id topic.PartitionID, offset topic.Offset,
 // beginsPastUnreadJobs reports whether an offset would be the group's first in a partition, and would delete jobs that
 // the caller's identity is not known to have fetched. Removing a topic removes its offsets, so this recognises an old
 // position on any connection.
-func (g *Group) beginsPastUnreadJobs(id topic.PartitionID, offset topic.Offset) bool {
+func (k *KnownTopics) beginsPastUnreadJobs(g *Group, id topic.PartitionID, offset topic.Offset) bool {
 	stored, _ := g.Stored()
 	if _, committed := stored.Offset(id); committed {
 		return false
@@ -85,7 +89,7 @@ func (g *Group) beginsPastUnreadJobs(id topic.PartitionID, offset topic.Offset) 
 	deletes := exists && offset > p.Low && session.EmptyingQueue.Decide(c.Subject(), p.Topic).Allow
 
 	_, fromStart := c.Account.HasFetched(id)
-	return deletes && !fromStart
+	return deletes && (!fromStart || k.TakenForMonitor)
 }
 
 // lookup returns the key of a partition, and its topic or nil.

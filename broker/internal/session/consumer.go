@@ -44,6 +44,8 @@ type consumer struct {
 	attachedUnder uint64           // the version of the policy under which attach has succeeded
 	attachedSpec  *state.GroupSpec // the settings of the group at that time
 	damage        damage
+	recheck       *time.Timer // see awaitsBudget
+	oversized     int         // the size of the oldest lease's next record, if the identity had no room for it
 
 	sending sync.Mutex // keeps the client's settlements in order
 
@@ -181,9 +183,10 @@ func (c *consumer) runOnce() *apierror.Error {
 	for {
 		// A recall must reach the client even if there is no room for records.
 		c.sendRecall()
-		if c.full || !c.caller.needsNoWait(c.caller.commandWait()) || !c.mayDeliver() {
+		if c.full || !c.caller.needsNoWait(c.caller.commandWait()) || c.awaitsBudget() || !c.mayDeliver() {
 			return nil
 		}
+		c.oversized = 0
 
 		// Make the reader before the check, so that its InForce also notices a change of the right to the group.
 		c.reader = c.caller.NewReader(policy.Consume)
@@ -242,11 +245,27 @@ func (c *consumer) awaitDownload(leased *pendingLease, registration group.Regist
 	}
 }
 
-// giveBackThrottled gives the unsent leases back once the oldest has waited for a quota for a quarter of its
-// time. If they expired here, they would count as failed deliveries. The coordinator leases them again. A member with a
-// buffer gets a recall instead.
+// awaitsBudget reports whether the identity has no room for the member's next delivery. That wait has no known end, so
+// a timer then lets giveBackThrottled run before the leases expire.
+func (c *consumer) awaitsBudget() bool {
+	if c.share.hasRoomFor(c.oversized) {
+		return false
+	}
+
+	if c.recheck == nil {
+		c.recheck = time.AfterFunc(c.ackWait()/4, c.Signal)
+	} else {
+		c.recheck.Reset(c.ackWait() / 4)
+	}
+	return true
+}
+
+// giveBackThrottled gives the unsent leases back once the oldest has waited for a quota or the identity's budget for a
+// quarter of its time. If they expired here, they would count as failed deliveries. The coordinator leases them again.
+// A member with a buffer gets a recall instead.
 func (c *consumer) giveBackThrottled() {
-	if c.buffers || c.caller.rates().read.Bytes == 0 && c.caller.commandWait() == 0 {
+	hasQuota := c.caller.rates().read.Bytes > 0 || c.caller.commandWait() > 0
+	if c.buffers || !hasQuota && c.share.hasRoomFor(c.oversized) {
 		return
 	}
 
@@ -258,6 +277,7 @@ func (c *consumer) giveBackThrottled() {
 		old = c.leases
 		from = c.membership.registration
 		c.leases = nil
+		c.oversized = 0
 	}
 	c.mu.Unlock()
 
@@ -350,6 +370,7 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 
 		count, bytes := c.piece(&b, leased)
 		if !buf.Admit(bytes) { // The rest of the lease waits until the identity has room for it.
+			c.oversized = bytes
 			break
 		}
 		if fail = c.reader.Unpack(&b); fail != nil {

@@ -52,6 +52,7 @@ func (s *subscription) runOnce() *apierror.Error {
 			return fail
 		}
 
+		s.resumeOversized()
 		buf := s.share.AcquireBuffer(s.ctx)
 		if buf == nil {
 			return nil
@@ -70,6 +71,16 @@ func (s *subscription) runOnce() *apierror.Error {
 		}
 	}
 	return nil
+}
+
+// resumeOversized queues the cursors again whose batches the identity has room for now.
+func (s *subscription) resumeOversized() {
+	for cur, bytes := range s.oversized {
+		if cur.removed || s.share.hasRoomFor(bytes) {
+			delete(s.oversized, cur)
+			s.enqueue(cur)
+		}
+	}
 }
 
 // await queues the cursor once its partition has a new record.
@@ -137,8 +148,8 @@ func (s *subscription) serve(buf *ReadBuffer) (served bool, fail *apierror.Error
 			s.await(cur)
 			continue
 		}
-		if !buf.Admit(len(part.Batches)) { // The batches are read again when the identity has room for them.
-			s.await(cur)
+		if !buf.Admit(len(part.Batches)) {
+			s.oversized[cur] = len(part.Batches)
 			break
 		}
 		if len(part.Batches) > DeliverBytes { // A large batch may need a whole frame, so send the others first.

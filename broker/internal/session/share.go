@@ -27,8 +27,7 @@ type Share struct {
 	unsent *Unsent
 
 	held    atomic.Int64
-	wanted  atomic.Int64 // the size of the delivery that ReadBuffer.Admit has refused, or 0
-	waiting atomic.Bool  // The caller is woken when held falls.
+	waiting atomic.Bool // The caller is woken when held falls.
 }
 
 // NewShare returns an empty share. Close it once nothing delivers to it any more.
@@ -90,7 +89,13 @@ func (s *Share) DeliveryBytes() int {
 func (s *Share) HasRoom() bool {
 	return s.caller.withinReadQuota() && s.caller.Output.HasRoom() &&
 		s.check(func() bool { return s.Room() > 0 }) &&
-		s.unsent.below(&s.unsent.deliveries, s, s.wanted.Load())
+		s.hasRoomFor(0)
+}
+
+// hasRoomFor reports whether the identity has room for a delivery of this size, which cannot be split. If not, the
+// caller's streams are woken when it has.
+func (s *Share) hasRoomFor(bytes int) bool {
+	return s.unsent.below(&s.unsent.deliveries, s, int64(bytes))
 }
 
 // hasRoomForAnswers reports whether another request may be read. If not, the caller is woken when it may. One
@@ -158,21 +163,21 @@ func (s *Share) AcquireBuffer(ctx context.Context) *ReadBuffer {
 		return nil
 	}
 
-	s.wanted.Store(0)
 	b := readBuffers.Get().(*ReadBuffer)
 	*b = ReadBuffer{Bytes: b.Bytes[:0], share: s, reserved: reserved}
 	return b
 }
 
 // Admit reports whether a record or a batch may be delivered. It cannot be split, so it may exceed the share. After
-// false, HasRoom is false until the identity has room for that size, and the caller is woken then.
+// false, the caller is woken once the identity has room for that size. Smaller deliveries may pass meanwhile.
 func (b *ReadBuffer) Admit(bytes int) bool {
 	u, size := b.share.unsent, int64(bytes)
 	for {
 		held := u.held.Load()
 		if !u.fits(held, size) {
-			b.share.wanted.Store(size)
-			u.below(&u.deliveries, b.share, size)
+			if b.share.hasRoomFor(bytes) {
+				continue
+			}
 			return false
 		}
 

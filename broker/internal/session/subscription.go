@@ -36,6 +36,7 @@ type subscription struct {
 	denied       bool              // the policy has left out a topic, which another policy may allow
 	leftOut      int               // partitions left out by the identity's limit
 	pause        time.Duration     // how long to wait after the current delivery; see storage.Log.PaceRead
+	oversized    map[*cursor]int   // the size of the batches that wait until the identity has room for them
 
 	mu      sync.Mutex
 	ready   []*cursor // Guarded by mu. Cursors with records, each once, served from the front.
@@ -69,8 +70,8 @@ type cursor struct {
 func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern) *subscription {
 	s := &subscription{
 		stream: stream{caller: c}, patterns: patterns, onlyPartition: -1,
-		cursors: map[cursorKey]*cursor{},
-		bytes:   clampCredit(m.CreditBytes), records: clampCredit(m.CreditRecords),
+		cursors: map[cursorKey]*cursor{}, oversized: map[*cursor]int{},
+		bytes: clampCredit(m.CreditBytes), records: clampCredit(m.CreditRecords),
 	}
 	if m.HasPartition {
 		s.onlyPartition = int64(m.OnlyPartition)

@@ -113,6 +113,9 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 		if _, idle := t.current(); idle && waited == nil {
 			return t.damage.last
 		}
+		if waited == nil && t.awaitsBudget() {
+			return nil
+		}
 
 		select {
 		case <-t.wake:

@@ -89,11 +89,15 @@ func (u *Unsent) below(threshold *sendThreshold, s *Share, wanted int64) bool {
 	if threshold.waiting == nil {
 		threshold.waiting = map[*Share]int64{}
 	}
-	if _, waits := threshold.waiting[s]; !waits {
+
+	// Several streams of a share may wait. After a wake-up, each asks again.
+	least, waits := threshold.waiting[s]
+	if !waits {
+		least = wanted
 		threshold.waits.Begin()
 	}
 
-	threshold.waiting[s] = wanted
+	threshold.waiting[s] = min(least, wanted)
 	threshold.leastWanted = min(threshold.leastWanted, wanted)
 	threshold.waiters.Store(int32(len(threshold.waiting)))
 	u.pool.await(u)

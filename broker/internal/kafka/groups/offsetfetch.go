@@ -151,8 +151,11 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 		}
 
 		// If a consumer was mistaken for a monitor, its first commit is still checked for skipped jobs.
-		if int(p) < len(ids) && (mayBeConsumer || !isQueue) {
-			api.ConnState[kafkasession.KnownTopics](r.size.request).Note(g, id)
+		known := api.ConnState[kafkasession.KnownTopics](r.size.request)
+		if isQueue && !mayBeConsumer {
+			known.TakenForMonitor = true
+		} else if int(p) < len(ids) {
+			known.Note(g, id)
 		}
 		r.refuseUnstable(stored, id, answer)
 	}
