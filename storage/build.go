@@ -72,7 +72,7 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 
 // emptyBuilder returns the builder of a segment that has no directory and no database yet.
 func (l *Log) emptyBuilder(id plan.ID) *builder {
-	d := freeFolder(l.options.Dir, id)
+	d := l.freeFolder(id)
 	b := &builder{seg: newSegment(d.path(l.options.Dir), d), panicsBefore: guard.Recovered()}
 	b.seg.extents = map[topic.PartitionID]*Extent{}
 	b.seg.buildCipher = l.options.Keys.NewCipher()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -43,9 +44,11 @@ func parseFolder(name string) (d folder, ok bool) {
 }
 
 // freeFolder returns an unused folder for a segment. The caller holds Log.space until the folder exists.
-func freeFolder(root string, id plan.ID) folder {
+func (l *Log) freeFolder(id plan.ID) folder {
 	for d := (folder{ID: id}); ; d.copy++ {
-		if _, err := os.Lstat(d.path(root)); err != nil {
+		// On a full disk, the active segment has a name but no folder yet. Deleting it would delete the other segment.
+		named := slices.ContainsFunc(l.set.segments(), func(s *segment) bool { return s.folder == d })
+		if _, err := os.Lstat(d.path(l.options.Dir)); err != nil && !named {
 			return d
 		}
 	}

@@ -61,7 +61,7 @@ func (im *Importer) withFolders(received []*segment, commit func() error) error 
 	im.log.space.Lock()
 	defer im.log.space.Unlock()
 	for _, s := range received {
-		s.folder = freeFolder(im.log.options.Dir, s.ID)
+		s.folder = im.log.freeFolder(s.ID)
 	}
 	return commit()
 }
